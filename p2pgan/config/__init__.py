@@ -1,1 +1,1 @@
-"""What a user can set, a file per family of tables."""
+"""The settings of a run, with one module per group of TOML tables."""

@@ -27,87 +27,95 @@ class CoordinatorConfig(Table, frozen=True, kw_only=True):
     """Deadlines and checkpoints of `fl-gan` and `md-gan`."""
 
     deadline_first_s: Annotated[float, POSITIVE] = 30.0
-    """Deadline while too few answers are known; at least 4 times the longest so far."""
+    """Seconds that the coordinator waits for an answer until it has timed enough answers. It waits
+    at least 4 times as long as the slowest answer so far."""
     deadline_min_s: Annotated[float, POSITIVE] = 1.0
-    """Shortest deadline."""
+    """Lower limit of the deadline, in seconds."""
     deadline_spread: Annotated[float, AMOUNT] = 6.0
-    """The deadline is the median answer time plus this many spreads (1.48 median absolute
-    deviations), and at least 1.5 medians."""
+    """The deadline is the median response time plus this many spreads, and at least 1.5 times the
+    median. A spread is 1.48 median absolute deviations."""
     lost_after_s: Annotated[float, POSITIVE] = 30.0
-    """Time, at least 4 deadlines, until a silent worker and its discriminator are given up. While
-    too few answers are known, only a broken connection counts."""
+    """Seconds after which a silent worker and its discriminator count as lost; at least 4
+    deadlines. Until enough answers have been timed, only a broken connection loses a worker."""
     wait_s: Annotated[float, AMOUNT] = 60.0
-    """Time that a worker waits for a lost coordinator before it saves and stops."""
+    """Seconds that a worker waits for a lost coordinator before it saves and stops."""
     checkpoint_every: Annotated[int, COUNT] = 1
     """Rounds between the coordinator's checkpoints; 0: only at the end."""
     lose_every: Annotated[int, COUNT] = 0
-    """Simulated MD-GAN loses a random worker, with shard and discriminator, every so many
-    iterations (thesis, figure 5.6: `I/n`); 0: never."""
+    """Simulated MD-GAN loses a random worker, with its shard and discriminator, once in this many
+    iterations (`I/n` in figure 5.6 of the thesis); 0: never."""
 
 
 class FederatedConfig(Table, frozen=True, kw_only=True):
-    """Selection and averaging of `fl-gan`, `asgd` and `adacomp`."""
+    """Worker selection and averaging in `fl-gan`, `asgd` and `adacomp`."""
 
     fraction: Annotated[float, UP_TO_ONE] = 1.0
-    """C: share of the workers in a round; at least one."""
+    """Fraction of the workers that take part in a round (C in FedAvg); at least one does."""
     over_selection: Annotated[float, _FACTOR] = 1.3
-    """Daemons ask this many times as many workers and take the fastest; lockstep does not."""
+    """A coordinator daemon asks this many times more workers than it needs, and uses the fastest.
+    Lockstep simulations ignore it."""
     weighting: Literal["samples", "uniform"] = "samples"
-    """A worker's weight: its number of images (`samples`), or `uniform`."""
+    """A worker's weight in the average: its number of images (`samples`), or `uniform`."""
     send: Literal["weights", "deltas"] = "weights"
-    """Workers return `weights`, or the round's `deltas`. Traffic and, up to rounding, the mean are
-    equal; lockstep ignores it."""
+    """Workers return their `weights`, or their changes in this round (`deltas`). Both give the same
+    traffic and, up to rounding, the same mean. Lockstep simulations ignore it."""
     momentum: Annotated[float, BELOW_ONE] = 0.0
-    """β of the coordinator's step `v ← βv + mean change`, `x ← x + ηv` (Hsu et al. 2019); 0: plain
-    mean. Lower `fl.step_size` with it."""
+    """Server momentum β in the coordinator's step `v ← βv + mean change`, `x ← x + ηv` (Hsu et al.
+    2019); 0: plain averaging. Lower `fl.step_size` when you raise it."""
     step_size: Annotated[float, POSITIVE, LATER] = 1.0
-    """η of the coordinator's step. A steady change grows by `η/(1-β)`; above 1, generators tend to
-    collapse."""
+    """Step size η of the coordinator. With momentum β, the effective step size is `η/(1-β)`; above
+    1, generators tend to collapse."""
     secure: bool = False
     """Mask updates, so that the coordinator learns only their mean (Bonawitz et al. 2017). A round
     then needs over two thirds of its workers."""
     secure_limit: Annotated[float, POSITIVE] = 256.0
-    """Largest absolute masked value; larger ones are clipped and logged. The mean is exact to about
-    2⁻³¹ of it."""
+    """Largest absolute value that `fl.secure` can mask; larger values are clipped and logged. The
+    mean is exact to about 2⁻³¹ times this limit."""
     elastic: Annotated[float, BELOW_ONE, LATER] = 0.0
-    """β: share of its own networks that a worker keeps when it takes the coordinator's (EASGD,
-    with `fl.step_size` as α); 0: FL-GAN."""
+    """Fraction of its own weights that a worker keeps when it receives the coordinator's (β in
+    EASGD, with `fl.step_size` as α); 0: it replaces them, as in FL-GAN."""
     fairness: Annotated[float, _POWER, LATER] = 0.0
-    """q of q-FFL: a worker's weight is multiplied by its loss (a GAN's FID on its shard) to this
-    power."""
+    """The exponent q of q-FFL: a worker's weight is multiplied by its loss to this power. For a
+    GAN, the loss is the FID on the worker's shard."""
     staleness: Annotated[Literal["auto", "none", "delay", "parameter"], LATER] = "auto"
-    """Divisor of a late update. `delay` (`asgd`): steps since the worker got its model;
-    `parameter` (`adacomp`): only those that changed each parameter."""
+    """How a late update is scaled down. `delay` (used by `asgd`) divides it by the number of steps
+    since the worker received its model. `parameter` (used by `adacomp`) counts, for each parameter,
+    only the steps that changed it.
+    """
     buffer: Annotated[int, SOME, LATER] = 1
-    """Updates whose mean is one step of `asgd` and `adacomp` (softsync)."""
+    """Number of updates that `asgd` and `adacomp` average into one step (softsync)."""
 
 
 class SplitConfig(Table, frozen=True, kw_only=True):
     """MD-GAN: one generator at the coordinator, discriminators that move between workers."""
 
     discriminators: Annotated[int | None, SOME] = None
-    """n: discriminators, at most one per worker; `None`: one on each."""
+    """Number of discriminators (n), at most one per worker; `None`: one on every worker."""
     batches: Annotated[int | str, _BATCHES] = "log"
-    """k: batches generated per iteration, up to n; `log`: ⌊log n⌋, at least 1."""
+    """Number of batches generated per iteration (k), at most n; `log`: ⌊log n⌋, at least 1."""
     logarithm: Literal["binary", "natural"] = "binary"
-    """Base of `log`: `binary` (the thesis), or `natural`, which stored runs of 0.1.0 keep. The
-    coordinator's value counts."""
+    """Base of the logarithm in `md.batches=log`: `binary`, as in the thesis, or `natural`, which
+    runs stored by 0.1.0 keep. Only the coordinator's value is used."""
     moves: bool = True
     """Move discriminators to random workers after every round."""
     moments: Literal["travel", "reset"] = "travel"
-    """Adam's moments of a moving discriminator `travel` (triple traffic) or `reset` to 0."""
+    """When a discriminator moves, its Adam moments `travel` with it, which triples the traffic, or
+    are `reset` to 0."""
     initial: Literal["different", "same"] = "different"
     """Discriminators start with `different` weights or the `same`."""
     models: tuple[str, ...] = ()
-    """Models for the same images whose discriminators are dealt out in turn; empty: the run's."""
+    """Models whose discriminators are assigned to the workers in turn; all must fit the same
+    images. Empty: the run's model."""
     asynchronous: bool = False
-    """Apply each feedback on arrival."""
+    """Update the generator with each worker's feedback on arrival, without waiting for the rest."""
     staleness: Literal["none", "delay", "parameter"] = "none"
-    """Divisor of a late asynchronous feedback. `delay`: generator updates since its batches;
-    `parameter`: only those that changed each parameter (AdaComp, for sparse feedback)."""
+    """How late asynchronous feedback is scaled down. `delay` divides it by the number of generator
+    updates since its batches were made. `parameter` counts, for each parameter, only the updates
+    that changed it (AdaComp, for sparse feedback).
+    """
     share: Annotated[float, UP_TO_ONE] = 1.0
-    """Share of feedback values sent, largest magnitudes first. Positions go along, so only below
-    0.5 saves traffic."""
+    """Fraction of the feedback values that is sent, largest magnitudes first. Their positions are
+    sent too, so only a fraction below 0.5 saves traffic."""
     images: Annotated[Literal["float32", "bytes"], LATER] = "float32"
     """Generated batches travel as `float32`, or rounded to `bytes`, which halves the traffic
     between coordinator and workers."""

@@ -13,43 +13,45 @@ _PATIENCE: Final = Range("more than 0 seconds", lambda value: value > 0)
 
 
 class DaemonConfig(Table, frozen=True, kw_only=True):
-    """Daemons, also those in virtual time."""
+    """Settings of daemons, including simulated ones in virtual time."""
 
     wait_s: Annotated[float, _WAIT] = 30.0
-    """Wait for all neighbors before training starts without the missing."""
+    """Seconds to wait for all neighbors before training starts without the missing ones."""
     drain_s: Annotated[float, _WAIT] = 5.0
-    """Time that a stopping node gives transfers to finish."""
+    """Seconds that a stopping node waits for its transfers to finish."""
     final_wait_s: Annotated[float, AMOUNT] = 60.0
-    """Wait for unseen nodes before the last step. Connected nodes that still train are awaited,
-    unless this is 0. A finished relay stays as long."""
+    """Seconds to wait for absent nodes before the last step (`final`). Unless this is 0, a node
+    also waits for connected nodes that are still training. A relay that has finished stays up for
+    the same time.
+    """
     final_round_s: Annotated[float, POSITIVE] = 0.5
-    """Time between rounds of the last step."""
+    """Seconds between the rounds of the last step (`final`)."""
     chunk_bytes: Annotated[int, between(1024, 524_288)] = 262_144
-    """Size of a vector's frames; less on slow links. Large frames delay heartbeats until such a
-    link is cut."""
+    """Size in bytes of the frames in which vectors are sent. Lower it on slow links, where large
+    frames delay heartbeats until the connection is dropped."""
     threads: Annotated[int, SOME] = 1
-    """CPU threads for training. A new run of a large model takes all that the machine has."""
+    """CPU threads for training. A new run of a large model uses all of the machine's cores."""
     checkpoint_every: Annotated[int, COUNT] = 0
     """Rounds between a peer's checkpoints; 0: only at the end."""
     checkpoint_s: Annotated[float, AMOUNT] = 60.0
-    """Time without a checkpoint after which a peer saves at a round's end; 0: never. Not in virtual
-    time."""
+    """A peer saves a checkpoint at the end of a round once this many seconds have passed since the
+    last one; 0: never. Ignored in virtual time."""
     stalled_s: Annotated[float, _PATIENCE] = 5.0
-    """Time without progress in training until a node reports itself degraded; other work gets
-    twelve times as long."""
+    """Seconds without training progress after which a node reports itself as degraded. Work other
+    than training may take twelve times as long."""
     http: str = ""
-    """`HOST:PORT` or local port for `/healthz`, `/readyz` and `/metrics`; empty: off. Under `p2pgan
-    up` further nodes take the next ports."""
+    """`HOST:PORT`, or a local port, that serves `/healthz`, `/readyz` and `/metrics`; empty: off.
+    Under `p2pgan up`, the other nodes use the following ports."""
     tape_mb: Annotated[float, AMOUNT] = 0.0
-    """Size at which a node stops recording its tape, a file beside the log for `p2pgan logs
-    replay`; 0: no tape. A busy node writes about 1 MB a minute."""
+    """Size limit in MB of a node's tape, the recording beside the log that `p2pgan logs replay`
+    reads; 0: no tape. A busy node writes about 1 MB a minute."""
 
     readers: tuple[str, ...] = ()
     """Ids whose keys may fetch the log (`p2pgan logs fetch`); `*`: every admitted caller; empty:
-    none. Logged losses reveal more of the data than networks do."""
+    nobody. Logged losses reveal more about the data than the networks do."""
     relays: Annotated[int, COUNT] = 256
-    """Most circuits relayed between neighbors that cannot call each other, two per pair; 0: off.
-    The relay cannot read them."""
+    """Maximum number of circuits that a node relays for neighbors that cannot reach each other; a
+    pair needs two. 0: off. The relay cannot read the traffic."""
 
     def _check(self) -> None:
         if self.http:
@@ -57,10 +59,10 @@ class DaemonConfig(Table, frozen=True, kw_only=True):
 
 
 def http_place(address: str) -> tuple[str, int]:
-    """Host and port of `daemon.http`; a port alone is for this machine.
+    """Parses `daemon.http` into host and port. A bare port means 127.0.0.1.
 
     Raises:
-        ConfigError: if it is neither.
+        ConfigError: if the address is neither `HOST:PORT` nor a port.
     """
     host, colon, port = address.rpartition(":")
     is_port = port.isascii() and port.isdigit() and int(port) <= PORT_MAX
@@ -81,43 +83,46 @@ TABLE_NODES_MAX = 1_000
 """The largest overlay in which `membership.views=auto` keeps a table of all members."""
 
 VIEW_SIZES = {"active": (3, 32), "passive": (1, 256)}
-"""Bounds of partial views. Overlays of two neighbors each fall apart into rings."""
+"""Allowed sizes of partial views. With only two neighbors per node, overlays split into rings."""
 
 
 class MembershipConfig(Table, frozen=True, kw_only=True):
-    """Failure detection in gossip runs; coordinators use deadlines. Unset keys follow the
-    preset."""
+    """Failure detection in gossip runs; runs with a coordinator use deadlines instead. Unset keys
+    take their values from the preset."""
 
     preset: Literal["auto", "off", "local", "lan", "wan"] = "auto"
     """Timing for one machine (`local`), one site (`lan`) or several (`wan`). `auto`: `local` under
     `p2pgan up`, `lan` for other daemons, `off` in virtual time."""
     probe_s: Annotated[float | None, POSITIVE] = None
-    """Time between a node's probes, each to another neighbor."""
+    """Seconds between a node's probes. It probes its neighbors in turn."""
     timeout_s: Annotated[float | None, POSITIVE] = None
-    """Timeout of a probe; later the answers' median plus a multiple of their spread, if longer."""
+    """Timeout of a probe, in seconds. It grows to the median response time plus a multiple of the
+    spread, if that is longer."""
     helpers: Annotated[int | None, COUNT] = None
-    """Members asked to probe a silent one."""
+    """Number of other members that are asked to probe a member that does not answer."""
     suspicion: Annotated[float | None, POSITIVE] = None
-    """Probe intervals that a suspect has to refute, times max(1, log₁₀ members); up to six times as
-    many while unconfirmed."""
+    """Time that a suspected member has to show that it is alive, in probe intervals times max(1,
+    log₁₀ members). It gets up to six times as long while no other member confirms the suspicion."""
     rumor_s: Annotated[float | None, POSITIVE] = None
-    """Time between messages with news alone; probes carry news too."""
+    """Seconds between messages that only carry membership updates. Probes carry updates too."""
     mend: bool = True
-    """Connect the neighbors of a lost member."""
+    """Repair the overlay by connecting the neighbors of a lost member."""
     joins: bool = True
-    """Admit members that the overlay file lacks."""
+    """Admit new members that are not in the overlay file."""
     views: Annotated[Literal["auto", "table", "partial"], LATER] = "auto"
-    """`table`: every node knows all members. `partial`: each knows a few (HyParView), and the
-    overlay gives only its first neighbors. `auto`: `partial` above 1,000 nodes, if all other
-    settings go with it. The same at all nodes."""
+    """`table`: every node knows all members. `partial`: every node knows a few (HyParView), and the
+    overlay only gives its initial neighbors. `auto`: `partial` above 1,000 nodes, if the other
+    settings allow it. All nodes need the same value.
+    """
     active: Annotated[int, between(*VIEW_SIZES["active"]), LATER] = 5
-    """Most neighbors under partial views."""
+    """Maximum number of neighbors with partial views."""
     passive: Annotated[int, between(*VIEW_SIZES["passive"]), LATER] = 30
-    """Most members known besides, from which lost neighbors are replaced."""
+    """Maximum number of other known members with partial views. They replace lost neighbors."""
 
 
 class LogConfig(Table, frozen=True, kw_only=True):
     """The log of a run."""
 
     part_bytes: Annotated[int, COUNT] = 67_108_864
-    """Size at which a new part begins and the old is compressed to about a tenth; 0: never."""
+    """Size in bytes at which the log starts a new file and compresses the old one to about a tenth;
+    0: never."""

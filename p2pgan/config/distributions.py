@@ -4,8 +4,8 @@
     uniform:0.01,0.2      anything between two numbers
     lognormal:0.05,0.5    around a median; SIGMA is the standard deviation of the logarithm
 
-Some keys know more forms, such as `overlay` or `file:PATH`. Every parser raises one `ConfigError`
-that names the key, the forms or the range, and the whole text.
+Some keys accept other forms too, such as `overlay` or `file:PATH`. Every parser raises a
+`ConfigError` that names the key, the allowed forms or range, and the given text.
 """
 
 import math
@@ -19,16 +19,16 @@ if TYPE_CHECKING:
     import numpy as np
 
 SIGMA_MAX: Final = 5.0
-"""The largest σ of a log-normal distribution: the top of a thousand draws is then some ten million
-medians."""
+"""The largest σ of a log-normal distribution. At this σ, the largest of a thousand draws is about
+ten million times the median."""
 
 SHARES_SUM_SLACK: Final = 1e-6
-"""By which the shares of classes may miss 1, so that three times 0.333333 is a whole."""
+"""Tolerance for the sum of class shares, so that three times 0.333333 counts as 1."""
 
 
 @dataclass(frozen=True)
 class Constant:
-    """Always the same value."""
+    """A distribution that always gives the same value."""
 
     value: float
 
@@ -38,14 +38,14 @@ class Constant:
         return self.value
 
     def draw(self, rng: "np.random.Generator") -> float:
-        """The value; nothing is drawn."""
+        """Returns the value without consuming random numbers."""
         del rng
         return self.value
 
 
 @dataclass(frozen=True)
 class Uniform:
-    """Every value of a range as likely as the others."""
+    """A uniform distribution between `low` and `high`."""
 
     low: float
     high: float
@@ -56,20 +56,19 @@ class Uniform:
         return (self.low + self.high) / 2
 
     def draw(self, rng: "np.random.Generator") -> float:
-        """One value."""
         return float(rng.uniform(self.low, self.high))
 
 
 @dataclass(frozen=True)
 class LogNormal:
-    """The exponential of a normal distribution: most near the median, some many times as large."""
+    """A log-normal distribution: most values lie near the median, and a few are far larger."""
 
     median: float
     sigma: float
 
     @classmethod
     def of_mean(cls, mean: float, sigma: float) -> "LogNormal":
-        """The one with that mean, which is `exp(σ²/2)` medians."""
+        """Returns the distribution with this mean, which is `exp(σ²/2)` times its median."""
         return cls(mean / math.exp(sigma**2 / 2), sigma)
 
     @property
@@ -78,17 +77,16 @@ class LogNormal:
         return self.median * math.exp(self.sigma**2 / 2)
 
     def draw(self, rng: "np.random.Generator") -> float:
-        """One value."""
         return self.median * math.exp(self.sigma * float(rng.standard_normal()))
 
 
 Distribution = Constant | Uniform | LogNormal
-"""What has a `mean`, and draws values from a generator."""
+"""A distribution with a `mean` and a `draw` method."""
 
 
 @dataclass(frozen=True)
 class Classes:
-    """Kinds of machines: the share of each among the nodes, and its speed."""
+    """Classes of machines, each with its share of the nodes and its speed."""
 
     shares: tuple[float, ...]
     speeds: tuple[float, ...]
@@ -96,7 +94,7 @@ class Classes:
 
 @dataclass(frozen=True)
 class Home:
-    """A machine's own line, in Mbit/s: everything that comes, and everything that goes."""
+    """A machine's internet link in Mbit/s, shared by all of its downloads and uploads."""
 
     down_mbps: float
     up_mbps: float
@@ -104,7 +102,7 @@ class Home:
 
 @dataclass(frozen=True)
 class Sessions:
-    """For how long a machine is on and off, in turns."""
+    """The durations of a machine's alternating online and offline periods."""
 
     on_s: LogNormal
     off_s: LogNormal
@@ -123,14 +121,14 @@ class Table:
 
 
 UNLIMITED: Final = Constant(math.inf)
-"""The bandwidth of connections that take no time."""
+"""Infinite bandwidth: transfers take no time."""
 
 
 def latency(given_as: float | str, key: str) -> Distribution | PerEdge:
-    """Parses the seconds that a message takes, the value of `key`.
+    """Parses the value of `key` as a message latency in seconds.
 
     Raises:
-        ConfigError: for an unknown form, or less than 0.
+        ConfigError: for an unknown form or a negative latency.
     """
     given = _Given(
         str(given_as),
@@ -141,10 +139,10 @@ def latency(given_as: float | str, key: str) -> Distribution | PerEdge:
 
 
 def bandwidth(given_as: float | str, key: str) -> Distribution | PerEdge | Home:
-    """Parses the Mbit/s of a connection or machine, the value of `key`.
+    """Parses the value of `key` as the bandwidth of a connection or machine, in Mbit/s.
 
     Raises:
-        ConfigError: for an unknown form, or 0 and less.
+        ConfigError: for an unknown form or a bandwidth that is not positive.
     """
     given = _Given(
         str(given_as),
@@ -164,10 +162,10 @@ def bandwidth(given_as: float | str, key: str) -> Distribution | PerEdge | Home:
 
 
 def speeds(text: str, key: str) -> Constant | LogNormal | Classes | Table:
-    """Parses the relative speeds of machines, the value of `key`.
+    """Parses the value of `key` as the relative speeds of machines.
 
     Raises:
-        ConfigError: for an unknown form, or speeds and shares of 0 and less.
+        ConfigError: for an unknown form, or a speed or share that is not positive.
     """
     given = _Given(text, key, "`equal`, `lognormal:SIGMA`, `classes:SHARExSPEED,…` or `file:PATH`")
     match given.form:
@@ -184,10 +182,10 @@ def speeds(text: str, key: str) -> Constant | LogNormal | Classes | Table:
 
 
 def sessions(text: str, key: str) -> Sessions | Table | None:
-    """Parses when machines are on, the value of `key`; `None`: always.
+    """Parses the value of `key` as the online periods of machines; `None` means always online.
 
     Raises:
-        ConfigError: for an unknown form, or times of 0 and less.
+        ConfigError: for an unknown form or a duration that is not positive.
     """
     given = _Given(text, key, "`none`, `lognormal:MEAN_S,SIGMA,OFF_S` or `file:PATH`")
     match given.form:
@@ -203,8 +201,8 @@ def sessions(text: str, key: str) -> Sessions | Table | None:
 
 
 def number(text: str) -> float | None:
-    """A finite number; `None` if the text is none."""
-    # Underscores and other scripts' digits are more likely slips than numbers.
+    """Parses a finite number, or returns `None` if the text is not one."""
+    # Underscores and non-ASCII digits, which `float` accepts, are more likely typos.
     if not text.isascii() or "_" in text:
         return None
     try:
@@ -216,7 +214,7 @@ def number(text: str) -> float | None:
 
 @dataclass(frozen=True)
 class _Given:
-    """A text that came for a key, and the forms that it may have."""
+    """The text given for a key, with a description of the forms that it may have."""
 
     text: str
     key: str
@@ -224,18 +222,18 @@ class _Given:
 
     @property
     def form(self) -> str:
-        """What stands before the colon; empty without one."""
+        """The text before the colon; empty if there is no colon."""
         form, colon, _ = self.text.partition(":")
         return form.strip() if colon else ""
 
     @property
     def rest(self) -> str:
-        """What stands behind the colon."""
+        """The text after the colon."""
         return self.text.partition(":")[2].strip()
 
     @property
     def values(self) -> list[str]:
-        """What stands behind the colon, split at commas."""
+        """The text after the colon, split at commas."""
         return [value.strip() for value in self.rest.split(",")]
 
     def is_word(self, word: str) -> bool:
@@ -249,17 +247,17 @@ class _Given:
         self.check(0 <= sigma <= SIGMA_MAX, f"a `SIGMA` from 0 to {SIGMA_MAX:g}")
 
     def numbers(self, *names: str) -> list[float]:
-        """The values behind the colon, one for each name."""
-        found = [value for value in map(number, self.values) if value is not None]
-        complete = len(found) == len(self.values) == len(names)
+        """Parses the values after the colon as numbers, one for each name."""
+        parsed = [value for value in map(number, self.values) if value is not None]
+        complete = len(parsed) == len(self.values) == len(names)
         what = "a number" if len(names) == 1 else f"{len(names)} numbers"
         is_grouped = re.search(r"[0-9],0[0-9]{2}\b", self.rest) is not None
-        self.check(not is_grouped, "numbers without separators of thousands")
+        self.check(not is_grouped, "numbers without thousands separators")
         self.check(complete, f"`{self.form}:{','.join(names)}` with {what}")
-        return found
+        return parsed
 
     def distribution(self, *, may_be_zero: bool) -> Distribution:
-        """A number, `uniform:FROM,TO` or `lognormal:MEDIAN,SIGMA`."""
+        """Parses a number, `uniform:FROM,TO` or `lognormal:MEDIAN,SIGMA`."""
         least = "of 0 or more" if may_be_zero else "above 0"
         match self.form:
             case "uniform":
@@ -279,17 +277,17 @@ class _Given:
         return Constant(value)
 
     def table(self) -> Table:
-        """The file behind the colon."""
+        """Returns the table whose path follows the colon."""
         self.check(bool(self.rest), "`file:PATH` with a path")
         return Table(self.rest)
 
 
 def _classes(given: _Given) -> Classes:
     pairs = [[number(part.strip()) for part in value.split("x")] for value in given.values]
-    found = [[part for part in pair if part is not None and part > 0] for pair in pairs]
-    complete = all(len(pair) == len(kept) == 2 for pair, kept in zip(pairs, found, strict=True))
+    positive = [[part for part in pair if part is not None and part > 0] for pair in pairs]
+    complete = all(len(pair) == len(kept) == 2 for pair, kept in zip(pairs, positive, strict=True))
     given.check(complete, "`classes:SHARExSPEED,…` with shares and speeds above 0")
-    shares, speeds = zip(*found, strict=True)
+    shares, speeds = zip(*positive, strict=True)
     total = math.fsum(shares)
     given.check(abs(total - 1) <= SHARES_SUM_SLACK, f"shares that sum to 1, not to {total:g}")
     return Classes(shares, speeds)

@@ -24,43 +24,50 @@ class SwapConfig(Table, frozen=True, kw_only=True):
     """How `gossip-swap` moves discriminators."""
 
     every: Annotated[int, SOME] = 1
-    """Rounds between swaps. Where shards differ much, a discriminator forgets other shards within a
-    few iterations."""
+    """Rounds between swaps. If shards differ much, a discriminator forgets the other shards within
+    a few iterations."""
     average_every: Annotated[int, SOME] = 1
-    """Rounds between averages of generators, which follow `[exchange]`."""
+    """Rounds between two averagings of the generators, which use the `[exchange]` settings."""
     draw: Literal["tour", "random"] = "tour"
-    """The partner. `tour`: the neighbor that the discriminator has not visited for longest;
-    `random`: any."""
+    """How a swap partner is chosen. `tour`: the neighbor that the discriminator visited least
+    recently; `random`: any neighbor."""
     moments: Literal["travel", "reset", "stay"] = "travel"
-    """Adam's moments of a moving discriminator `travel` (triple traffic), `reset` to 0, or `stay`
-    for the next."""
+    """When a discriminator moves, its Adam moments `travel` with it (triple traffic), are `reset`
+    to 0, or `stay` on the node for the next discriminator."""
     kept: Annotated[float, BELOW_ONE] = 0.05
-    """Share of a node's discriminator mixed into the one it receives. A little helps with similar
-    shards and is harmless with others, if generators are averaged every round; else take 0."""
+    """Fraction of a node's old discriminator that is mixed into the one it receives. If generators
+    are averaged every round, a little helps with similar shards and does no harm with different
+    ones; otherwise use 0.
+    """
     wait_s: Annotated[float, POSITIVE] = 10.0
-    """A daemon's wait for a partner before it trains on. One unreachable for so long amid a swap
-    counts as dead."""
+    """Seconds that a daemon waits for a swap partner before it continues training. A partner that
+    is unreachable for this long during a swap counts as dead."""
 
 
 class CodecConfig(Table, frozen=True, kw_only=True):
-    """Compression of networks, equal on all nodes, for algorithms that average or swap them."""
+    """Compression of the networks that nodes average or swap. All nodes need the same values."""
 
     format: Literal["float32", "bfloat16", "int8"] = "float32"
-    """For weights and travelling moments. `float32`: 4 bytes, exact. `bfloat16`: 2 bytes, within
-    0.8%. `int8`: 1.03 bytes, within 0.8% of the largest of 128 adjacent values; batch-norm
-    statistics stay exact."""
+    """Number format of the weights and moments that are sent. `float32`: 4 bytes, exact.
+    `bfloat16`: 2 bytes, within 0.8%. `int8`: 1.03 bytes, within 0.8% of the largest of 128 adjacent
+    values; batch-norm statistics stay exact. New `gossip-sites` runs default to `int8`.
+    """
     factored: bool = False
-    """Send only row and column means of Adam's second moments: almost no traffic."""
+    """Send only the row and column means of Adam's second moments, which takes almost no
+    traffic."""
     feedback: bool = False
-    """Add what the last message left out to the next, so that errors cancel. Not for swapped
-    discriminators; sparse gossip has it by itself."""
+    """Error feedback: add the compression error of each message to the next, so that errors cancel.
+    It does not apply to swapped discriminators, and is built into sparse gossip."""
     sparse: Annotated[str, LATER] = "auto"
-    """Send changes instead of networks: `top:SHARE`, the largest of each tensor, `rank:R`, or
-    `none`. `auto`: `top:0.01` for `adacomp`, else `none`. Whole networks keep `codec.format`."""
+    """Send changes instead of whole networks. `top:SHARE`: that share of each tensor's changes,
+    largest first; `rank:R`: a rank-R approximation; `none`: off. `auto`: `top:0.01` for `adacomp`,
+    else `none`. Whole networks still use `codec.format`.
+    """
     bits: Annotated[int, between(2, 8), LATER] = 5
-    """Bits of a sparse value, 2 to 8, before entropy coding."""
+    """Bits per sparse value, 2 to 8, before entropy coding."""
     copies: Annotated[int, SOME, LATER] = 16
-    """Neighbors for which sparse gossip keeps a copy; others get whole networks."""
+    """Number of neighbors for which sparse gossip keeps a reference copy. The other neighbors
+    receive whole networks."""
 
     def _check(self) -> None:
         if self.sparse not in ("auto", "none"):
@@ -68,7 +75,7 @@ class CodecConfig(Table, frozen=True, kw_only=True):
 
 
 def sparse_of(text: str) -> tuple[float, int]:
-    """Share and rank of `top:SHARE` or `rank:R`; else a `ConfigError`."""
+    """Parses `top:SHARE` or `rank:R` into a share and a rank, or raises `ConfigError`."""
     kind, _, number = text.partition(":")
     share, rank = 0.0, 0
     with suppress(ValueError):
@@ -83,47 +90,52 @@ class GateConfig(Table, frozen=True, kw_only=True):
     """Checks of arriving vectors. Sender, id, size, digest and finiteness are always checked."""
 
     norm: Annotated[float, _FACTOR] = 10.0
-    """Refuse a vector if a layer's norm exceeds this multiple of the receiver's usual one, which
-    follows accepted vectors; 0: off. With `fl.secure` the mean is checked, and a refused round
-    repeated. Not in lockstep."""
+    """Reject a vector if the norm of a layer exceeds this multiple of its usual norm, which the
+    receiver learns from accepted vectors; 0: off. With `fl.secure`, the mean is checked and a
+    rejected round is repeated. Lockstep simulations ignore it. New runs of your own single network
+    default to 0.
+    """
 
 
 class ExchangeConfig(Table, frozen=True, kw_only=True):
-    """Partners and weights of an exchange."""
+    """How nodes choose partners and weight the networks that they receive."""
 
     draw: Literal["auto", "permutation", "push", "schedule"] = "auto"
-    """`permutation`: each node sends to one and hears from one. `push`: each sends to `fanout`
-    random neighbors. `auto`: the overlay's `schedule` if it has one; else permutation in lockstep,
-    and push in daemons, where weights travel, or with `probability` below 1. `ad-psgd` always draws
-    pairs."""
+    """How partners are chosen. `permutation`: each node sends to one node and receives from one.
+    `push`: each node sends to `fanout` random neighbors. `auto`: the overlay's `schedule` if it has
+    one. Otherwise it is `permutation` in lockstep, and `push` in daemons, in algorithms that send
+    mixing weights, or with `probability` below 1. `ad-psgd` always draws pairs. New `gossip-sites`
+    runs default to `push`.
+    """
     fixed_points: bool = True
     """A permutation may pair a node with itself, as in the thesis."""
     fanout: Annotated[int, SOME] = 1
-    """Neighbors per push. More mix faster, with proportional traffic."""
+    """Number of neighbors that a node pushes to. More neighbors mix faster, and traffic grows in
+    proportion. New `gossip-sites` runs default to 2."""
     probability: Annotated[float, UP_TO_ONE] = 1.0
-    """Chance that a node pushes or asks for a pair after a round (GoSGD's p)."""
+    """Probability that a node pushes, or asks for a partner, after a round (p in GoSGD)."""
     staleness: str = "none"
-    """`none`, or `polynomial:A`: `gossip` and `gossip-ind` weigh a vector s rounds older than the
-    receiver's by `(1+s)^-A`. Lockstep has no older ones."""
+    """`none`, or `polynomial:A`: `gossip` and `gossip-ind` multiply the weight of a vector that is
+    s rounds older than the receiver's by `(1+s)^-A`. In lockstep, no vector is ever older."""
     weighting: Annotated[Literal["auto", "samples", "uniform"], LATER] = "auto"
     """A node's weight in `gossip`: its number of images (`samples`), or `uniform`. `auto`:
-    `samples` with own images and without `robust`."""
+    `samples` for your own images, unless a `robust` setting is on."""
     threshold: Annotated[float, AMOUNT] = 0.0
-    """Send only once a network has moved by this share of its norm since the last send; 0: every
-    round. For `gossip`, `gossip-ind`, `gosgd` and `push-sum`."""
+    """Send a network only after it has changed by this fraction of its norm since it was last sent;
+    0: every round. Applies to `gossip`, `gossip-ind`, `gosgd` and `push-sum`."""
     moments: Literal["stay", "reset", "travel"] = "stay"
-    """Adam's moments `stay`, `reset` to 0 (on every node after every round), or `travel` and are
-    mixed (triple traffic)."""
+    """Adam's moments `stay` on their node, are `reset` to 0 on every node after every round, or
+    `travel` with the weights and are averaged (triple traffic)."""
 
     def _check(self) -> None:
         expected = "`none` or `polynomial:A` with a number A of at least 0"
         check(AMOUNT.holds(self.staleness_exponent), "exchange.staleness", expected, self.staleness)
-        chance, expected = self.probability, "1 with a permutation, in which everybody sends"
+        chance, expected = self.probability, "1 when `exchange.draw` is `permutation`"
         check(self.draw != "permutation" or chance == 1, "exchange.probability", expected, chance)
 
     @property
     def staleness_exponent(self) -> float:
-        """A of `polynomial:A`; 0: age does not count; NaN: it is neither."""
+        """The exponent A of `polynomial:A`; 0 for `none`, and NaN for an invalid value."""
         if self.staleness == "none":
             return 0.0
         name, _, exponent = self.staleness.partition(":")

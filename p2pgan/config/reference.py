@@ -26,11 +26,11 @@ class Setting(msgspec.Struct, frozen=True):
     default: Any
     meaning: str
     value: Any = None
-    """What a new run gets, where `p2pgan config` has worked that out."""
+    """The value that a new run gets, if `p2pgan config` has computed it."""
 
     @property
     def table(self) -> str:
-        """Empty at the top level."""
+        """The name of the key's table; empty for a top-level key."""
         return self.key.rpartition(".")[0]
 
     @property
@@ -46,12 +46,12 @@ class Setting(msgspec.Struct, frozen=True):
 
 @cache
 def settings() -> tuple[Setting, ...]:
-    """All keys, table by table."""
+    """Returns all settings, table by table."""
     return tuple(one for name, table in _tables().items() for one in _settings_of(table, name))
 
 
 def table_meanings() -> dict[str, str]:
-    """What each table is for, by its name; the top level's name is empty."""
+    """Returns the description of each table by name. The top level has the empty name."""
     return {name: _prose(table.__doc__ or "") for name, table in _tables().items()}
 
 
@@ -78,7 +78,7 @@ def _settings_of(table: type[msgspec.Struct], name: str) -> Iterator[Setting]:
 
 @cache
 def _field_docstrings(module: str) -> dict[tuple[str, str], str]:
-    """By class and field. Python keeps them in the source only."""
+    """Returns the docstrings by class and field, parsed from the source: Python discards them."""
     return {
         (node.name, ast.unparse(field.target)): _prose(ast.literal_eval(after.value))
         for node in ast.parse(inspect.getsource(sys.modules[module])).body

@@ -4,7 +4,7 @@
     trimmed-mean:2         with a number
     multi-krum:4,10        with several
 
-What each rule does is written in `p2pgan.mixing.robust`.
+`p2pgan.mixing.robust` describes each rule.
 """
 
 import math
@@ -32,17 +32,17 @@ FORMS: Final[dict[str, tuple[str, ...]]] = {
     "centred-clipping": ("", "TAU"),
     "clipped-gossip": ("", "K"),
 }
-"""Every rule, with what may stand behind its colon. F: liars that it has to bear with; M: vectors
-that it keeps, 1 or more; TAU: a distance above 0; K: a factor above 0."""
+"""The parameters that each rule accepts after its colon. F is the number of attackers to tolerate,
+M the number of vectors to keep (1 or more), TAU a positive distance and K a positive factor."""
 
 
 SAME: Final = "same"
-"""The discriminators follow the generators' rule."""
+"""The value of `robust.discriminator` that selects the generators' rule."""
 
 
 @dataclass(frozen=True)
 class RuleText:
-    """A rule as it was written."""
+    """A parsed mixing rule: its name and its parameters."""
 
     name: str
     numbers: tuple[float, ...] = ()
@@ -55,7 +55,7 @@ def rule_text(text: str, key: str) -> RuleText:
     """Parses the rule that is the value of `key`.
 
     Raises:
-        ConfigError: for another name, and for numbers that the rule does not take.
+        ConfigError: for an unknown rule, or for parameters that it does not accept.
     """
     name, _, rest = (part.strip() for part in text.partition(":"))
     if name not in FORMS and is_own(text):
@@ -86,17 +86,22 @@ class RobustConfig(Table, frozen=True, kw_only=True):
     """Mixing rules that withstand hostile members."""
 
     generator: str = "mean"
-    """`mean`, `median`, `trimmed-mean:F`, `krum:F`, `multi-krum:F,M`, `geometric-median`,
-    `centred-clipping[:TAU]`, `clipped-gossip[:K]`, or your own `FILE.py:NAME`; F counts tolerated
-    attackers. It combines workers' generators (`fl-gan`), feedback on the same images (`md-gan`),
-    or a node's and its neighbors' generators (`gossip`, `gossip-ind`). There take `clipped-gossip`:
-    a neighbor of weight w moves a node at most wK (K=2) times as far as its training since it last
-    mixed."""
+    """The rule that combines generators: `mean`, `median`, `trimmed-mean:F`, `krum:F`,
+    `multi-krum:F,M`, `geometric-median`, `centred-clipping[:TAU]`, `clipped-gossip[:K]`, or your
+    own `FILE.py:NAME`. F is the number of attackers to tolerate. The rule combines the workers'
+    generators (`fl-gan`), their feedback on the same images (`md-gan`), or a node's generator with
+    its neighbors' (`gossip`, `gossip-ind`). For gossip, use `clipped-gossip`: a neighbor of weight
+    w then moves a node at most wK times as far as the node's own training did since it last mixed
+    (K is 2 by default).
+    """
     discriminator: str = "same"
-    """The rule for discriminators; `same`: the generators'. `md-gan` mixes none."""
+    """The rule that combines discriminators; `same`: the generators' rule. `md-gan` does not
+    combine them."""
     score_gate: Annotated[float, _FACTOR] = 0.0
-    """`gossip`, `gossip-ind`: drop a network that does this many times worse than the node's own on
-    100 local images; 0: off. At 3, honest ones pass. Costs a few passes per arrival."""
+    """In `gossip` and `gossip-ind`, drop a received network that performs this many times worse
+    than the node's own on 100 local images; 0: off. Honest networks pass at 3. The test costs a few
+    forward passes per network.
+    """
 
     def _check(self) -> None:
         rule_text(self.generator, "robust.generator")
@@ -104,14 +109,14 @@ class RobustConfig(Table, frozen=True, kw_only=True):
             rule_text(self.discriminator, "robust.discriminator")
 
     def rule(self, net: Net) -> tuple[str, str]:
-        """The key that decides about one of the two networks, and its rule."""
+        """Returns the key that sets the mixing rule of `net`, and that rule."""
         if net == "G" or self.discriminator == SAME:
             return "robust.generator", self.generator
         return "robust.discriminator", self.discriminator
 
     @property
     def is_trusting(self) -> bool:
-        """Whether both networks are averaged without any defence."""
+        """Whether both networks are averaged without any defense."""
         return not self.score_gate and {self.rule(net)[1] for net in NETS} == {"mean"}
 
 
@@ -130,12 +135,12 @@ DATA_KINDS: Final = frozenset({"wrong-labels", "one-class", "inverted-images", "
 """Attacks that poison the training images and send the result unchanged."""
 
 AIMED: Final = frozenset({"dissensus", "little"})
-"""Attacks that look at what others have."""
+"""Attacks that use the vectors of other nodes."""
 
 
 class AttackConfig(Table, frozen=True, kw_only=True):
-    """Hostile members that poison vectors or training images, and otherwise behave. Their scores do
-    not count."""
+    """Simulated attackers, which poison their vectors or training images but otherwise follow the
+    protocol. Their scores are not counted."""
 
     kind: Literal[
         "none",
@@ -150,24 +155,27 @@ class AttackConfig(Table, frozen=True, kw_only=True):
         "inverted-images",
         "noise-images",
     ] = "none"
-    """Sent instead of vector x: `sign-flip` -Sx; `scaled` Sx; `noise` normal values S times x's
-    size; `dissensus` the receiver's vector, S times as far from the mean; `little` the others'
-    mean, S standard deviations off (for these two a daemon knows its arrivals, lockstep
-    everything); `free-rider` its arrivals, untrained, with noise S times their size. Poisoned
-    training: `wrong-labels` (each class as the next), `one-class`, `inverted-images`,
-    `noise-images`."""
+    """The attack, with strength S. Instead of its vector x, an attacker sends -Sx (`sign-flip`); Sx
+    (`scaled`); Gaussian noise S times the size of x (`noise`); the receiver's vector, moved S times
+    as far from the mean (`dissensus`); the others' mean, shifted by S standard deviations
+    (`little`); or the vectors it received, untrained, plus noise S times their size (`free-rider`).
+    For `dissensus` and `little`, a daemon knows only the vectors that it received, while in
+    lockstep an attacker knows all. The other kinds poison the training images: `wrong-labels` (each
+    class is labeled as the next), `one-class`, `inverted-images` and `noise-images`.
+    """
     strength: Annotated[float | None, AMOUNT] = None
-    """S; `None`: by the kind."""
+    """The strength S in `attack.kind`; `None`: the default of that kind."""
     nodes: Annotated[int, SOME] = 1
-    """Number of hostile members, drawn from the seed."""
+    """Number of attackers. The seed decides which nodes they are."""
     members: tuple[str, ...] = ()
-    """Ids of hostile members, such as `["3","7"]`, instead of drawn ones."""
+    """Ids of the attackers, such as `["3","7"]`; empty: they are chosen at random."""
     nets: Literal["both", "G", "D"] = "both"
-    """The poisoned networks."""
+    """The networks to poison: the generator (`G`), the discriminator (`D`) or `both`."""
 
     @property
     def poisoned(self) -> tuple[Net, ...]:
-        """The networks that are not sent as they are; none without an attack."""
+        """The networks that an attacker alters before it sends them; empty without such an
+        attack."""
         if self.kind == "none" or self.kind in DATA_KINDS:
             return ()
         return NETS if self.nets == "both" else (self.nets,)

@@ -34,63 +34,77 @@ _DEVICE = Range(
 
 
 class RunConfig(Table, frozen=True, kw_only=True):
-    """Everything that decides a run, the machine apart."""
+    """The top-level settings of a run."""
 
     algorithm: str = "gossip"
-    """What nodes exchange; as an option also your own, `FILE.py:NAME`."""
+    """The algorithm by which nodes train together. On the command line it may also be your own,
+    `FILE.py:NAME`. New runs of a `projected-` model default to `gossip-sites`."""
     nodes: Annotated[int | None, SOME] = None
-    """Number of nodes; `None`: the overlay file's, else 10."""
+    """Number of nodes; `None`: as many as the overlay file has, or else 10."""
     overlay: Annotated[str, LOCAL] = "complete"
-    """A family such as `watts-strogatz:4,0.1` or a name of `p2pgan overlay list`, or a file."""
+    """The graph that connects the nodes: a family such as `watts-strogatz:4,0.1`, a name from
+    `p2pgan overlay list`, or a file."""
     allow_disconnected: bool = False
-    """Accept an overlay in several pieces."""
+    """Accept an overlay that is not connected."""
     dataset: str = "digits"
-    """`digits`, `mnist`, `cifar10`; `folder:PATH`: any images, cut into shards; `sites:PATH`: a
-    private subfolder per node, or with `sites:A|B|` a path for each; `own`: each daemon's `data`.
-    Subfolders with images are classes."""
+    """The training data: `digits`, `mnist` or `cifar10`; `folder:PATH`, a folder of images that is
+    split into shards; `sites:PATH`, one private subfolder per node (`sites:A|B|` lists a path for
+    each); or `own`, where each daemon reads its `data`. Subfolders that hold images are classes.
+    """
     data: Annotated[str | None, LOCAL] = None
-    """A daemon's own images: a folder, `.npz`, `.npy`, or files of a known data set. The path stays
-    private. `None`: its shard of `dataset`."""
+    """A daemon's own images: a folder, `.npz`, `.npy`, or the files of a known data set. Peers
+    never learn the path. `None`: the daemon's shard of `dataset`."""
     classes: Annotated[tuple[str, ...], LATER] = ()
-    """Ordered class names for own images; a node may lack some. Empty: the overlay file's, or the
-    first node's."""
+    """The class names of your own images, in order; a node may lack some classes. Empty: those of
+    the overlay file or the first node. New conditional runs read them from the data."""
     images: Annotated[int | None, SOME] = None
-    """Total training images, chosen at random; `None`: all. Fewer show long-run effects sooner."""
+    """Total number of training images, chosen at random; `None`: all. With fewer images, the
+    effects of long training appear sooner."""
     partition: str = "iid"
-    """`iid`, `by-class`, `by-class:K`, `dirichlet:ALPHA` or `quantity:ALPHA`."""
+    """How the data set is split among the nodes: `iid`, `by-class`, `by-class:K`, `dirichlet:ALPHA`
+    or `quantity:ALPHA`."""
     model: str | None = None
-    """The networks; as an option also your own, `FILE.py:FUNCTION`. `None`: by the data set."""
+    """The networks to train. On the command line it may also be your own, `FILE.py:FUNCTION`.
+    `None`: chosen to fit the data; new runs on your own images over 16 pixels get `projected-SIDE`.
+    """
     size: Annotated[int | None, between(8, 256), LOCAL, LATER] = None
-    """Side in pixels, 8 to 256, of the model that a new run chooses for your own images. `None`:
-    theirs, up to 128."""
+    """Image side in pixels, 8 to 256, of the model that a new run chooses for your own images.
+    `None`: the size of the images, up to 128."""
     start_from: Annotated[str | None, LOCAL] = None
-    """A checkpoint of the same model that all nodes start from (`--from`), with new optimisers and
-    iteration count."""
+    """A checkpoint of the same model that all nodes start from (`--from`). The optimizers and the
+    iteration count start afresh."""
     iterations: Annotated[int, SOME] = 3000
-    """Generator steps per node; with `fl.fraction`, if it is in every round."""
+    """Generator steps per node. With `fl.fraction`, only a worker that is chosen in every round
+    takes that many."""
     exchange_every: Annotated[int | None, SOME] = None
-    """Iterations between exchanges; `None`: by `exchange_epochs`, else 20 (`gossip-sites` 24,
-    `gossip-swap` 1, `gossip-feedback` 5)."""
+    """Iterations between exchanges. `None`: derived from `exchange_epochs`, or else 20 (24 for
+    `gossip-sites`, 1 for `gossip-swap`, 5 for `gossip-feedback`). New `gossip` runs of more than 20
+    nodes on built-in data default to 5.
+    """
     exchange_epochs: Annotated[float | None, POSITIVE] = None
-    """Passes over the shard between exchanges; excludes `exchange_every`."""
+    """Passes over a node's shard between exchanges. Set this or `exchange_every`, not both."""
     batch_size: Annotated[int | None, SOME] = None
-    """Images per step; `None`: by the model."""
+    """Images per training step; `None`: the model's default."""
     final: Literal["none", "agree", "average"] = "none"
-    """A last step by gossip: `agree` on the best networks, or `average` without training until all
-    are nearly equal."""
+    """An optional last step of gossip after training: the nodes `agree` on the best networks, or
+    `average` theirs until all are nearly equal. New `gossip-sites` runs default to `average`,
+    except under `node start`.
+    """
     seed: int = 0
-    """Decides every random draw."""
+    """The seed of all random numbers in the run."""
     device: Annotated[str, _DEVICE, LOCAL] = "auto"
     """Where to train: `auto`, `cpu`, `cuda`, or a GPU by its number, such as `cuda:1`."""
     keys: Annotated[str, LOCAL] = "auto"
-    """Folder of `p2pgan keys new`, to encrypt and authenticate daemons, or `none`. `auto`: the
-    run's folder `keys` if there is one; `up` makes it."""
+    """A folder made by `p2pgan keys new`, with which daemons encrypt and authenticate, or `none`.
+    `auto`: the run's `keys` folder if it exists; `p2pgan up` creates it."""
     defaults: Annotated[Literal["best", "plain"], LOCAL] = "best"
-    """`best`: a new run takes the best known values of the keys that are not set, as
-    `p2pgan config` shows them. `plain`: the listed defaults, those of 0.1.0."""
+    """`best`: a new run gets the best known values for the keys that you do not set, as `p2pgan
+    config` shows them. `plain`: it gets the defaults listed here, which are those of 0.1.0."""
     revision: Annotated[int, between(1, 3), LOCAL] = 3
-    """Leave it unset. Replays of 0.1.0 take 1: that version's `gossip-ind` draws, norm gate and
-    records. Runs stored with 2 keep their shorter last step and their way of reading images."""
+    """Selects the behavior of older versions for stored runs; leave it unset. Replays of 0.1.0 use
+    1, which restores that version's `gossip-ind` partners, norm check and records. Runs stored with
+    2 keep their shorter last step and their way of reading images.
+    """
     train: TrainConfig = TrainConfig()
     exchange: ExchangeConfig = ExchangeConfig()
     swap: SwapConfig = SwapConfig()
@@ -114,21 +128,20 @@ class RunConfig(Table, frozen=True, kw_only=True):
     attack: AttackConfig = AttackConfig()
 
     def _check(self) -> None:
-        check(self.data != "", "data", "the path of images, not an empty one", self.data)
-        names = "names that differ, none of them empty"
+        check(self.data != "", "data", "a non-empty path to images", self.data)
+        names = "distinct, non-empty class names"
         is_list = "" not in self.classes and len({*self.classes}) == len(self.classes)
         check(is_list, "classes", names, ", ".join(self.classes))
         if self.exchange_every is not None and self.exchange_epochs is not None:
             raise ConfigError(
-                expected="`exchange_every` or `exchange_epochs`",
-                got="both",
+                message="`exchange_every` and `exchange_epochs` cannot both be set",
                 at="exchange_every, exchange_epochs",
                 hint="give the period in iterations or in passes over the shard",
             )
 
     @property
     def scorer(self) -> str:
-        """The scorer's name, resolved."""
+        """The name of the scorer: `score.scorer`, or else the default for the data set."""
         return self.score.scorer or usual_scorer(self.dataset)
 
     @property
@@ -138,5 +151,5 @@ class RunConfig(Table, frozen=True, kw_only=True):
 
 
 def partition_of(dataset: object, partition: str) -> str:
-    """How a run's images are spread over its nodes; `partition` does not apply to sites."""
+    """Returns how images are split among the nodes. `partition` does not apply to sites."""
     return "by site" if str(dataset).partition(":")[0] in ("sites", "own") else partition

@@ -1,4 +1,4 @@
-"""Which scorer measures a run's generators.
+"""The scorers that measure a run's generators, and the names of their metrics.
 
 Nodes compare and add up features, so the choice follows from the shared configuration alone, never
 from what a machine has installed. The default for unknown images is `random`, which every machine
@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import Any, Final, Literal, NamedTuple
 
 TRAINED: Final = ("digits", "mnist", "cifar10")
-"""Data sets with a scorer of their own, which has their name."""
+"""Data sets that have a trained scorer of the same name."""
 
 INCEPTION: Final = "inception"
 
@@ -17,25 +17,25 @@ RANDOM: Final = "random"
 """An untrained network: for images that no scorer was trained on."""
 
 RESNET: Final = "resnet18"
-"""A small network trained on photographs, for the same images."""
+"""A small network pretrained on photographs: also for images without a trained scorer."""
 
 DINO: Final = "dinov2"
-"""A pretrained network that no discriminator uses: what a new run scores own images with."""
+"""A pretrained network that no discriminator uses. New runs score a user's images with it."""
 
 LOSS: Final = "loss"
 ACCURACY: Final = "loss and accuracy"
 
 OF_SINGLE: Final = (LOSS, ACCURACY)
-"""What a single network is scored by. In memory its loss is `fid`, and its accuracy `ms`."""
+"""The scorers of a single (non-GAN) network. Its loss is held in `fid`, its accuracy in `ms`."""
 
 WITHOUT_CLASSES: Final = (RANDOM, RESNET, DINO, LOSS)
-"""Scorers that sort images into no classes: MS is always 1, and says nothing."""
+"""Scorers that do not classify images, so that MS is always 1 and meaningless."""
 
 SCORERS: Final = (*TRAINED, INCEPTION, RANDOM, RESNET, DINO)
 
 
 def usual_scorer(dataset: str) -> str:
-    """The scorer of a data set when none is named: its own, or else `random`.
+    """Returns the default scorer of a data set: its trained one, or else `random`.
 
     Args:
         dataset: as in the configuration; a path in it does not matter.
@@ -45,7 +45,7 @@ def usual_scorer(dataset: str) -> str:
 
 
 def scorer_of(settings: Mapping[str, Any]) -> str:
-    """The scorer in the untrusted settings of a log; empty if they do not say."""
+    """Returns the scorer named in a log's untrusted settings, or "" if they name none."""
     score, dataset = settings.get("score"), settings.get("dataset")
     named = score.get("scorer") if isinstance(score, Mapping) else None
     if isinstance(named, str):
@@ -54,10 +54,10 @@ def scorer_of(settings: Mapping[str, Any]) -> str:
 
 
 class Metric(NamedTuple):
-    """A score as every view shows it."""
+    """The name, direction and number format with which all views show a score."""
 
     key: str
-    """Its field in records and summaries."""
+    """The name of the metric's field in records and summaries."""
     title: str
     direction: Literal["lower", "higher", ""] = ""
     """Which values are better."""
@@ -65,7 +65,7 @@ class Metric(NamedTuple):
 
     @property
     def better(self) -> str:
-        """Such as `lower is better`."""
+        """The direction in words, such as `lower is better`."""
         return self.direction and f"{self.direction} is better"
 
     @property
@@ -75,7 +75,7 @@ class Metric(NamedTuple):
 
 
 DISTANCE: Final = "distance"
-"""The scorer of stand-ins: a node's distance from the common optimum, in place of FID."""
+"""The scorer of stand-in models, which reports the distance to the optimum instead of FID."""
 
 _OF_GANS: Final = (Metric("fid", "FID", "lower"), Metric("ms", "MS", "higher"))
 _OF_SINGLE: Final = (
@@ -85,7 +85,7 @@ _OF_SINGLE: Final = (
 
 
 def metrics_of(scorer: str) -> dict[str, Metric]:
-    """Returns the scores that mean something with this scorer, by key."""
+    """Returns the metrics that are meaningful for this scorer, by key."""
     both = _OF_SINGLE if scorer in OF_SINGLE else _OF_GANS
     return {one.key: one for one in both[: 1 if scorer in (*WITHOUT_CLASSES, DISTANCE) else 2]}
 
@@ -96,19 +96,19 @@ def networks_of(scorer: str) -> dict[str, str]:
 
 
 def samples_of(scorer: str) -> str:
-    """Returns what a score is taken on."""
+    """Returns the word for the items that a score is computed on."""
     return "test examples" if scorer in OF_SINGLE else "samples"
 
 
 def titles_of(scorer: str) -> dict[str, str]:
-    """What people read for `fid` and `ms`."""
+    """Returns the display names of `fid` and `ms`."""
     return {one.key: one.title for one in (_OF_SINGLE if scorer in OF_SINGLE else _OF_GANS)}
 
 
 def worded(document: Any, scorer: str | None = None, *, back: bool = False) -> Any:
-    """A document with a single network's `fid` and `ms` under their real names, or `back`.
+    """Renames `fid` and `ms` to `loss` and `accuracy` in a document; `back` does the reverse.
 
-    By default the document names its `scorer`; one of a GAN stays as it is.
+    The scorer defaults to the document's `scorer` field. Documents of GAN runs are unchanged.
     """
     if scorer is None:
         scorer = document.get("scorer", "") if isinstance(document, dict) else ""

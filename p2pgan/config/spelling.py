@@ -1,4 +1,4 @@
-"""Values as they are typed into files, options and variables, read by the type of their key."""
+"""Parses values from files, options and environment variables by the type of their key."""
 
 import re
 import tomllib
@@ -15,7 +15,7 @@ from p2pgan.text.numbers import GROUPED, ambiguous, readings
 
 
 def toml_value(text: str) -> Any:
-    """The value as TOML reads it, or else the text itself."""
+    """Parses the text as a TOML value, or returns it unchanged if it is not valid TOML."""
     try:
         return tomllib.loads(f"value = {text}")["value"]
     except ValueError:
@@ -23,10 +23,10 @@ def toml_value(text: str) -> Any:
 
 
 def typed_value(key: str, text: str, at: str) -> Any:
-    """The value in `KEY=VALUE`: TOML, but a key of text takes `2024.10` as it is spelled.
+    """Parses the value of `KEY=VALUE` as TOML. For a string key, `2024.10` stays a string.
 
     Raises:
-        ConfigError: as `check_number`.
+        ConfigError: if a number is ambiguous; see `check_number`.
     """
     text = text.strip()
     check_number(key, text, at)
@@ -37,46 +37,48 @@ def typed_value(key: str, text: str, at: str) -> Any:
 
 
 def _listed(text: str, value: Any) -> Any:
-    """The value for a list of texts, in which `+1` and `1_0` keep their spelling."""
+    """Returns the value for a list of strings, in which `+1` and `1_0` keep their spelling."""
     if isinstance(value, list) and all(type(item) is int for item in value):
         return re.findall(r"[^][,\s]+", re.sub("#.*", "", text))
     return value if isinstance(value, str | list | dict) else text
 
 
 def variable_value(key: str, text: str) -> Any:
-    """The value of a variable, without the line end and the quotes that a `.env` file may leave."""
+    """Parses an environment variable, dropping the newline and quotes that `.env` files leave."""
     text = re.sub(r"""^(["'])(.*)\1$""", r"\2", text.strip())
     is_list = text.startswith("[") and _types().get(key) == {tuple}
     return _listed(text, toml_value(text)) if is_list else text
 
 
 def check_number(key: str, text: str, at: str) -> None:
-    """Refuses `1.000` for a whole number, and `1,000` and `0,5` for any.
+    """Rejects ambiguous numbers: `1.000` for an integer key, and `1,000` or `0,5` for any.
 
     Raises:
-        ConfigError: with the values that may be meant.
+        ConfigError: with the possible meanings as its hint.
     """
-    types, found = _types().get(key, set()), readings(text)
-    if not types & {int, float} or not found:
+    types, meanings = _types().get(key, set()), readings(text)
+    if not types & {int, float} or not meanings:
         return
     if GROUPED.fullmatch(text):
-        if float not in types or "." not in found or "." not in text:
+        if float not in types or "." not in meanings or "." not in text:
             raise ambiguous(ConfigError, text, at)
         if text.endswith("00") and key.endswith(("_s", "_mb", "_mbps")):
-            note(f"`{text}` is read as {found['.']:g}, not as {found[',']}", key)
+            note(f"`{text}` is read as {meanings['.']:g}, not as {meanings[',']}", key)
     elif "," in text:
-        hint = f"did you mean {min(found.values()):.15g}?"
+        hint = f"did you mean {min(meanings.values()):.15g}?"
         raise ConfigError(
             expected="a number with a decimal point", got=f"`{text}`", at=at, hint=hint
         )
 
 
 def fitted(tables: Mapping[str, Any], table: str = "") -> dict[str, Any]:
-    """Nested settings with whole numbers as text where text is due, such as a port or a node's id,
-    and `a,b` as a list where one is due.
+    """Converts nested settings to the types of their keys.
+
+    An integer becomes a string where the key takes one, such as a port or a node id, and `a,b`
+    becomes a list.
 
     Raises:
-        ConfigError: as `check_number`.
+        ConfigError: if a number is ambiguous; see `check_number`.
     """
     return {name: _fitted(f"{table}{name}", value) for name, value in tables.items()}
 
@@ -103,7 +105,7 @@ def _as_text(value: Any) -> Any:
 
 @cache
 def _types() -> dict[str, set[Any]]:
-    """The types that each key accepts, apart from `None`."""
+    """Returns the types that each key accepts, apart from `None`."""
     kinds = {
         key: get_args(one) if type(one) is UnionType else [one]
         for key, one, _ in declared(RunConfig)

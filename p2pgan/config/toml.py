@@ -1,4 +1,4 @@
-"""Configurations as TOML and single keys, what nodes share, and what stored runs keep."""
+"""Reads and writes configurations as TOML, and selects the settings that nodes share."""
 
 import re
 import tomllib
@@ -22,8 +22,10 @@ from p2pgan.user_code import OWN, identity, is_own
 
 
 def as_continued(tables: Mapping[str, Any]) -> dict[str, Any]:
-    """The settings by which a stored run goes on: MD-GAN keeps its number of batches, and a large
-    run its table of members."""
+    """Returns the settings with which a stored run resumes.
+
+    MD-GAN keeps its number of batches, and a large run keeps its full membership table.
+    """
     nodes, members = tables.get("nodes"), tables.get("membership")
     if isinstance(nodes, int) and nodes > TABLE_NODES_MAX and isinstance(members, Mapping):
         tables = {**tables, "membership": {"views": "table", **members}}
@@ -34,16 +36,16 @@ def as_continued(tables: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def as_replayed(tables: Mapping[str, Any]) -> dict[str, Any]:
-    """The settings by which a stored run is repeated: with the rules of its version."""
+    """Returns the settings that replay a stored run with the behavior of its version."""
     return {"revision": 1, **as_continued(tables)}
 
 
 RUN_TABLE = "run"
-"""Table of a `run.toml` that says which run it was; the rest is configuration."""
+"""The table of `run.toml` that identifies the run. The other tables are configuration."""
 
 
 def merge(*layers: Mapping[str, Any]) -> dict[str, Any]:
-    """Nested tables joined key by key; later layers win."""
+    """Merges nested tables key by key; later layers win."""
     merged: dict[str, Any] = {}
     for layer in layers:
         for key, value in layer.items():
@@ -56,13 +58,13 @@ def merge(*layers: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def nested(key: str, value: Any) -> dict[str, Any]:
-    """`train.loss` and a value as `{"train": {"loss": value}}`."""
+    """Turns a key such as `train.loss` and its value into `{"train": {"loss": value}}`."""
     first, _, rest = key.partition(".")
     return {first: nested(rest, value) if rest else value}
 
 
 def value_of(config: RunConfig, key: str) -> Any:
-    """The value of a key such as `train.loss`."""
+    """Returns the value of a key such as `train.loss`."""
     value: Any = config
     for name in key.split("."):
         value = getattr(value, name)
@@ -70,7 +72,7 @@ def value_of(config: RunConfig, key: str) -> Any:
 
 
 def config_from(tables: Mapping[str, Any], *, at: str) -> RunConfig:
-    """The configuration that nested tables describe; text is read as numbers where one is due.
+    """Builds a configuration from nested tables, converting strings to numbers where needed.
 
     Args:
         tables: keys and sub-tables as in TOML; values may be text (options, environment).
@@ -93,14 +95,17 @@ CODE_KEYS: Final = ("model", "algorithm", "train.loss", "robust.generator", "rob
 """The keys that take a user's code."""
 
 ADDED: Final = tuple(key for key, _, marks in declared(RunConfig) if LATER in marks)
-"""Keys that 0.1.0 does not have. They count where they are set, so that names and handshakes
-of other runs are those of that version."""
+"""Keys that 0.1.0 does not have. They are included only when set, so that other runs keep the names
+and handshakes of that version."""
 
 
 def common_settings(config: RunConfig) -> dict[str, Any]:
-    """What all nodes of a run have in common, as plain values by key. A data set counts by its name
-    alone: every machine has its own place for a folder. A user's code counts without its label, and
-    own networks as such alone: handshakes and checkpoints tell how they differ."""
+    """Returns the settings that all nodes of a run must share, as plain values by key.
+
+    The data set is included without its path, which differs between machines. User code is included
+    without its label. A user's model is only marked as such, because handshakes and checkpoints
+    report how two models differ.
+    """
     tables: dict[str, Any] = msgspec.to_builtins(config)
     tables["dataset"] = config.dataset.partition(":")[0]
     del tables["md"]["logarithm"]  # a worker gets two batches, however many are generated
@@ -112,14 +117,17 @@ def common_settings(config: RunConfig) -> dict[str, Any]:
 
 
 def told_settings(config: RunConfig) -> str:
-    """The TOML that newcomers receive. Version 0.1.0 refuses unknown keys, so later keys are sent
-    only where they matter."""
+    """Returns the TOML that a joining node receives.
+
+    Version 0.1.0 rejects unknown keys, so newer keys are sent only where they matter.
+    """
     tables = to_tables(without_places(config))
     _drop_unset(tables, config, ADDED)
     for key in ("defaults", "revision", "site"):
         del tables[key]
     tables.pop("start_from", None)
-    if config.algorithm != "gossip-sites":  # which no version without this key can join
+    # Versions without this key cannot join `gossip-sites` anyway.
+    if config.algorithm != "gossip-sites":
         tables["train"].pop("precision", None)
     tables["privacy"].pop("budget", None)
     if config.algorithm != "md-gan":
@@ -135,28 +143,30 @@ def _drop_unset(tables: dict[str, Any], config: RunConfig, keys: tuple[str, ...]
 
 
 def own_code(config: RunConfig) -> dict[str, str]:
-    """The own names of users' code in a configuration, by key."""
+    """Returns the names of the user's code in a configuration, by key."""
     names = {key: value_of(config, key) or "" for key in CODE_KEYS}
     return {key: name for key, name in names.items() if is_own(name)}
 
 
 def keys_without_code(tables: Mapping[str, Any]) -> list[str]:
-    """The keys of nested settings whose values are no code of a user's."""
+    """Returns the keys of nested settings, except those whose values name user code."""
     return [key for key, value in flat(tables).items() if not (key in CODE_KEYS and is_own(value))]
 
 
 def without_code(config: RunConfig) -> RunConfig:
-    """The configuration with defaults for a user's algorithm, rules and loss, on which neither
-    images nor scores depend."""
+    """Returns the configuration with the user's algorithm, rules and loss reset to the defaults.
+
+    Neither sampling nor scoring depends on them.
+    """
     keys = own_code(config).keys() - {"model"}
-    if "algorithm" in keys:  # a built-in rule may need the arrivals of the user's draw
+    if "algorithm" in keys:  # a built-in rule may only work with the user's algorithm
         keys |= {"robust.generator", "robust.discriminator"}
     usual = [nested(key, value_of(RunConfig(), key)) for key in keys]
     return config_from(merge(to_tables(config), *usual), at="the run's settings")
 
 
 def without_places(config: RunConfig) -> RunConfig:
-    """The configuration for other machines: private paths are cut to their last name."""
+    """Returns the configuration for other machines, with private paths cut to their last part."""
     if config.start_from is not None:
         config = msgspec.structs.replace(config, start_from=Path(config.start_from).name)
     if config.dataset != "own":
@@ -169,18 +179,18 @@ def without_places(config: RunConfig) -> RunConfig:
 
 
 def flat(tables: Mapping[str, Any]) -> dict[str, Any]:
-    """Values by key, those of tables with a dot: `seed`, `train.loss`."""
-    found: dict[str, Any] = {}
+    """Flattens nested tables to dotted keys, such as `seed` and `train.loss`."""
+    values: dict[str, Any] = {}
     for key, value in tables.items():
         if isinstance(value, Mapping):
-            found |= {f"{key}.{inner}": below for inner, below in flat(value).items()}
+            values |= {f"{key}.{inner}": below for inner, below in flat(value).items()}
         else:
-            found[key] = value
-    return found
+            values[key] = value
+    return values
 
 
 def keys() -> list[str]:
-    """Every key of the configuration, those of tables with a dot: `seed`, `train.loss`."""
+    """Returns every configuration key in dotted form, such as `seed` and `train.loss`."""
     return list(_keys())
 
 
@@ -190,13 +200,13 @@ def _keys() -> tuple[str, ...]:
 
 
 def unknown_key(key: str, at: str) -> ConfigError:
-    """The error for a key that does not exist, with the nearest that does."""
+    """Returns the error for an unknown key, with the nearest known key as its hint."""
     hint = nearest(key, keys()) or "`p2pgan config` lists every key"
-    return ConfigError(expected="a key of the configuration", got=f"`{key}`", at=at, hint=hint)
+    return ConfigError(expected="a known configuration key", got=f"`{key}`", at=at, hint=hint)
 
 
 def _explained(error: msgspec.ValidationError, tables: Mapping[str, Any], at: str) -> ConfigError:
-    """What msgspec found wrong, with the key in our own notation and the value that was there."""
+    """Converts a msgspec error to a `ConfigError` that names the dotted key and its value."""
     what, _, path = str(error).partition(" - at ")
     place = path.strip("`").removeprefix("$").removeprefix(".").partition("[")[0]
     unknown = re.fullmatch(r"Object contains unknown field `(.*)`", what)
@@ -214,10 +224,10 @@ _KINDS = {"int": "a whole number", "float": "a number", "str": "text", "bool": "
 
 
 def _field_type(key: str) -> str:
-    """The type of a key in words that `_KINDS` translates; choices are listed, `None` left out."""
+    """Describes the type of a key: its choices, or a name that `_KINDS` translates."""
     kind = next(kind for name, kind, _ in declared(RunConfig) if name == key)
     if get_origin(kind) is tuple:
-        return 'a list of texts, such as `["a", "b"]`'
+        return 'a list of strings, such as `["a", "b"]`'
     if get_origin(kind) is Literal:
         return "one of " + ", ".join(f"`{choice}`" for choice in get_args(kind))
     kinds = [k.__name__ for k in get_args(kind) or (kind,) if k is not NoneType]
@@ -231,7 +241,7 @@ def _value_at(tables: Any, key: str) -> Any:
 
 
 def read_tables(path: Path) -> dict[str, Any]:
-    """The tables of a TOML file.
+    """Reads the tables of a TOML file.
 
     Raises:
         ConfigError: if the file cannot be read or is not TOML.
@@ -240,42 +250,42 @@ def read_tables(path: Path) -> dict[str, Any]:
         return tables_of(decode(path.read_bytes(), str(path), ConfigError), str(path))
     except OSError as error:
         raise ConfigError(
-            expected="a readable TOML file", got=error.strerror or str(error), at=str(path)
+            message=f"cannot read the TOML file: {error.strerror or error}", at=str(path)
         ) from None
 
 
 def tables_of(text: str, at: str) -> dict[str, Any]:
-    """The tables of a TOML text.
+    """Parses TOML text into tables.
 
     Raises:
         ConfigError: if it is not TOML, or has `1.000` for a whole number.
     """
     try:
         tables = tomllib.loads(text)
-    except ValueError as error:  # of the syntax, or of a number with thousands of digits
-        found = re.search(r"at line ([0-9]+)", str(error))
-        line = text.split("\n")[int(found[1]) - 1 if found else -1].strip()[:80]
+    except ValueError as error:  # a syntax error, or a number with thousands of digits
+        match = re.search(r"at line ([0-9]+)", str(error))
+        line = text.split("\n")[int(match[1]) - 1 if match else -1].strip()[:80]
         got = f"{error} in `{line}`" if line else str(error)
-        raise ConfigError(expected="TOML", got=got, at=at, hint=syntax_hint(line)) from None
+        raise ConfigError(expected="valid TOML", got=got, at=at, hint=syntax_hint(line)) from None
     if re.search(r"[0-9]\.[0-9]{3}\b", text):
         _check_spellings(text, at)
     return tables
 
 
 def _check_spellings(text: str, at: str) -> None:
-    """Looks at floats as they are written, also in the grid of a recipe: `1.000` parses as 1."""
+    """Rejects ambiguous floats such as `1.000`, which parses as 1, also in a recipe's grid."""
     for path, value in flat(tomllib.loads(text, parse_float=str)).items():
         key = re.sub(r"^recipe\.grid\.(vary|variants\.[^.]+)\.", "", path)
         for spelled in value if isinstance(value, list) else [value]:
             if isinstance(spelled, str) and GROUPED.fullmatch(spelled):
                 name = re.escape(key.rpartition(".")[2])
-                found = re.search(rf"(?m)^[^#\n]*\b{name}\b.*{re.escape(spelled)}", text)
-                line = text.count("\n", 0, found.start()) + 1 if found else 0
+                match = re.search(rf"(?m)^[^#\n]*\b{name}\b.*{re.escape(spelled)}", text)
+                line = text.count("\n", 0, match.start()) + 1 if match else 0
                 check_number(key, spelled, f"{at}: line {line}: {key}" if line else f"{at}: {key}")
 
 
 def read_settings(path: Path) -> dict[str, Any]:
-    """The configuration tables of a file, without what a `run.toml` says of its run.
+    """Reads the configuration tables of a file, without the `[run]` table of a `run.toml`.
 
     Raises:
         ConfigError: if the file cannot be read or is not TOML.
@@ -283,18 +293,18 @@ def read_settings(path: Path) -> dict[str, Any]:
     tables = read_tables(path)
     if tables.pop(RUN_TABLE, None) is None:
         return tables
-    if str(tables.get("dataset")).startswith("folder:"):  # 0.1.0 has another split
+    if str(tables.get("dataset")).startswith("folder:"):  # 0.1.0 splits a folder differently
         tables.setdefault("revision", 2)
     return as_continued(tables)
 
 
 def to_toml(config: RunConfig, **extra: Any) -> str:
-    """The configuration as TOML, `None` fields left out, with further top-level tables after it."""
+    """Returns the configuration as TOML without `None` fields, followed by the `extra` tables."""
     return tomli_w.dumps(merge(to_tables(config), extra))
 
 
 def to_tables(config: RunConfig) -> dict[str, Any]:
-    """The configuration as nested tables, `None` fields left out, since TOML has none."""
+    """Returns the configuration as nested tables without `None` fields, which TOML lacks."""
     return _without_none(msgspec.to_builtins(config))
 
 

@@ -19,36 +19,40 @@ from p2pgan.config.values import (
 from p2pgan.errors import ConfigError
 
 TOGETHER = ("none", "folder", "name:SEPARATOR")
-"""Which images can be kept together."""
+"""The ways to group images that must stay in the same split."""
 
 
 class SiteConfig(Table, frozen=True, kw_only=True):
     """How your own images are read: `data`, `folder:PATH`, or a subfolder of `sites:PATH`."""
 
     together: str = "auto"
-    """Images, such as a patient's, never split between training and tests. `patient`: as tables,
-    names or scans say; `auto`: the same where they do, without privacy; `folder`: a subfolder of a
-    class; `name:SEPARATOR`: file names equal up to the separator, as in `name:_`; or `none`."""
+    """How to group images, such as one patient's, so that no group is split between the training
+    and test sets. `patient`: by the patient id in tables, file names or scans. `auto`: the same, if
+    there are such ids and privacy is off. `folder`: by the subfolders of each class.
+    `name:SEPARATOR`: by the file name up to the separator, as in `name:_`. `none`: no groups.
+    """
     labels: str | None = None
-    """A table of classes and patients (`--labels`). `None`: `metadata.csv`, `labels.csv` or
-    `dataset.json` among the images."""
+    """A table that gives each image's class and patient (`--labels`). `None`: a `metadata.csv`,
+    `labels.csv` or `dataset.json` among the images."""
     label_column: str | None = None
-    """The table's column of classes. `None`: the one with a usual name, such as `label`."""
+    """The column of `site.labels` that holds the class. `None`: one with a common name, such as
+    `label`."""
     patient_column: str | None = None
-    """The table's column of patients. `None`: the one with a usual name, such as `patient_id`."""
+    """The column of `site.labels` that holds the patient. `None`: one with a common name, such as
+    `patient_id`."""
     fit: Literal["crop", "pad"] = "crop"
-    """For images that are not square: `crop` takes the middle, and `pad` adds black."""
+    """How images are made square: `crop` keeps the center, and `pad` adds black borders."""
     keep_masks: bool = False
-    """Train on files that are named as masks and look like masks."""
+    """Also train on files that, by name and content, seem to be segmentation masks."""
     test_share: Annotated[float, INSIDE_ONE] = 0.1
-    """Share of images held out for scores."""
+    """Fraction of the images that is held out for scoring."""
     share_classes: bool = False
-    """Log class names and counts, for the log's readers to see, even of private images (`data`, or
-    differential privacy)."""
+    """Write class names and counts to the log even for private images (`data`, or differential
+    privacy). Everyone who may read the log then sees them."""
 
     @property
     def _names_groups(self) -> bool:
-        """Whether the user has said what a patient is, whom privacy then protects."""
+        """Whether the user chose a grouping, so that privacy protects whole groups."""
         return self.together not in ("none", "auto")
 
     def _check(self) -> None:
@@ -64,100 +68,107 @@ class PrivacyConfig(Table, frozen=True, kw_only=True):
     itself. With a GAN it needs `p2pgan[privacy]`."""
 
     noise: Annotated[float, AMOUNT] = 0.0
-    """σ: standard deviation of the noise on a batch's summed gradients, in units of `privacy.clip`.
-    More lowers ε; 0: off."""
+    """Noise multiplier σ: the standard deviation of the noise added to a batch's summed gradients,
+    in units of `privacy.clip`. More noise lowers ε; 0: off."""
     epsilon: Annotated[float | None, POSITIVE] = None
-    """The whole run's ε, instead of `noise`. Without a `model`, it chooses the best private one."""
+    """The target ε of the whole run; set this or `privacy.noise`. If `model` is unset, a new run
+    also chooses the best private model."""
     delta: Annotated[float, INSIDE_ONE] = 1e-5
-    """δ: probability that ε fails; keep it well below one over a shard's size."""
+    """The probability δ that the ε guarantee fails. Keep it well below 1 / shard size."""
     clip: Annotated[float, POSITIVE] = 1.0
-    """C: limit of one image's gradient norm (Euclidean, whole discriminator). Lower means less
-    noise, more distortion."""
+    """Clipping bound C on the Euclidean norm of one image's gradient, over the whole discriminator.
+    A lower bound adds less noise but distorts gradients more."""
     budget: Annotated[float | None, POSITIVE] = None
-    """The ε that a node never exceeds; by default that of the planned run. `--resume` needs a
-    larger one to extend a private run."""
+    """The ε that a node never exceeds; `None`: that of the planned run. To extend a private run
+    with `--resume`, set a larger budget."""
 
     def _check(self) -> None:
         if self.epsilon is not None and self.noise:
             raise ConfigError(
-                expected="`privacy.noise` or `privacy.epsilon`",
-                got="both",
+                message="`privacy.noise` and `privacy.epsilon` cannot both be set",
                 at="privacy.noise, privacy.epsilon",
-                hint="the one follows from the other",
+                hint="set one of them; the other is computed from it",
             )
 
     @property
     def is_on(self) -> bool:
-        """Whether anything is protected."""
+        """Whether differential privacy is on."""
         return self.noise > 0 or self.epsilon is not None
 
 
 IMAGES_MAX = 10_000
-"""Stored images per generator; a node may store those of a hundred."""
+"""Maximum number of stored images per generator. A node may store a hundred such sets."""
 
 
 class ReplayConfig(Table, frozen=True, kw_only=True):
-    """Generated images shown as real: the node's own as of the last exchange, or with
-    `gossip-samples` other nodes'."""
+    """Generated images that are shown to the discriminator as real. They are the node's own from
+    the last exchange or, with `gossip-samples`, those of other nodes."""
 
     share: Annotated[float | None, BELOW_ONE] = None
-    """Generated share of each real batch. `None`: 0; with `gossip-samples` each sender counts as
-    much as the own shard."""
+    """Fraction of each real batch that is replaced by generated images. `None`: 0, except that with
+    `gossip-samples` each sender counts as much as the node's own shard."""
     images: Annotated[int, between(1, IMAGES_MAX)] = 200
-    """Images kept per generator, and sent per exchange by `gossip-samples`, at a byte per value."""
+    """Number of images kept per generator. `gossip-samples` sends as many per exchange, at one byte
+    per value."""
     alone: Annotated[float, BELOW_ONE] = 0.25
-    """`gossip-samples`: share of iterations trained alone; then each node generates once and
-    forwards others' images. 0: new images at every exchange, none forwarded."""
+    """Fraction of the iterations that `gossip-samples` nodes train alone. Each node then generates
+    its images once, and forwards those of others. 0: nodes generate new images at every exchange
+    and forward none.
+    """
 
 
 SAMPLED_MAX = 1000
-"""Most images in one file of samples."""
+"""Maximum number of images in one file of samples."""
 
 
 class SamplesConfig(Table, frozen=True, kw_only=True):
-    """Images of fixed latents, equal on all nodes, saved as a PNG in `nodes/ID/samples/` at every
-    score."""
+    """Sample images, saved as a PNG in `nodes/ID/samples/` at every score. All nodes generate them
+    from the same fixed latents."""
 
     images: Annotated[int, between(0, SAMPLED_MAX)] = 8
     """Images per file; 0: none."""
     nodes: Annotated[int, COUNT] = 10
-    """Most nodes that save them, evenly spaced."""
+    """Maximum number of nodes that save samples; they are evenly spaced among all nodes. New runs
+    of all nodes default to 32."""
 
 
 RELATIVE = 0.8
-"""The usual `judges.relative`."""
+"""The default of `judges.relative` for every rule but `mean`."""
 
 
 class JudgesConfig(Table, frozen=True, kw_only=True):
     """How `md-gan` and `gossip-feedback` combine several discriminators."""
 
     rule: Literal["mean", "odds", "forgiver-first", "forgiving"] = "mean"
-    """`mean` of the losses. `odds`: their odds, weighted by shard size, sum to those of one
-    discriminator with all data (UA-GAN). `forgiver-first`: the one that finds an image most real
-    (F2U). `forgiving`: a mean that favors those (F2A). Except with `mean`, all judge one batch and
-    learn from another, ignoring `md.batches`."""
+    """`mean` averages the discriminators' losses. `odds` sums their odds, weighted by shard size,
+    which gives the odds of one discriminator trained on all data (UA-GAN). `forgiver-first` uses
+    the discriminator that rates an image most real (F2U). `forgiving` is a mean that favors such
+    discriminators (F2A). With every rule but `mean`, all discriminators judge one batch and learn
+    from another, and `md.batches` is ignored.
+    """
     sharpness: Annotated[float, AMOUNT] = 1.0
-    """λ of `forgiving`: 0 averages probabilities, large values approach `forgiver-first`."""
+    """The λ of `forgiving`: 0 averages probabilities, and large values approach
+    `forgiver-first`."""
     relative: Annotated[float | None, BELOW_ONE] = None
-    """Share of generated images taught as real, so that discriminators still rank generated ones.
-    `None`: 0.8, with `mean` 0."""
+    """Fraction of generated images that discriminators are trained to call real, so that they can
+    still rank generated images. `None`: 0.8, or 0 with the rule `mean`."""
     asked: Annotated[int, SOME] = 2
-    """`gossip-feedback`: most neighbors that also judge a node's images each iteration, with
-    proportional traffic."""
+    """Maximum number of neighbors that also judge a node's images in each iteration of
+    `gossip-feedback`. Traffic grows in proportion."""
     reminding: Annotated[float, AMOUNT] = 0.0
-    """Simulated `md-gan` with `coordinator.lose_every`: weight of a term that keeps images near
-    those made when a worker was last lost (TDGAN)."""
+    """Weight of a loss term that keeps generated images close to those from when a worker was last
+    lost (TDGAN). For simulated `md-gan` with `coordinator.lose_every`."""
 
     @property
     def generated_share(self) -> float:
-        """`relative`, resolved."""
+        """The value of `relative`, or its default for the rule."""
         if self.relative is not None:
             return self.relative
         return 0.0 if self.rule == "mean" else RELATIVE
 
 
 SAMPLES_MAX = 100_000
-"""Most images per generator and score; they are all in memory at once."""
+"""Maximum number of images per generator and score; they are all in memory at once."""
 
 _SAMPLES = between(2, SAMPLES_MAX)
 _SAMPLES_OR_NONE = Range(
@@ -166,102 +177,133 @@ _SAMPLES_OR_NONE = Range(
 
 
 class TrainConfig(Table, frozen=True, kw_only=True):
-    """Training between exchanges."""
+    """Local training between exchanges. New runs of most built-in GANs get a tuned loss, learning
+    rates and betas instead of the listed defaults; `p2pgan config` shows them."""
 
     loss: str = "nonsaturating"
-    """`minimax`, `nonsaturating`, `hinge`, `lsgan`, `wgan-gp`, `relativistic` (paired images, R1
-    and R2 penalties); with `--set` also your own, `FILE.py:NAME`."""
+    """The GAN loss: `minimax`, `nonsaturating`, `hinge`, `lsgan`, `wgan-gp` or `relativistic`
+    (paired images, with R1 and R2 penalties). With `--set` it may also be your own, `FILE.py:NAME`.
+    New runs default to `hinge` for most `mlp-` and all `projected-` models, and to `relativistic`
+    for `res-` models.
+    """
     discriminator_steps: Annotated[int, SOME] = 1
-    """L: discriminator steps per generator step."""
+    """Discriminator steps per generator step (L in the thesis)."""
     learning_rate: Annotated[float | None, POSITIVE, LATER] = None
-    """The step size of a single network, or of both of a GAN; `None`: by the model."""
+    """The learning rate of a single network, or of both networks of a GAN; `None`: the model's
+    default."""
     learning_rate_g: Annotated[float | None, POSITIVE] = None
-    """The generator's step size; `None`: `train.learning_rate`."""
+    """The generator's learning rate; `None`: `train.learning_rate`. If both are unset, new runs of
+    most built-in GANs get a tuned rate."""
     learning_rate_d: Annotated[float | None, POSITIVE] = None
-    """The discriminator's step size; `None`: `train.learning_rate`."""
+    """The discriminator's learning rate; `None`: `train.learning_rate`. If both are unset, new runs
+    of most built-in GANs get a tuned rate."""
     optimizer: Annotated[Literal["adam", "sgd"], LATER] = "adam"
-    """`adam`, or `sgd`: plain steps along the gradient, without moments."""
+    """`adam`, or `sgd` for plain gradient descent without momentum."""
     beta1: Annotated[float, BELOW_ONE] = 0.5
-    """Adam's first-moment decay; GANs want less than 0.9."""
+    """Adam's first-moment decay; GANs need less than 0.9. New runs default to 0 for most built-in
+    GANs, and to 0.9 for a single network."""
     beta2: Annotated[float, BELOW_ONE] = 0.999
-    """Adam's second-moment decay."""
+    """Adam's second-moment decay. New runs of most built-in GANs default to 0.99."""
     gradient_penalty: Annotated[float, AMOUNT] = 10.0
-    """Penalty weight of `wgan-gp`, and γ of `relativistic`."""
+    """Weight of the gradient penalty of `wgan-gp`, and γ of `relativistic`. New `relativistic` runs
+    of a built-in GAN default to 0.1 up to 28 x 28 pixels, and more for larger images."""
     init: Literal["he", "glorot"] = "he"
-    """Initial weights: `he` (2015, leaky-ReLU gain) or `glorot` (2010)."""
+    """Weight initialization: `he` (2015, leaky-ReLU gain) or `glorot` (2010)."""
     conditional: bool = False
-    """ACGAN: labels enter the latent, and the discriminator also classifies."""
+    """Train a class-conditional GAN (ACGAN): the label is part of the latent, and the discriminator
+    also classifies. New runs turn it on for built-in data if every discriminator sees all classes,
+    and for `projected-` models if the images have classes.
+    """
     ema: Annotated[float, BELOW_ONE] = 0.0
-    """Decay per iteration of a local running mean of the generator, scored and sampled in its
-    place; it follows exchanges gradually. 0.999 spans about 1,000 iterations; 0: off."""
+    """Decay per iteration of a local moving average of the generator, which is scored and sampled
+    in its place and follows exchanges gradually. 0.999 spans about 1,000 iterations; 0: off. New
+    runs of a built-in GAN default to 0.997, except with an averaging coordinator.
+    """
     tracking: bool = False
-    """Gradient tracking: nodes correct their steps by the others' movement. Doubles traffic, but
-    differing shards need far fewer exchanges."""
+    """Gradient tracking: each node corrects its steps by the other nodes' updates. It doubles the
+    traffic, but nodes with different data need far fewer exchanges."""
     proximal: Annotated[float, BELOW_ONE] = 0.0
-    """FedProx: share of the way back to the last exchange that both networks are pulled each
-    iteration. Nodes stay closer and learn more slowly."""
+    """FedProx: each iteration pulls both networks this fraction of the way back to their weights at
+    the last exchange. Nodes stay closer together and learn more slowly."""
     augment: Annotated[bool, LATER] = False
-    """ADA, for small shards: flip, translate and change the brightness of the discriminator's
-    inputs, more as it overfits. Generated images stay plain."""
+    """Adaptive discriminator augmentation (ADA), for small shards: flip, shift and change the
+    brightness of the discriminator's inputs, more often as it overfits. The generator's output is
+    not augmented.
+    """
     projection: Annotated[bool, LATER] = False
-    """With `conditional`: judge an image within its class instead of classifying it; images vary
-    more. For built-in models and losses without gradient penalty."""
+    """With `train.conditional`, use a projection discriminator, which judges an image given its
+    class instead of classifying it. The images then vary more. It needs a built-in model and a loss
+    without gradient penalty. New conditional runs on built-in data turn it on.
+    """
     precision: Annotated[Literal["float32", "bfloat16"], LATER] = "float32"
-    """The arithmetic of products and convolutions; weights stay float32. `bfloat16` applies where
-    the hardware has it, and float32 elsewhere. Nodes may differ in it."""
+    """Precision of matrix products and convolutions; weights stay float32. `bfloat16` falls back to
+    float32 on hardware without it, and nodes may differ in this key. New runs of built-in
+    convolutional GANs default to `bfloat16`.
+    """
 
 
 class ScoreConfig(Table, frozen=True, kw_only=True):
     """When and how generators are scored."""
 
     every: Annotated[int | None, COUNT] = None
-    """Rounds between scores; 0: only at the end; `None`: by `score.times`."""
+    """Rounds between scores; 0: only at the end; `None`: derived from `score.times`."""
     times: Annotated[int, SOME] = 10
-    """Approximate number of scores per run."""
+    """Approximate number of scores per run. New GAN runs on your own images over 16 pixels default
+    to 4, unless they stop early."""
     samples: Annotated[int, _SAMPLES] = 500
-    """Generated images per score (thesis: 500). Compare FIDs of equal sizes only. Of a single
-    network, the most test examples; a new run takes 10,000."""
+    """Generated images per score (500 in the thesis). FIDs are comparable only at equal sample
+    sizes. For a single network, the maximum number of test examples. New runs default to 10,000 for
+    a single network, and to 256 for your own images over 16 pixels.
+    """
     scorer: str | None = None
-    """The feature network. `None`: the data set's classifier, or else `random`, which is untrained
-    and shows only large differences. A new run on your own images takes `dinov2`. It and `resnet18`
-    are downloaded once from huggingface.co; `inception` needs the extra of its name."""
+    """The network whose features are scored. `None`: the data set's classifier, or else `random`,
+    which is untrained and shows only large differences. New runs on your own images over 16 pixels
+    default to `dinov2`. `dinov2` and `resnet18` are downloaded once from huggingface.co;
+    `inception` needs `p2pgan[inception]`.
+    """
     all_sites: Annotated[bool, LATER] = False
-    """Do not reward a generator for forgetting other sites. A simulation scores it against the test
-    images of all sites; a daemon scores the images that it makes for its own site, and keeps the
-    best by the shared score if there is one."""
+    """Score so that a generator gains nothing by forgetting other sites. A simulation scores it
+    against the test images of all sites. A daemon scores the images that it generates for its own
+    site, and picks the best checkpoint by the shared score if there is one. New GAN runs on your
+    own images turn it on.
+    """
     final_samples: Annotated[int, _SAMPLES_OR_NONE] = 0
-    """Images per generator for the final quality (FID, MS, precision, recall, classes, nearest
-    training images); 0: off."""
+    """Images per generator for the final quality metrics (FID, MS, precision, recall, classes,
+    nearest training images); 0: off."""
     final_nodes: Annotated[int, SOME] = 10
-    """Most nodes whose final quality is measured, evenly spaced."""
+    """Maximum number of nodes whose final quality is measured, evenly spaced among all nodes."""
     shared: bool = True
-    """Add up masked statistics of own test images, to score against those of all nodes. A node
-    needs twice as many test images as the scorer has features."""
+    """Score against the test images of all nodes, by summing masked statistics of each node's own
+    test images. A node needs twice as many test images as the scorer has features."""
     discriminators: bool = False
     """Test discriminators on each class at every score, for `p2pgan logs discriminators`."""
     patience: Annotated[int, COUNT, LATER] = 0
-    """Stop after this many scores in a row without a new lowest FID; 0: never. Lockstep takes the
-    nodes' mean, a daemon its own; in virtual time only coordinators stop early."""
+    """Stop after this many scores in a row without a new lowest FID; 0: never. Lockstep simulations
+    use the nodes' mean FID, and a daemon uses its own. In virtual time, only coordinators stop
+    early.
+    """
 
 
 class EngineConfig(Table, frozen=True, kw_only=True):
-    """Use of the machine. It changes only rounding, which long training amplifies like another
-    seed; equal threads, blocks and processes repeat a run exactly."""
+    """How a run uses the machine. These keys change only rounding, but over a long run that acts
+    like another seed. The same threads, blocks and processes repeat a run exactly."""
 
     threads: Annotated[int | None, SOME] = None
-    """Processors of a simulation; `None`: all that it may use. Daemons: `daemon.threads`."""
+    """CPU threads of a simulation; `None`: all available. Daemons use `daemon.threads`."""
     block_nodes: Annotated[int | None, SOME] = None
-    """Nodes trained in one computation; `None`: as many as fit the cache."""
+    """Number of nodes trained in one batched computation; `None`: as many as fit the cache."""
     precision: Literal["float32", "tf32"] = "float32"
-    """On GPUs only, `tf32` rounds factors to 10 bits and should be several times faster (not
-    measured)."""
+    """On GPUs, `tf32` rounds the inputs of products to 10 bits and should be several times faster
+    (not measured)."""
     checkpoint_every: Annotated[int, COUNT] = 0
-    """Rounds between a simulation's checkpoints; 0: by time alone. Daemons:
+    """Rounds between a simulation's checkpoints; 0: only `engine.checkpoint_s` applies. Daemons use
     `daemon.checkpoint_every`."""
     checkpoint_s: Annotated[float, AMOUNT, LATER] = 60.0
     """Seconds between the checkpoints of a resumable simulation, or more if saving would take over
     5 % of the time; 0: never."""
     resumable: Annotated[bool, LATER] = True
-    """Save `state.zip` in lockstep, for `--resume`; about three times the size of all networks."""
+    """Save `state.zip` in lockstep simulations, so that `--resume` works. It is about three times
+    the size of all networks."""
     rank_timeout_s: Annotated[float, DAY] = 300.0
-    """Wait for a slow process of a simulation before giving up; an ended one is noticed at once."""
+    """Seconds to wait for a slow process of a simulation before giving up. A process that has
+    exited is noticed at once."""

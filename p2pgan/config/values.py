@@ -11,7 +11,7 @@ from p2pgan.errors import ConfigError
 
 
 class Range(NamedTuple):
-    """The values that a setting accepts, in words and as a test."""
+    """The values that a setting accepts: a description for errors, and a predicate."""
 
     expected: str
     holds: Callable[[Any], bool]
@@ -31,10 +31,10 @@ COUNT: Final = at_least(0)
 SOME: Final = at_least(1)
 POSITIVE: Final = Range("a number above 0", lambda value: 0 < value < math.inf)
 AMOUNT: Final = Range("a number of at least 0", lambda value: 0 <= value < math.inf)
-CHANCE: Final = Range("a share in [0, 1]", lambda value: 0 <= value <= 1)
-BELOW_ONE: Final = Range("a share in [0, 1)", lambda value: 0 <= value < 1)
-UP_TO_ONE: Final = Range("a share in (0, 1]", lambda value: 0 < value <= 1)
-INSIDE_ONE: Final = Range("a share in (0, 1)", lambda value: 0 < value < 1)
+CHANCE: Final = Range("a number in [0, 1]", lambda value: 0 <= value <= 1)
+BELOW_ONE: Final = Range("a number in [0, 1)", lambda value: 0 <= value < 1)
+UP_TO_ONE: Final = Range("a number in (0, 1]", lambda value: 0 < value <= 1)
+INSIDE_ONE: Final = Range("a number in (0, 1)", lambda value: 0 < value < 1)
 DAY: Final = Range("more than 0 and at most 86400 seconds", lambda value: 0 < value <= 86_400)
 
 LOCAL: Final = "local"
@@ -47,7 +47,7 @@ _PREFIXES: Final = {"run": "", "federated": "fl.", "split": "md."}
 
 
 class Table(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A table of settings. However it is built, it refuses a value outside its field's range."""
+    """A table of settings that checks each field against its range whenever it is built."""
 
     def __post_init__(self) -> None:
         for name, key, allowed in _ranges(type(self)):
@@ -56,7 +56,7 @@ class Table(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         self._check()
 
     def _check(self) -> None:
-        """Checks texts, and values that depend on each other."""
+        """Checks string formats and values that depend on each other. Subclasses override it."""
 
 
 def declared(table: type[Table]) -> Iterator[tuple[str, Any, tuple[Any, ...]]]:
@@ -83,11 +83,7 @@ def _ranges(table: type[Table]) -> list[tuple[str, str, Range]]:
 
 
 def check(ok: bool, field: str, expected: str, value: object) -> None:
-    """Refuses the `value` of the key `field` unless `ok`.
-
-    Raises:
-        ConfigError: if it is not.
-    """
+    """Raises a `ConfigError` about the `value` of the key `field` unless `ok` is true."""
     if not ok:
         if isinstance(value, float) and not math.isfinite(value):
             expected += ", and a finite number"
@@ -95,5 +91,5 @@ def check(ok: bool, field: str, expected: str, value: object) -> None:
 
 
 def check_least(field: str, value: int, least: int) -> None:
-    """Refuses whole numbers below `least`; raises as `check`."""
+    """Raises a `ConfigError` if the value of the key `field` is below `least`."""
     check(value >= least, field, at_least(least).expected, value)

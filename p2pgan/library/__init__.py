@@ -1,1 +1,1 @@
-"""What `import p2pgan` offers, and the composition that the command line shares with it."""
+"""The Python API of p2pgan, and the set-up code that the command line shares with it."""

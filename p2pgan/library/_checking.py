@@ -1,4 +1,4 @@
-"""`p2pgan data check`: what a new run would make of the images at a path."""
+"""`p2pgan data check`: reports how a new run would read the images at a path."""
 
 from collections import Counter
 from dataclasses import replace
@@ -28,7 +28,7 @@ def checked(sources: Sources, path: Path, sheet: Path, say: Say) -> dict[str, An
     """Reads the images, draws some of each class, and returns the counts and all remarks.
 
     Raises:
-        P2PGanError: for what would stop a run on these images.
+        P2PGanError: for any problem that would stop a run on these images.
     """
     config, remarks = sources.with_sites([path]).config(), list[str]()
     best = best_settings(config, flat(sources.given()), "all nodes", data_dir())
@@ -77,7 +77,7 @@ def _draw(own: OwnImages, sheet: Path) -> None:
 
 
 def report_lines(report: dict[str, Any]) -> list[str]:
-    """Returns the counts as a table, and what the model sees."""
+    """Returns a table of the image counts, and the image format that the model gets."""
     sizes, (channels, height, width) = report["images_by_patient"], report["shape"]
     header = ["training", "tests", *["patients in training", "patients in tests"] * bool(sizes)]
     rows = [*report["classes"].items(), ("all", report["all"])]
@@ -88,6 +88,6 @@ def report_lines(report: dict[str, Any]) -> list[str]:
         lines.append("  ".join([name.ljust(side), *cells]))
     if sizes:
         lines.append(f"images per patient: {sizes[0]} to {sizes[-1]}, median {median_low(sizes)}")
-    kind = f"{width} x {height} {'grey' if channels == 1 else 'colour'} images"
+    kind = f"{width} x {height} {'gray' if channels == 1 else 'color'} images"
     lines.append(f"the model sees {kind}{' and their classes' * report['uses_classes']}")
     return [*lines, f"contact sheet: {report['contact_sheet']}  (shows real images)"]

@@ -1,4 +1,4 @@
-"""Arguments of a call in Python: objects become names and plain values."""
+"""Converts the arguments of Python calls to the names and plain values of a configuration."""
 
 import inspect
 import os
@@ -27,7 +27,7 @@ Function = TypeVar("Function", bound=Callable[..., object])
 
 
 def with_settings(function: Function) -> Function:
-    """Spells `**settings` out in a signature, for notebooks, whose completion knows no `Unpack`."""
+    """Lists the keys of `**settings` in the signature, as notebooks cannot complete `Unpack`."""
     signature = inspect.signature(function)
     *named, _ = signature.parameters.values()
     more = [
@@ -43,25 +43,27 @@ class Arguments(NamedTuple):
 
     sources: Sources
     images: MemoryImages | None
-    """Images in memory; the name that the settings give them is valid while this reference
-    lives."""
+    """Images given in memory. The settings refer to them by a name that is valid only while this
+    reference exists."""
 
     def warn_of_fitting(self, config: RunConfig) -> None:
         """Warns if the images must be resized for the model."""
         shape = picture_shape(model(config.model or "").image_shape)
         if self.images is not None and (others := self.images.shapes - {shape}):
-            warn(f"images of {min(others)} are cut and resized to {shape}, for `{config.model}`")
+            warn(
+                f"images of {min(others)} are cropped and resized to {shape}, for `{config.model}`"
+            )
 
 
 def read_arguments(
     settings: Mapping[str, Any], config: PathLike | None, *, is_own: bool = False
 ) -> Arguments:
-    """The sources that keyword arguments stand for.
+    """Converts keyword arguments to sources of settings and images in memory.
 
     Args:
-        settings: by the configuration's names; `None` is as good as left out.
-        config: a TOML file with more.
-        is_own: whether `data` is that of one daemon.
+        settings: values by configuration key; `None` counts as not given.
+        config: a TOML file with more settings.
+        is_own: whether `data` belongs to one daemon rather than to all nodes.
     Raises:
         P2PGanError: for settings, code, images or a graph that cannot be used.
     """
@@ -73,7 +75,7 @@ def read_arguments(
         raise ConfigError(expected="a name", got=got, at="dataset", hint="pass images as `data`")
     if data is not None:
         if "dataset" in tables and not (is_own and tables["dataset"] == "own"):
-            raise ConfigError(expected="`data` or `dataset`", got="both", at="arguments")
+            raise ConfigError(message="pass either `data` or `dataset`, not both", at="arguments")
         name = admit("model", tables.get("model"))
         name, named, images = _with_data(name, data, is_own=is_own)
         tables |= {} if name is None else {"model": name}
@@ -85,8 +87,11 @@ def read_arguments(
 def _with_data(
     name: Any, data: object, *, is_own: bool
 ) -> tuple[Any, dict[str, str], MemoryImages | None]:
-    """Returns the model's name, and what `settings_of` does. A GAN whose generator has no bounds is
-    trained on data that are no images too, as a `Task`."""
+    """Returns the model's name, followed by the results of `settings_of`.
+
+    If the data are not images and the user's generator has unbounded output, the GAN is trained on
+    them as a `Task`.
+    """
     if task_of(name) == "own" and is_streamed(data):
         return name, *streamed(data, model(name), is_own=is_own)
     is_split = isinstance(data, tuple) and len(data) == 4
@@ -97,13 +102,13 @@ def _with_data(
         others = model(name).others if is_users(name) and is_streamed(data) else ()
         for other in (register() for register in others):
             if task_of(other) == "own":
-                warn(f"the data are trained on as they are, since they are no images: {error}")
+                warn(f"the data are trained on as they are, since they are not images: {error}")
                 return _with_data(other, data, is_own=is_own)
         raise
 
 
 def plain(key: str, value: Any) -> Any:
-    """Paths, NumPy's values and graphs as a file of settings has them; code stays as it is."""
+    """Converts paths, NumPy values and graphs to TOML values. Code is returned unchanged."""
     if isinstance(value, os.PathLike):
         return str(absolute(value))
     if key == "overlay" and not isinstance(value, str):
@@ -119,6 +124,6 @@ def _overlay_name(graph: object) -> str:
     overlay = overlay_of_graph(graph)
     try:
         return keep(overlay)
-    except (OSError, OverlayError):  # a cache that cannot be written stops no run
+    except (OSError, OverlayError):  # an unwritable cache must not stop the run
         files.write(overlay, path := temporary("graph.json"))
         return str(path)

@@ -1,4 +1,4 @@
-"""`p2pgan audit`: what a data-protection officer needs to know before a generator is released."""
+"""`p2pgan audit`: a privacy report to read before a generator is released."""
 
 import base64
 from collections import Counter
@@ -52,7 +52,7 @@ _VERDICTS: Final = {
 
 
 def audit(evaluation: Evaluation, out: Path, *, shows_real: bool = False) -> dict[str, Any]:
-    """Writes the page and its JSON, keeps the verdict for exports, and returns the document.
+    """Writes the report as HTML and JSON, stores the verdict for exports, and returns the data.
 
     Raises:
         P2PGanError: if the site's images are not here, or a file cannot be written.
@@ -145,9 +145,8 @@ def _what_left(run: Run, node: str) -> list[dict[str, Any]]:
     """Returns the bytes that a node has sent, by receiver and kind, with the receiver's key."""
     sent, nets = Counter[tuple[str, str]](), {net for group in _groups(run) for net in group}
     logged, counted = Counter[str](), Counter[str]()
-    senders = (
-        {*run.overlay.nodes} - {node} if node == COORDINATOR else {node}
-    )  # they have the images
+    # The coordinator has no images, so its audit covers what the workers sent.
+    senders = {*run.overlay.nodes} - {node} if node == COORDINATOR else {node}
     for record in records_of(run.directory):
         body = record.body
         if record.node in senders and isinstance(body, schema.VectorSent):
@@ -160,7 +159,7 @@ def _what_left(run: Run, node: str) -> list[dict[str, Any]]:
             counted.update(
                 {kind: tally.payload_bytes or tally.bytes or 0 for kind, tally in body.sent.items()}
             )
-    for kind, size in (counted - logged).items():  # what has no record of its own
+    for kind, size in (counted - logged).items():  # traffic without `VectorSent` records
         kind, _, peer = kind.partition(" to ")
         what = _IN_WORDS.get(kind, f"messages of the kind `{kind}`")
         if kind in ("study", "mix", "update", "move", "swap", "pair", "answer", "mass"):
@@ -182,7 +181,7 @@ def _groups(run: Run) -> tuple[tuple[str, ...], ...]:
 
 
 def _keys(run: Run, node: str, peers: set[str]) -> dict[str, str]:
-    """Returns the public CURVE keys of peers in hexadecimal, as far as this machine has them."""
+    """Returns the peers' public CURVE keys in hexadecimal, for those known on this machine."""
     if run.study is not None:
         admitted = StudyFolder(run.directory.path).members().admitted
         return {name: one.curve.hex() for name, one in admitted.items()}

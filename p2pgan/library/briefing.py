@@ -1,4 +1,4 @@
-"""What a run on a user's own images says before it trains: images, model, time and traffic."""
+"""The briefing before a run on a user's own images: images, model, time and traffic."""
 
 import time
 from collections import Counter
@@ -17,24 +17,24 @@ from p2pgan.run.traffic_formulas import communication
 from p2pgan.text.wording import bytes_text, count_text, printable
 
 _TRIAL_S: Final = 0.4
-"""Processor time for which a node trains to measure its speed."""
+"""CPU seconds for which a node trains to measure its speed."""
 
 _LISTED_CLASSES: Final = 10
 
 
 class Forecast(NamedTuple):
-    """A prepared run, and the seconds by the clock that an iteration of all its nodes takes."""
+    """A prepared run, and the estimated wall-clock seconds for one iteration of all nodes."""
 
     experiment: Experiment
     iteration_s: float
 
     @classmethod
     def of(cls, experiment: Experiment, *, is_one_node: bool = False) -> "Forecast":
-        """Measures the speed on networks that are thrown away."""
+        """Measures the training speed on temporary networks."""
         if is_mixture(experiment.model.name):
             return cls(experiment, 0.1 * len(experiment.nodes))
         cohort = experiment.cohort([next(iter(experiment.shards))], threads=1)
-        if experiment.model.sites:  # its warm-up is cheaper than the iterations after it
+        if experiment.model.sites:  # skip the warm-up, which is cheaper than later iterations
             cohort.vectors["D"][:, experiment.model.discriminator.parameters] = 1
         cohort.train(1)
         count, start_s = 0, time.thread_time()
@@ -47,18 +47,18 @@ class Forecast(NamedTuple):
         return cls(experiment, spent_s / count * nodes / min(nodes, threads))
 
     def lines(self, iterations: int | None = None) -> list[str]:
-        """The model, and the time and traffic of so many iterations (default: the whole run)."""
+        """Describes the model, and the time and traffic of `iterations` (default: all)."""
         experiment, config = self.experiment, self.experiment.config
         iterations = iterations or config.iterations
         total_s, shape = iterations * self.iteration_s, experiment.model.image_shape
         size = " x ".join(map(str, shape[1:]))
-        kind = f" for {size} {'grey' if shape[0] == 1 else 'colour'} images" * (len(shape) == 3)
+        kind = f" for {size} {'gray' if shape[0] == 1 else 'color'} images" * (len(shape) == 3)
         kind *= experiment.model.step != "own" or experiment.model.objective is None
         nodes = count_text(len(experiment.nodes), "node")
         lines = [f"model: {config.model}{kind}, trained by {config.algorithm} on {nodes}"]
         if config.train.conditional and is_site_model(config.model):
             lines.append(
-                f"classes: {len(experiment.class_names)}, whose names exports will hold; "
+                f"classes: {len(experiment.class_names)} (exports will include their names); "
                 "`--set train.conditional=false` trains without them"
             )
         expected = f"expected: about {left_text(total_s)} for {count_text(iterations, 'iteration')}"
@@ -73,13 +73,13 @@ class Forecast(NamedTuple):
 
 
 def survey_run(config: RunConfig, say: Say) -> Forecast:
-    """Reads the images of all nodes, says what they are, and measures the speed.
+    """Reads the images of all nodes, reports their counts, and measures the training speed.
 
     Raises:
         P2PGanError: if the run cannot be prepared.
     """
     experiment = prepare_all(config, data_dir(), say)
-    if not has_own(config):  # sites have each said it already
+    if not has_own(config):  # each site has already reported its own counts
         data, names = experiment.dataset, experiment.own_classes or experiment.dataset.class_names
         counts = Counter([*data.labels.tolist(), *data.test_labels.tolist()])
         listed = [f"`{name}` {counts[place]:,}" for place, name in enumerate(names)]
@@ -93,7 +93,7 @@ def survey_run(config: RunConfig, say: Say) -> Forecast:
 
 
 def brief(config: RunConfig, say: Say) -> None:
-    """Says what a new run of all nodes will do, unless it trains on a built-in data set."""
+    """Describes a new run before it starts. On built-in data, only a privacy notice is shown."""
     if config.virtual.train == "networks" and not is_built_in(config):
         for line in survey_run(config, lambda line: say(printable(line))).lines():
             say(line)

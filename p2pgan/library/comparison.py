@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
 
 class Comparison:
-    """What `compare` returns. Printed, or as the value of a cell, it is a table of FIDs."""
+    """The result of `compare`. It prints, and shows in a notebook, as a table of FIDs."""
 
     def __init__(
         self, path: Path, results: Results, images: MemoryImages | None, *, interrupted: bool
@@ -44,7 +44,7 @@ class Comparison:
         self.path = path
         """The directory, with tables, figures and runs."""
         self.interrupted = interrupted
-        """Whether Ctrl-C has left runs out; the same call with `out=path` goes on."""
+        """Whether Ctrl-C stopped the comparison early. The same call with `out=path` resumes it."""
         self.failed: dict[str, Path] = {}
         """The log of each run whose job has failed; the same call trains them again."""
         self.figures = {file.stem: file for file in results.paths if file.suffix == ".png"}
@@ -52,20 +52,21 @@ class Comparison:
         self._directory = ComparisonDirectory(path)
         self._overview, self._images = results.overview, images
         self._runs: dict[str, Run] = {}
-        with suppress(P2PGanError):  # a damaged run is an error once it is asked for
-            self._runs = self.runs  # now: later modules of the same structure take their name
+        with suppress(P2PGanError):  # a damaged run raises only when it is accessed
+            # Open them now, before modules of the same structure replace their models.
+            self._runs = self.runs
 
     @property
     def scores(self) -> list[dict[str, Any]]:
-        """A row for each run, with the columns of `table.csv`, as `pandas.DataFrame` takes them."""
-        found = read(self._directory)
+        """One row per run, with the columns of `table.csv`, ready for `pandas.DataFrame`."""
+        table = read(self._directory)
         return [
             {"run": row.cell.run, "algorithm": row.cell.name}
             | {"nodes": row.cell.nodes, "seed": row.cell.seed}
-            | {key: row.cell.vary.get(key) for key in found.manifest.vary}
+            | {key: row.cell.vary.get(key) for key in table.manifest.vary}
             | {"state": row.state}
-            | {found.column(name): row.figures.get(name) for name in found.figures}
-            for row in found.rows
+            | {table.column(name): row.figures.get(name) for name in table.figures}
+            for row in table.rows
         ]
 
     @property
@@ -79,7 +80,7 @@ class Comparison:
         }
 
     def plot(self, name: str | None = None) -> "Figure":
-        """One of `figures`; the first, the score curves, if none is named."""
+        """Returns one of `figures` by name; by default the first, which has the score curves."""
         from p2pgan.library.figures import file_figure
 
         name = name or next(iter(self.figures), "scores")
@@ -116,7 +117,7 @@ def compare(
 ) -> Comparison:
     """Trains a grid of runs and makes tables and figures of them, as `p2pgan compare` does.
 
-    Runs that lie in `out` are not trained again, so the same call goes on after an interrupt.
+    Finished runs in `out` are not trained again, so the same call resumes after an interrupt.
 
     >>> import p2pgan
     >>> found = p2pgan.compare(
@@ -126,15 +127,16 @@ def compare(
     ['fl-gan', 'gossip']
 
     Args:
-        recipe: named settings and axes, or a file of them, which all others refine.
+        recipe: the name or file of a recipe, whose settings and axes other arguments override.
         algorithms: names, your own, or variants of the recipe.
         nodes: one number of nodes, or several.
-        seeds: how many, from `seed` upwards; or each of them.
+        seeds: the number of seeds, counted up from `seed`, or a list of seeds.
         vary: more axes, such as `{"train.loss": ["hinge", "lsgan"]}`.
-        out: the directory, new or to be continued. Left out: one that is removed when Python ends.
+        out: a new directory, or one to resume. By default, a temporary one that is removed when
+            Python exits.
         cluster: train each run as a job, on `slurm` or in `local` processes. Images and your own
             code must be files.
-        jobs: how many run at once.
+        jobs: the number of jobs that run at once.
         sbatch: options of `sbatch`, such as `{"partition": "gpu", "time": "4:00:00", "gpus": 1}`.
         overlay, data, model, config, progress, track, settings: as for `simulate`.
     Raises:
@@ -160,16 +162,16 @@ def compare(
         interrupted = play.compare(base, grid, directory, data_dir(), watcher, spread)
     results = write_results(directory)
     if results.mixed:
-        warn(f"runs of different code: {'; '.join(results.mixed)}")
+        warn(f"the runs were trained by different code: {'; '.join(results.mixed)}")
     for line in results.damaged:
         warn(line)
     if interrupted:
-        warn(f"interrupted; the same call with `out={str(directory)!r}` goes on")
+        warn(f"interrupted; the same call with `out={str(directory)!r}` resumes it")
     for failure in watcher.failures:
         warn(str(failure).replace("\n ", ";"))
-    found = Comparison(directory.path, results, given.images, interrupted=interrupted)
-    found.failed = {failure.run: failure.log for failure in watcher.failures}
-    return found
+    comparison = Comparison(directory.path, results, given.images, interrupted=interrupted)
+    comparison.failed = {failure.run: failure.log for failure in watcher.failures}
+    return comparison
 
 
 def _axes(algorithms: object, nodes: object, seeds: object, vary: Mapping[str, Any]) -> GivenAxes:
@@ -177,7 +179,7 @@ def _axes(algorithms: object, nodes: object, seeds: object, vary: Mapping[str, A
     if "data" in vary:
         hint = "vary `dataset` over names, or make a comparison for each set of images"
         raise ConfigError(
-            expected="the same `data` in all runs", got="an axis", at="vary", hint=hint
+            message="`data` cannot vary between the runs of a comparison", at="vary", hint=hint
         )
     if isinstance(seeds, int):
         check(1 <= seeds <= SEEDS_MAX, "seeds", f"1 to {SEEDS_MAX} seeds, or a list", seeds)
@@ -195,6 +197,6 @@ def _values(key: str, values: Any) -> list[Any]:
 
 
 def _numbers(key: str, values: object) -> list[int]:
-    found = _values(key, values)
-    check(all(type(value) is int for value in found), key, "whole numbers", values)
-    return found
+    numbers = _values(key, values)
+    check(all(type(value) is int for value in numbers), key, "whole numbers", values)
+    return numbers

@@ -1,7 +1,7 @@
-"""The argument `data`: paths, arrays, tensors and torch data sets as settings and images.
+"""Converts the argument `data` (paths, arrays, tensors, torch data sets) to settings and images.
 
-Layouts and ranges are read by the rules for files of arrays. What could be meant in two ways is
-refused, and what is unusual is warned of.
+Layouts and value ranges follow the rules for array files. Ambiguous input is rejected, and unusual
+input causes a warning.
 """
 
 import os
@@ -30,7 +30,7 @@ from p2pgan.user_code import blamed
 
 
 class Stack(NamedTuple):
-    """Images with the values and the layout that they came in."""
+    """Images in their original value range and layout, with optional labels."""
 
     images: npt.NDArray[Any]
     labels: npt.NDArray[Any] | None = None
@@ -39,7 +39,7 @@ class Stack(NamedTuple):
 
 
 def stack_of(value: object, at: str) -> Stack:
-    """The images of an array, a tensor, a pair of images and labels, or a data set.
+    """Collects the images of an array, a tensor, an `(images, labels)` pair or a data set.
 
     Raises:
         DataError: for anything else, and for items of different shapes or types.
@@ -54,7 +54,7 @@ def stack_of(value: object, at: str) -> Stack:
     is_indexed = isinstance(value, Sized) and hasattr(value, "__getitem__")
     is_plain = isinstance(value, str | bytes | tuple | Mapping)
     if isinstance(value, Dataset) or (is_indexed and not is_plain):
-        # Random transforms give the same images every time, and leave the user's draws alone.
+        # The seed makes random transforms repeatable, and the user's random state is preserved.
         with blamed("a data set whose items can be read", at), seeded(0):
             return _of_dataset(value, at)
     raise DataError(
@@ -63,7 +63,7 @@ def stack_of(value: object, at: str) -> Stack:
         at=at,
         hint="pass `loader.dataset`, or write a `p2pgan.Task`"
         if isinstance(value, DataLoader)
-        else "a list has one of them for each node",
+        else "to give each node its own data, pass a list of these",
     )
 
 
@@ -71,7 +71,7 @@ def _array(value: Any) -> npt.NDArray[Any]:
     if isinstance(value, torch.Tensor):
         return (value.float() if value.dtype == torch.bfloat16 else value).numpy(force=True)
     if hasattr(value, "getbands") and value.mode not in ("1", "L", "I", "I;16", "F", "RGBA"):
-        value = value.convert("RGB")  # Pillow's palettes and other colour spaces
+        value = value.convert("RGB")  # Pillow's palettes and other color spaces
     return np.asarray(value)
 
 
@@ -93,32 +93,32 @@ def _of_dataset(dataset: Any, at: str) -> Stack:
         images.append(image)
         labels += label
     if not images:
-        raise DataError(expected="images", got="an empty data set", at=at)
+        raise DataError(message="the data set is empty", at=at)
     if not isinstance(dataset, IterableDataset):
         again = (_array(_parts(dataset[place], at)[0]) for place in range(min(8, len(images))))
         if not all(
             np.array_equal(*pair, equal_nan=True) for pair in zip(again, images, strict=False)
         ):
-            warn(f"the random transforms of {at} are drawn once; a `p2pgan.Task` draws them anew")
+            warn(f"the random transforms of {at} are drawn once; a `p2pgan.Task` redraws them")
     if not labels:
         return Stack(np.stack(images))
     return Stack(np.stack(images), np.stack(labels), _class_names(dataset))
 
 
 def _parts(item: Any, at: str) -> list[Any]:
-    """The image of an item, and its label if it has one."""
+    """Returns the image of a data set's item, and its label if it has one."""
     if not isinstance(item, Mapping):
         return [*item[:2]] if isinstance(item, tuple | list) else [item]
     images = [item[key] for key in (*IMAGES, "pixel_values") if key in item]
     labels = [item[key] for key in LABELS if key in item]
     if len(images) != 1 or len(labels) > 1:
         got = ", ".join(f"`{key}`" for key in item)
-        raise DataError(expected="items with one `image`, and perhaps one `label`", got=got, at=at)
+        raise DataError(expected="items with one `image`, and at most one `label`", got=got, at=at)
     return images + labels
 
 
 def _class_names(dataset: Any) -> tuple[str, ...]:
-    """As torchvision's data sets have them, unless a transform gives labels another meaning."""
+    """Returns torchvision-style `classes`, unless a target transform changes the labels."""
     if isinstance(dataset, Subset):
         return _class_names(dataset.dataset)
     names = getattr(dataset, "classes", None)
@@ -129,14 +129,15 @@ def _class_names(dataset: Any) -> tuple[str, ...]:
 
 
 PALE: Final = -0.5
-"""Images in -1 … 1 without a darker spot are more likely in another range."""
+"""If the lowest value lies between this and 0, the images are probably not scaled to -1 … 1."""
 
-SCALE_HINT: Final = "scale them to 0 … 1 or -1 … 1, without normalising by mean and deviation"
+SCALE_HINT: Final = "scale them to 0 … 1 or -1 … 1, without normalizing by mean and deviation"
 
 
 def dataset(name: str) -> tuple[torch.Tensor, torch.Tensor, torch.Tensor, torch.Tensor]:
-    """`digits`, `mnist` or `cifar10` as networks see it: `x, y, x_test, y_test`, with images
-    `(M, C, H, W)` in [-1, 1] and labels `(M,)`. A `Learner` takes the four as `data`.
+    """Returns `digits`, `mnist` or `cifar10` as tensors `x, y, x_test, y_test`.
+
+    Images are `(M, C, H, W)` in [-1, 1] and labels `(M,)`. A `Learner` takes the tuple as `data`.
 
     >>> [tuple(part.shape) for part in dataset("digits")]
     [(1600, 1, 8, 8), (1600,), (197, 1, 8, 8), (197,)]
@@ -149,7 +150,7 @@ def dataset(name: str) -> tuple[torch.Tensor, torch.Tensor, torch.Tensor, torch.
 
 
 def _examples(value: object, node: str) -> Examples | None:
-    """What a user's single network takes as it is; `None`: it is read as images."""
+    """Returns unconverted examples for a user's single network, or `None` if they are images."""
     at = place_of(node)
     if isinstance(value, str | os.PathLike):
         return read_examples(absolute(value))
@@ -167,22 +168,22 @@ def _examples(value: object, node: str) -> Examples | None:
 def settings_of(
     data: object, *, is_own: bool, is_exact: bool = False
 ) -> tuple[dict[str, str], MemoryImages | None]:
-    """The settings that `data` stands for, and the images to keep while they are in use.
+    """Returns the settings for `data`, and any images in memory, which the caller must keep.
 
     Args:
-        data: as the user has given it.
+        data: the user's argument.
         is_own: whether images are those of one daemon, and not of all nodes.
-        is_exact: whether it is for a user's single network.
+        is_exact: whether it is for a user's single network, which takes floats unconverted.
     Raises:
-        DataError: if it cannot be read, or in more than one way.
+        DataError: if the data are unreadable or ambiguous.
     """
     if isinstance(data, str) and data.partition(":")[0] in (*DATASETS, FOLDER, SITES, OWN):
         return {"dataset": data}, None
     if isinstance(data, str | os.PathLike):
         return ({"data": str(absolute(data))}, None) if is_own else _of_path(data, is_exact)
     if not isinstance(data, list | Mapping):
-        found = _held({"": data}, is_exact)
-        return {"data" if is_own else "dataset": found.name}, found
+        images = _held({"": data}, is_exact)
+        return {"data" if is_own else "dataset": images.name}, images
     if is_own or not data:
         raise DataError(
             expected="the images of this node alone" if is_own else "images for each node",
@@ -190,8 +191,8 @@ def settings_of(
             at="data",
         )
     sites = data.items() if isinstance(data, Mapping) else enumerate(data)
-    found = _held({str(node): site for node, site in sites}, is_exact)
-    return {"dataset": f"{SITES}:{found.name}"}, found
+    images = _held({str(node): site for node, site in sites}, is_exact)
+    return {"dataset": f"{SITES}:{images.name}"}, images
 
 
 def _of_path(
@@ -199,8 +200,8 @@ def _of_path(
 ) -> tuple[dict[str, str], MemoryImages | None]:
     path = absolute(data)
     if path.suffix.lower() in arrays.SUFFIXES:
-        found = _held({"": path}, is_exact)
-        return {"dataset": found.name}, found
+        images = _held({"": path}, is_exact)
+        return {"dataset": images.name}, images
     is_name = isinstance(data, str) and data == path.name and not path.exists()
     return {"dataset": path.name if is_name else f"{FOLDER}:{path}"}, None
 
@@ -210,13 +211,15 @@ def _of_file(path: Path) -> Site:
         return path
     parts, passed_over = arrays.read_arrays(path)
     if passed_over:
-        warn(f"passed over in {path}: {', '.join(sorted(passed_over))}")
+        warn(f"ignored arrays in {path}: {', '.join(sorted(passed_over))}")
     _warn_of_dark(max(int(part.images.max()) for part in parts), str(path))
     return parts
 
 
 def _held(given: Mapping[str, Any], is_exact: bool) -> MemoryImages:
-    exact = {node: found for node in given if is_exact and (found := _examples(given[node], node))}
+    exact = {
+        node: examples for node in given if is_exact and (examples := _examples(given[node], node))
+    }
     if exact and (others := given.keys() - exact.keys()):
         expected = f"floats, as in {place_of(min(exact))}"
         raise DataError(expected=expected, got="images", at=place_of(min(others)))
@@ -237,7 +240,7 @@ def _held(given: Mapping[str, Any], is_exact: bool) -> MemoryImages:
 
 
 def _stack(value: object, node: str) -> Stack:
-    """One node's images, as `[M, C, H, W]`."""
+    """Returns one node's images in the layout `[M, C, H, W]`."""
     at = place_of(node)
     stack = stack_of(value, at)
     shape = stack.images.shape
@@ -247,15 +250,17 @@ def _stack(value: object, node: str) -> Stack:
             expected="several images, each with a height and a width",
             got=f"the shape {shape}",
             at=at,
-            hint="a list has the images of each node; `torch.stack` joins single images, and "
-            "labels come in a tuple, `(images, labels)`",
+            hint="a list holds one set of images per node; join single images with `torch.stack`, "
+            "and pass labels as `(images, labels)`",
         )
     return stack._replace(images=arrays.channels_first(stack.images, at))
 
 
 def _common_ends(stacks: Mapping[str, Stack]) -> dict[str, tuple[float, float]]:
-    """The lowest and highest value among all sites with numbers of a site's type: they have one
-    scale, so that a dark site stays darker."""
+    """Returns, for each site, the lowest and highest value among all sites of its dtype.
+
+    These sites share one scale, so that a dark site stays darker than the others.
+    """
     ends = {node: arrays.ends_of(stack.images, place_of(node)) for node, stack in stacks.items()}
     types = {node: stack.images.dtype for node, stack in stacks.items()}
     ranges = {node: _range(ends[node], types[node], place_of(node)) for node in stacks}
@@ -277,26 +282,26 @@ def _common_ends(stacks: Mapping[str, Stack]) -> dict[str, tuple[float, float]]:
 
 def _range(ends: tuple[float, float], kind: np.dtype[Any], at: str) -> tuple[float, float]:
     try:
-        found = arrays.range_of(*ends, is_float=kind.kind == "f", at=at)
+        value_range = arrays.range_of(*ends, is_float=kind.kind == "f", at=at)
     except DataError as error:
         raise error.changed(at=at, hint=SCALE_HINT) from None
     if kind != np.uint8 and 1 < ends[1] < DARK:
-        expected = "values in 0 … 1, -1 … 1 or 0 … 255 that come near white"
+        expected = "values in 0 … 1, -1 … 1 or 0 … 255 that use most of the range"
         raise DataError(expected=expected, got=_text(ends), at=at, hint=SCALE_HINT)
     if PALE <= ends[0] < 0:
         warn(f"{at} has values in {_text(ends)}, and is read with -1 as black and 1 as white")
-    return found
+    return value_range
 
 
 def _part(stack: Stack, ends: tuple[float, float], at: str) -> arrays.ArrayPart:
     pixels = arrays.as_bytes(stack.images, *ends, at)
-    if np.may_share_memory(pixels, stack.images):  # which the user may change
+    if np.may_share_memory(pixels, stack.images):  # the user may change that array later
         pixels = pixels.copy()
     _warn_of_dark(int(pixels.max()), at)
     if stack.labels is None:
         return arrays.ArrayPart(pixels, ())
     labels = stack.labels
-    if labels.dtype == object:  # as pandas has text
+    if labels.dtype == object:  # pandas stores strings as objects
         labels = np.array(labels.tolist())
     if labels.dtype.kind in "iuf" and not ((labels >= 0) & (labels < CLASSES_MAX)).all():
         raise DataError(
@@ -310,7 +315,7 @@ def _part(stack: Stack, ends: tuple[float, float], at: str) -> arrays.ArrayPart:
 
 
 def _classes(stacks: Mapping[str, Stack]) -> tuple[str, ...]:
-    """Names in an order that keeps the user's numbers: class 3 of the generator is label 3."""
+    """Returns the class names in label order, so that the generator's class 3 is label 3."""
     labels = [stack.labels for stack in stacks.values() if stack.labels is not None]
     kinds = {node: _kind_of_labels(stack) for node, stack in stacks.items()}
     first, *_ = kinds

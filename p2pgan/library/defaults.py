@@ -35,9 +35,9 @@ _PIXEL_COST: Final = "which needs no download but makes less realistic images in
 def open_settings(
     config: RunConfig, sources: Sources, shell: Shell, say: Say = warn
 ) -> dict[str, Any]:
-    """The best values of the keys that no source names; a stored `run.toml` leaves none open.
+    """Returns the best values for the keys that no source sets; none for a stored `run.toml`.
 
-    It fetches the pretrained weights that they need, and tells `say` if it cannot.
+    It downloads the pretrained weights that these values need, and warns through `say` on failure.
     """
     if sources.file is not None and RUN_TABLE in read_tables(sources.file):
         return {}
@@ -55,7 +55,7 @@ def open_settings(
 
 
 def _with_weights(best: dict[str, Any], say: Say) -> dict[str, Any]:
-    """The defaults, with others in the place of those whose pretrained weights cannot be had."""
+    """Returns the defaults, with fallbacks where pretrained weights cannot be downloaded."""
     name = best.get("model", "")
     substitutes = (
         ("model", PROJECTED, resnet.WEIGHTS, name.replace(PROJECTED, PIXEL), _PIXEL_COST),
@@ -66,13 +66,13 @@ def _with_weights(best: dict[str, Any], say: Say) -> dict[str, Any]:
             if best.get(key, "").startswith(needy):
                 fetched(file, best[key])
         except ConfigError as error:
-            say(f"warning: this run takes `{key}={other}`, {cost}: {error}")
+            say(f"warning: this run falls back to `{key}={other}`, {cost}: {error}")
             best = best | {key: other}
     return best
 
 
 def held_back(config: RunConfig, sources: Sources, best: Mapping[str, Any]) -> str:
-    """A line with the options that `node start` does not take by itself; empty if there are none.
+    """Returns advice that lists better options which `node start` does not apply, or "".
 
     Args:
         config: the user's settings.
@@ -89,7 +89,7 @@ def held_back(config: RunConfig, sources: Sources, best: Mapping[str, Any]) -> s
 
 
 def fresh(config: RunConfig, sources: Sources, shell: Shell, say: Say = warn) -> RunConfig:
-    """The configuration with `open_settings` filled in."""
+    """Returns the configuration of a new run, with `open_settings` applied."""
     best = open_settings(config, sources, shell, say)
     is_open = config.samples == SamplesConfig() and "samples.nodes" not in flat(sources.given())
     if best and is_open and shell == "all nodes":
@@ -98,7 +98,7 @@ def fresh(config: RunConfig, sources: Sources, shell: Shell, say: Say = warn) ->
 
 
 def new_run_values(sources: Sources) -> dict[str, Any]:
-    """The values of a new simulation that differ from the plain ones, by key."""
+    """Returns, by key, the values of a new simulation that differ from the plain defaults."""
     config = with_model(fresh(sources.config(), sources, "all nodes"))
     chosen = {
         "batch_size": config.batch_size or model(config.model or "").batch_size,
@@ -113,8 +113,10 @@ def new_run_values(sources: Sources) -> dict[str, Any]:
 def fresh_base(
     base: RunConfig, grid: "Grid", sources: Sources, directory: "ComparisonDirectory"
 ) -> RunConfig:
-    """A comparison's base with the defaults that suit all its runs; an existing one keeps its
-    own."""
+    """Returns a comparison's base settings with the defaults that suit all of its runs.
+
+    An existing comparison keeps its stored defaults.
+    """
     from p2pgan.comparison.grid import plan
 
     given = {*flat(sources.given()), *grid.vary, "algorithm"}

@@ -1,4 +1,4 @@
-"""What `p2pgan score` and `Run` tell of saved generators, as the documents that `--json` prints."""
+"""Evaluates saved generators for `p2pgan score` and `Run`, in the format that `--json` prints."""
 
 from dataclasses import asdict, dataclass, replace
 from functools import cached_property
@@ -32,7 +32,7 @@ _ARRAYS: Final = ("images", "labels", "test_images", "test_labels")
 
 
 def scores_document(run: Run, samples: int | None, data: str | None) -> Document:
-    """FID and MS of every saved generator."""
+    """Returns the FID and MS of every saved generator."""
     scores = run.scores(data_dir(), samples, data)
     taken = next(iter(scores.values())).samples
     statistics = score_statistics([(s.fid, s.ms) for s in scores.values()], taken)
@@ -41,68 +41,67 @@ def scores_document(run: Run, samples: int | None, data: str | None) -> Document
 
 
 def quality_document(run: Run, samples: int | None, data: str | None) -> Document:
-    """The quality of every saved generator."""
+    """Returns the quality metrics of every saved generator."""
     measured, summary = run.quality(data_dir(), samples, data)
     by_node = {node: asdict(quality) for node, quality in measured.items()}
     return {"scorer": run.config.scorer, "quality": summary, "nodes": by_node}
 
 
 def check_samples(samples: object) -> None:
-    """Refuses a number of generated images that `score --samples` would."""
+    """Raises `ConfigError` unless `samples` is `None` or valid for `score --samples`."""
     is_right = samples is None or (type(samples) is int and 2 <= samples <= SAMPLES_MAX)
     check(is_right, "samples", f"a whole number from 2 to {SAMPLES_MAX:,}", samples)
 
 
 @dataclass(frozen=True)
 class Evaluation:
-    """Some generators of a run, and the real images that they are held against."""
+    """Selected generators of a run, and the real images to compare them with."""
 
     run: Run
     choice: Choice
     samples: int | None = None
-    """Generated images; `None`: as many as is usual for each figure."""
+    """The number of generated images; `None`: each metric's default."""
     data: str | None = None
-    """Images of one's own; `None`: those of the run, as far as they are here."""
+    """The path of the user's real images; `None`: the run's images that are on this machine."""
 
     def utility(self) -> Document:
-        """The accuracy of classifiers trained on generated images, and on real ones.
+        """Returns the accuracy of classifiers trained on generated images and on real ones.
 
         Raises:
-            ConfigError: if the generators know no classes.
+            ConfigError: if the generators are unconditional.
             DataError: if there are no real images of several classes here.
         """
         check_conditional(self.run, "--utility")
-        found = utility(self._sampler, self._real, self.samples, self._device)
-        return {"nodes": self.choice.nodes, **asdict(found)}
+        accuracies = utility(self._sampler, self._real, self.samples, self._device)
+        return {"nodes": self.choice.nodes, **asdict(accuracies)}
 
     def copies(self, picture: Path | None = None) -> Document:
-        """How many generated images are next to training images; `picture` shows the closest.
+        """Counts generated images that nearly copy training images; `picture` shows the closest.
 
         Raises:
             DataError: if the training images are not here.
         """
         if self.run.config.dataset == OWN and self.choice.nodes == [COORDINATOR] and not self.data:
             raise ConfigError(
-                expected="images that a worker has trained on",
-                got="none: a coordinator's are for scores alone",
+                message="the check for copies needs training images, and a coordinator has none",
                 at="--data",
-                hint="such as `--data ./scans`",
+                hint="give a worker's training images, such as `--data ./scans`",
             )
-        found = memorisation(self._sampler, self._real, self.samples, self._device)
+        measured = memorisation(self._sampler, self._real, self.samples, self._device)
         if picture is not None:
-            _write_picture(found, picture)
+            _write_picture(measured, picture)
             self.run.say(f"{picture} shows real images: share it only as you would share them")
         return {
             "nodes": self.choice.nodes,
-            **asdict(found.copies),
-            "copied": found.copied,
-            "many": found.copies.are_many,
-            "median": float(found.generated.distances.quantile(0.5)),
-            "tests_median": float(found.tests.distances.quantile(0.5)),
+            **asdict(measured.copies),
+            "copied": measured.copied,
+            "many": measured.copies.are_many,
+            "median": float(measured.generated.distances.quantile(0.5)),
+            "tests_median": float(measured.tests.distances.quantile(0.5)),
         }
 
     def subjects(self) -> tuple[Sampler, Dataset]:
-        """The generators, and the real images."""
+        """Returns the sampler of the selected generators, and the real images."""
         return self._sampler, self._real
 
     @cached_property
@@ -129,7 +128,7 @@ class Evaluation:
 
     @property
     def _owners(self) -> list[str]:
-        """A node for each set of images that is to be read."""
+        """One node for each distinct set of real images that must be read."""
         run, nodes = self.run, self.choice.nodes
         if self.data is not None or run.config.dataset != OWN:
             return nodes[:1]
@@ -141,7 +140,7 @@ class Evaluation:
 
 
 def _write_picture(found: Memorisation, path: Path) -> None:
-    """A file that only its owner can read."""
+    """Writes a picture of the closest pairs to a file that only its owner can read."""
     labels = ("generated", "nearest training image", "held out", "its nearest training image")
     rows = (*found.generated.closest(found.training), *found.tests.closest(found.training))
     copies = found.copies

@@ -17,11 +17,11 @@ from p2pgan.text.escaping import without_mathtext
 
 
 class NotebookFigure(Figure):
-    """A figure that is shown as the value of a cell, whatever matplotlib's backend is."""
+    """A figure that a notebook displays, whatever matplotlib's backend is."""
 
     @styled()
     def savefig(self, *args: Any, **kwargs: Any) -> None:
-        """With fonts embedded as in all other figures."""
+        """Saves the figure with embedded fonts, like all other figures."""
         super().savefig(*args, **kwargs)
 
     def _repr_png_(self) -> bytes:
@@ -32,7 +32,7 @@ class NotebookFigure(Figure):
 
 @styled()
 def run_figure(summary: RunSummary, images: Mapping[str, npt.NDArray[Any]]) -> Figure:
-    """The curves of a run, and below them a row of `images` for each of some nodes."""
+    """Returns a figure with a run's curves and, below them, one row of `images` per node."""
     heights = [2.7, *([0.3 + 0.4 * len(images)] if images else [])]
     figure = NotebookFigure(figsize=(8, sum(heights)), dpi=1.375 * DPI, layout="constrained")
     parts = figure.subfigures(len(heights), squeeze=False, height_ratios=heights)[:, 0]
@@ -52,7 +52,7 @@ def run_figure(summary: RunSummary, images: Mapping[str, npt.NDArray[Any]]) -> F
 
 
 def file_figure(path: Path) -> Figure:
-    """A PNG file, pixel for pixel."""
+    """Returns a figure that shows a PNG file at its original size."""
     pixels = imread(path)
     figure = NotebookFigure(figsize=(pixels.shape[1] / DPI, pixels.shape[0] / DPI), dpi=DPI)
     axes = figure.add_axes((0, 0, 1, 1))

@@ -29,36 +29,36 @@ from p2pgan.run.results.saved import Run
 from p2pgan.text.wording import count_text, printable
 
 ANIMATED: Final = 16
-"""Images in a frame, usually: a GIF of some megabytes."""
+"""Default number of images in a frame, which gives a GIF of a few megabytes."""
 LATENTS: Final = 4
 """Latents that an animation passes through by default."""
 FRAMES: Final = 20
-"""Frames between two latents: a second."""
+"""Default number of frames between two latents, which is one second."""
 FRAME_MS: Final = 50
 
 ANIMATED_PIXELS_MAX: Final = 250_000_000
-"""Pixels in all frames; the GIF writer holds a byte for each."""
+"""Maximum number of pixels in all frames together. The GIF writer holds a byte for each."""
 
 
 @dataclass(frozen=True)
 class Choice:
-    """The nodes whose generators are taken."""
+    """The nodes whose generators are used."""
 
     nodes: list[str]
     text: str
-    """Their description for a reader."""
+    """A description of the nodes, for messages."""
 
 
 def choose(run: Run, node: str | None, *, everybody: bool) -> Choice:
-    """The named node, the ensemble of all, or else the node with the best score.
+    """Selects the named node, all nodes (`everybody`), or else the node with the best score.
 
     Raises:
-        ConfigError: if both are asked for.
+        ConfigError: if both `node` and `everybody` are given.
         RecordError, CheckpointError: as `taken` and `ensemble`.
     """
     run.check_generates()
     if everybody and node is not None:
-        raise ConfigError(expected="one node or everybody", got="both", at="--everybody")
+        raise ConfigError(message="choose either one node or all nodes, not both", at="--everybody")
     if node is None and not everybody:
         best = taken(run, None)
         return Choice([best.node], str(best))
@@ -68,25 +68,29 @@ def choose(run: Run, node: str | None, *, everybody: bool) -> Choice:
 
 
 def check_count(name: str, count: object, least: int = 1) -> None:
-    """Refuses what is no whole number of at least `least`."""
+    """Raises `ConfigError` unless `count` is an integer of at least `least`."""
     check(type(count) is int and count >= least, name, f"a whole number of at least {least}", count)
 
 
 def check_file(out: Path, suffix: str, at: str, *, force: bool) -> None:
-    """Refuses a file of another kind, one that is there, and one without a folder."""
-    check(out.suffix == suffix and not out.is_dir(), at, f"a file named `{suffix}`", out)
+    """Rejects an output path that has the wrong suffix, exists already, or has no folder."""
+    check(
+        out.suffix == suffix and not out.is_dir(), at, f"a file name that ends in `{suffix}`", out
+    )
     check_free(out, ConfigError, force=force)
     if not out.parent.is_dir():
-        raise ConfigError(expected="an existing folder", got="none", at=str(out.parent))
+        raise ConfigError(
+            message="the output folder does not exist", hint="create it first", at=str(out.parent)
+        )
 
 
 def interpolation(
     sampler: Sampler, count: int, latents: int, frames: int, label: int | None
 ) -> Iterator[Floats]:
-    """As `Sampler.interpolation`.
+    """Checks the size of an animation, and returns the frames of `Sampler.interpolation`.
 
     Raises:
-        ConfigError: at once, for sizes that make no animation, or too large a one.
+        ConfigError: before any frame is made, if a size is too small or the total too large.
     """
     check_count("count", count)
     check_count("latents", latents, 2)
@@ -117,7 +121,7 @@ def write_array(images: Floats, out: Path) -> None:
 
 
 COPIES_WARNING: Final = (
-    "warning: the generator makes training images again; its recipients can see them"
+    "warning: the generator reproduces training images; anyone who gets it can see them"
 )
 
 
@@ -126,18 +130,17 @@ def check_conditional(run: Run, at: str) -> None:
     run.check_generates()
     if not run.class_names:
         raise ConfigError(
-            expected="a run whose generators know classes",
-            got="an unconditional one, whose images have no labels",
+            message="this needs a conditional run, but the run was trained without class labels",
             at=at,
             hint="train on images with classes, with `--set train.conditional=true`",
         )
 
 
 def label_of(run: Run, name: str) -> int:
-    """The place of a class among those of a run.
+    """Returns the index of a class among the run's classes.
 
     Raises:
-        ConfigError: if its generators know none of that name.
+        ConfigError: if the run has no class of that name.
     """
     check_conditional(run, "--class")
     if name not in run.class_names:
@@ -146,7 +149,7 @@ def label_of(run: Run, name: str) -> int:
 
 
 def check_export(out: Path, *, is_own: bool, force: bool) -> None:
-    """Refuses an unknown format, and files that are there; `is_own`: of a user's modules."""
+    """Rejects an unknown export format or existing files. `is_own` marks a user's model."""
     if out.suffix not in KINDS:
         got = out.suffix or out.name
         raise unknown_name(ConfigError, "a file that ends in", got, KINDS, "--out")
@@ -155,19 +158,19 @@ def check_export(out: Path, *, is_own: bool, force: bool) -> None:
 
 
 def write_export(run: Run, node: str | None, out: Path, data: Path | None, say: Say) -> str:
-    """Writes a generator; the lines of Python that load it.
+    """Exports a generator, and returns the Python code that loads it.
 
     Args:
         run: the saved run.
-        node: `None`: the one with the best score.
+        node: the node to export; `None`: the one with the best score.
         out: the file, whose ending names the format.
         data: the node's own images; `None`: as in the run.
-        say: told what was written, and whether it makes training images again.
+        say: receives the paths written, and a warning if the generator copies training images.
     """
     chosen = taken(run, node)
     copies = None if run.is_single else _compared(run, chosen.node, data, say)
     if lacking := unknown_classes(run.model, run.checkpoint(chosen.node).generator):
-        say(f"{lacks_text(run.class_names, lacking)}; asked for them, the export is wrong")
+        say(f"{lacks_text(run.class_names, lacking)}; the export gives wrong images for them")
     exported = export(run, chosen, out, copies)
     for ending, content in exported.files.items():
         write_atomic(out.with_suffix(ending), content, RecordError)
@@ -177,7 +180,7 @@ def write_export(run: Run, node: str | None, out: Path, data: Path | None, say: 
 
 
 def _compared(run: Run, node: str, data: Path | None, say: Say) -> Copies | None:
-    """Copies of training images among generated ones; `None` without training images."""
+    """Counts near copies of training images among samples; `None` if the images are missing."""
     sampler = run.sampler([node], run.config.seed)
     try:
         images = training_images(run, node, data, data_dir(), say)
@@ -186,11 +189,11 @@ def _compared(run: Run, node: str, data: Path | None, say: Say) -> Copies | None
             raise
         say(f"not compared with training images: {error}")
         return None
-    found = memorisation(sampler, images, None, torch.device("cpu")).copies
+    copies = memorisation(sampler, images, None, torch.device("cpu")).copies
     say(
-        f"compared with {found.training:,} training images: {found.near} of {found.images} "
-        "generated ones lie nearer to one than 99 % of test images do"
+        f"compared with {copies.training:,} training images: {copies.near} of {copies.images} "
+        "generated images are closer to a training image than 99 % of test images are"
     )
-    if found.are_many:
+    if copies.are_many:
         say(COPIES_WARNING)
-    return found
+    return copies

@@ -20,11 +20,11 @@ from p2pgan.library.tracking import Tracking
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.text.wording import count_text, number_text
 
-GOES_ON = "the same command goes on; the run that was interrupted starts again"
+GOES_ON = "run the same command to resume; the interrupted run restarts from the beginning"
 
 
 class GridProgress:
-    """A line for each finished run and a bar for the current one.
+    """Shows a line for each finished run and a progress bar for the current one.
 
     The time left is estimated from node-iterations.
     """
@@ -48,17 +48,17 @@ class GridProgress:
         self._start_s = time.monotonic()
 
     def mixed(self, runs: Sequence[str]) -> None:
-        there = f"{count_text(len(runs), 'run')} there"
-        self._say(f"{there} of other code than this (commit or versions), such as {runs[0]}")
+        count = count_text(len(runs), "existing run")
+        self._say(f"{count} came from other code (commit or versions), such as {runs[0]}")
 
     def stale(self, runs: Sequence[str]) -> None:
         sys.stderr.write(  # also where no progress is shown
-            f"warning: kept {count_text(len(runs), 'run')} of modules with other initial weights "
-            f"or other steps in training, such as {runs[0]}; another `--out` trains anew\n"
+            f"warning: kept {count_text(len(runs), 'run')} whose modules had other initial weights "
+            f"or training steps, such as {runs[0]}; use another `--out` to train them again\n"
         )
 
     def replaced(self, cell: Cell) -> None:
-        self._say(f"{cell.run} is not finished: from the start")
+        self._say(f"{cell.run} is not finished and restarts from the beginning")
 
     def started(self, planned: PlannedRun) -> None:
         self._number += 1

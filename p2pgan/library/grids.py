@@ -1,4 +1,4 @@
-"""From a user's recipe, settings and axes to base settings and a grid."""
+"""Builds a comparison's base settings and grid from the user's recipe, settings and axes."""
 
 from collections.abc import Container, Mapping, Sequence
 from pathlib import Path
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 def recipe_named(name: str | None) -> "Recipe | None":
-    """The recipe that was asked for.
+    """Returns the recipe of that name, or `None` if no name is given.
 
     Raises:
         ConfigError: if there is none of that name.
@@ -31,22 +31,22 @@ def recipe_named(name: str | None) -> "Recipe | None":
 
 
 def recipe_layers(name: str | None) -> tuple[Layer, ...]:
-    """The configuration of a recipe, as a layer beneath all others.
+    """Returns a recipe's settings as the lowest configuration layer.
 
     Raises:
         ConfigError: if there is none of that name.
     """
-    found = recipe_named(name)
-    return () if found is None else ((found.settings, found.at),)
+    recipe = recipe_named(name)
+    return () if recipe is None else ((recipe.settings, recipe.at),)
 
 
 def described(recipe: "Recipe") -> dict[str, Any]:
-    """A recipe's entry in the list."""
+    """Returns a recipe's entry in the list of recipes."""
     return {**recipe.about_it(), "simulated_nodes": usual_nodes(recipe.config)}
 
 
 def usual_nodes(config: RunConfig) -> int:
-    """The number of nodes of a single run: by the configuration, its sites, or its overlay.
+    """Returns the number of nodes of one run, from its configuration, sites or overlay.
 
     Raises:
         OverlayError, DataError: for an overlay or sites that cannot be read.
@@ -65,31 +65,31 @@ def usual_nodes(config: RunConfig) -> int:
 
 
 DEFAULTS: Layer = ({"score": {"final_samples": 10_000}}, "defaults of compare")
-"""FID falls with the number of samples; comparisons deserve as many as are usual."""
+"""FID depends on the number of samples, so comparisons use the customary 10,000."""
 
 SEEDS_MAX = 1000
-"""More are more likely a seed than a number of seeds."""
+"""The maximum number of seeds. A larger number was probably meant as a seed."""
 
 
 class GivenAxes(NamedTuple):
-    """The axes that the user of this process has given, which may name code; `None`: not given."""
+    """The axes that the user gave, which may name code to load. `None` means not given."""
 
     algorithms: Sequence[object] | None
     nodes: Sequence[int] | None
     seeds: int | Sequence[int] | None
-    """Their number, or each of them."""
+    """The number of seeds, or a list of them."""
     vary: Mapping[str, Sequence[Any]]
 
 
 def base_of(
     sources: Sources, named: "Recipe | None", directory: "ComparisonDirectory"
 ) -> "tuple[RunConfig, Grid | None]":
-    """The base settings, and the axes of the recipe or the existing comparison, if any.
+    """Returns the base settings, and the axes of the recipe or existing comparison, if any.
 
     An existing comparison keeps its settings if the user gives only axes and machine settings.
 
     Raises:
-        P2PGanError: for what cannot be read.
+        P2PGanError: if the settings or the existing comparison cannot be read.
     """
     from p2pgan.comparison.directory import decides_runs
     from p2pgan.comparison.grid import AXES, grid_there
@@ -99,7 +99,7 @@ def base_of(
     is_more = any(decides_runs(key) for key in flat(given) if key not in AXES)
     if named is not None or sources.file is not None or is_more or not directory.is_there:
         layers = (DEFAULTS, *([] if named is None else [(named.settings, named.at)]))
-        if is_single(sources.config(*layers).model):  # which makes no samples
+        if is_single(sources.config(*layers).model):  # a single network generates no samples
             layers = layers[1:]
         return sources.config(*layers), None if named is None else named.grid
     manifest = directory.read()
@@ -112,13 +112,13 @@ def base_of(
 def grid_from(
     base: RunConfig, given: Mapping[str, Any], named: "Grid | None", axes: GivenAxes
 ) -> "Grid":
-    """The axes: as given, else from the settings of a single run, else the defaults.
+    """Returns the grid. Each axis is as given, else from the single-run setting, else default.
 
     Args:
         base: the configuration.
         given: the part of it that the user has set.
-        named: the axes of a recipe, or of the comparison that is there.
-        axes: those that are given.
+        named: the axes of a recipe or of the existing comparison.
+        axes: the axes that the user gave.
     Raises:
         ConfigError: for code that cannot be loaded.
     """
@@ -152,10 +152,10 @@ def grid_from(
 
 
 def _admitted(key: str, values: Sequence[Any], variants: Container[str] = ()) -> tuple[Any, ...]:
-    """The values of an axis, with own names for code.
+    """Returns the values of an axis, with user code loaded and replaced by its own name.
 
     Raises:
-        ConfigError: if two get one name, and would be one run.
+        ConfigError: if two values get the same name and would share one run.
     """
     names = tuple(
         value if isinstance(value, str) and value in variants else admit(key, value)
@@ -164,9 +164,8 @@ def _admitted(key: str, values: Sequence[Any], variants: Container[str] = ()) ->
     own = [name for name in names if isinstance(name, str) and is_own(name)]
     if twice := [name for name in own if own.count(name) > 1]:
         raise ConfigError(
-            expected="values that differ in their names or their structure",
-            got=f"`{twice[0]}` twice",
+            message=f"two values have the same name and structure: `{twice[0]}`",
             at=f"the axis `{key}`",
-            hint="modules have the name of the function that returns them",
+            hint="return each model from a function with a different name",
         )
     return names

@@ -27,8 +27,9 @@ from p2pgan.user_code import is_own
 class Node:
     """A daemon, as `p2pgan node start` runs one, in the background of your program.
 
-    `start` or `with` starts it. It trains copies of your modules until it is done, `stop` is
-    called, the `with` block is left or the program ends; then it saves and leaves in good order.
+    Start it with `start` or a `with` block. It trains copies of your modules until it finishes,
+    `stop` is called, the `with` block is left or the program ends. It then saves and leaves the run
+    cleanly.
 
     >>> import p2pgan
     >>> with p2pgan.Node("0", nodes=1, address="tcp://127.0.0.1:*", iterations=20) as node:
@@ -39,16 +40,17 @@ class Node:
     Args:
         id: which node of the overlay it is, or `coordinator`. A newcomer needs none.
         overlay: a file or a networkx graph, whose nodes have an `address`.
-        join: in its place, the address of a member of a run, from which the settings come.
-        data: this node's own images, in any form that `simulate` takes; they stay here. Of a name
-            such as `mnist` it takes its shard.
+        join: the address of a member of a run to join, instead of `overlay`. The member supplies
+            the settings.
+        data: this node's own images, in any form that `simulate` takes; they never leave this
+            machine. With a name such as `mnist`, the node uses its shard of that data set.
         address: where to listen, if not at the overlay's address.
-        advertise: where others reach it, if not there.
-        run: the name of the run. Left out: one made of settings and overlay.
+        advertise: the address at which others reach it, if that differs from `address`.
+        run: the name of the run. By default it is derived from the settings and the overlay.
         out: the run directory, which nodes of one run can share. Left out: `runs/RUN`.
-        resume: go on after an earlier start, from its checkpoint.
-        insecure: listen without `keys` even where other machines can call.
-        progress: whether stderr tells what it does; warnings come either way.
+        resume: continue from the checkpoint of an earlier start.
+        insecure: listen without `keys` even on an address that other machines can reach.
+        progress: whether to print progress on stderr; warnings are always printed.
         nodes, algorithm, model, config, track, settings: as for `simulate`.
     Raises:
         P2PGanError: for settings, code or images that cannot be used.
@@ -77,7 +79,7 @@ class Node:
         **settings: Unpack[Settings],
     ) -> None:
         self.id = "" if id is None else str(id)
-        """If none was given, it is known after the start."""
+        """The node's id. If none was given, it is set when the node starts."""
         self._options = NodeOptions(
             id=self.id or None,
             role=Role.auto,
@@ -105,8 +107,9 @@ class Node:
             P2PGanError: if it cannot run.
         """
         if self._started is not None:
-            raise self._refusal("that was not started", "one that was", "`Node(..., resume=True)`")
-        if self._pair is not None:  # later modules of the same structure have taken the name
+            hint = "to start it again, create `Node(..., resume=True)`"
+            raise self._refusal("the node was already started", hint)
+        if self._pair is not None:  # a later model of the same structure may have replaced this one
             OWN_MODELS.add(self._pair.name, self._pair)
         plan, experiment = plan_node(self._given.sources, self._options, self._member, self._say)
         self._given.warn_of_fitting(experiment.config)
@@ -126,7 +129,7 @@ class Node:
 
     @property
     def address(self) -> str:
-        """Where it listens, which a newcomer takes as `join`."""
+        """The address at which the node listens. A new node passes it as `join`."""
         return self._daemon.address
 
     @property
@@ -136,13 +139,14 @@ class Node:
 
     @property
     def run(self) -> Run:
-        """Its run directory: the scores so far, and by default its own last saved generator."""
+        """The node's run, with the scores so far. It defaults to this node's last generator."""
         return self._parts()[1]
 
     def status(self) -> dict[str, Any]:
-        """What `p2pgan node status --json` says of it: `phase`, `iterations`, `peers` and more.
+        """Returns the output of `p2pgan node status --json`: `phase`, `iterations` and more.
 
-        Of a node that has ended, `phase` is `ended`, with `node`, `round` and `iterations` alone.
+        For a node that has ended, `phase` is `ended`, and the only other keys are `node`, `round`
+        and `iterations`.
         """
         try:
             return msgspec.structs.asdict(self._ask(control.StatusRequest()))
@@ -163,15 +167,15 @@ class Node:
         self._ask(control.ResumeRequest())
 
     def checkpoint(self) -> None:
-        """Saves soon and keeps training."""
+        """Asks the node to save a checkpoint soon, while training continues."""
         self._ask(control.CheckpointRequest())
 
     def wait(self, timeout_s: float | None = None) -> Run:
-        """Waits until it has ended; its run. Ctrl-C ends the wait, and not the node.
+        """Waits for the node to end and returns its run. Ctrl-C stops the wait, not the node.
 
         Raises:
             TimeoutError: if it still runs after `timeout_s` seconds.
-            P2PGanError: what made it fail.
+            P2PGanError: the error that made the node fail.
         """
         if not self._daemon.ended.wait(timeout_s):
             raise TimeoutError(f"node `{self.id}` still runs after {timeout_s} s")
@@ -181,7 +185,7 @@ class Node:
         """Makes the node save and leave, unless it has ended; returns its run.
 
         Raises:
-            P2PGanError: what made it fail.
+            P2PGanError: the error that made the node fail.
         """
         self._daemon.stop()
         return self._result()
@@ -205,7 +209,7 @@ class Node:
 
     def _parts(self) -> tuple[Background, Run]:
         if self._started is None:
-            raise self._refusal("that was started", "one that was not", "`node.start()`")
+            raise self._refusal("the node was not started", "call `node.start()` first")
         return self._started
 
     def _result(self) -> Run:
@@ -216,14 +220,14 @@ class Node:
     def _ask(self, question: control.Request) -> control.Answer:
         self._result()
         if not self.running:
-            raise self._refusal("that runs", "one that has ended")
+            raise self._refusal("the node has ended")
         answer = control.request(self._daemon.control, question)
         if isinstance(answer, control.Declined):
-            raise self._refusal("that can do it", f"`{answer.reason}`")
+            raise self._refusal(f"the node declined the request: `{answer.reason}`")
         return answer
 
-    def _refusal(self, expected: str, got: str, hint: str = "") -> ConfigError:
-        return ConfigError(expected=f"a node {expected}", got=got, at=repr(self), hint=hint)
+    def _refusal(self, message: str, hint: str = "") -> ConfigError:
+        return ConfigError(message=message, at=repr(self), hint=hint)
 
     def _say(self, line: str) -> None:
         if self._is_shown or line.startswith(("warning", "Traceback")):

@@ -1,4 +1,4 @@
-"""The options of a starting node that are no settings of its run."""
+"""The options of a starting node that are not settings of its run."""
 
 from enum import StrEnum
 from pathlib import Path
@@ -10,7 +10,7 @@ if TYPE_CHECKING:
 
 
 class Role(StrEnum):
-    """What a node is in a run."""
+    """The role of a node in a run."""
 
     auto = "auto"
     coordinator = "coordinator"
@@ -32,7 +32,7 @@ class NodeOptions(NamedTuple):
     data: str | None = None
 
     def named(self, config: "RunConfig") -> "NodeOptions":
-        """A copy whose id, if unset, is the owner of the only key pair."""
+        """Returns a copy in which an unset id is the owner of the only key pair."""
         from p2pgan.daemon.network.keys import only_owner
 
         if self.id is not None or self.role is Role.coordinator or config.keys in ("auto", "none"):
@@ -40,14 +40,14 @@ class NodeOptions(NamedTuple):
         return self._replace(id=only_owner(Path(config.keys)))
 
     def resumed(self, directory: "RunDirectory") -> "NodeOptions":
-        """A copy whose id, if unset, is the only node with a log in the directory."""
+        """Returns a copy in which an unset id is the only node with a log in the directory."""
         logs = [log for log in directory.event_files() if log != directory.events]
         if self.id is not None or len(logs) != 1:
             return self
         return self._replace(id=logs[0].parent.name)
 
     def local(self, config: "RunConfig") -> "RunConfig":
-        """The configuration with this node's images and HTTP address."""
+        """Returns the configuration with this node's images and HTTP address."""
         from msgspec.structs import replace
 
         if self.data is not None:
@@ -60,7 +60,7 @@ class NodeOptions(NamedTuple):
         """Checks the form of all addresses, before anything is made or bound.
 
         Raises:
-            OverlayError: naming its option.
+            OverlayError: for a malformed address, naming its option.
         """
         from p2pgan.overlay.addresses import check_address, check_place
 

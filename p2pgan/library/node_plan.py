@@ -1,4 +1,4 @@
-"""From settings and options to the plan of one daemon, with its images and run directory."""
+"""Builds one daemon's plan, images and run directory from its settings and options."""
 
 import dataclasses
 from collections.abc import Collection, Mapping, Sequence
@@ -41,13 +41,13 @@ from p2pgan.user_code import identity, is_own, one_line
 def plan_node(
     sources: Sources, options: NodeOptions, member: str | None, say: Say
 ) -> tuple[NodePlan, Experiment]:
-    """What a node is to run. Its run directory is there afterwards; nothing listens yet.
+    """Plans a node and creates its run directory. The node does not listen yet.
 
     Args:
-        sources: of its settings.
+        sources: the sources of its settings.
         options: its id, addresses and directory.
         member: the address at which it joins a run; `None`: it is a node of the overlay.
-        say: takes lines for the node's owner.
+        say: receives messages for the user.
     Raises:
         P2PGanError: if it cannot run.
     """
@@ -74,12 +74,18 @@ def _plan(sources: Sources, options: NodeOptions, say: Say) -> tuple[NodePlan, E
         config = options.local(directories.resumed_config(there, sources.given()))
         config = _with_known_data(config, there, options.id)
         options = options._replace(run=options.run or directories.name_of(there), out=there.path)
+    if not options.id and options.role is not Role.coordinator:  # before any image is read
+        raise ConfigError(
+            message="the node's id is missing",
+            at="--id",
+            hint="give `--id`, `--role coordinator`, or `--keys` with a single key pair",
+        )
     data = config.data
     is_hub = COORDINATOR in (options.id, options.role)
     plain = with_model(config)
     best = open_settings(config, sources, "one node", say) if there is None else {}
     if "model" in best:
-        say(f"`{best['model']}` fits these images; if other sites' differ, all name one `--model`")
+        say(f"using `{best['model']}`; if other sites' images differ, give all the same `--model`")
     if there is None and (advice := held_back(config, sources, best)):
         say(advice)
     config = _with_agreed_classes(with_settings(config, best), options)
@@ -123,7 +129,7 @@ def _plan(sources: Sources, options: NodeOptions, say: Say) -> tuple[NodePlan, E
 
 
 def _usual_name(experiment: Experiment, plain: RunConfig, best: Collection[str]) -> str:
-    """A run name from the user's settings alone, so that nodes with different defaults agree."""
+    """Returns a run name from the user's settings alone, so nodes with other defaults agree."""
     values = {key: value_of(plain, key) for key in best}
     if "model" in best:
         values["batch_size"] = plain.batch_size or model(plain.model or "").batch_size
@@ -132,7 +138,7 @@ def _usual_name(experiment: Experiment, plain: RunConfig, best: Collection[str])
 
 
 def _run_there(sources: Sources, options: NodeOptions) -> RunDirectory | None:
-    """The run that a node goes on with; `None`: only a name made of its settings can tell.
+    """Finds the run to resume. Returns `None` if its name must be derived from the settings.
 
     Raises:
         RecordError: if several runs could be meant.
@@ -144,7 +150,7 @@ def _run_there(sources: Sources, options: NodeOptions) -> RunDirectory | None:
 
 
 def _remember(run: Path, node: str, data: str, say: Say) -> None:
-    """Takes note of where the images lie; a disk that refuses is no reason to stop."""
+    """Records the path of a node's images. A failed write only causes a warning."""
     if is_held(data):
         return
     try:
@@ -154,14 +160,14 @@ def _remember(run: Path, node: str, data: str, say: Say) -> None:
 
 
 def _with_known_data(config: RunConfig, directory: RunDirectory, node: str | None) -> RunConfig:
-    """The configuration with the place of the node's own images, if this machine knows it."""
+    """Returns the configuration with the recorded path of the node's images, if there is one."""
     if config.data is None and config.dataset == "own" and node is not None:
         return replace(config, data=remembered(directory.path, node))
     return config
 
 
 def _with_agreed_classes(config: RunConfig, options: NodeOptions) -> RunConfig:
-    """The configuration with a running neighbor's classes, if it names none."""
+    """Returns the configuration with a running neighbor's classes, if it names none itself."""
     if config.data is None or config.classes or options.id is None:
         return config
     if not with_model(config).uses_labels:
@@ -171,13 +177,13 @@ def _with_agreed_classes(config: RunConfig, options: NodeOptions) -> RunConfig:
 
 
 def _tell_left_out(experiment: Experiment, node: str, say: Say) -> None:
-    """Warns if a node trains on a shard of what may be its own folder."""
+    """Warns if a node trains on only a shard of a folder that may hold its private images."""
     shard, images = len(experiment.shards.get(node, ())), len(experiment.dataset.images)
     if experiment.dataset.name == "folder" and 0 < shard < images:
         say(
-            f"warning: trains on {shard:,} of the folder's {images:,} images, the shard of node "
-            f"`{node}`: the folder is taken to be the same on all machines. For images that only "
-            "this one has, name it with `--data`"
+            f"warning: node `{node}` trains on {shard:,} of the folder's {images:,} images, its "
+            "shard, because the folder is assumed to be the same on all machines. If only this "
+            "machine has these images, give the folder with `--data`"
         )
 
 
@@ -185,14 +191,13 @@ def _check_came_early(options: NodeOptions) -> None:
     """Refuses to resume a late joiner without `--join`.
 
     Raises:
-        ConfigError: if the node has come so.
+        ConfigError: if the node joined after the run began.
     """
     if options.id is None or options.out is None:
         return
     if overlay_file(RunDirectory(options.out), options.id).is_file():
         raise ConfigError(
-            expected="a node of the run's first overlay",
-            got=f"`{options.id}`, which came later",
+            message=f"node `{options.id}` joined the run later, so it must join again to resume",
             at="--id",
             hint="add `--join ADDRESS` of any member",
         )
@@ -204,10 +209,9 @@ def _joining(
     """Plans a node that joins a run under way."""
     if options.role is not Role.auto or options.run is not None:
         raise ConfigError(
-            expected="a member's address alone",
-            got="`--run` or `--role` beside it",
+            message="`--run` and `--role` cannot be used with `--join`",
             at="--join",
-            hint="the member says what run it is",
+            hint="leave them out; the member that you join supplies both",
         )
     if options.address is None:
         options = options._replace(address=joining.place_beside(member))
@@ -221,7 +225,8 @@ def _joining(
     if options.resume:
         options = options.resumed(directory)
         if own := joining.own_settings(directory):
-            resumed_config(directory, {"site": sources.given().get("site", {})})  # or refused
+            # Raises if `site` changed.
+            resumed_config(directory, {"site": sources.given().get("site", {})})
             layers.append((own, str(directory.run_toml)))
     new = joining.newcomer(charter, options.id)
     config = options.local(sources.config(*layers))
@@ -233,7 +238,7 @@ def _joining(
     except MissingDataError as error:
         if kind_of(config.dataset) != FOLDER or "dataset" in sources.given():
             raise
-        hint = "that is the member's folder: name yours with `--dataset folder:PATH`"
+        hint = "that path is the member's; give yours with `--dataset folder:PATH`"
         raise error.changed(hint=hint) from None
     if new.is_worker:
         experiment = with_worker(experiment, new.node, new.since)
@@ -259,10 +264,10 @@ def _joining(
 
 
 def _keys_to_join(config: RunConfig, options: NodeOptions) -> Keyring | None:
-    """What a newcomer shows to a member, if it has keys; its run directory may not be there yet.
+    """Returns the keys of a joining node, if any. Its run directory may not exist yet.
 
     Raises:
-        ConfigError: if there are keys, and none is its own.
+        ConfigError: if there is a key folder but the node's id is unknown.
     """
     if options.out is None and config.keys == "auto":
         return None
@@ -271,10 +276,10 @@ def _keys_to_join(config: RunConfig, options: NodeOptions) -> Keyring | None:
         return None
     if options.id is None:
         raise ConfigError(
-            expected="the id of the newcomer, or a folder with its key pair alone",
-            got="neither",
+            message="cannot tell which key pair belongs to this node",
             at=f"--id, --keys {folder}",
-            hint=f"`p2pgan keys new --out {shell_word(folder)}` makes one",
+            hint="give `--id`, or a folder with a single key pair, which "
+            f"`p2pgan keys new --out {shell_word(folder)}` creates",
         )
     return Keyring(folder, options.id)
 
@@ -284,36 +289,28 @@ def _warn_of_own_settings(given: Mapping[str, Any], say: Say) -> None:
     local = {*LOCAL_KEYS, "dataset"}
     if own := keys_without_code({key: value for key, value in given.items() if key not in local}):
         names = ", ".join(f"`{key}`" for key in sorted(own))
-        say(f"warning: --join takes settings from the run, but not {names}: yours")
+        say(f"warning: your values of {names} override those of the run that you join")
 
 
 def _check_same_code(given: Mapping[str, Any], common: Mapping[str, Any]) -> None:
-    """Refuses code that members would refuse; both settings are flat."""
+    """Rejects user code that differs from the run's. Both mappings have dotted keys."""
     for key in sorted(given.keys() & CODE_KEYS):
         ours, theirs = str(given[key]), str(common.get(key))
         if (is_own(ours) or is_own(theirs)) and identity(ours) != identity(theirs):
             raise ConfigError(
-                expected=f"the run's `{one_line(theirs)}`",
-                got=f"`{ours}`, which is other code",
+                message=f"your `{ours}` is not the same code as the run's `{one_line(theirs)}`",
                 at=f"--join, {key}",
                 hint="members would refuse it; ask one of them for the file",
             )
 
 
 def _node_id(id: str | None, role: Role, nodes: Sequence[str]) -> str:
-    """The node that is meant.
+    """Returns the id of the overlay node that `--id` and `--role` select.
 
     Raises:
         ConfigError: if there is no such node, or it has another role.
     """
-    named = id or (COORDINATOR if role is Role.coordinator else "")
-    if not named:
-        raise ConfigError(
-            expected="the id of a node",
-            got="none",
-            at="--id",
-            hint="`--role coordinator` needs none, nor does `--keys` with a single key pair in it",
-        )
+    named = id or COORDINATOR
     named = named if named in nodes else composed(named)
     if named not in nodes:
         raise unknown_name(ConfigError, "a node of the overlay", named, nodes, "--id")

@@ -1,4 +1,4 @@
-"""Where things lie: data sets, temporary runs, and files that must not replace others unasked."""
+"""Paths of data sets and temporary runs, and the check against overwriting files."""
 
 import atexit
 import os
@@ -12,7 +12,7 @@ PathLike = str | os.PathLike[str]
 
 
 def absolute(path: PathLike) -> Path:
-    """A path that means the same after the program has changed its working directory."""
+    """Returns the absolute path, which stays valid if the working directory changes."""
     if path == "":
         hint = "a variable may be unset; write `.` for the working directory"
         raise ConfigError(expected="a path", got="an empty one", at="data, or a PATH", hint=hint)
@@ -20,7 +20,7 @@ def absolute(path: PathLike) -> Path:
 
 
 def temporary(name: str) -> Path:
-    """A free path of that name, in a private folder that is removed when this process ends."""
+    """Returns an unused path of that name, in a private folder that is removed at exit."""
     folder, owner = tempfile.mkdtemp(prefix="p2pgan-"), os.getpid()
 
     @atexit.register
@@ -32,7 +32,7 @@ def temporary(name: str) -> Path:
 
 
 def data_dir() -> Path:
-    """Where data sets lie: `P2PGAN_DATA_DIR`, else the platform's cache folder of the user."""
+    """Returns the folder of data sets: `P2PGAN_DATA_DIR`, or else the user's cache folder."""
     chosen = os.environ.get("P2PGAN_DATA_DIR", "").rstrip("\r\n")
     if chosen:
         return Path(chosen).expanduser()
@@ -45,12 +45,11 @@ def check_free(out: Path, kind: type[P2PGanError], *, force: bool) -> None:
     """Refuses to write over a file, unless `--force` was given.
 
     Raises:
-        kind: if the file is there.
+        kind: if the file exists.
     """
     if out.exists() and not force:
         raise kind(
-            expected="a file that is not there yet",
-            got="an existing one",
+            message="the file already exists",
             at=str(out),
             hint="pass `--force` to replace it",
         )

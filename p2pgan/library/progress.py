@@ -1,4 +1,4 @@
-"""How far a run is, on stderr: a bar on a terminal or in a notebook, else a line per score."""
+"""Shows a run's progress on stderr: a bar in a terminal or notebook, else a line per score."""
 
 import html
 import importlib
@@ -40,12 +40,12 @@ on_first_interrupt: ContextVar[Callable[[], None]] = ContextVar("interrupt", def
 
 class _Console(Console):
     def on_broken_pipe(self) -> None:
-        """A reader that has gone does not stop the training."""
+        """Stops printing when the pipe is closed, so that training continues."""
         self.quiet = True
 
 
 class Bar(Progress):
-    """One bar between a description and figures. In a notebook it needs no widgets."""
+    """A progress bar between a description and metrics. In a notebook it needs no widgets."""
 
     def __init__(self, console: Console, description: str) -> None:
         super().__init__(
@@ -68,7 +68,7 @@ class Bar(Progress):
             self._output = display(self._bundle(), raw=True, display_id=True)
 
     def move(self, description: str, completed: float, total: float, figures: str) -> None:
-        """Shows another state."""
+        """Updates the bar's description, position and metrics."""
         self.update(
             self._task, description=description, completed=completed, total=total, figures=figures
         )
@@ -76,7 +76,7 @@ class Bar(Progress):
             self._update_notebook()
 
     def report(self, head: str, *figures: str) -> None:
-        """A line, where no bar is shown. A reader that has gone does not stop the training."""
+        """Prints a progress line if no bar is shown. A closed pipe does not stop training."""
         if self.disable and not (self.console.quiet or self.console.is_jupyter):
             with suppress(OSError):
                 self.console.file.write(printable(f"{head}: {_joined(*figures)}") + "\n")
@@ -102,10 +102,10 @@ class Bar(Progress):
 
 
 class RoundBar(Bar):
-    """A bar over the rounds, and below it where the time went."""
+    """A progress bar over rounds, with a breakdown of the time spent below it."""
 
     def __init__(self, console: Console, head: str = "") -> None:
-        self._costs = ""  # looked at while the bar is made
+        self._costs = ""  # the base class reads it during construction
         self._head = head
         self._reported = 0
         super().__init__(console, f"{head}preparing, first round")
@@ -116,7 +116,7 @@ class RoundBar(Bar):
             yield Text(self._costs, no_wrap=True, overflow="ellipsis")
 
     def show(self, simulation: Simulation) -> None:
-        """How far the simulation is, how fast, how good, and when it will end."""
+        """Shows the simulation's progress, speed, scores and remaining time."""
         done, experiment = simulation.round, simulation.experiment
         speed = simulation.iterations * experiment.round_nodes / max(simulation.busy_s, 1e-9)
         costs = asdict(simulation.costs)
@@ -126,7 +126,7 @@ class RoundBar(Bar):
         self._costs = split_line(costs)
         figures = _joined(
             scores_text(scores, is_single=is_single, has_ms=has_ms),
-            f"{speed:,.0f} node-iterations/s",
+            f"{speed:,.{0 if speed >= 10 else 2}f} node-iterations/s",
             left,
         )
         self.move(f"{self._head}round {done}/{experiment.rounds}", done, experiment.rounds, figures)
@@ -139,16 +139,16 @@ class RoundBar(Bar):
 
 
 class VirtualBar(Bar):
-    """A bar over a run in virtual time; the time that is left is real."""
+    """A progress bar for a run in virtual time. The remaining time is wall-clock time."""
 
     def __init__(self, console: Console) -> None:
         super().__init__(console, "preparing")
         self._scores = ""
         self._first: tuple[float, float] | None = None
-        """Time and share at the first report."""
+        """The time and the completed fraction at the first report."""
 
     def show(self, now: "virtual.Progress") -> None:
-        """How far it is, how good, and when it will end."""
+        """Shows the run's progress, scores and remaining time."""
         first_s, first = self._first = self._first or (time.monotonic(), now.share)
         left = _left(time_left_s(now.share - first, 1 - first, time.monotonic() - first_s))
         head = f"virtual time {now.virtual_s:,.1f} s"
@@ -167,7 +167,7 @@ class DaemonBar(Bar):
         super().__init__(console, "starting")
 
     def show(self, now: "UpProgress") -> None:
-        """How far they are, how good, and when the slowest will end."""
+        """Shows the daemons' progress and scores, and the slowest one's remaining time."""
         rest = f"{now.ready} of {now.nodes} nodes up", _left(now.left_s)
         done, total = now.iterations, now.iterations_total
         self.move(
@@ -185,7 +185,7 @@ def scores_text(
     has_range: bool = False,
     is_single: bool = False,
 ) -> str:
-    """Means over nodes, or how many have diverged; `has_range` adds the best and the worst FID."""
+    """Formats the nodes' mean scores, or how many diverged. `has_range` adds the FID range."""
     fid = mean_fid(one.fid for one in scores)
     if fid is None:
         return ""
@@ -255,7 +255,7 @@ def virtual_progress(
 
 
 def stderr_lines(*, is_shown: bool = True) -> Callable[[str], None]:
-    """A function that prints a line where progress is shown."""
+    """Returns a function that prints a line on stderr, or nothing unless `is_shown`."""
     return partial(print_line, _Console(stderr=True, quiet=not is_shown))
 
 
@@ -265,7 +265,7 @@ def print_line(console: Console, line: str) -> None:
 
 
 def split_line(costs: Mapping[str, float]) -> str:
-    """Where the time went, of `p2pgan.run.results.summary.Costs` as in `summary.json`."""
+    """Formats the time spent per activity, from `Costs` as `summary.json` stores them."""
     names = {
         "train_s": "training",
         "exchange_s": "exchanges",

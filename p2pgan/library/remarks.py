@@ -1,4 +1,4 @@
-"""What the command line says on stderr and a program must not miss, as Python's warnings."""
+"""Turns the command line's remarks into Python warnings, for callers of the library."""
 
 import itertools
 import sys
@@ -10,7 +10,7 @@ _PACKAGE = Path(__file__).parents[1]
 
 
 def warn(line: str) -> None:
-    """A `UserWarning` at the line that has called p2pgan; none for an empty text."""
+    """Issues a `UserWarning` at the line that called p2pgan, unless `line` is empty."""
     if line:
         files = (
             Path(frame.f_code.co_filename) for frame, _ in traceback.walk_stack(sys._getframe())

@@ -1,4 +1,4 @@
-"""The settings of a simulation that resumes: those of its `run.toml`, and a few others."""
+"""The settings of a resumed simulation: its `run.toml`, plus the few that may change."""
 
 from collections.abc import Mapping
 from pathlib import Path
@@ -45,7 +45,7 @@ class Resumed(NamedTuple):
     config: RunConfig
     clock: Literal["lockstep", "virtual"]
     is_over: bool
-    """Whether it has finished, and no more is asked for."""
+    """Whether the run has finished and the user did not ask to extend it."""
     notes: list[str]
     """Remarks for the user."""
 
@@ -53,42 +53,41 @@ class Resumed(NamedTuple):
 def resumed(
     path: Path, given: Mapping[str, Any], *, out: object, recipe: object, wanted_clock: str
 ) -> Resumed:
-    """The simulation in a run directory, with the settings that its user gives now.
+    """Loads the simulation in a run directory, and applies the settings given now.
 
     Raises:
-        P2PGanError: if it is none, or they would make another run of it.
+        P2PGanError: if it is not a simulation, or a setting may not change on resume.
     """
     at = f"--resume {path}"
     if out is not None or recipe is not None:
         raise ConfigError(
-            expected="neither `--out` nor a recipe",
-            got=f"`{out or recipe}`",
+            message=f"cannot use `--out` or a recipe (`{out or recipe}`) when resuming",
             at=at,
-            hint="a run goes on where it lies, with its own settings",
+            hint="leave it out; a run resumes in its own directory, with its stored settings",
         )
     directory = RunDirectory.open(path.resolve())
     if any(log != directory.events for log in directory.event_files()):
-        hint = "`p2pgan up --resume` and `p2pgan node start --resume` go on with it"
-        raise ConfigError(expected="a simulation", got="a run of daemons", at=at, hint=hint)
+        hint = "resume it with `p2pgan up --resume` or `p2pgan node start --resume`"
+        raise ConfigError(message="this is a run of daemons, not a simulation", at=at, hint=hint)
     was, config = stored_config(directory), resumed_config(directory, given, has_its_overlay=True)
     changed = {key for key in flat(given) if value_of(config, key) != value_of(was, key)}
     if fixed := sorted(changed - {*LENGTH, *ROUNDING, *FREE}):
         raise ConfigError(
-            expected="the settings of the run that goes on",
-            got=f"other values of {', '.join(f'`{key}`' for key in fixed)}",
+            message=f"cannot change {', '.join(f'`{key}`' for key in fixed)} when resuming",
             at=at,
-            hint="leave them out: they are in its `run.toml`",
+            hint="leave these settings out; the run reads them from its `run.toml`",
         )
     about = directory.read_run_toml().get(RUN_TABLE, {})
     clock = about.get("clock", "lockstep")
-    if wanted_clock not in ("lockstep", clock):  # the default says nothing
+    # `lockstep` is the default, so the user may not have chosen it.
+    if wanted_clock not in ("lockstep", clock):
         raise ConfigError(expected=f"the run's clock, `{clock}`", got=f"`{wanted_clock}`", at=at)
     check_clock(config, clock)
     if clock == "virtual":
         _check_no_shorter(was, config, at)
     is_finished = directory.summary.is_file() and not directory.read_summary().get("interrupted")
     if is_finished and changed.isdisjoint(LENGTH):
-        note = "the run has finished; more iterations (`-i TOTAL`) train it on"
+        note = "the run has finished; to train it further, give more iterations with `-i TOTAL`"
         return Resumed(directory, config, clock, True, [note])
     has_star = clock == "virtual" and algorithm(config.algorithm).has_coordinator
     if not is_family(config.overlay) and not has_star:  # the file may have moved or changed
@@ -98,15 +97,17 @@ def resumed(
     if config.engine.threads is None and about.get("threads") != cores():
         others.append("threads")
     notes = (
-        [f"not as before: {', '.join(others)}; results may differ by rounding"] if others else []
+        [f"changed since the last start: {', '.join(others)}; results may differ by rounding"]
+        if others
+        else []
     )
     if clock == "virtual":
-        notes.append("a run in virtual time is played again from its beginning")
+        notes.append("a run in virtual time resumes by replaying from its beginning")
     return Resumed(directory, config, clock, False, notes)
 
 
 def _check_no_shorter(was: RunConfig, config: RunConfig, at: str) -> None:
-    """A play in virtual time replaces the old one, so no limit may tighten; 0 is no limit."""
+    """Rejects a tighter limit (0 is none), because a resumed virtual run replaces the old one."""
     for key in ("virtual.duration_s", "score.patience"):
         before, now = value_of(was, key), value_of(config, key)
         if now and (not before or now < before):
@@ -114,5 +115,5 @@ def _check_no_shorter(was: RunConfig, config: RunConfig, at: str) -> None:
                 expected=f"`{key}` of 0" + (f", or {before:g} or more" if before else ""),
                 got=f"`{now:g}`",
                 at=at,
-                hint="a shorter play would replace the run; begin a new one for that",
+                hint="resuming would replace the run with a shorter one; start a new run instead",
             )

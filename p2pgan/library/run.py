@@ -1,4 +1,4 @@
-"""`p2pgan.Run` and `p2pgan.open`: what came of a run, simulated or of daemons."""
+"""`p2pgan.Run` and `p2pgan.open`: the results of a simulation or of a run of daemons."""
 
 import shutil
 import sys
@@ -70,7 +70,7 @@ class Sampling(TypedDict, total=False):
 class Run:
     """A run directory, as `simulate` and `open` return it.
 
-    Everything is read when it is asked for, so a run that is under way shows its latest state.
+    Results are read on access, so a run that is still training shows its latest state.
 
     >>> import p2pgan
     >>> run = p2pgan.simulate(nodes=2, iterations=20)
@@ -85,9 +85,9 @@ class Run:
     ) -> None:
         self._saved = opened
         self._own = node
-        """Of the run of a `Node`: whose generator is taken if none is named."""
+        """The default node, if this run belongs to a `Node`."""
         self._images = images
-        """Kept for `export`, which looks for copies of them."""
+        """Images in memory, kept so that `export` can check for copies of them."""
         if self._has_networks and opened.config.model:
             self._saved = replace(opened, networks=opened.model)
 
@@ -103,7 +103,7 @@ class Run:
 
     @property
     def nodes(self) -> list[str]:
-        """The nodes with a saved generator; with a coordinator, that alone."""
+        """The nodes that have a saved generator; only the coordinator, if the run has one."""
         return self._saved.saved_nodes
 
     @property
@@ -118,12 +118,12 @@ class Run:
 
     @property
     def latent(self) -> int:
-        """How many normal random numbers `generator` makes an image from."""
+        """The size of the normal latent vector that `generator` takes."""
         return self._saved.model.latent - len(self.classes)
 
     @property
     def scores(self) -> list[dict[str, Any]]:
-        """A row for each time that a node was scored, as `pandas.DataFrame` takes them.
+        """One row for each time that a node was scored, ready for `pandas.DataFrame`.
 
         Each has `node`, `time_s`, and the fields of the log's record `scores`: `round`,
         `iterations`, `fid`, `ms`, `samples` and more. `None` stands for what does not apply. A
@@ -145,8 +145,11 @@ class Run:
 
     @property
     def summary(self) -> dict[str, Any]:
-        """What `p2pgan simulate --json` prints. A run that has no such result, as of daemons that
-        were started one by one, gives what `p2pgan logs summary --json` does."""
+        """The summary that `p2pgan simulate --json` prints.
+
+        A run without one, such as daemons started one by one, gives the output of `p2pgan logs
+        summary --json` instead.
+        """
         directory = self._saved.directory
         if directory.summary.is_file():
             return self._worded(directory.read_summary())
@@ -154,27 +157,26 @@ class Run:
 
     @property
     def interrupted(self) -> bool:
-        """Whether Ctrl-C has cut a simulation, or `p2pgan up`, short."""
+        """Whether Ctrl-C stopped the simulation or `p2pgan up` early."""
         return bool(self.summary.get("interrupted"))
 
     def at_checkpoint(self, checkpoint: Kept) -> "Run":
-        """The same run with each node's `"last"` networks, those with its `"best"` score, or its
-        `"personal"` ones.
+        """Returns the same run with each node's `"last"`, `"best"` or `"personal"` checkpoint.
 
         Raises:
-            CheckpointError: if no node has kept its best.
+            CheckpointError: if no node has saved a best checkpoint.
         """
         return Run(self._saved.at_checkpoint(checkpoint), self._images, self._own)
 
     def generator(self, node: str | int | None = None) -> nn.Module:
-        """A node's generator: on the CPU, frozen, in evaluation mode. By default that of `best`.
+        """Returns a node's generator (default: `best`), on the CPU, frozen and in eval mode.
 
-        Of your own networks it is a copy of your module. A built-in one takes latents
-        `(B, run.latent)`, and labels `(B,)` if the run has `classes`.
+        For your own networks, it is a copy of your module. A built-in generator takes latents `(B,
+        run.latent)`, and labels `(B,)` if the run has `classes`.
 
         Raises:
             RecordError: if the run has no such node.
-            ConfigError: if the networks are a user's, and `open` was not given them.
+            ConfigError: if the run trained your own networks, and `open` was not given them.
         """
         if self._saved.model.step == "own" and isinstance(task := self.task(node), PlainGan):
             return task.generator
@@ -182,12 +184,14 @@ class Run:
         return self._saved.module(self._node(node))
 
     def network(self, node: str | int | None = None) -> nn.Module:
-        """A node's single network, on the CPU and in evaluation mode; by default that of `best`.
+        """Returns a node's single network (default: `best`), on the CPU and in eval mode.
 
-        It is a copy that `p2pgan.Learner` takes again, to train on.
+        It is a copy, which you can pass to `p2pgan.Learner` to train it further.
         """
         is_single, model = self._saved.is_single, self._saved.config.model
-        check(is_single, "network", "a run of a single network; a GAN has `generator`", model)
+        check(
+            is_single, "network", "a run of a single network (for a GAN, call `generator`)", model
+        )
         module = self._saved.module(self._node(node))
         pattern = getattr(self._saved.model.generator.layers[0], "module", None)
         frozen = [] if pattern is None else [not p.requires_grad for p in pattern.parameters()]
@@ -196,18 +200,20 @@ class Run:
         return module
 
     def task(self, node: str | int | None = None) -> Any:
-        """A copy of your `Task` with a node's shared tensors, on the CPU and in evaluation mode; by
-        default that of `best`. Its `local` tensors are as they began."""
+        """Returns a copy of your `Task` with a node's shared tensors (default: `best`).
+
+        It is on the CPU and in eval mode. Its `local` tensors have their initial values.
+        """
         network = self._saved.model.generator
         if not isinstance(network, TaskNetwork):
-            raise ConfigError(message="this run has trained no `Task`", at="task")
+            raise ConfigError(message="this run did not train a `Task`", at="task")
         return network.task_of(self._saved.checkpoint(self._node(node)).generator)
 
     def discriminator(self, node: str | int | None = None) -> nn.Module:
-        """A node's discriminator, by default that of `best`: on the CPU, in evaluation mode.
+        """Returns a node's discriminator (default: `best`), on the CPU and in eval mode.
 
-        Of your own networks it is a copy of your module. A built-in one maps images in [-1, 1] to a
-        logit, followed by one for each class.
+        For your own networks, it is a copy of your module. A built-in discriminator maps images in
+        [-1, 1] to a real/fake logit, followed by one logit per class.
         """
         model, saved = self._saved.model, self._saved.checkpoint(self._node(node))
         if isinstance(model.generator, TaskNetwork) and isinstance(
@@ -222,12 +228,12 @@ class Run:
     def personalise(
         self, iterations: int, *, learning_rate: float | None = None, data: Images | None = None
     ) -> dict[str, Any]:
-        """Lets each node train on by itself, as `p2pgan personalise --json` does; the scores.
+        """Fine-tunes each node on its own data, and returns the scores of `p2pgan personalise`.
 
-        The shared networks stay; `at_checkpoint("personal")` has the new ones.
+        The shared networks are kept. `at_checkpoint("personal")` gives the fine-tuned ones.
 
         Args:
-            iterations: of each node.
+            iterations: the number of iterations per node.
             learning_rate: by default the run's.
             data: as for `score`.
         """
@@ -245,15 +251,15 @@ class Run:
         truncation: float = 1.0,
         seed: int = 0,
     ) -> Tensor:
-        """Generated images, `(count, C, H, W)` in [-1, 1].
+        """Returns generated images, `(count, C, H, W)` in [-1, 1].
 
         Args:
-            count: how many.
-            node: whose generator; that of `best` if none is named.
-            everybody: all nodes' generators instead, one after the other, with equal shares.
-            label: the class of all of them, by its name or its place in `classes`.
-            truncation: factor of the latents, 0 to 1: less gives typical, less varied images.
-            seed: decides the latents: the same seed gives the same images.
+            count: the number of images.
+            node: the node whose generator is used; by default `best`.
+            everybody: use all nodes' generators instead, each for an equal share of the images.
+            label: the class of all images, as a name or an index into `classes`.
+            truncation: scale of the latents, 0 to 1. Lower gives more typical, less varied images.
+            seed: the seed of the latents; the same seed gives the same images.
         """
         generators.check_count("count", count := plain("count", count))
         if (
@@ -269,10 +275,10 @@ class Run:
                 options,
             )
             with seeded(seed), torch.no_grad():
-                made: Tensor = task.sample(count)
-            if made.isnan().any():
+                samples: Tensor = task.sample(count)
+            if samples.isnan().any():
                 raise diverged(str(self.path))
-            return made
+            return samples
         sampler, place = self._sampler(
             node=node, everybody=everybody, label=label, truncation=truncation, seed=seed
         )
@@ -286,12 +292,13 @@ class Run:
         frames: int = generators.FRAMES,
         **options: Unpack[Sampling],
     ) -> Tensor:
-        """Images that move from latent to latent in a loop, `(latents * frames, count, C, H, W)`.
+        """Returns a looping latent interpolation, `(latents * frames, count, C, H, W)`.
 
         Args:
-            count: images in a frame. Each keeps its class; without `label`, the classes in turn.
-            latents: that each image passes through.
-            frames: from one latent to the next.
+            count: images per frame. Each keeps its class; without `label`, they cycle through the
+                classes.
+            latents: the number of latents that each image passes through.
+            frames: the number of frames from one latent to the next.
             options: as for `sample`.
         """
         return torch.from_numpy(np.stack([*self._frames(count, latents, frames, options)]))
@@ -306,7 +313,7 @@ class Run:
         force: bool = False,
         **options: Unpack[Sampling],
     ) -> Path:
-        """Writes the frames of `interpolate` as `FILE.gif`; its path. `force` replaces a file."""
+        """Writes `interpolate` as a GIF and returns its path. `force` overwrites a file."""
         generators.check_file(path := absolute(out), ".gif", "out", force=force)
         generators.write_gif(self._frames(count, latents, frames, options), path)
         return path
@@ -317,8 +324,8 @@ class Run:
         """Scores every saved generator anew, as `p2pgan score --json` does.
 
         Args:
-            samples: generated images each; by default as in the run.
-            quality: measure what `--quality` does.
+            samples: generated images per generator; by default as in the run.
+            quality: compute the metrics of `p2pgan score --quality`.
             data: real images of your own, as `Node` takes them; by default the run's.
         """
         check_samples(samples := plain("samples", samples))
@@ -334,8 +341,10 @@ class Run:
         everybody: bool = False,
         data: Images | None = None,
     ) -> dict[str, Any]:
-        """Trains a classifier on generated images and one on real ones, and tests both on real
-        ones: `["generated"]["accuracy"]`, `["real"]["accuracy"]` and more, as `score --utility`.
+        """Compares classifiers trained on generated and on real images, as `score --utility` does.
+
+        Both are tested on real images. The result has `["generated"]["accuracy"]`,
+        `["real"]["accuracy"]` and more.
 
         Args:
             samples: generated images; by default as many as there are real training images.
@@ -357,8 +366,10 @@ class Run:
         picture: PathLike | None = None,
         force: bool = False,
     ) -> dict[str, Any]:
-        """Whether images were learned by heart, as `score --copies`: `["near"]` of `["images"]`
-        lie nearer to a training image than 99 % of held-out ones, and `["many"]` is the verdict.
+        """Checks whether the generator memorized training images, as `score --copies` does.
+
+        Of `["images"]` samples, `["near"]` are closer to a training image than 99 % of held-out
+        images are. `["many"]` is the verdict.
 
         Args:
             samples: generated images; by default up to 1,000.
@@ -374,7 +385,7 @@ class Run:
             return self._evaluation(samples, place, node, everybody=everybody).copies(path)
 
     def plot(self) -> "Figure":
-        """Score curves above images of some nodes. A notebook shows it; `savefig` writes it."""
+        """Returns a figure of score curves and samples, to show in a notebook or `savefig`."""
         from p2pgan.library.figures import run_figure
 
         has_images = self._has_networks and not self._saved.is_single
@@ -384,12 +395,12 @@ class Run:
         return run_figure(summarise(self._saved.directory), images)
 
     def export(self, out: PathLike, *, node: str | int | None = None, force: bool = False) -> Path:
-        """Writes a generator as a file that needs no p2pgan, as `p2pgan export` does; its path.
+        """Exports a generator that runs without p2pgan, like `p2pgan export`; returns the path.
 
         Args:
             out: `FILE.pt2`, `FILE.onnx` or `FILE.safetensors`. `FILE.json` says how to load it.
-            node: whose generator; that of `best` if none is named.
-            force: replace files that are there.
+            node: the node whose generator is exported; by default `best`.
+            force: overwrite existing files.
         """
         path, config = absolute(out), self._saved.config
         check_export(path, is_own=is_own(config.model or ""), force=force)
@@ -401,8 +412,9 @@ class Run:
         """Sends scores and losses to trackers, as `p2pgan logs track` does.
 
         Args:
-            to: as `track` of `simulate`. A run that a tracker has already is continued.
-            follow: go on with what is written, until the run has ended.
+            to: the trackers, like `track` of `simulate`. A run that a tracker already has is
+                continued.
+            follow: keep sending new records until the run ends.
         """
         from p2pgan.inspect.exports.live import Source, send, to_stderr
         from p2pgan.inspect.exports.trackers import targets_of
@@ -411,34 +423,34 @@ class Run:
         send(source, targets_of(to, "to"), to_stderr, follow=follow)
 
     def save(self, out: PathLike) -> "Run":
-        """Copies the run directory, such as a temporary one, into a new or empty folder; the copy.
+        """Copies the run, such as a temporary one, to a new or empty folder; returns the copy.
 
         Raises:
-            RecordError: if something lies there, or the disk refuses.
+            RecordError: if the folder is not empty or cannot be written.
         """
         path = absolute(out)
         if path.resolve().is_relative_to(self.path.resolve()):
-            raise RecordError(expected="a place outside the run", got="one in it", at=str(path))
+            raise RecordError(message="cannot copy a run into its own directory", at=str(path))
         RunDirectory.create(path, name=path.name)
         try:
             shutil.copytree(self.path, path, dirs_exist_ok=True)
         except OSError as error:
-            got = error.strerror or str(error)
-            raise RecordError(expected="a run that can be copied", got=got, at=str(path)) from None
+            message = f"cannot copy the run: {error.strerror or error}"
+            raise RecordError(message=message, at=str(path)) from None
         return Run(replace(self._saved, directory=RunDirectory(path)), self._images, self._own)
 
     def __repr__(self) -> str:
         config, directory = self._saved.config, self._saved.directory
-        told = [config.algorithm, count_text(config.nodes or 0, "node")]
+        parts = [config.algorithm, count_text(config.nodes or 0, "node")]
         if directory.event_files():
             summary = self.summary
-            told.append(count_text(summary["iterations"], "iteration"))
+            parts.append(count_text(summary["iterations"], "iteration"))
             if summary["scores"] and config.virtual.train == "networks":
                 title = titles_of(config.scorer)["fid"]
-                told.append(f"{title} {number_text(summary['scores'][title.lower()]['mean'])}")
+                parts.append(f"{title} {number_text(summary['scores'][title.lower()]['mean'])}")
             if summary.get("interrupted"):
-                told.append("interrupted")
-        return f"<Run {', '.join(told)}, in {self.path}>"
+                parts.append("interrupted")
+        return f"<Run {', '.join(parts)}, in {self.path}>"
 
     @property
     def _has_networks(self) -> bool:
@@ -462,7 +474,7 @@ class Run:
         truncation: float = 1.0,
         seed: int = 0,
     ) -> tuple[Sampler, int | None]:
-        """The generators that `Sampling` names, and the label."""
+        """Returns the sampler for the `Sampling` options, and the index of the class."""
         label, seed = plain("label", label), plain("seed", seed)
         if isinstance(label, int) and self.classes:
             last = len(self.classes) - 1
@@ -486,7 +498,7 @@ class Run:
 
     @contextmanager
     def _real(self, data: Images | None) -> Iterator[str | None]:
-        """Where a node's own images lie; the name of such in memory is valid within the block."""
+        """Yields the path of a node's real images, or a temporary name for images in memory."""
         if data is None:
             has_own = self._saved.config.dataset == "own"
             yield self._images.name if self._images and has_own else None
@@ -506,7 +518,7 @@ class Run:
 
 
 def open(path: PathLike, *, model: ModelLike | None = None, checkpoint: Kept = "last") -> Run:
-    """The run in a directory: simulated or of daemons, over or under way.
+    """Opens the run in a directory: a simulation or a run of daemons, finished or not.
 
     >>> import p2pgan
     >>> path = p2pgan.simulate(nodes=2, iterations=20).path
@@ -515,12 +527,12 @@ def open(path: PathLike, *, model: ModelLike | None = None, checkpoint: Kept = "
 
     Args:
         path: the run directory.
-        model: your copy of the networks, if the run has trained a user's. Generators and images
-            need it; scores and curves do not. Code that the directory names is never loaded.
+        model: your copy of the networks, if the run trained your own. Generators and images need
+            it; scores and curves do not. Code that the directory names is never loaded.
         checkpoint: as for `Run.at_checkpoint`.
     Raises:
-        RecordError: if it is no run directory.
-        CheckpointError: if `model` is not the run's, with what differs.
+        RecordError: if the path is not a run directory.
+        CheckpointError: if `model` differs from the run's; the error says how.
     """
     return Run(saved.Run.open(absolute(path), admit("model", model)).at_checkpoint(checkpoint))
 

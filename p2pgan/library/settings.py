@@ -10,310 +10,368 @@ from p2pgan.library.paths import PathLike
 
 
 class TrainSettings(TypedDict, total=False):
-    """Training between exchanges."""
+    """Local training between exchanges. New runs of most built-in GANs get a tuned loss, learning
+    rates and betas instead of the listed defaults; `p2pgan config` shows them."""
 
     loss: LossLike
-    """`minimax`, `nonsaturating`, `hinge`, `lsgan`, `wgan-gp`, `relativistic` (paired images, R1
-    and R2 penalties); with `--set` also your own, `FILE.py:NAME`."""
+    """The GAN loss: `minimax`, `nonsaturating`, `hinge`, `lsgan`, `wgan-gp` or `relativistic`
+    (paired images, with R1 and R2 penalties). With `--set` it may also be your own, `FILE.py:NAME`.
+    New runs default to `hinge` for most `mlp-` and all `projected-` models, and to `relativistic`
+    for `res-` models.
+    """
     discriminator_steps: int
-    """L: discriminator steps per generator step."""
+    """Discriminator steps per generator step (L in the thesis)."""
     learning_rate: float | None
-    """The step size of a single network, or of both of a GAN; `None`: by the model."""
+    """The learning rate of a single network, or of both networks of a GAN; `None`: the model's
+    default."""
     learning_rate_g: float | None
-    """The generator's step size; `None`: `train.learning_rate`."""
+    """The generator's learning rate; `None`: `train.learning_rate`. If both are unset, new runs of
+    most built-in GANs get a tuned rate."""
     learning_rate_d: float | None
-    """The discriminator's step size; `None`: `train.learning_rate`."""
+    """The discriminator's learning rate; `None`: `train.learning_rate`. If both are unset, new runs
+    of most built-in GANs get a tuned rate."""
     optimizer: Literal["adam", "sgd"]
-    """`adam`, or `sgd`: plain steps along the gradient, without moments."""
+    """`adam`, or `sgd` for plain gradient descent without momentum."""
     beta1: float
-    """Adam's first-moment decay; GANs want less than 0.9."""
+    """Adam's first-moment decay; GANs need less than 0.9. New runs default to 0 for most built-in
+    GANs, and to 0.9 for a single network."""
     beta2: float
-    """Adam's second-moment decay."""
+    """Adam's second-moment decay. New runs of most built-in GANs default to 0.99."""
     gradient_penalty: float
-    """Penalty weight of `wgan-gp`, and γ of `relativistic`."""
+    """Weight of the gradient penalty of `wgan-gp`, and γ of `relativistic`. New `relativistic` runs
+    of a built-in GAN default to 0.1 up to 28 x 28 pixels, and more for larger images."""
     init: Literal["he", "glorot"]
-    """Initial weights: `he` (2015, leaky-ReLU gain) or `glorot` (2010)."""
+    """Weight initialization: `he` (2015, leaky-ReLU gain) or `glorot` (2010)."""
     conditional: bool
-    """ACGAN: labels enter the latent, and the discriminator also classifies."""
+    """Train a class-conditional GAN (ACGAN): the label is part of the latent, and the discriminator
+    also classifies. New runs turn it on for built-in data if every discriminator sees all classes,
+    and for `projected-` models if the images have classes.
+    """
     ema: float
-    """Decay per iteration of a local running mean of the generator, scored and sampled in its
-    place; it follows exchanges gradually. 0.999 spans about 1,000 iterations; 0: off."""
+    """Decay per iteration of a local moving average of the generator, which is scored and sampled
+    in its place and follows exchanges gradually. 0.999 spans about 1,000 iterations; 0: off. New
+    runs of a built-in GAN default to 0.997, except with an averaging coordinator.
+    """
     tracking: bool
-    """Gradient tracking: nodes correct their steps by the others' movement. Doubles traffic, but
-    differing shards need far fewer exchanges."""
+    """Gradient tracking: each node corrects its steps by the other nodes' updates. It doubles the
+    traffic, but nodes with different data need far fewer exchanges."""
     proximal: float
-    """FedProx: share of the way back to the last exchange that both networks are pulled each
-    iteration. Nodes stay closer and learn more slowly."""
+    """FedProx: each iteration pulls both networks this fraction of the way back to their weights at
+    the last exchange. Nodes stay closer together and learn more slowly."""
     augment: bool
-    """ADA, for small shards: flip, translate and change the brightness of the discriminator's
-    inputs, more as it overfits. Generated images stay plain."""
+    """Adaptive discriminator augmentation (ADA), for small shards: flip, shift and change the
+    brightness of the discriminator's inputs, more often as it overfits. The generator's output is
+    not augmented.
+    """
     projection: bool
-    """With `conditional`: judge an image within its class instead of classifying it; images vary
-    more. For built-in models and losses without gradient penalty."""
+    """With `train.conditional`, use a projection discriminator, which judges an image given its
+    class instead of classifying it. The images then vary more. It needs a built-in model and a loss
+    without gradient penalty. New conditional runs on built-in data turn it on.
+    """
     precision: Literal["float32", "bfloat16"]
-    """The arithmetic of products and convolutions; weights stay float32. `bfloat16` applies where
-    the hardware has it, and float32 elsewhere. Nodes may differ in it."""
+    """Precision of matrix products and convolutions; weights stay float32. `bfloat16` falls back to
+    float32 on hardware without it, and nodes may differ in this key. New runs of built-in
+    convolutional GANs default to `bfloat16`.
+    """
 
 
 class ExchangeSettings(TypedDict, total=False):
-    """Partners and weights of an exchange."""
+    """How nodes choose partners and weight the networks that they receive."""
 
     draw: Literal["auto", "permutation", "push", "schedule"]
-    """`permutation`: each node sends to one and hears from one. `push`: each sends to `fanout`
-    random neighbors. `auto`: the overlay's `schedule` if it has one; else permutation in lockstep,
-    and push in daemons, where weights travel, or with `probability` below 1. `ad-psgd` always draws
-    pairs."""
+    """How partners are chosen. `permutation`: each node sends to one node and receives from one.
+    `push`: each node sends to `fanout` random neighbors. `auto`: the overlay's `schedule` if it has
+    one. Otherwise it is `permutation` in lockstep, and `push` in daemons, in algorithms that send
+    mixing weights, or with `probability` below 1. `ad-psgd` always draws pairs. New `gossip-sites`
+    runs default to `push`.
+    """
     fixed_points: bool
     """A permutation may pair a node with itself, as in the thesis."""
     fanout: int
-    """Neighbors per push. More mix faster, with proportional traffic."""
+    """Number of neighbors that a node pushes to. More neighbors mix faster, and traffic grows in
+    proportion. New `gossip-sites` runs default to 2."""
     probability: float
-    """Chance that a node pushes or asks for a pair after a round (GoSGD's p)."""
+    """Probability that a node pushes, or asks for a partner, after a round (p in GoSGD)."""
     staleness: str
-    """`none`, or `polynomial:A`: `gossip` and `gossip-ind` weigh a vector s rounds older than the
-    receiver's by `(1+s)^-A`. Lockstep has no older ones."""
+    """`none`, or `polynomial:A`: `gossip` and `gossip-ind` multiply the weight of a vector that is
+    s rounds older than the receiver's by `(1+s)^-A`. In lockstep, no vector is ever older."""
     weighting: Literal["auto", "samples", "uniform"]
     """A node's weight in `gossip`: its number of images (`samples`), or `uniform`. `auto`:
-    `samples` with own images and without `robust`."""
+    `samples` for your own images, unless a `robust` setting is on."""
     threshold: float
-    """Send only once a network has moved by this share of its norm since the last send; 0: every
-    round. For `gossip`, `gossip-ind`, `gosgd` and `push-sum`."""
+    """Send a network only after it has changed by this fraction of its norm since it was last sent;
+    0: every round. Applies to `gossip`, `gossip-ind`, `gosgd` and `push-sum`."""
     moments: Literal["stay", "reset", "travel"]
-    """Adam's moments `stay`, `reset` to 0 (on every node after every round), or `travel` and are
-    mixed (triple traffic)."""
+    """Adam's moments `stay` on their node, are `reset` to 0 on every node after every round, or
+    `travel` with the weights and are averaged (triple traffic)."""
 
 
 class SwapSettings(TypedDict, total=False):
     """How `gossip-swap` moves discriminators."""
 
     every: int
-    """Rounds between swaps. Where shards differ much, a discriminator forgets other shards within a
-    few iterations."""
+    """Rounds between swaps. If shards differ much, a discriminator forgets the other shards within
+    a few iterations."""
     average_every: int
-    """Rounds between averages of generators, which follow `[exchange]`."""
+    """Rounds between two averagings of the generators, which use the `[exchange]` settings."""
     draw: Literal["tour", "random"]
-    """The partner. `tour`: the neighbor that the discriminator has not visited for longest;
-    `random`: any."""
+    """How a swap partner is chosen. `tour`: the neighbor that the discriminator visited least
+    recently; `random`: any neighbor."""
     moments: Literal["travel", "reset", "stay"]
-    """Adam's moments of a moving discriminator `travel` (triple traffic), `reset` to 0, or `stay`
-    for the next."""
+    """When a discriminator moves, its Adam moments `travel` with it (triple traffic), are `reset`
+    to 0, or `stay` on the node for the next discriminator."""
     kept: float
-    """Share of a node's discriminator mixed into the one it receives. A little helps with similar
-    shards and is harmless with others, if generators are averaged every round; else take 0."""
+    """Fraction of a node's old discriminator that is mixed into the one it receives. If generators
+    are averaged every round, a little helps with similar shards and does no harm with different
+    ones; otherwise use 0.
+    """
     wait_s: float
-    """A daemon's wait for a partner before it trains on. One unreachable for so long amid a swap
-    counts as dead."""
+    """Seconds that a daemon waits for a swap partner before it continues training. A partner that
+    is unreachable for this long during a swap counts as dead."""
 
 
 class CodecSettings(TypedDict, total=False):
-    """Compression of networks, equal on all nodes, for algorithms that average or swap them."""
+    """Compression of the networks that nodes average or swap. All nodes need the same values."""
 
     format: Literal["float32", "bfloat16", "int8"]
-    """For weights and travelling moments. `float32`: 4 bytes, exact. `bfloat16`: 2 bytes, within
-    0.8%. `int8`: 1.03 bytes, within 0.8% of the largest of 128 adjacent values; batch-norm
-    statistics stay exact."""
+    """Number format of the weights and moments that are sent. `float32`: 4 bytes, exact.
+    `bfloat16`: 2 bytes, within 0.8%. `int8`: 1.03 bytes, within 0.8% of the largest of 128 adjacent
+    values; batch-norm statistics stay exact. New `gossip-sites` runs default to `int8`.
+    """
     factored: bool
-    """Send only row and column means of Adam's second moments: almost no traffic."""
+    """Send only the row and column means of Adam's second moments, which takes almost no
+    traffic."""
     feedback: bool
-    """Add what the last message left out to the next, so that errors cancel. Not for swapped
-    discriminators; sparse gossip has it by itself."""
+    """Error feedback: add the compression error of each message to the next, so that errors cancel.
+    It does not apply to swapped discriminators, and is built into sparse gossip."""
     sparse: str
-    """Send changes instead of networks: `top:SHARE`, the largest of each tensor, `rank:R`, or
-    `none`. `auto`: `top:0.01` for `adacomp`, else `none`. Whole networks keep `codec.format`."""
+    """Send changes instead of whole networks. `top:SHARE`: that share of each tensor's changes,
+    largest first; `rank:R`: a rank-R approximation; `none`: off. `auto`: `top:0.01` for `adacomp`,
+    else `none`. Whole networks still use `codec.format`.
+    """
     bits: int
-    """Bits of a sparse value, 2 to 8, before entropy coding."""
+    """Bits per sparse value, 2 to 8, before entropy coding."""
     copies: int
-    """Neighbors for which sparse gossip keeps a copy; others get whole networks."""
+    """Number of neighbors for which sparse gossip keeps a reference copy. The other neighbors
+    receive whole networks."""
 
 
 class ReplaySettings(TypedDict, total=False):
-    """Generated images shown as real: the node's own as of the last exchange, or with
-    `gossip-samples` other nodes'."""
+    """Generated images that are shown to the discriminator as real. They are the node's own from
+    the last exchange or, with `gossip-samples`, those of other nodes."""
 
     share: float | None
-    """Generated share of each real batch. `None`: 0; with `gossip-samples` each sender counts as
-    much as the own shard."""
+    """Fraction of each real batch that is replaced by generated images. `None`: 0, except that with
+    `gossip-samples` each sender counts as much as the node's own shard."""
     images: int
-    """Images kept per generator, and sent per exchange by `gossip-samples`, at a byte per value."""
+    """Number of images kept per generator. `gossip-samples` sends as many per exchange, at one byte
+    per value."""
     alone: float
-    """`gossip-samples`: share of iterations trained alone; then each node generates once and
-    forwards others' images. 0: new images at every exchange, none forwarded."""
+    """Fraction of the iterations that `gossip-samples` nodes train alone. Each node then generates
+    its images once, and forwards those of others. 0: nodes generate new images at every exchange
+    and forward none.
+    """
 
 
 class JudgesSettings(TypedDict, total=False):
     """How `md-gan` and `gossip-feedback` combine several discriminators."""
 
     rule: Literal["mean", "odds", "forgiver-first", "forgiving"]
-    """`mean` of the losses. `odds`: their odds, weighted by shard size, sum to those of one
-    discriminator with all data (UA-GAN). `forgiver-first`: the one that finds an image most real
-    (F2U). `forgiving`: a mean that favors those (F2A). Except with `mean`, all judge one batch and
-    learn from another, ignoring `md.batches`."""
+    """`mean` averages the discriminators' losses. `odds` sums their odds, weighted by shard size,
+    which gives the odds of one discriminator trained on all data (UA-GAN). `forgiver-first` uses
+    the discriminator that rates an image most real (F2U). `forgiving` is a mean that favors such
+    discriminators (F2A). With every rule but `mean`, all discriminators judge one batch and learn
+    from another, and `md.batches` is ignored.
+    """
     sharpness: float
-    """λ of `forgiving`: 0 averages probabilities, large values approach `forgiver-first`."""
+    """The λ of `forgiving`: 0 averages probabilities, and large values approach
+    `forgiver-first`."""
     relative: float | None
-    """Share of generated images taught as real, so that discriminators still rank generated ones.
-    `None`: 0.8, with `mean` 0."""
+    """Fraction of generated images that discriminators are trained to call real, so that they can
+    still rank generated images. `None`: 0.8, or 0 with the rule `mean`."""
     asked: int
-    """`gossip-feedback`: most neighbors that also judge a node's images each iteration, with
-    proportional traffic."""
+    """Maximum number of neighbors that also judge a node's images in each iteration of
+    `gossip-feedback`. Traffic grows in proportion."""
     reminding: float
-    """Simulated `md-gan` with `coordinator.lose_every`: weight of a term that keeps images near
-    those made when a worker was last lost (TDGAN)."""
+    """Weight of a loss term that keeps generated images close to those from when a worker was last
+    lost (TDGAN). For simulated `md-gan` with `coordinator.lose_every`."""
 
 
 class ScoreSettings(TypedDict, total=False):
     """When and how generators are scored."""
 
     every: int | None
-    """Rounds between scores; 0: only at the end; `None`: by `score.times`."""
+    """Rounds between scores; 0: only at the end; `None`: derived from `score.times`."""
     times: int
-    """Approximate number of scores per run."""
+    """Approximate number of scores per run. New GAN runs on your own images over 16 pixels default
+    to 4, unless they stop early."""
     samples: int
-    """Generated images per score (thesis: 500). Compare FIDs of equal sizes only. Of a single
-    network, the most test examples; a new run takes 10,000."""
+    """Generated images per score (500 in the thesis). FIDs are comparable only at equal sample
+    sizes. For a single network, the maximum number of test examples. New runs default to 10,000 for
+    a single network, and to 256 for your own images over 16 pixels.
+    """
     scorer: str | None
-    """The feature network. `None`: the data set's classifier, or else `random`, which is untrained
-    and shows only large differences. A new run on your own images takes `dinov2`. It and `resnet18`
-    are downloaded once from huggingface.co; `inception` needs the extra of its name."""
+    """The network whose features are scored. `None`: the data set's classifier, or else `random`,
+    which is untrained and shows only large differences. New runs on your own images over 16 pixels
+    default to `dinov2`. `dinov2` and `resnet18` are downloaded once from huggingface.co;
+    `inception` needs `p2pgan[inception]`.
+    """
     all_sites: bool
-    """Do not reward a generator for forgetting other sites. A simulation scores it against the test
-    images of all sites; a daemon scores the images that it makes for its own site, and keeps the
-    best by the shared score if there is one."""
+    """Score so that a generator gains nothing by forgetting other sites. A simulation scores it
+    against the test images of all sites. A daemon scores the images that it generates for its own
+    site, and picks the best checkpoint by the shared score if there is one. New GAN runs on your
+    own images turn it on.
+    """
     final_samples: int
-    """Images per generator for the final quality (FID, MS, precision, recall, classes, nearest
-    training images); 0: off."""
+    """Images per generator for the final quality metrics (FID, MS, precision, recall, classes,
+    nearest training images); 0: off."""
     final_nodes: int
-    """Most nodes whose final quality is measured, evenly spaced."""
+    """Maximum number of nodes whose final quality is measured, evenly spaced among all nodes."""
     shared: bool
-    """Add up masked statistics of own test images, to score against those of all nodes. A node
-    needs twice as many test images as the scorer has features."""
+    """Score against the test images of all nodes, by summing masked statistics of each node's own
+    test images. A node needs twice as many test images as the scorer has features."""
     discriminators: bool
     """Test discriminators on each class at every score, for `p2pgan logs discriminators`."""
     patience: int
-    """Stop after this many scores in a row without a new lowest FID; 0: never. Lockstep takes the
-    nodes' mean, a daemon its own; in virtual time only coordinators stop early."""
+    """Stop after this many scores in a row without a new lowest FID; 0: never. Lockstep simulations
+    use the nodes' mean FID, and a daemon uses its own. In virtual time, only coordinators stop
+    early.
+    """
 
 
 class SamplesSettings(TypedDict, total=False):
-    """Images of fixed latents, equal on all nodes, saved as a PNG in `nodes/ID/samples/` at every
-    score."""
+    """Sample images, saved as a PNG in `nodes/ID/samples/` at every score. All nodes generate them
+    from the same fixed latents."""
 
     images: int
     """Images per file; 0: none."""
     nodes: int
-    """Most nodes that save them, evenly spaced."""
+    """Maximum number of nodes that save samples; they are evenly spaced among all nodes. New runs
+    of all nodes default to 32."""
 
 
 class SiteSettings(TypedDict, total=False):
     """How your own images are read: `data`, `folder:PATH`, or a subfolder of `sites:PATH`."""
 
     together: str
-    """Images, such as a patient's, never split between training and tests. `patient`: as tables,
-    names or scans say; `auto`: the same where they do, without privacy; `folder`: a subfolder of a
-    class; `name:SEPARATOR`: file names equal up to the separator, as in `name:_`; or `none`."""
+    """How to group images, such as one patient's, so that no group is split between the training
+    and test sets. `patient`: by the patient id in tables, file names or scans. `auto`: the same, if
+    there are such ids and privacy is off. `folder`: by the subfolders of each class.
+    `name:SEPARATOR`: by the file name up to the separator, as in `name:_`. `none`: no groups.
+    """
     labels: str | None
-    """A table of classes and patients (`--labels`). `None`: `metadata.csv`, `labels.csv` or
-    `dataset.json` among the images."""
+    """A table that gives each image's class and patient (`--labels`). `None`: a `metadata.csv`,
+    `labels.csv` or `dataset.json` among the images."""
     label_column: str | None
-    """The table's column of classes. `None`: the one with a usual name, such as `label`."""
+    """The column of `site.labels` that holds the class. `None`: one with a common name, such as
+    `label`."""
     patient_column: str | None
-    """The table's column of patients. `None`: the one with a usual name, such as `patient_id`."""
+    """The column of `site.labels` that holds the patient. `None`: one with a common name, such as
+    `patient_id`."""
     fit: Literal["crop", "pad"]
-    """For images that are not square: `crop` takes the middle, and `pad` adds black."""
+    """How images are made square: `crop` keeps the center, and `pad` adds black borders."""
     keep_masks: bool
-    """Train on files that are named as masks and look like masks."""
+    """Also train on files that, by name and content, seem to be segmentation masks."""
     test_share: float
-    """Share of images held out for scores."""
+    """Fraction of the images that is held out for scoring."""
     share_classes: bool
-    """Log class names and counts, for the log's readers to see, even of private images (`data`, or
-    differential privacy)."""
+    """Write class names and counts to the log even for private images (`data`, or differential
+    privacy). Everyone who may read the log then sees them."""
 
 
 class CoordinatorSettings(TypedDict, total=False):
     """Deadlines and checkpoints of `fl-gan` and `md-gan`."""
 
     deadline_first_s: float
-    """Deadline while too few answers are known; at least 4 times the longest so far."""
+    """Seconds that the coordinator waits for an answer until it has timed enough answers. It waits
+    at least 4 times as long as the slowest answer so far."""
     deadline_min_s: float
-    """Shortest deadline."""
+    """Lower limit of the deadline, in seconds."""
     deadline_spread: float
-    """The deadline is the median answer time plus this many spreads (1.48 median absolute
-    deviations), and at least 1.5 medians."""
+    """The deadline is the median response time plus this many spreads, and at least 1.5 times the
+    median. A spread is 1.48 median absolute deviations."""
     lost_after_s: float
-    """Time, at least 4 deadlines, until a silent worker and its discriminator are given up. While
-    too few answers are known, only a broken connection counts."""
+    """Seconds after which a silent worker and its discriminator count as lost; at least 4
+    deadlines. Until enough answers have been timed, only a broken connection loses a worker."""
     wait_s: float
-    """Time that a worker waits for a lost coordinator before it saves and stops."""
+    """Seconds that a worker waits for a lost coordinator before it saves and stops."""
     checkpoint_every: int
     """Rounds between the coordinator's checkpoints; 0: only at the end."""
     lose_every: int
-    """Simulated MD-GAN loses a random worker, with shard and discriminator, every so many
-    iterations (thesis, figure 5.6: `I/n`); 0: never."""
+    """Simulated MD-GAN loses a random worker, with its shard and discriminator, once in this many
+    iterations (`I/n` in figure 5.6 of the thesis); 0: never."""
 
 
 class FederatedSettings(TypedDict, total=False):
-    """Selection and averaging of `fl-gan`, `asgd` and `adacomp`."""
+    """Worker selection and averaging in `fl-gan`, `asgd` and `adacomp`."""
 
     fraction: float
-    """C: share of the workers in a round; at least one."""
+    """Fraction of the workers that take part in a round (C in FedAvg); at least one does."""
     over_selection: float
-    """Daemons ask this many times as many workers and take the fastest; lockstep does not."""
+    """A coordinator daemon asks this many times more workers than it needs, and uses the fastest.
+    Lockstep simulations ignore it."""
     weighting: Literal["samples", "uniform"]
-    """A worker's weight: its number of images (`samples`), or `uniform`."""
+    """A worker's weight in the average: its number of images (`samples`), or `uniform`."""
     send: Literal["weights", "deltas"]
-    """Workers return `weights`, or the round's `deltas`. Traffic and, up to rounding, the mean are
-    equal; lockstep ignores it."""
+    """Workers return their `weights`, or their changes in this round (`deltas`). Both give the same
+    traffic and, up to rounding, the same mean. Lockstep simulations ignore it."""
     momentum: float
-    """β of the coordinator's step `v ← βv + mean change`, `x ← x + ηv` (Hsu et al. 2019); 0: plain
-    mean. Lower `fl.step_size` with it."""
+    """Server momentum β in the coordinator's step `v ← βv + mean change`, `x ← x + ηv` (Hsu et al.
+    2019); 0: plain averaging. Lower `fl.step_size` when you raise it."""
     step_size: float
-    """η of the coordinator's step. A steady change grows by `η/(1-β)`; above 1, generators tend to
-    collapse."""
+    """Step size η of the coordinator. With momentum β, the effective step size is `η/(1-β)`; above
+    1, generators tend to collapse."""
     secure: bool
     """Mask updates, so that the coordinator learns only their mean (Bonawitz et al. 2017). A round
     then needs over two thirds of its workers."""
     secure_limit: float
-    """Largest absolute masked value; larger ones are clipped and logged. The mean is exact to about
-    2⁻³¹ of it."""
+    """Largest absolute value that `fl.secure` can mask; larger values are clipped and logged. The
+    mean is exact to about 2⁻³¹ times this limit."""
     elastic: float
-    """β: share of its own networks that a worker keeps when it takes the coordinator's (EASGD,
-    with `fl.step_size` as α); 0: FL-GAN."""
+    """Fraction of its own weights that a worker keeps when it receives the coordinator's (β in
+    EASGD, with `fl.step_size` as α); 0: it replaces them, as in FL-GAN."""
     fairness: float
-    """q of q-FFL: a worker's weight is multiplied by its loss (a GAN's FID on its shard) to this
-    power."""
+    """The exponent q of q-FFL: a worker's weight is multiplied by its loss to this power. For a
+    GAN, the loss is the FID on the worker's shard."""
     staleness: Literal["auto", "none", "delay", "parameter"]
-    """Divisor of a late update. `delay` (`asgd`): steps since the worker got its model;
-    `parameter` (`adacomp`): only those that changed each parameter."""
+    """How a late update is scaled down. `delay` (used by `asgd`) divides it by the number of steps
+    since the worker received its model. `parameter` (used by `adacomp`) counts, for each parameter,
+    only the steps that changed it.
+    """
     buffer: int
-    """Updates whose mean is one step of `asgd` and `adacomp` (softsync)."""
+    """Number of updates that `asgd` and `adacomp` average into one step (softsync)."""
 
 
 class SplitSettings(TypedDict, total=False):
     """MD-GAN: one generator at the coordinator, discriminators that move between workers."""
 
     discriminators: int | None
-    """n: discriminators, at most one per worker; `None`: one on each."""
+    """Number of discriminators (n), at most one per worker; `None`: one on every worker."""
     batches: int | str
-    """k: batches generated per iteration, up to n; `log`: ⌊log n⌋, at least 1."""
+    """Number of batches generated per iteration (k), at most n; `log`: ⌊log n⌋, at least 1."""
     logarithm: Literal["binary", "natural"]
-    """Base of `log`: `binary` (the thesis), or `natural`, which stored runs of 0.1.0 keep. The
-    coordinator's value counts."""
+    """Base of the logarithm in `md.batches=log`: `binary`, as in the thesis, or `natural`, which
+    runs stored by 0.1.0 keep. Only the coordinator's value is used."""
     moves: bool
     """Move discriminators to random workers after every round."""
     moments: Literal["travel", "reset"]
-    """Adam's moments of a moving discriminator `travel` (triple traffic) or `reset` to 0."""
+    """When a discriminator moves, its Adam moments `travel` with it, which triples the traffic, or
+    are `reset` to 0."""
     initial: Literal["different", "same"]
     """Discriminators start with `different` weights or the `same`."""
     models: list[str] | tuple[str, ...]
-    """Models for the same images whose discriminators are dealt out in turn; empty: the run's."""
+    """Models whose discriminators are assigned to the workers in turn; all must fit the same
+    images. Empty: the run's model."""
     asynchronous: bool
-    """Apply each feedback on arrival."""
+    """Update the generator with each worker's feedback on arrival, without waiting for the rest."""
     staleness: Literal["none", "delay", "parameter"]
-    """Divisor of a late asynchronous feedback. `delay`: generator updates since its batches;
-    `parameter`: only those that changed each parameter (AdaComp, for sparse feedback)."""
+    """How late asynchronous feedback is scaled down. `delay` divides it by the number of generator
+    updates since its batches were made. `parameter` counts, for each parameter, only the updates
+    that changed it (AdaComp, for sparse feedback).
+    """
     share: float
-    """Share of feedback values sent, largest magnitudes first. Positions go along, so only below
-    0.5 saves traffic."""
+    """Fraction of the feedback values that is sent, largest magnitudes first. Their positions are
+    sent too, so only a fraction below 0.5 saves traffic."""
     images: Literal["float32", "bytes"]
     """Generated batches travel as `float32`, or rounded to `bytes`, which halves the traffic
     between coordinator and workers."""
@@ -323,17 +381,22 @@ class RobustSettings(TypedDict, total=False):
     """Mixing rules that withstand hostile members."""
 
     generator: RuleLike
-    """`mean`, `median`, `trimmed-mean:F`, `krum:F`, `multi-krum:F,M`, `geometric-median`,
-    `centred-clipping[:TAU]`, `clipped-gossip[:K]`, or your own `FILE.py:NAME`; F counts tolerated
-    attackers. It combines workers' generators (`fl-gan`), feedback on the same images (`md-gan`),
-    or a node's and its neighbors' generators (`gossip`, `gossip-ind`). There take `clipped-gossip`:
-    a neighbor of weight w moves a node at most wK (K=2) times as far as its training since it last
-    mixed."""
+    """The rule that combines generators: `mean`, `median`, `trimmed-mean:F`, `krum:F`,
+    `multi-krum:F,M`, `geometric-median`, `centred-clipping[:TAU]`, `clipped-gossip[:K]`, or your
+    own `FILE.py:NAME`. F is the number of attackers to tolerate. The rule combines the workers'
+    generators (`fl-gan`), their feedback on the same images (`md-gan`), or a node's generator with
+    its neighbors' (`gossip`, `gossip-ind`). For gossip, use `clipped-gossip`: a neighbor of weight
+    w then moves a node at most wK times as far as the node's own training did since it last mixed
+    (K is 2 by default).
+    """
     discriminator: RuleLike
-    """The rule for discriminators; `same`: the generators'. `md-gan` mixes none."""
+    """The rule that combines discriminators; `same`: the generators' rule. `md-gan` does not
+    combine them."""
     score_gate: float
-    """`gossip`, `gossip-ind`: drop a network that does this many times worse than the node's own on
-    100 local images; 0: off. At 3, honest ones pass. Costs a few passes per arrival."""
+    """In `gossip` and `gossip-ind`, drop a received network that performs this many times worse
+    than the node's own on 100 local images; 0: off. Honest networks pass at 3. The test costs a few
+    forward passes per network.
+    """
 
 
 class PrivacySettings(TypedDict, total=False):
@@ -341,208 +404,225 @@ class PrivacySettings(TypedDict, total=False):
     itself. With a GAN it needs `p2pgan[privacy]`."""
 
     noise: float
-    """σ: standard deviation of the noise on a batch's summed gradients, in units of `privacy.clip`.
-    More lowers ε; 0: off."""
+    """Noise multiplier σ: the standard deviation of the noise added to a batch's summed gradients,
+    in units of `privacy.clip`. More noise lowers ε; 0: off."""
     epsilon: float | None
-    """The whole run's ε, instead of `noise`. Without a `model`, it chooses the best private one."""
+    """The target ε of the whole run; set this or `privacy.noise`. If `model` is unset, a new run
+    also chooses the best private model."""
     delta: float
-    """δ: probability that ε fails; keep it well below one over a shard's size."""
+    """The probability δ that the ε guarantee fails. Keep it well below 1 / shard size."""
     clip: float
-    """C: limit of one image's gradient norm (Euclidean, whole discriminator). Lower means less
-    noise, more distortion."""
+    """Clipping bound C on the Euclidean norm of one image's gradient, over the whole discriminator.
+    A lower bound adds less noise but distorts gradients more."""
     budget: float | None
-    """The ε that a node never exceeds; by default that of the planned run. `--resume` needs a
-    larger one to extend a private run."""
+    """The ε that a node never exceeds; `None`: that of the planned run. To extend a private run
+    with `--resume`, set a larger budget."""
 
 
 class VirtualSettings(TypedDict, total=False):
-    """Machines, links and faults of `simulate --clock virtual`, all drawn from the seed. Times are
-    virtual; rounds and iterations are those at speed 1."""
+    """Simulated machines, links and faults of `simulate --clock virtual`, all drawn from the seed.
+    Times are in virtual seconds; a round or iteration means its duration at speed 1."""
 
     train: Literal["networks", "gradient-free", "none"]
-    """`networks`; `gradient-free`, a cheap stand-in on small vectors; or `none`, which only takes
-    time. The last two need no data and allow thousands of nodes."""
+    """What the nodes train: real `networks`; `gradient-free`, a cheap stand-in on small vectors; or
+    `none`, where iterations only take time. The last two need no data and allow thousands of nodes.
+    """
     preset: Literal["none", "extreme", "random"]
-    """`extreme`, as in the gossip-learning literature: half of all messages lost, vectors up to ten
-    rounds late, churn. `random`: every fault at a drawn rate, possibly 0. Non-default keys override
-    it."""
+    """A ready-made set of faults. `extreme`, as in the gossip-learning literature: half of all
+    messages are lost, vectors are up to ten rounds late, and nodes come and go. `random`: every
+    fault gets a random rate, possibly 0. Keys with a non-default value override the preset.
+    """
     duration_s: float
-    """Time until all nodes are stopped; 0: they finish their iterations."""
+    """Seconds after which all nodes are stopped; 0: they finish their iterations."""
     score_every_s: float | None
-    """Time between measuring scores and consensus; `None`: about a tenth of the run; 0: only at the
-    end."""
+    """Seconds between measurements of scores and consensus; `None`: about a tenth of the run; 0:
+    only at the end."""
     score_nodes: int
-    """Most nodes scored, evenly spaced; at the end all."""
+    """Maximum number of nodes that are scored during the run, evenly spaced among all nodes. At the
+    end, all are scored."""
     check: bool
     """Check the invariants after every event."""
     check_nodes: int
-    """Most nodes whose own invariants are checked, evenly spaced. With more nodes than that, the
-    whole overlay is swept once a minute instead of every five seconds."""
+    """Maximum number of nodes whose own invariants are checked, evenly spaced among all nodes. If
+    the run has more nodes, the whole overlay is checked once a minute instead of every five
+    seconds.
+    """
     iteration_s: float
-    """Length of an iteration."""
+    """Duration of one iteration in seconds, at speed 1."""
     speeds: str
     """Machine speeds: `equal` (1); `lognormal:SIGMA` (median 1); `classes:SHARExSPEED,…` (thesis:
     `classes:0.3x100,0.4x10,0.3x1`); or `file:PATH`, a CSV of `node` and `speed` for every node."""
     pauses: float
     """Pauses in training per machine and hour."""
     pause_s: float
-    """Mean length of a pause (exponential)."""
+    """Mean duration of a pause in seconds (exponentially distributed)."""
     latency_s: float | str
-    """Per message: a number, `uniform:FROM,TO`, `lognormal:MEDIAN,SIGMA`, or `overlay` (the edge
-    attribute of this name)."""
+    """Latency of each message in seconds: a number, `uniform:FROM,TO`, `lognormal:MEDIAN,SIGMA`, or
+    `overlay`, which reads the edge attribute `latency_s`."""
     bandwidth_mbps: float | str
     """Mbit/s per connection and direction: `unlimited`, any form of `virtual.latency_s`, or
     `home:DOWN,UP`, shared by a machine's connections."""
     delay_rounds: float
-    """Delay whole vectors uniformly by up to this many rounds; later messages overtake. For gossip,
-    like all message faults."""
+    """Delay each vector by a uniformly random time of up to this many rounds; later messages can
+    overtake it. Like all message faults, it applies to gossip only."""
     loss: float
-    """Share of messages and whole vectors lost."""
+    """Probability that a message or a whole vector is lost."""
     duplication: float
-    """Share of messages and whole vectors that arrive twice."""
+    """Probability that a message or a whole vector arrives twice."""
     reordering: float
-    """Share of messages and vectors held back by up to a round."""
+    """Probability that a message or vector is held back by up to a round."""
     corruption: float
-    """Share of messages and single chunks with a flipped bit."""
+    """Probability that a message or a single chunk has a flipped bit."""
     crash: float
     """Crash probability per iteration (thesis, section 3.3.4: 0.0004)."""
     restart_s: float
-    """Mean time until a crashed node restarts from its checkpoint (exponential); 0: never."""
+    """Mean seconds until a crashed node restarts from its checkpoint (exponentially distributed);
+    0: never."""
     sessions: str
-    """When machines are on; they keep their state. `none`: always; `lognormal:MEAN_S,SIGMA,OFF_S`:
-    on and off with these means; `file:PATH`: a CSV of `node`, `on_s` and `off_s` per session,
-    covering every node."""
+    """When machines are online; they keep their state while offline. `none`: always.
+    `lognormal:MEAN_S,SIGMA,OFF_S`: online for MEAN_S and offline for OFF_S seconds on average.
+    `file:PATH`: a CSV with `node`, `on_s` and `off_s` for each session of every node.
+    """
     joins: float
-    """Chance of each node but the first to join late, in the run's first half."""
+    """Probability that a node, other than the first, joins late, during the run's first half."""
     partitions: float
-    """Splits of the overlay into two halves, per hour."""
+    """Network partitions per hour. Each splits the overlay into two halves."""
     partition_s: float
-    """Mean length of a partition (exponential)."""
+    """Mean duration of a partition in seconds (exponentially distributed)."""
     freezes: float
-    """Freezes (silent but alive) per node and hour."""
+    """Freezes per node and hour. A frozen node is alive but silent."""
     freeze_s: float
-    """Mean length of a freeze (exponential)."""
+    """Mean duration of a freeze in seconds (exponentially distributed)."""
     full_disks: float
-    """Spells without room to save, per node and hour."""
+    """Times per hour that a node's disk becomes full, so that it cannot save."""
     full_disk_s: float
-    """Mean length of such a spell (exponential)."""
+    """Mean seconds for which a disk stays full (exponentially distributed)."""
     calm_s: float
-    """Fault-free time at the end of `duration_s`, to show lasting damage."""
+    """Seconds without faults at the end of `duration_s`, which show whether damage lasts."""
 
 
 class DaemonSettings(TypedDict, total=False):
-    """Daemons, also those in virtual time."""
+    """Settings of daemons, including simulated ones in virtual time."""
 
     wait_s: float
-    """Wait for all neighbors before training starts without the missing."""
+    """Seconds to wait for all neighbors before training starts without the missing ones."""
     drain_s: float
-    """Time that a stopping node gives transfers to finish."""
+    """Seconds that a stopping node waits for its transfers to finish."""
     final_wait_s: float
-    """Wait for unseen nodes before the last step. Connected nodes that still train are awaited,
-    unless this is 0. A finished relay stays as long."""
+    """Seconds to wait for absent nodes before the last step (`final`). Unless this is 0, a node
+    also waits for connected nodes that are still training. A relay that has finished stays up for
+    the same time.
+    """
     final_round_s: float
-    """Time between rounds of the last step."""
+    """Seconds between the rounds of the last step (`final`)."""
     chunk_bytes: int
-    """Size of a vector's frames; less on slow links. Large frames delay heartbeats until such a
-    link is cut."""
+    """Size in bytes of the frames in which vectors are sent. Lower it on slow links, where large
+    frames delay heartbeats until the connection is dropped."""
     threads: int
-    """CPU threads for training. A new run of a large model takes all that the machine has."""
+    """CPU threads for training. A new run of a large model uses all of the machine's cores."""
     checkpoint_every: int
     """Rounds between a peer's checkpoints; 0: only at the end."""
     checkpoint_s: float
-    """Time without a checkpoint after which a peer saves at a round's end; 0: never. Not in virtual
-    time."""
+    """A peer saves a checkpoint at the end of a round once this many seconds have passed since the
+    last one; 0: never. Ignored in virtual time."""
     stalled_s: float
-    """Time without progress in training until a node reports itself degraded; other work gets
-    twelve times as long."""
+    """Seconds without training progress after which a node reports itself as degraded. Work other
+    than training may take twelve times as long."""
     http: str
-    """`HOST:PORT` or local port for `/healthz`, `/readyz` and `/metrics`; empty: off. Under `p2pgan
-    up` further nodes take the next ports."""
+    """`HOST:PORT`, or a local port, that serves `/healthz`, `/readyz` and `/metrics`; empty: off.
+    Under `p2pgan up`, the other nodes use the following ports."""
     tape_mb: float
-    """Size at which a node stops recording its tape, a file beside the log for `p2pgan logs
-    replay`; 0: no tape. A busy node writes about 1 MB a minute."""
+    """Size limit in MB of a node's tape, the recording beside the log that `p2pgan logs replay`
+    reads; 0: no tape. A busy node writes about 1 MB a minute."""
     readers: list[str] | tuple[str, ...]
     """Ids whose keys may fetch the log (`p2pgan logs fetch`); `*`: every admitted caller; empty:
-    none. Logged losses reveal more of the data than networks do."""
+    nobody. Logged losses reveal more about the data than the networks do."""
     relays: int
-    """Most circuits relayed between neighbors that cannot call each other, two per pair; 0: off.
-    The relay cannot read them."""
+    """Maximum number of circuits that a node relays for neighbors that cannot reach each other; a
+    pair needs two. 0: off. The relay cannot read the traffic."""
 
 
 class MembershipSettings(TypedDict, total=False):
-    """Failure detection in gossip runs; coordinators use deadlines. Unset keys follow the
-    preset."""
+    """Failure detection in gossip runs; runs with a coordinator use deadlines instead. Unset keys
+    take their values from the preset."""
 
     preset: Literal["auto", "off", "local", "lan", "wan"]
     """Timing for one machine (`local`), one site (`lan`) or several (`wan`). `auto`: `local` under
     `p2pgan up`, `lan` for other daemons, `off` in virtual time."""
     probe_s: float | None
-    """Time between a node's probes, each to another neighbor."""
+    """Seconds between a node's probes. It probes its neighbors in turn."""
     timeout_s: float | None
-    """Timeout of a probe; later the answers' median plus a multiple of their spread, if longer."""
+    """Timeout of a probe, in seconds. It grows to the median response time plus a multiple of the
+    spread, if that is longer."""
     helpers: int | None
-    """Members asked to probe a silent one."""
+    """Number of other members that are asked to probe a member that does not answer."""
     suspicion: float | None
-    """Probe intervals that a suspect has to refute, times max(1, log₁₀ members); up to six times as
-    many while unconfirmed."""
+    """Time that a suspected member has to show that it is alive, in probe intervals times max(1,
+    log₁₀ members). It gets up to six times as long while no other member confirms the suspicion."""
     rumor_s: float | None
-    """Time between messages with news alone; probes carry news too."""
+    """Seconds between messages that only carry membership updates. Probes carry updates too."""
     mend: bool
-    """Connect the neighbors of a lost member."""
+    """Repair the overlay by connecting the neighbors of a lost member."""
     joins: bool
-    """Admit members that the overlay file lacks."""
+    """Admit new members that are not in the overlay file."""
     views: Literal["auto", "table", "partial"]
-    """`table`: every node knows all members. `partial`: each knows a few (HyParView), and the
-    overlay gives only its first neighbors. `auto`: `partial` above 1,000 nodes, if all other
-    settings go with it. The same at all nodes."""
+    """`table`: every node knows all members. `partial`: every node knows a few (HyParView), and the
+    overlay only gives its initial neighbors. `auto`: `partial` above 1,000 nodes, if the other
+    settings allow it. All nodes need the same value.
+    """
     active: int
-    """Most neighbors under partial views."""
+    """Maximum number of neighbors with partial views."""
     passive: int
-    """Most members known besides, from which lost neighbors are replaced."""
+    """Maximum number of other known members with partial views. They replace lost neighbors."""
 
 
 class GateSettings(TypedDict, total=False):
     """Checks of arriving vectors. Sender, id, size, digest and finiteness are always checked."""
 
     norm: float
-    """Refuse a vector if a layer's norm exceeds this multiple of the receiver's usual one, which
-    follows accepted vectors; 0: off. With `fl.secure` the mean is checked, and a refused round
-    repeated. Not in lockstep."""
+    """Reject a vector if the norm of a layer exceeds this multiple of its usual norm, which the
+    receiver learns from accepted vectors; 0: off. With `fl.secure`, the mean is checked and a
+    rejected round is repeated. Lockstep simulations ignore it. New runs of your own single network
+    default to 0.
+    """
 
 
 class EngineSettings(TypedDict, total=False):
-    """Use of the machine. It changes only rounding, which long training amplifies like another
-    seed; equal threads, blocks and processes repeat a run exactly."""
+    """How a run uses the machine. These keys change only rounding, but over a long run that acts
+    like another seed. The same threads, blocks and processes repeat a run exactly."""
 
     threads: int | None
-    """Processors of a simulation; `None`: all that it may use. Daemons: `daemon.threads`."""
+    """CPU threads of a simulation; `None`: all available. Daemons use `daemon.threads`."""
     block_nodes: int | None
-    """Nodes trained in one computation; `None`: as many as fit the cache."""
+    """Number of nodes trained in one batched computation; `None`: as many as fit the cache."""
     precision: Literal["float32", "tf32"]
-    """On GPUs only, `tf32` rounds factors to 10 bits and should be several times faster (not
-    measured)."""
+    """On GPUs, `tf32` rounds the inputs of products to 10 bits and should be several times faster
+    (not measured)."""
     checkpoint_every: int
-    """Rounds between a simulation's checkpoints; 0: by time alone. Daemons:
+    """Rounds between a simulation's checkpoints; 0: only `engine.checkpoint_s` applies. Daemons use
     `daemon.checkpoint_every`."""
     checkpoint_s: float
     """Seconds between the checkpoints of a resumable simulation, or more if saving would take over
     5 % of the time; 0: never."""
     resumable: bool
-    """Save `state.zip` in lockstep, for `--resume`; about three times the size of all networks."""
+    """Save `state.zip` in lockstep simulations, so that `--resume` works. It is about three times
+    the size of all networks."""
     rank_timeout_s: float
-    """Wait for a slow process of a simulation before giving up; an ended one is noticed at once."""
+    """Seconds to wait for a slow process of a simulation before giving up. A process that has
+    exited is noticed at once."""
 
 
 class LogSettings(TypedDict, total=False):
     """The log of a run."""
 
     part_bytes: int
-    """Size at which a new part begins and the old is compressed to about a tenth; 0: never."""
+    """Size in bytes at which the log starts a new file and compresses the old one to about a tenth;
+    0: never."""
 
 
 class AttackSettings(TypedDict, total=False):
-    """Hostile members that poison vectors or training images, and otherwise behave. Their scores do
-    not count."""
+    """Simulated attackers, which poison their vectors or training images but otherwise follow the
+    protocol. Their scores are not counted."""
 
     kind: Literal[
         "none",
@@ -557,69 +637,81 @@ class AttackSettings(TypedDict, total=False):
         "inverted-images",
         "noise-images",
     ]
-    """Sent instead of vector x: `sign-flip` -Sx; `scaled` Sx; `noise` normal values S times x's
-    size; `dissensus` the receiver's vector, S times as far from the mean; `little` the others'
-    mean, S standard deviations off (for these two a daemon knows its arrivals, lockstep
-    everything); `free-rider` its arrivals, untrained, with noise S times their size. Poisoned
-    training: `wrong-labels` (each class as the next), `one-class`, `inverted-images`,
-    `noise-images`."""
+    """The attack, with strength S. Instead of its vector x, an attacker sends -Sx (`sign-flip`); Sx
+    (`scaled`); Gaussian noise S times the size of x (`noise`); the receiver's vector, moved S times
+    as far from the mean (`dissensus`); the others' mean, shifted by S standard deviations
+    (`little`); or the vectors it received, untrained, plus noise S times their size (`free-rider`).
+    For `dissensus` and `little`, a daemon knows only the vectors that it received, while in
+    lockstep an attacker knows all. The other kinds poison the training images: `wrong-labels` (each
+    class is labeled as the next), `one-class`, `inverted-images` and `noise-images`.
+    """
     strength: float | None
-    """S; `None`: by the kind."""
+    """The strength S in `attack.kind`; `None`: the default of that kind."""
     nodes: int
-    """Number of hostile members, drawn from the seed."""
+    """Number of attackers. The seed decides which nodes they are."""
     members: list[str] | tuple[str, ...]
-    """Ids of hostile members, such as `["3","7"]`, instead of drawn ones."""
+    """Ids of the attackers, such as `["3","7"]`; empty: they are chosen at random."""
     nets: Literal["both", "G", "D"]
-    """The poisoned networks."""
+    """The networks to poison: the generator (`G`), the discriminator (`D`) or `both`."""
 
 
 class Settings(TypedDict, total=False):
-    """Everything that decides a run, the machine apart."""
+    """The top-level settings of a run."""
 
     allow_disconnected: bool
-    """Accept an overlay in several pieces."""
+    """Accept an overlay that is not connected."""
     dataset: str
-    """`digits`, `mnist`, `cifar10`; `folder:PATH`: any images, cut into shards; `sites:PATH`: a
-    private subfolder per node, or with `sites:A|B|` a path for each; `own`: each daemon's `data`.
-    Subfolders with images are classes."""
+    """The training data: `digits`, `mnist` or `cifar10`; `folder:PATH`, a folder of images that is
+    split into shards; `sites:PATH`, one private subfolder per node (`sites:A|B|` lists a path for
+    each); or `own`, where each daemon reads its `data`. Subfolders that hold images are classes.
+    """
     classes: list[str] | tuple[str, ...]
-    """Ordered class names for own images; a node may lack some. Empty: the overlay file's, or the
-    first node's."""
+    """The class names of your own images, in order; a node may lack some classes. Empty: those of
+    the overlay file or the first node. New conditional runs read them from the data."""
     images: int | None
-    """Total training images, chosen at random; `None`: all. Fewer show long-run effects sooner."""
+    """Total number of training images, chosen at random; `None`: all. With fewer images, the
+    effects of long training appear sooner."""
     partition: str
-    """`iid`, `by-class`, `by-class:K`, `dirichlet:ALPHA` or `quantity:ALPHA`."""
+    """How the data set is split among the nodes: `iid`, `by-class`, `by-class:K`, `dirichlet:ALPHA`
+    or `quantity:ALPHA`."""
     size: int | None
-    """Side in pixels, 8 to 256, of the model that a new run chooses for your own images. `None`:
-    theirs, up to 128."""
+    """Image side in pixels, 8 to 256, of the model that a new run chooses for your own images.
+    `None`: the size of the images, up to 128."""
     start_from: str | None
-    """A checkpoint of the same model that all nodes start from (`--from`), with new optimisers and
-    iteration count."""
+    """A checkpoint of the same model that all nodes start from (`--from`). The optimizers and the
+    iteration count start afresh."""
     iterations: int
-    """Generator steps per node; with `fl.fraction`, if it is in every round."""
+    """Generator steps per node. With `fl.fraction`, only a worker that is chosen in every round
+    takes that many."""
     exchange_every: int | None
-    """Iterations between exchanges; `None`: by `exchange_epochs`, else 20 (`gossip-sites` 24,
-    `gossip-swap` 1, `gossip-feedback` 5)."""
+    """Iterations between exchanges. `None`: derived from `exchange_epochs`, or else 20 (24 for
+    `gossip-sites`, 1 for `gossip-swap`, 5 for `gossip-feedback`). New `gossip` runs of more than 20
+    nodes on built-in data default to 5.
+    """
     exchange_epochs: float | None
-    """Passes over the shard between exchanges; excludes `exchange_every`."""
+    """Passes over a node's shard between exchanges. Set this or `exchange_every`, not both."""
     batch_size: int | None
-    """Images per step; `None`: by the model."""
+    """Images per training step; `None`: the model's default."""
     final: Literal["none", "agree", "average"]
-    """A last step by gossip: `agree` on the best networks, or `average` without training until all
-    are nearly equal."""
+    """An optional last step of gossip after training: the nodes `agree` on the best networks, or
+    `average` theirs until all are nearly equal. New `gossip-sites` runs default to `average`,
+    except under `node start`.
+    """
     seed: int
-    """Decides every random draw."""
+    """The seed of all random numbers in the run."""
     device: str
     """Where to train: `auto`, `cpu`, `cuda`, or a GPU by its number, such as `cuda:1`."""
     keys: PathLike
-    """Folder of `p2pgan keys new`, to encrypt and authenticate daemons, or `none`. `auto`: the
-    run's folder `keys` if there is one; `up` makes it."""
+    """A folder made by `p2pgan keys new`, with which daemons encrypt and authenticate, or `none`.
+    `auto`: the run's `keys` folder if it exists; `p2pgan up` creates it."""
     defaults: Literal["best", "plain"]
-    """`best`: a new run takes the best known values of the keys that are not set, as
-    `p2pgan config` shows them. `plain`: the listed defaults, those of 0.1.0."""
+    """`best`: a new run gets the best known values for the keys that you do not set, as `p2pgan
+    config` shows them. `plain`: it gets the defaults listed here, which are those of 0.1.0."""
     revision: int
-    """Leave it unset. Replays of 0.1.0 take 1: that version's `gossip-ind` draws, norm gate and
-    records. Runs stored with 2 keep their shorter last step and their way of reading images."""
+    """Selects the behavior of older versions for stored runs; leave it unset. Replays of 0.1.0 use
+    1, which restores that version's `gossip-ind` partners, norm check and records. Runs stored with
+    2 keep their shorter last step and their way of reading images.
+    """
     train: TrainSettings
     exchange: ExchangeSettings
     swap: SwapSettings

@@ -40,8 +40,8 @@ def simulate(
 ) -> Run:
     """Trains an overlay of nodes on this machine, as `p2pgan simulate` does.
 
-    Ctrl-C, or a notebook's stop button, ends the training after its round. What there is so far is
-    saved and returned, with a warning, and `run.interrupted` is true.
+    Ctrl-C, or a notebook's stop button, ends training after the current round. The run so far is
+    saved and returned with a warning, and `run.interrupted` is true.
 
     >>> import p2pgan
     >>> run = p2pgan.simulate(nodes=3, overlay="ring", iterations=20, train={"ema": 0.9})
@@ -49,8 +49,8 @@ def simulate(
     torch.Size([4, 1, 8, 8])
 
     Args:
-        recipe: named settings, or a file of them, which all others refine.
-        nodes: their number. Left out: those of `overlay` or of `data`, else 10.
+        recipe: the name or file of a recipe, whose settings the other arguments override.
+        nodes: the number of nodes. By default that of `overlay` or `data`, or else 10.
         algorithm: a name such as `gossip`, the default, or `fl-gan`; or your own.
         overlay: a family such as `watts-strogatz:4,0.2`, a file, a networkx graph, or one for
             each round of a schedule.
@@ -61,10 +61,10 @@ def simulate(
         clock: `lockstep`: all nodes step together. `virtual`: each at its own pace, with the
             machines, links and faults of `virtual={...}`.
         out: the run directory, new or empty. Left out: one that is removed when Python ends.
-        resume: the directory of a simulation that goes on, with its own settings. `iterations` is
-            a new total; pass `data` in memory and your own code again.
+        resume: the directory of a simulation to resume with its stored settings. `iterations` is
+            the new total; pass `data` in memory and your own code again.
         config: a TOML file of settings; arguments win over it.
-        progress: whether stderr or a notebook shows how far it is: a bar, or a line per score.
+        progress: whether to show progress on stderr or in a notebook.
         track: where to log while it runs: `tensorboard[:FOLDER]`, `wandb[:PROJECT]`,
             `mlflow[:EXPERIMENT]`, or a list of them.
         settings: any other key of the configuration, tables as dictionaries.
@@ -98,7 +98,7 @@ def simulate(
 
 
 def _with_warnings(run: Run) -> Run:
-    """Warns of what went wrong in a run that has just ended, and returns it."""
+    """Issues the warnings of a run that has just ended, and returns the run."""
     warn("; ".join(run.summary["warnings"]))
     if run.interrupted:
         warn(f"interrupted; what was trained so far is in {run.path}")

@@ -1,7 +1,7 @@
 """Where the settings of a run come from, and how they become one configuration.
 
-Later wins: defaults, a recipe or a member's settings, a file, the environment, options, `--set`,
-arguments in Python.
+Later sources override earlier ones: defaults, a recipe or a member's settings, a file, the
+environment, options, `--set`, and arguments in Python.
 """
 
 import functools
@@ -31,12 +31,12 @@ Layer = tuple[Mapping[str, Any], str]
 """Tables as in TOML, and where they come from."""
 
 NOT_CONFIGURATION = frozenset({"P2PGAN_DATA_DIR", "P2PGAN_WEIGHTS_DIR"})
-"""Variables with our prefix that say something else."""
+"""Environment variables that have the prefix but are not configuration keys."""
 
 
 @dataclass(frozen=True)
 class Sources:
-    """Where one configuration comes from."""
+    """The sources of one configuration: options, a file, `--set`, the environment, arguments."""
 
     options: Mapping[str, Any]
     """Values of the command line's options, `None` where not given."""
@@ -50,18 +50,18 @@ class Sources:
     """Nested settings of a call in Python."""
 
     def config(self, *beneath: Layer) -> RunConfig:
-        """One configuration out of all sources.
+        """Merges all sources into one configuration.
 
         Args:
             beneath: further layers, above the defaults and below all others.
         Raises:
-            ConfigError: naming the source, for what is unknown, of the wrong type or out of range.
+            ConfigError: for an unknown key or an invalid value, naming its source.
         """
         tables = _merged([tables for tables, _ in self._checked(beneath)])
         return config_from(tables, at="configuration")
 
     def given(self) -> dict[str, Any]:
-        """The user's settings as tables, without defaults and further layers.
+        """Returns the user's settings as tables, without defaults and further layers.
 
         Raises:
             ConfigError: as `config`.
@@ -69,7 +69,7 @@ class Sources:
         return _merged([tables for tables, _ in self._checked(())])
 
     def with_sites(self, paths: Sequence[PathLike]) -> "Sources":
-        """The same with each of these paths as a site; unchanged if there is none."""
+        """Returns a copy with each path as one site's images; unchanged if there are no paths."""
         for path in paths:
             if SITE_SEPARATOR in str(absolute(path)):
                 expected, hint = f"a path without `{SITE_SEPARATOR}`", "rename it, or link to it"
@@ -78,7 +78,8 @@ class Sources:
         return self._with_images(paths, f"sites:{listed}")
 
     def with_data(self, paths: Sequence[PathLike]) -> "Sources":
-        """The same with `--data`: one path is cut into shards, and several are a site each."""
+        """Returns a copy with `--data`: one path is split into shards, several are one site
+        each."""
         if len(paths) != 1:
             return self.with_sites(paths)
         return self._with_images(paths, f"folder:{absolute(paths[0])}")
@@ -90,13 +91,11 @@ class Sources:
             return self
         for path in paths:
             if not (absolute(path).exists() or archive_of(absolute(path))):
-                raise DataError(expected="images", got="no such file or folder", at=str(path))
+                raise DataError(message="cannot read images: no such file or folder", at=str(path))
         if named := [tables["dataset"] for tables, _ in self._typed if "dataset" in tables]:
             hint = "leave one of the two out"
-            got = f"`{named[-1]}` as well"
-            raise ConfigError(
-                expected="the paths of images alone", got=got, at="dataset", hint=hint
-            )
+            message = f"image paths and `dataset={named[-1]}` cannot both be given"
+            raise ConfigError(message=message, at="dataset", hint=hint)
         return replace(self, options={**self.options, "dataset": dataset})
 
     def unread(self, config: RunConfig, clock: "Clock | None" = None) -> str:
@@ -124,7 +123,7 @@ class Sources:
 
     @functools.cached_property
     def _typed(self) -> list[Layer]:
-        """The layers that no file has a say in, with the code that they name loaded."""
+        """The layers that the user gave directly, not through a file, with their code loaded."""
         layers = [
             (_environment_tables(self.environment), "environment"),
             ({k: v for k, v in self.options.items() if v is not None}, "options"),
@@ -148,7 +147,7 @@ class Sources:
 
 
 def _naming_option(error: ConfigError) -> ConfigError:
-    """Options are told as they are typed: `options: batch_size` is `--batch-size`."""
+    """Rewrites an error's location as the typed option: `options: batch_size` to `--batch-size`."""
     source, _, keys = error.at.partition("options: ")
     if source or not keys:
         return error
@@ -157,8 +156,10 @@ def _naming_option(error: ConfigError) -> ConfigError:
 
 
 def _merged(layers: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
-    """Layers merged; a period in a later layer replaces the other kind of period below it, and
-    `sites:PATH` the `data` of one site."""
+    """Merges layers, and drops the earlier settings that a later layer supersedes.
+
+    `exchange_every` and `exchange_epochs` replace each other, and `sites:PATH` replaces `data`.
+    """
     periods = {"exchange_every", "exchange_epochs"}
     merged: dict[str, Any] = {}
     for tables in layers:
@@ -171,7 +172,7 @@ def _merged(layers: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
 
 
 def _environment_tables(environment: Mapping[str, str]) -> dict[str, Any]:
-    """`P2PGAN_TRAIN__LOSS=hinge` as `{"train": {"loss": "hinge"}}`."""
+    """Converts variables such as `P2PGAN_TRAIN__LOSS=hinge` to nested tables."""
     tables: dict[str, Any] = {}
     for name, text in sorted(environment.items()):
         if name.startswith(ENVIRONMENT_PREFIX) and name not in NOT_CONFIGURATION:
@@ -181,7 +182,7 @@ def _environment_tables(environment: Mapping[str, str]) -> dict[str, Any]:
 
 
 def _assigned_tables(assignments: Sequence[str]) -> dict[str, Any]:
-    """`train.loss=hinge` as `{"train": {"loss": "hinge"}}`; values are TOML or bare text."""
+    """Converts assignments such as `train.loss=hinge` to nested tables; values are TOML or text."""
     tables: dict[str, Any] = {}
     for assignment in assignments:
         key, equals, text = assignment.partition("=")
@@ -198,7 +199,6 @@ def check_clock(config: RunConfig, clock: str) -> None:
         raise unknown_name(ConfigError, "a clock", str(clock), CLOCKS, "--clock")
     if clock != "virtual" and config.virtual != VirtualConfig():
         raise ConfigError(
-            expected="`--clock virtual`, which `[virtual]` is about",
-            got=f"`--clock {clock}`",
+            message=f"`virtual.*` settings need `--clock virtual`, but the clock is `{clock}`",
             at="--clock",
         )

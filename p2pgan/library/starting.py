@@ -1,4 +1,4 @@
-"""How every command and function starts a run of all nodes: its settings, and its simulator."""
+"""Starts a run of all nodes, for commands and functions alike: its settings and simulator."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -26,7 +26,7 @@ def new_config(config: RunConfig, sources: Sources, clock: Clock, say: Say) -> R
     """Returns the settings of a new run with its defaults, and names those without effect.
 
     Raises:
-        ConfigError: if they do not go together.
+        ConfigError: if the settings are incompatible.
     """
     if clock != "daemons":
         check_clock(config, "lockstep" if clock == "torchrun" else clock)

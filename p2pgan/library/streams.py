@@ -1,4 +1,4 @@
-"""The argument `data` of a `Task`: it is read as the task trains, and little of it is kept."""
+"""The argument `data` of a `Task`, which is streamed during training and not held in memory."""
 
 import os
 import warnings
@@ -25,11 +25,11 @@ from p2pgan.pixels import to_uint8
 from p2pgan.user_code import blamed
 
 _KEPT: Final = {False: 2000, True: 250}
-"""Training and held-out images that are kept, to score samples against."""
+"""The number of training (`False`) and held-out (`True`) images that are kept for scoring."""
 
 
 def is_streamed(data: object) -> bool:
-    """Returns whether data is a program's own, and not the names or paths of images."""
+    """Returns whether `data` holds Python objects, and not only names or paths."""
     parts = (
         data.values() if isinstance(data, Mapping) else data if isinstance(data, list) else [data]
     )
@@ -37,7 +37,7 @@ def is_streamed(data: object) -> bool:
 
 
 def streamed(data: object, model: Model, *, is_own: bool) -> tuple[dict[str, str], MemoryImages]:
-    """Returns the settings that a task's data stands for, and what to keep while it is in use."""
+    """Returns the settings for a task's data, and the object that the caller must keep alive."""
     given: Mapping[Any, Any] = {"": data}
     if isinstance(data, list | Mapping) and not is_own:
         given = data if isinstance(data, Mapping) else dict(enumerate(data))
@@ -61,7 +61,7 @@ def _source(value: Any, at: str) -> Any:
 
 
 def _stand_in(stream: Stream, model: Model, at: str) -> Site:
-    """Returns some images of a task that makes images; else only its number of examples."""
+    """Returns real images to score against or, if the task makes none, placeholder examples."""
     if model.objective is not None:
         zeros = np.zeros((stream.size + 2, 1), np.float32)
         return Examples(zeros, zeros, tests=2)
@@ -71,14 +71,16 @@ def _stand_in(stream: Stream, model: Model, at: str) -> Site:
         with own_randomness(CPU) as seed, blamed("data that can be read", at):
             seed(is_held_out)
             batches = stream.some(model.batch_size, count, is_held_out=is_held_out)
-            found = [_images(batch, model.image_shape, at) for batch in batches]
-        if not found:
-            raise DataError(message="there is no example", at=at)
-        images = (2 * (torch.cat(found).float() - low) / (high - low) - 1).numpy(force=True)
+            image_batches = [_images(batch, model.image_shape, at) for batch in batches]
+        if not image_batches:
+            raise DataError(message="the data has no examples", at=at)
+        images = (2 * (torch.cat(image_batches).float() - low) / (high - low) - 1).numpy(force=True)
         if np.abs(images).max() > 1.5:
             message = f"the images are not in the task's `range`, {low:g} to {high:g}"
             raise DataError(
-                message=message, at=at, hint="set `range` to black and white, or `images = False`"
+                message=message,
+                at=at,
+                hint="set `range` to the values of black and white, or `images = False`",
             )
         parts.append(ArrayPart(to_uint8(images), (), is_test=is_held_out))
     return parts
@@ -93,6 +95,6 @@ def _images(batch: Any, shape: tuple[int, ...], at: str) -> Tensor:
         message = f"no part of a batch has the shape of the task's samples, {shape}"
         raise DataError(message=message, at=at, hint="samples are scored against that part")
     if len(alike) > 1:
-        line = "several parts of a batch have the shape of the samples; FID is taken to the last"
+        line = "several parts of a batch have the shape of the samples; FID uses the last one"
         warnings.warn(line, stacklevel=1)
     return alike[-1]

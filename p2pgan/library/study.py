@@ -78,7 +78,7 @@ _WAIT_MIN_S: Final = 120.0
 def found(
     path: Path, sources: Sources, site: SiteFile, wanted: Mapping[str, Any], say: Say
 ) -> list[str]:
-    """Creates a study, and returns its terms in words.
+    """Creates a study, and returns the lines that describe its terms.
 
     Args:
         wanted: `sites`, and `minutes` and `wait_minutes` or `None` for the defaults.
@@ -92,7 +92,10 @@ def found(
         check(value is None or 0 < value < 1e6, option, "a number of minutes above 0", value)
     given = flat(sources.given())
     check(
-        not (minutes and "iterations" in given), "--minutes", "no time beside `iterations`", minutes
+        not (minutes and "iterations" in given),
+        "--minutes",
+        "`--minutes` or `iterations`, not both",
+        minutes,
     )
     site = _checked(site, {key: value for key, value in given.items() if _is_local(key)})
     config = _with_defaults(sources, site, sites, say)
@@ -137,7 +140,8 @@ def _with_defaults(sources: Sources, site: SiteFile, sites: int, say: Say) -> Ru
     if seen and not given.keys() & {"model", "size", "start_from"} and min(seen.shape[1:]) <= 16:
         config = with_settings(config, {"size": max(8, *seen.shape[1:])})
     best = open_settings(config, sources, "all nodes", say)
-    if is_mixture(name := best.get("model", "")):  # one round is enough; four more sites may come
+    # One round suffices; reserve slots for four more sites.
+    if is_mixture(name := best.get("model", "")):
         slots = max(sites, min(sites + 4, MIXTURE_SITES_MAX))
         best |= {"model": f"{name.rpartition('-x')[0]}-x{slots}", "iterations": 1}
     # The founder does not know the other sites' classes, and a study draws no partners.
@@ -156,7 +160,7 @@ def invite(path: Path, name: str, days: float, *, is_steward: bool) -> Ticket:
     """Returns a new ticket for a site of this name.
 
     Raises:
-        P2PGanError: if this site is no steward or cannot be called, or the name is taken.
+        P2PGanError: if this site is not a steward or has no address, or the name is taken.
     """
     folder, secret = StudyFolder.open(path), secrets.token_bytes(32)
     check(0 < days <= 365, "--days", "more than 0 and at most 365 days", days)
@@ -172,7 +176,7 @@ def invite(path: Path, name: str, days: float, *, is_steward: bool) -> Ticket:
 
 
 def remove(path: Path, name: str) -> bool:
-    """Removes a member and returns true, or withdraws an invitation of this site."""
+    """Removes a member and returns true, or withdraws this site's invitation and returns false."""
     folder = StudyFolder.open(path)
     members, invitations = folder.members(), folder.invitations()
     known = [*members.admitted, *(one.name for one in invitations.values())]
@@ -197,7 +201,9 @@ def join(
     agrees: Callable[[list[str]], bool],
     say: Say,
 ) -> bool:
-    """Shows the terms to `agrees`, and joins if it does. Nothing is written or used up before.
+    """Shows the terms to `agrees`, and joins if it returns true.
+
+    Until then, nothing is written and the ticket stays unused.
 
     Raises:
         P2PGanError: if the ticket is refused, or the site's images do not fit the study.
@@ -212,7 +218,8 @@ def join(
         site, {key: value for key, value in flat(sources.given()).items() if _is_local(key)}
     )
     accepted = [ticket.study.hex(), ticket.name]
-    if folder.read("accepted.json", list[str], []) != accepted:  # else an earlier try broke off
+    # Equal if an earlier attempt was interrupted after the user agreed.
+    if folder.read("accepted.json", list[str], []) != accepted:
         _check_free(path)
         members, _ = _apply(ticket, None, say)
         plan = _prepared(_config(members, site, sources), site, [site.name], say)
@@ -231,11 +238,11 @@ def join(
 
 
 def _apply(ticket: Ticket, own: tuple[bytes, bytes] | None, say: Say) -> tuple[Members, str]:
-    """Asks the inviter, for as long as it does not answer; returns the list and our host."""
+    """Contacts the inviter, retrying until it answers. Returns the members and this host."""
     request, never, is_told = msgspec.msgpack.encode(Application(own)), threading.Event(), False
     reasons = {
         "unknown_key": "the inviter does not know this ticket",
-        "other_key": "another study than the ticket's answers at this address",
+        "other_key": "the study at this address is not the one on the ticket",
         "unlike": "no study answers at this address",
     }
     while True:
@@ -255,7 +262,7 @@ def _apply(ticket: Ticket, own: tuple[bytes, bytes] | None, say: Say) -> tuple[M
             is_told = True
             time.sleep(2)
     if welcome.refusal or welcome.founding is None or welcome.founding.id != ticket.study.hex():
-        message = welcome.refusal or "the inviter has other terms than the ticket names"
+        message = welcome.refusal or "the inviter's study terms do not match the ticket"
         raise RemoteProtocolError(message=message, at=ticket.address, hint="ask for a new ticket")
     members = Members(welcome.founding)
     members.merge(welcome.entries, ticket.address)
@@ -267,7 +274,7 @@ def _apply(ticket: Ticket, own: tuple[bytes, bytes] | None, say: Say) -> tuple[M
 def resumed(
     path: Path, sources: Sources, changes: Mapping[str, Any], say: Say
 ) -> tuple[StudyFolder, Experiment]:
-    """Returns a site's folder and its prepared run, after `changes` to what the site decides."""
+    """Applies `changes` to a site's own settings, and returns its folder and prepared run."""
     folder = StudyFolder.open(path)
     local = {key: value for key, value in flat(sources.given()).items() if _is_local(key)}
     site = _checked(
@@ -275,7 +282,7 @@ def resumed(
     )
     members = folder.members()
     if site.settings.get("privacy") != folder.site.settings.get("privacy"):
-        message = "a site keeps the privacy with which it has joined"
+        message = "a site cannot change its privacy settings after it has joined"
         raise ConfigError(message=message, at="privacy", hint="leave the setting out")
     plan = _prepared(_config(members, site, sources), site, members.admitted, say)
     if site != folder.site:
@@ -285,7 +292,7 @@ def resumed(
 
 
 def status(path: Path) -> dict[str, Any]:
-    """Returns what a site last knew of its study, whether it runs or not."""
+    """Returns a site's last known status of its study, whether or not it is running."""
     folder = StudyFolder.open(path)
     members, is_running = folder.members(), True
     with suppress(RecordError), node_lock(folder.directory, folder.site.name):
@@ -300,12 +307,12 @@ def status(path: Path) -> dict[str, Any]:
 
 
 def described(members: Members, plan: Experiment, site: SiteFile) -> list[str]:
-    """Returns the terms in words."""
+    """Returns the lines that describe a study's terms to a site's owner."""
     terms, config = members.terms, plan.config
     others = max(terms.sites, len({*members.current, site.name})) - 1
     size = bytes_text(codec_of(plan).bytes * plan.rounds * others)
     channels, height, width = plan.model.image_shape
-    images = f"{width} x {height} {'grey' if channels == 1 else 'colour'} images"
+    images = f"{width} x {height} {'gray' if channels == 1 else 'color'} images"
     privacy = notice(plan, site.name) or [
         "differential privacy: none, so weights may reveal images"
     ]
@@ -318,9 +325,9 @@ def described(members: Members, plan: Experiment, site: SiteFile) -> list[str]:
         f"study {members.fingerprint} (compare this fingerprint with the other sites)",
         f"founder: `{terms.founder}`; members: {names}; it begins with {terms.sites} sites",
         f"model: {config.model}, for {images}; {config.iterations:,} iterations at each site",
-        f"time: about {time_} on the founder's machine; the slowest site decides",
+        f"time: about {time_} on the founder's machine; the slowest site sets the pace",
         f"leaves this machine, encrypted and to members only: {'; '.join(sent)}",
-        f"traffic: about {size} out and as much in; more where it passes on others' changes",
+        f"traffic: about {size} out and as much in; more if this site relays others' changes",
         "stays here: images, file names and paths",
         *privacy,
         "a site can leave at any time, but what was learned from its images cannot be undone",
@@ -328,7 +335,7 @@ def described(members: Members, plan: Experiment, site: SiteFile) -> list[str]:
 
 
 def usual_name() -> str:
-    """Returns the founder's name where it gives none: that of its machine."""
+    """Returns the founder's default name, which is the machine's host name."""
     with suppress(ConfigError):
         return _name(socket.gethostname().partition(".")[0], "--name")
     return "founder"
@@ -348,7 +355,7 @@ def _is_local(key: str) -> bool:
 
 
 def _checked(site: SiteFile, local: Mapping[str, Any]) -> SiteFile:
-    """Returns a site with absolute images, a full address and these own settings."""
+    """Returns the site with an absolute image path, a full address and these local settings."""
     address = (
         site.address if site.address in ("", "none") else address_at(site.address, "--address")
     )
@@ -361,11 +368,13 @@ def _checked(site: SiteFile, local: Mapping[str, Any]) -> SiteFile:
 def _check_free(path: Path) -> None:
     if path.exists() and (not path.is_dir() or any(path.iterdir())):
         hint = "`p2pgan study run` continues a study; a new one needs a new or empty folder"
-        raise RecordError(message="there is something here already", at=str(path), hint=hint)
+        raise RecordError(
+            message="this path exists and is not an empty folder", at=str(path), hint=hint
+        )
 
 
 def _config(members: Members, site: SiteFile, sources: Sources) -> RunConfig:
-    """Returns the study's settings with the site's own. Code must be a copy of the study's."""
+    """Merges the study's settings with the site's. User code must match the study's."""
     at = f"study {members.fingerprint}"
     common = {
         k: v for k, v in tables_of(members.terms.settings, at).items() if k not in _NOT_CARRIED
@@ -375,15 +384,17 @@ def _config(members: Members, site: SiteFile, sources: Sources) -> RunConfig:
         is_code = key in CODE_KEYS and identity(str(value)) == identity(str(fixed.get(key)))
         if not (_is_local(key) or is_code or value == fixed.get(key)):
             own = names_text([*_OF_MACHINES[1:-1], "privacy"], 9)
-            hint = f"a site decides only {own}"
-            raise ConfigError(message=f"the study has fixed `{key}`", at=key, hint=hint)
+            hint = f"a site can set only {own}"
+            raise ConfigError(
+                message=f"`{key}` is fixed by the study and cannot be changed", at=key, hint=hint
+            )
     return sources.config((common, at), (site.settings, "this site's settings"))
 
 
 def _prepared(
     config: RunConfig, site: SiteFile, admitted: Iterable[str], say: Say = lambda line: None
 ) -> Experiment:
-    """Reads the site's images. Its overlay is the site alone, with its slot among all members."""
+    """Reads the site's images and prepares its run, on an overlay of this site alone."""
     shape, admitted = model(config.model or "mlp-digits").sites or (1, SITES_MAX), [*admitted]
     check(len(admitted) <= shape[1], "study", f"at most {shape[1]} sites", len(admitted))
     file, slot = (
@@ -401,7 +412,7 @@ def _prepared(
     check(
         not has_statistics,
         "model",
-        "one without batch norm, whose statistics do not add up",
+        "a model without batch norm (a study cannot sum its statistics)",
         config.model,
     )
     most = math.floor((MESSAGE_BYTES_MAX - WORDS_BYTES) / 12)

@@ -1,7 +1,9 @@
-"""Trackers beside a run. Each reads the log in a process of its own, so that a client that hangs,
-crashes or prints cannot touch the training or its stdout.
+"""Sends a run's log to experiment trackers.
 
-Trackers are no settings: only an option or an argument names one, never a file or a peer.
+Each tracker reads the log in its own process, so that a client that hangs, crashes or prints cannot
+disturb the training or its stdout.
+
+Trackers are not settings: only an option or an argument names one, never a file or a peer.
 """
 
 import json
@@ -25,7 +27,7 @@ _PROGRAM: Final = (
 )
 
 _QUIET_S: Final = 5.0
-"""A longer wait for a tracker is announced."""
+"""Seconds of waiting for a tracker after which the user is told about the wait."""
 
 _LATER: Final = "`p2pgan logs track` sends the run later"
 
@@ -34,9 +36,10 @@ class Tracking:
     """The trackers of one command; they start with its first run.
 
     Args:
-        track: as the user has named them.
+        track: the trackers that the user named.
         at: the option or the argument, for errors.
-        resumed: the run that goes on. Virtual time plays it aside and moves the log there.
+        resumed: the directory of a resumed run. In virtual time the run is replayed in another
+            directory, and its log is then moved here.
     Raises:
         ConfigError: for a tracker that is unknown or not installed.
     """
@@ -47,7 +50,7 @@ class Tracking:
         self._run: Path | None = None
 
     def follow(self, run: Path, node: str = "") -> None:
-        """Starts sending a run, or one daemon of it, and ends the previous. Idempotent."""
+        """Starts sending a run, or one of its daemons, in place of the previous. Idempotent."""
         if self._run is not None and (run == self._run or run.resolve() == self._run.resolve()):
             return
         self._run = run
@@ -56,20 +59,20 @@ class Tracking:
             try:
                 self._senders.append(_Sender(target))
             except OSError as error:
-                to_stderr(f"warning: no process for {target.name}: {error}; {_LATER}")
+                to_stderr(f"warning: cannot start the tracker {target.name}: {error}; {_LATER}")
         paths = [str(path.absolute()) for path in (run, self._resumed or run)]
         for sender in self._senders:
             sender.order(json.dumps([*paths, node]))
 
     @contextmanager
     def of_node(self, run: Path, node: str) -> Iterator[None]:
-        """While entered, one daemon's log is sent."""
+        """Sends one daemon's log within this context."""
         with self:
             self.follow(run, node)
             yield
 
     def close(self) -> None:
-        """Waits until all is sent, for `PATIENCE_S` at most or until Ctrl-C."""
+        """Waits until everything is sent, for at most `PATIENCE_S` or until Ctrl-C."""
         senders, self._senders = self._senders, []
         for sender in senders:
             sender.order("")
@@ -100,14 +103,14 @@ class _Sender:
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             bufsize=0,
-            start_new_session=True,  # Ctrl-C is the training's, whose last records are still sent
+            start_new_session=True,  # ignore Ctrl-C, so that the last records are still sent
         )
         self._relay = threading.Thread(target=self._pass_on, name="p2pgan-tracker", daemon=True)
         self._relay.start()
 
     def order(self, line: str) -> None:
         assert self.process.stdin is not None
-        with suppress(OSError):  # it has died, which `end` tells
+        with suppress(OSError):  # the process has died, which `end` reports
             self.process.stdin.write(f"{line}\n".encode())
 
     def wait(self, end_s: float) -> None:

@@ -33,7 +33,7 @@ from p2pgan.sim.lockstep.simulation import Simulation
 _MINUTES: Final = 10.0
 _PREVIEW_EVERY_S: Final = 30.0
 _PACE_ROUNDS: Final = 4
-"""The latest rounds, whose duration predicts that of the next ones."""
+"""The number of recent rounds whose duration predicts that of the next ones."""
 
 
 @with_settings
@@ -50,11 +50,11 @@ def train(
 
     Args:
         paths: the images of each site; one path trains alone.
-        minutes: the time by the clock. Left out: 10, unless `iterations` is given.
+        minutes: the wall-clock time to train for. By default 10, unless `iterations` is given.
         out: the run directory, new or empty. Left out: one that is removed when Python ends.
         resume: the directory of a run to continue, for `minutes` more if they are given.
         config: a TOML file of settings; arguments win over it.
-        progress: whether stderr or a notebook shows what was found, and how far the run is.
+        progress: whether to show the images found and the progress, on stderr or in a notebook.
         settings: any other key of the configuration, such as `size` or `seed`.
     Raises:
         P2PGanError: for settings that cannot be run, and files that cannot be read or written.
@@ -76,13 +76,15 @@ def train_sites(
     *,
     is_shown: bool = True,
 ) -> RunDirectory:
-    """Trains in lockstep, and draws real beside generated images; the run's directory."""
+    """Trains in lockstep, draws real beside generated images, and returns the run directory."""
     start_s, given = time.monotonic(), sources.given()
     say = stderr_lines(is_shown=is_shown)
     if minutes is not None:
         is_time = isinstance(minutes, int | float) and 0 < minutes < math.inf
         check(is_time, "--minutes", "a number of minutes above 0", minutes)
-        check("iterations" not in given, "--minutes", "no time beside `iterations`", minutes)
+        check(
+            "iterations" not in given, "--minutes", "`--minutes` or `iterations`, not both", minutes
+        )
     place: Path | RunDirectory | None = out
     if resume:
         old = resumed(
@@ -96,17 +98,17 @@ def train_sites(
     else:
         config = _new_config(sources, say if is_shown else warn)
         minutes = minutes or (None if "iterations" in given else _MINUTES)
-    if is_mixture(config.model):  # it takes seconds, whatever time there is
+    if is_mixture(config.model):  # fitting a mixture takes seconds, so it needs no time budget
         minutes = None
     hint = "this model makes no images: train it with `p2pgan simulate`"
     if is_single(config.model):
         raise ConfigError(expected="a GAN", got=f"`{config.model}`", at="model", hint=hint)
     if config.privacy.is_on and (minutes or config.model is None):
         raise ConfigError(
-            expected="a model and a number of iterations, on which the cost of privacy depends",
-            got="a time" if config.model else "no model",
+            message="a private run needs a model and a fixed number of iterations, which "
+            "determine its privacy cost",
             at="privacy",
-            hint="give them, such as `--set model=cnn-mnist-small -i 3000`",
+            hint="give both, such as `--set model=cnn-mnist-small -i 3000`",
         )
     forecast, iterations = survey_run(config, say), None
     if minutes:
@@ -129,12 +131,12 @@ def _new_config(sources: Sources, say: Say) -> RunConfig:
     config = sources.config()
     if not config.dataset.startswith("sites:"):
         hint = "give the folder of each site, such as `p2pgan train ./scans`, or `--resume RUN`"
-        raise ConfigError(expected="images to train on", got="no path", at="PATH", hint=hint)
+        raise ConfigError(message="no images to train on were given", at="PATH", hint=hint)
     return new_config(config, sources, "lockstep", say)
 
 
 def _longer(given: Mapping[str, Any], run: Path, minutes: float | None) -> Mapping[str, Any]:
-    """The settings with one more round, if the run is given more time."""
+    """Returns the settings with one more round if `minutes` is given, so that the run resumes."""
     if minutes is None:
         return given
     stored = stored_config(RunDirectory.open(run))
@@ -157,13 +159,16 @@ class _Watch:
                 simulation.experiment, simulation.directory, simulation.generator
             )
             if self._previewed_s < 0:
-                self._say(f"samples so far, renewed every {_PREVIEW_EVERY_S:g} seconds: {path}")
+                self._say(f"samples so far, updated every {_PREVIEW_EVERY_S:g} seconds: {path}")
             self._previewed_s = now_s
         if self._minutes and simulation.round < simulation.experiment.rounds:
             simulation.replan(simulation.round + self._rounds_left(simulation, self._minutes))
 
     def _rounds_left(self, simulation: Simulation, minutes: float) -> int:
-        """The end of a run takes about three scorings. Training gets at least half of the time."""
+        """Returns the rounds that fit the remaining time, less three scorings for the run's end.
+
+        Training always gets at least half of the total time.
+        """
         self._busy_s = [*self._busy_s[-_PACE_ROUNDS:], simulation.busy_s]
         if len(self._busy_s) == 1:
             self._scores_s = simulation.costs.score_s

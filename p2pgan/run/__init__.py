@@ -1,2 +1,5 @@
-"""One run, under any clock: `prepare` checks a configuration and makes an `Experiment` of it,
-`start` opens its directory, `round` and `scoring` serve the training, and `results` reads it."""
+"""The parts of a run that all simulators and daemons share.
+
+`prepare` checks a configuration and builds an `Experiment`, `start` creates the run directory,
+`round` and `scoring` are used during training, and `results` reads a finished run.
+"""

@@ -41,7 +41,7 @@ class PrivateBatches:
         *,
         is_secret: bool = False,
     ) -> None:
-        """Unless they are secret, `seed` draws batches and noise, and whoever knows it can
+        """Unless `is_secret`, batches and noise come from `seed`, so anyone who knows the seed can
         subtract the noise."""
         assert config.batch_size is not None
         self._privacy, self._batch = config.privacy, config.batch_size
@@ -64,7 +64,7 @@ class PrivateBatches:
         self._noise = [noise for _, noise in sources]
 
     def __call__(self, nodes: Sequence[int], count: int) -> Iterator[Batch]:
-        """`count` batches of each of these nodes (by index), as wide as the largest among them."""
+        """Yields `count` batches for these nodes (by index), padded to the largest batch."""
         for _ in range(count):
             drawn = [self.samplers[node].next() for node in nodes]
             index_NB = np.full((len(drawn), max(map(len, drawn))), -1)
@@ -73,7 +73,7 @@ class PrivateBatches:
             yield self._gather(to_device(index_NB, self._images.device), nodes)
 
     def _gather(self, index_NB: torch.Tensor, nodes: Sequence[int]) -> Batch:
-        somewhere = index_NB.clamp(min=0)  # where there is no image, any will do
+        somewhere = index_NB.clamp(min=0)  # padding is masked out, so any image will do
         privacy = self._privacy
         terms = optional.privacy.PrivacyTerms(
             present_NB=(index_NB >= 0).float(),
@@ -92,15 +92,15 @@ class PrivacyCost:
     privacy: PrivacyConfig
     batch: int
     steps: int
-    """L: discriminator steps of an iteration."""
+    """The number of discriminator steps per iteration (L)."""
     is_split: bool
-    """Whether they all see the same batch, as in MD-GAN."""
+    """Whether all steps of an iteration see the same batch, as in MD-GAN."""
     is_once: bool = False
     """Whether the first iteration releases statistics, and later ones cost nothing."""
 
     @classmethod
     def of(cls, config: RunConfig, *, is_split: bool | None = None) -> "PrivacyCost":
-        """The cost for a configuration whose batch size is resolved."""
+        """Returns the cost model of a configuration whose batch size is resolved."""
         assert config.batch_size is not None
         if is_split is None:
             is_split = system_of(config).steps_per_batch > 1
@@ -108,9 +108,10 @@ class PrivacyCost:
         return cls(config.privacy, config.batch_size, steps, is_split, is_once)
 
     def spending(self, shard: int, iterations: int) -> "optional.privacy.Spending":
-        """So many iterations on a shard of so many images.
+        """Returns the privacy spending of `iterations` iterations on a shard of `shard` images.
 
-        L steps on one sample tell as much as one with a noise of `σ / √L`: their mean has it.
+        L steps on the same batch reveal as much as one step with noise `σ / √L`, which is the noise
+        of their mean.
         """
         noise, rate = self.privacy.noise, self.batch / shard
         if self.is_once:
@@ -125,14 +126,14 @@ class PrivacyCost:
         return optional.privacy.epsilon([self.spending(shard, iterations)], self.privacy.delta)
 
     def noise(self, shard: int, iterations: int) -> float:
-        """σ with which so many iterations cost `privacy.epsilon`."""
+        """Returns the noise σ at which `iterations` iterations cost `privacy.epsilon`."""
         assert self.privacy.epsilon is not None
         rate, delta = self.batch / shard, self.privacy.delta
         if self.is_once:
             return optional.privacy.noise_for(self.privacy.epsilon, delta, 1.0, 1)
         if self.is_split:
-            found = optional.privacy.noise_for(self.privacy.epsilon, delta, rate, iterations)
-            return found * math.sqrt(self.steps)
+            sigma = optional.privacy.noise_for(self.privacy.epsilon, delta, rate, iterations)
+            return sigma * math.sqrt(self.steps)
         return optional.privacy.noise_for(
             self.privacy.epsilon, delta, rate, iterations * self.steps
         )
@@ -142,11 +143,11 @@ def with_noise(config: RunConfig, shard: int, *, is_split: bool | None = None) -
     """Replaces `privacy.epsilon`, if it is set, by the noise that achieves it, and a budget.
 
     Args:
-        config: its batch size is resolved.
+        config: a configuration whose batch size is resolved.
         shard: the size of the smallest shard.
-        is_split: as in `PrivacyCost`; `None`: as the algorithm has it.
+        is_split: as in `PrivacyCost`; `None`: derived from the algorithm.
     Raises:
-        ConfigError: if no noise is enough.
+        ConfigError: if no amount of noise achieves that ε.
     """
     if config.privacy.epsilon is None:
         return config
@@ -157,19 +158,20 @@ def with_noise(config: RunConfig, shard: int, *, is_split: bool | None = None) -
 
 
 BATCHES_AT_ONCE = 200
-"""Bounds the memory of a long round's indices; what is drawn does not depend on it."""
+"""Batches drawn at a time, to bound the memory of their indices. It does not change the draws."""
 
 
 PIXELS_AT_ONCE = 200_000
-"""Pixels converted to floats at a time: enough to amortise calls, and within the cache."""
+"""Pixels converted to floats at a time: enough to amortize calls, few enough to fit the cache."""
 
 
 _ON_GPU_BYTES_MAX = 2**30
-"""More images stay on the host, from which batches are sent."""
+"""Larger data sets stay in host memory, and each batch is copied to the GPU."""
 
 
 class ShardBatches:
-    """Real batches of a cohort: each node's own sampler over the images, which are kept once."""
+    """Real batches for a cohort. Each node has its own sampler over one shared copy of the
+    images."""
 
     STATE = ("samplers",)
 
@@ -183,7 +185,7 @@ class ShardBatches:
         self._pixels_at_once = PIXELS_AT_ONCE * (GPU_AT_ONCE if device.type == "cuda" else 1)
 
     def __call__(self, nodes: Sequence[int], count: int) -> Iterator[Batch]:
-        """`count` batches of each of these nodes (by index)."""
+        """Yields `count` batches for these nodes (by index)."""
         for start in range(0, count, BATCHES_AT_ONCE):
             taken = min(BATCHES_AT_ONCE, count - start)
             index_KNB = np.stack([self.samplers[node].take(taken) for node in nodes], 1)
@@ -207,9 +209,9 @@ RealBatches = ShardBatches | PrivateBatches
 def over_budget(cost: float, config: RunConfig) -> ConfigError:
     """Returns the error for a run whose iterations cost more than its budget."""
     needed, budget = f"{cost + 0.005:.2f}", config.privacy.budget
+    granted = "none is set" if budget is None else f"it is {budget:g}"
     return ConfigError(
-        expected=f"a budget of ε = {needed}, which {config.iterations:,} iterations cost in all",
-        got="none" if budget is None else f"`{budget:g}`",
+        message=f"{config.iterations:,} iterations need a budget of ε = {needed}, but {granted}",
         at="privacy.budget",
-        hint=f"grant it with `--set privacy.budget={needed}`, or take fewer iterations",
+        hint=f"grant it with `--set privacy.budget={needed}`, or run fewer iterations",
     )

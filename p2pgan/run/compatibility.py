@@ -1,8 +1,8 @@
-"""Which settings go together: `check` refuses a conflict, and `idle` names settings without effect.
+"""Checks which settings can be combined: `check` rejects conflicts, `idle` finds unused keys.
 
 Most refusals are derived from `p2pgan.run.components`, which also explains the notation. The rows
-below are the conflicts that no shared property explains. `docs/reference/compatibility.md` is made
-of both. What depends on sizes, networks or images stands in `p2pgan.run.validation`.
+below are the conflicts that no shared property explains. `docs/reference/compatibility.md` is
+generated from both. Checks that depend on sizes, networks or images are in `p2pgan.run.validation`.
 """
 
 import re
@@ -38,10 +38,10 @@ from p2pgan.run.components import (
 OPTIONS: Final = {
     key: f"--{key}".replace("_", "-") for key in ("algorithm", "final", "exchange_epochs")
 }
-"""Keys that an error calls by their options."""
+"""The command-line options by which errors name these keys."""
 
 VOTERS_MAX: Final = 3000
-"""Simulated nodes of `final=agree`, each of which learns the votes of all."""
+"""Maximum number of simulated nodes with `final=agree`, where each node stores all votes."""
 
 _DEFAULT: Final = RunConfig()
 _PSEUDO_KEYS: Final = ("clock", "task")
@@ -61,10 +61,11 @@ _PARENTS["asynchronous"] = "federated"
 
 
 class Refusal(NamedTuple):
-    """Settings that some algorithms do not go with.
+    """A combination of settings that is rejected for some kinds of algorithms.
 
-    In its texts `{name}` is the algorithm, `{default}` that of the refused key, and `{config...}`
-    any setting.
+    `expected` names the allowed values, and may give the reason after "because". In all texts,
+    `{name}` is the algorithm, `{default}` the rejected key's default, and `{config...}` any
+    setting.
     """
 
     kinds: Set[AlgorithmKind]
@@ -73,20 +74,20 @@ class Refusal(NamedTuple):
     expected: str
     hint: str = ""
     beside: str = ""
-    """Another setting that the error's place names."""
+    """Another setting to name in the error's location."""
     reason: str = ""
-    """Why a derived row holds."""
+    """The reason for a derived row; empty for the rows that are written out."""
 
     def concerns(self, chosen: Algorithm) -> bool:
         return not chosen.kinds.isdisjoint(self.kinds)
 
     def refused(self, config: RunConfig, clock: Clock | None = None) -> list[str]:
-        """The keys that meet the first condition, if all conditions hold; else none."""
+        """Returns the keys that meet the first condition, or none unless all conditions hold."""
         return next(iter(_met(self.when, config, clock)), [])
 
 
 def check(config: RunConfig, clock: Clock | None, chosen: Algorithm | None = None) -> None:
-    """Refuses settings that do not go together.
+    """Rejects settings that cannot be combined.
 
     Args:
         clock: what runs the nodes; `None` checks only what holds under every clock.
@@ -106,20 +107,20 @@ def conflicts(config: RunConfig, clock: Clock | None, chosen: Algorithm) -> set[
 def idle(config: RunConfig, clock: Clock | None, given: Collection[str]) -> dict[str, list[str]]:
     """Returns the given keys that have no effect on a run, by the reason.
 
-    A key that repeats its default does not count. Of an overlay file, the nodes are always read.
-    Without a `clock`, only the keys that the algorithm never reads are returned.
+    A key that is set to its default is not reported. An overlay file always has an effect, since it
+    lists the nodes. Without a `clock`, only keys that the algorithm never reads are returned.
     """
-    chosen, found = algorithm(config.algorithm), defaultdict(list)
+    chosen, by_reason = algorithm(config.algorithm), defaultdict(list)
     unread = chosen.unread(config) - {"fl.secure"}
     unread -= set() if is_family(config.overlay) else {"overlay", "allow_disconnected"}
     for key in sorted(given):
         if value_of(config, key) == value_of(_DEFAULT, key):
             continue
         if key in unread and not chosen.daemons_read(key):
-            found[f"`{chosen.name}` does not use it"].append(key)
+            by_reason[f"`{chosen.name}` does not use it"].append(key)
         elif clock and (titles := _absent_readers(key, config, clock, chosen)):
-            found[f"it is only for {' and '.join(titles)}"].append(key)
-    return found
+            by_reason[f"it is only for {' and '.join(titles)}"].append(key)
+    return by_reason
 
 
 def _absent_readers(key: str, config: RunConfig, clock: Clock, chosen: Algorithm) -> list[str]:
@@ -148,9 +149,10 @@ def refuse(
             at=OPTIONS.get(key, key) + (row.beside and f", with `{row.beside.format(**words)}`"),
             hint=row.hint.format(**words),
         )
-        if not row.reason:
-            raise error
         first, *beside = (_setting(config, one, clock) for one in (key, *others))
+        if not row.reason:
+            allowed, _, why = error.expected.partition(" because ")
+            raise error.changed(message=why and f"cannot use {first} because {why}; use {allowed}")
         raise error.changed(
             at=", ".join(
                 OPTIONS.get(one, one) for one in (key, *others) if one not in _PSEUDO_KEYS
@@ -168,11 +170,11 @@ def _other_algorithms(config: RunConfig, clock: Clock | None, key: str, others: 
         if "algorithm" in (key, *others) and one.kinds & HEARING
         if (key == "fl.secure" or one.reads(key)) and not conflicts(config, clock, one)
     ]
-    return f"these settings go with {', '.join(names)}" if names else ""
+    return f"these settings work with {', '.join(names)}" if names else ""
 
 
 def key_of(term: str) -> str:
-    """The key that one term of a condition is about."""
+    """Returns the key that one term of a condition tests."""
     return re.split("[!=>]", term)[0]
 
 
@@ -199,7 +201,11 @@ def _holds(term: str, config: RunConfig, clock: Clock | None) -> bool:
 
 
 def _text(config: RunConfig, key: str, clock: Clock | None = None) -> str:
-    """A value as a user writes it. The generator's key answers for a rule of both networks."""
+    """Returns a key's value as a user writes it.
+
+    `robust.discriminator=same` gives `mean`, so that a shared rule is reported only under
+    `robust.generator`.
+    """
     if key in _PSEUDO_KEYS:
         return str(clock) if key == "clock" else task_of(config.model)
     value = value_of(config, key)
@@ -258,118 +264,130 @@ def _rule(patterns: str) -> str:
 # fmt: off
 _WRITTEN: Final = (
     Refusal({"images"}, "final=average",
-            "`none` or `agree`: a mean of networks that never met is worth nothing",
+            "`none` or `agree` because the average of independently trained networks is useless",
             beside="{name}"),
-    Refusal({"split"}, "final", "`none`: there is one generator, so nothing to agree on",
+    Refusal({"split"}, "final", "`none` because there is only one generator",
             "leave it out with `md-gan`"),
     Refusal({"split"}, "md.staleness!=none & md.asynchronous=false",
-            "`none`, where the coordinator waits for all feedback", "set `md.asynchronous=true`"),
+            "`none` because synchronous feedback is never late", "set `md.asynchronous=true`"),
     Refusal({"split"}, "judges.reminding & coordinator.lose_every=0",
-            "0, where no worker is lost of which the generator could be reminded",
+            "0 because it only applies when workers are lost",
             "set `coordinator.lose_every`"),
     Refusal(ALL, "train.projection & train.conditional=false",
-            "`false` without classes", "set `train.conditional=true`"),
+            "`false` because the run is not conditional", "set `train.conditional=true`"),
     Refusal(ALL, "train.augment & train.loss=lsgan|wgan-gp",
-            "`false` with a loss whose logits do not show overfitting by their sign",
-            "take `hinge`, `nonsaturating` or `relativistic`"),
+            "`false` because it detects overfitting by the sign of the logits, which has no "
+            "meaning with this loss",
+            "use `hinge`, `nonsaturating` or `relativistic`"),
     Refusal({"feedback", "split"}, "train.loss!=nonsaturating|minimax & judges.rule=odds|forgiving",
-            f"`nonsaturating` or `minimax` with {_JUDGED}: others have no odds",
-            "`forgiver-first` goes with any loss"),
+            f"`nonsaturating` or `minimax` because {_JUDGED} needs logits that are log odds",
+            "`forgiver-first` works with any loss"),
     Refusal({"average", "feedback"}, _rule("centred-clipping*"),
-            "another rule, as a node is its own centre", "take `clipped-gossip`"),
-    Refusal(COORDINATED, _rule("clipped-gossip*"), "a rule that makes one vector of many"),
+            "another rule because in gossip each node clips around its own weights",
+            "use `clipped-gossip`"),
+    Refusal(COORDINATED, _rule("clipped-gossip*"),
+            "another rule because this one is for peers, not for a coordinator"),
     Refusal({"federated"}, f"{_rule('centred-clipping:*')} & {TRAVEL}",
-            "`centred-clipping` without a distance, since Adam's moments have others",
+            "`centred-clipping` without a distance because Adam's moments have another scale",
             f"leave out `TAU`, or `{TRAVEL}`"),
     Refusal({"split"}, "robust.discriminator",
-            "`mean` with `md-gan`, whose discriminators are never made one"),
+            "`mean` because `md-gan` never combines its discriminators"),
     Refusal({"split"}, "robust.generator=median|trimmed-mean:* & md.share",
-            "a rule that looks at whole vectors, where most values are not sent",
-            "take `geometric-median`, or `md.share=1`"),
+            "a rule on whole vectors because `md.share` leaves most values unsent",
+            "use `geometric-median`, or `md.share=1`"),
     Refusal({"federated"}, "exchange.weighting=samples",
-            "`auto` with `{name}`: `gossip` counts by images",
-            "`fl.weighting` does it for a coordinator"),
+            "`auto` because this key applies to `gossip`, not to `{name}`",
+            "with a coordinator, set `fl.weighting`"),
     Refusal({"apart", *ALL - {"average", "federated"}}, "exchange.weighting=samples",
-            "`auto` with `{name}`: `gossip` counts by images"),
+            "`auto` because this key applies to `gossip`, not to `{name}`"),
     Refusal({"average"}, f"exchange.weighting=samples & {RULE} or robust.score_gate",
-            "`uniform` with `robust`, where no node counts for more than others", _EITHER),
+            "`uniform` because `robust` settings give all nodes equal weight", _EITHER),
     Refusal(ALL, "codec.feedback & codec.format=float32 & codec.factored=false & "
             "codec.sparse=auto|none & algorithm!=adacomp",
-            "`false` with `codec.format=float32`, which leaves nothing out",
+            "`false` because `codec.format=float32` has no error to feed back",
             "add `codec.format=int8`, or `bfloat16`"),
     Refusal({"federated"}, f"{ROUNDED} & fl.send=deltas & {TRAVEL}",
-            "`{default}` where changes of Adam's moments are sent, which may be negative",
-            "take `fl.send=weights`"),
+            "`{default}` because it cannot encode negative changes of Adam's moments",
+            "use `fl.send=weights`"),
     Refusal({"average", "feedback", "federated"}, "codec.factored & exchange.moments!=travel",
-            "`false` where Adam's moments are not sent", f"add `{TRAVEL}`"),
+            "`false` because Adam's moments are not sent", f"add `{TRAVEL}`"),
     Refusal({"swap"}, "codec.factored & exchange.moments!=travel & swap.moments!=travel",
-            "`false` where Adam's moments are not sent", "add `swap.moments=travel`"),
+            "`false` because Adam's moments are not sent", "add `swap.moments=travel`"),
     Refusal(HEARING - COORDINATED, f"{FORGED} & {SPARSE}",
-            "`none` with `codec.sparse`, where forged differences are not modelled", _EITHER),
+            "`none` because attacks on `codec.sparse` changes are not simulated", _EITHER),
     Refusal({"federated"}, f"fl.secure or fl.send & {SPARSE} or fl.fairness",
-            "`{default}` with `codec.sparse` or `fl.fairness`, which have updates of their own",
+            "`{default}` because `codec.sparse` and `fl.fairness` have their own update format",
             _EITHER),
     Refusal(ALL, "attack.kind=wrong-labels & train.conditional=false",
-            "another attack, where labels are not used",
-            "set `train.conditional=true`, or take `one-class`"),
-    Refusal(COORDINATED, "attack.kind=dissensus", "another attack: with `{name}` all agree"),
+            "another attack because the run does not train on labels",
+            "set `train.conditional=true`, or use `one-class`"),
+    Refusal(COORDINATED, "attack.kind=dissensus",
+            "another attack because all workers of `{name}` share one model"),
     Refusal({"split"}, "attack.kind=little|free-rider",
-            "another attack: workers of `md-gan` know of no feedback but their own",
-            "`sign-flip`, `scaled` and `noise` need to know nothing"),
+            "another attack because workers of `md-gan` see only their own feedback",
+            "`sign-flip`, `scaled` and `noise` work with `md-gan`"),
     Refusal(HEARING, "attack.kind & final=agree",
-            "`none` with `final=agree`, where attacks on votes are not modelled",
+            "`none` because attacks on the votes of `final=agree` are not simulated",
             "leave out `--final`"),
     Refusal(ALL, "exchange.moments or codec.factored or train.beta1 or train.beta2 "
-            "& train.optimizer=sgd", "`{default}`: SGD has no moments", _EITHER,
+            "& train.optimizer=sgd", "`{default}` because SGD has no moments", _EITHER,
             "train.optimizer=sgd"),
-    Refusal({"swap"}, "swap.moments=travel & train.optimizer=sgd", "`stay`: SGD has no moments",
+    Refusal({"swap"}, "swap.moments=travel & train.optimizer=sgd",
+            "`stay` because SGD has no moments",
             "set `swap.moments=stay`", "train.optimizer=sgd"),
     Refusal(ALL, "privacy.budget & privacy.noise=0 & privacy.epsilon=None & revision>2",
-            "`privacy.epsilon` too: a budget alone does not turn privacy on"),
+            "`privacy.epsilon` as well because a budget alone does not turn privacy on"),
     Refusal(ALL, "privacy.epsilon=None & privacy.noise=0 & task=mixture",
-            "an ε, since this model is made of private statistics", beside="model={config.model}"),
+            "a target ε (a mixture model is built from private statistics)",
+            beside="model={config.model}"),
     Refusal(ALL, "algorithm!=gossip-sites|gossip|centralised|standalone & task=mixture",
-            "`gossip-sites`, `gossip`, `centralised` or `standalone`",
+            "`gossip-sites`, `gossip`, `centralised` or `standalone` because no other algorithm "
+            "supports mixture models",
             beside="model={config.model}"),
     Refusal(ALL, f"train.ema or train.tracking or train.proximal or start_from or {SPARSE} or "
             "robust.score_gate or attack.kind or final=agree & task=mixture",
-            "`{default}`, since this model is not trained by steps", beside="model={config.model}"),
+            "`{default}` because a mixture model is not trained by gradient steps",
+            beside="model={config.model}"),
     Refusal(ALL, "train.learning_rate or train.optimizer or train.beta1 or train.beta2 or "
             "train.ema or train.tracking or train.proximal or exchange.moments or "
             f"attack.kind={'|'.join(sorted(DATA_KINDS))} & task=own",
-            "`{default}`, since a `Task` has its own optimisers and batches", "set it in the task"),
+            "`{default}` because a `Task` has its own optimizers and batches",
+            "set it in the task"),
     Refusal(ALL, "train.augment or robust.score_gate or score.discriminators & task=autograd",
-            "`{default}` with a discriminator that takes labels, or judges patches"),
+            "`{default}` because the discriminator takes labels or judges patches"),
     Refusal(ALL, "train.precision & model=own-*|mixture-* or privacy.noise or privacy.epsilon or "
-            "algorithm=md-gan|gossip-feedback", "`float32`, in which this run computes",
+            "algorithm=md-gan|gossip-feedback", "`float32` because this run supports no other",
             "your own networks can use `torch.autocast` themselves"),
-    Refusal(ALL, "batch_size=1 & task=sites", "2 or more, since images of a batch are compared",
+    Refusal(ALL, "batch_size=1 & task=sites",
+            "2 or more because the model compares a batch's images",
             beside="model={config.model}"),
     Refusal({"federated"}, f"{RULE} & task=sites",
-            "`mean`: a coordinator's rule would drop the sizes of the sites", "take `gossip-sites`",
+            "`mean` because a robust rule would discard the sizes of the sites",
+            "use `gossip-sites`",
             "model={config.model}"),
     Refusal(ALL, "robust.score_gate & algorithm!=gossip-sites & task=sites",
-            "0 where the discriminators of this model travel", "take `gossip-sites`",
+            "0 because this algorithm sends the site model's discriminators", "use `gossip-sites`",
             "model={config.model}"),
     Refusal({"federated"}, "fl.weighting=samples & fl.secure & dataset=own & clock=virtual|daemons",
-            "`uniform` with `fl.secure=true` where workers bring their own images: masked updates "
-            "are weighed before they are added up"),
+            "`uniform` because `fl.secure=true` hides the workers' updates, so that they cannot be "
+            "weighted by their private image counts"),
     Refusal(ALL - COORDINATED,
             f"final=agree & nodes>{VOTERS_MAX} & clock=lockstep|torchrun|virtual",
-            f"at most {VOTERS_MAX:,} nodes that vote", "take `--final average`",
+            f"`average` because at most {VOTERS_MAX:,} simulated nodes can vote",
+            "set `--final average`",
             "nodes={config.nodes}"),
     Refusal(ALL, "algorithm!=gossip|gossip-sites & clock=study",
-            "`gossip-sites` or `gossip`, whose changes the sites of a study add up"),
+            "`gossip-sites` or `gossip` because a study supports no other algorithm"),
     Refusal(ALL, "final or attack.kind or replay.share or train.proximal or codec.feedback or "
             f"{SPARSE} or exchange.draw or exchange.fanout or exchange.probability or "
             "exchange.threshold or exchange.moments or exchange.weighting or score.discriminators "
-            "& clock=study", "`{default}`, since a study does not support the setting"),
+            "& clock=study", "`{default}` because a study does not support the setting"),
     Refusal(ALL - COORDINATED, "score.patience & clock=virtual",
-            "0 in virtual time, where peers do not see their scores"),
+            "0 because peers do not see their scores in virtual time"),
     Refusal(COORDINATED,
             "virtual.loss or virtual.duplication or virtual.reordering or virtual.corruption or "
             "virtual.delay_rounds or virtual.preset & clock=virtual",
-            "{default}: a coordinator counts on connections that lose nothing and keep the order",
+            "`{default}` because a coordinator needs reliable, ordered connections",
             "crashes, freezes, partitions, latencies and bandwidths are fine"),
 )
 
@@ -378,26 +396,27 @@ ROWS: Final = (*_derived(), *_WRITTEN)
 
 SCHEDULE: Final = (
     Refusal({"own draw", "own mixer", *HEARING - COORDINATED - {"average"}}, ALWAYS,
-            "`gossip` or `gossip-ind` on an overlay with a schedule", _FIXED),
+            "`gossip` or `gossip-ind` because the overlay has a schedule", _FIXED),
     Refusal({"average"},
             "exchange.fanout or exchange.probability or exchange.fixed_points or train.tracking",
-            "`{default}` on an overlay with a schedule", _FIXED),
+            "`{default}` because the overlay has a schedule", _FIXED),
 )
-"""Refused on an overlay with a schedule."""
+"""Settings that are rejected on an overlay with a schedule."""
 
 SHARES: Final = (
     Refusal({"average"},
             f"{RULE} or robust.score_gate or exchange.staleness or exchange.weighting=samples",
-            "`{default}` where a schedule gives the shares", "take `one-peer-exponential`"),
+            "`{default}` because the schedule sets the mixing weights",
+            "use `one-peer-exponential`"),
 )
-"""Refused where the schedule gives the shares too."""
+"""Settings that are also rejected if the schedule sets the mixing weights."""
 
 WITHOUT_IMAGES: Final = (
     Refusal(COORDINATED, "exchange_epochs",
-            "`--exchange-every`: without images a coordinator cannot count passes over them"),
+            "`--exchange-every` because a coordinator without images cannot count epochs"),
     Refusal({"split"}, "judges.rule!=mean & md.moves=false",
-            "`mean` where discriminators stay: others count by the images of their workers",
+            "`mean` because other rules weight fixed discriminators by their shard sizes",
             "leave out `md.moves=false`, or give the coordinator the data set"),
 )
-"""Refused at a coordinator without its workers' images."""
+"""Settings that are rejected at a coordinator that lacks its workers' images."""
 # fmt: on

@@ -24,10 +24,10 @@ from p2pgan.config.robust import AIMED, DATA_KINDS
 from p2pgan.mixing.algorithms import TRAITS, Family
 
 Clock = Literal["lockstep", "torchrun", "virtual", "daemons", "study"]
-"""What runs the nodes. `torchrun` is lockstep in several processes."""
+"""The engine that runs the nodes. `torchrun` is lockstep in several processes."""
 
 AlgorithmKind = Family | Literal["apart", "own draw", "own mixer", "asynchronous"]
-"""A family, or those algorithms of a family that have something special."""
+"""A family of algorithms, or a subset of a family that behaves differently."""
 
 ALL: Final[set[AlgorithmKind]] = {*get_args(Family)}
 COORDINATED: Final[set[AlgorithmKind]] = {"federated", "split"}
@@ -49,10 +49,10 @@ _OWN_PACE: Final = "clock=virtual|daemons"
 _LOCKSTEP: Final = "clock=lockstep|torchrun"
 
 _OF_EXCHANGES: Final = {
-    "individual_updates": "each update on its own, before any are combined",
+    "individual_updates": "to see each update separately, before any are combined",
     "plain_mean": "exchanges that keep the mean of all nodes' networks",
     "sent_networks": "an algorithm that sends networks or feedback",
-    "private_outputs": "the images to affect nothing but gradients with noise",
+    "private_outputs": "the real images to affect nothing but the noisy gradients",
     "local_discriminator": "a generator that learns from its own node's discriminator alone",
     "gradient_feedback": "discriminators that answer with gradients, and not with logits",
     "coordinated_rounds": "a coordinator that averages the updates of each round",
@@ -62,14 +62,14 @@ _OF_EXCHANGES: Final = {
 PROPERTIES: Final = _OF_EXCHANGES | {
     "weights_only": "messages that hold nothing but weights",
     "exact_values": "whole networks in float32",
-    "member_table": "a table of all members, and neighbors that last",
+    "member_table": "a table of all members, and stable neighbors",
     "one_process": "all nodes in one process",
     "common_clock": "nodes that step together",
     "discriminator": "a GAN",
     "explicit_gradients": "a model with explicit gradients",
     "real_networks": "networks that are trained on images",
 }
-"""What a feature can need, as the object of "needs"."""
+"""The properties that a feature can need, worded to follow "needs" in an error."""
 
 REMEDIES: Final = {
     "member_table": "set `membership.views=table`",
@@ -78,7 +78,7 @@ REMEDIES: Final = {
     "explicit_gradients": "the `res-` models support it",
     "real_networks": "`--train networks` runs it",
 }
-"""How a user gets a property back."""
+"""Hints that tell the user how to restore a property."""
 
 
 class Component(NamedTuple):
@@ -98,7 +98,7 @@ class Component(NamedTuple):
 
 
 _NEAREST: Final = {
-    "feedback": "`p2pgan simulate` runs it in lockstep; `md-gan` with `judges.rule=odds` is alike"
+    "feedback": "`p2pgan simulate` runs it in lockstep; `md-gan` with `judges.rule=odds` is similar"
 }
 
 
@@ -146,7 +146,7 @@ COMPONENTS: Final = (
     _C("differential privacy", _PRIVATE, needs="private_outputs discriminator",
        reads="privacy.delta privacy.budget"),
     _C("DP-SGD", f"{_PRIVATE} & task!=mixture", needs="explicit_gradients", reads="privacy.clip",
-       hint="without a `model`, a private run takes one that supports it"),
+       hint="without a `model`, a private run chooses one that supports it"),
     _C("the budget of a fast worker", _PRIVATE, {"asynchronous"}, "common_clock"),
     _C("the budget of a fast worker", f"{_PRIVATE} & md.asynchronous", {"split"}, "common_clock"),
     _C("the relativistic loss", "train.loss=relativistic", needs="local_discriminator"),
@@ -163,9 +163,10 @@ COMPONENTS: Final = (
     _C("this setting", "train.init", needs="explicit_gradients"),
     _C("this setting", f"train.gradient_penalty or score.final_samples or attack.kind={_POISONED}",
        needs="discriminator"),
-    _C("a loss by name", "train.loss", needs="discriminator",
+    _C("a named GAN loss", "train.loss", needs="discriminator",
        hint="a single network brings its own: `p2pgan.Learner(module, loss=...)`"),
-    _C("a rate for one of two networks", "train.learning_rate_g or train.learning_rate_d",
+    _C("a generator or discriminator learning rate",
+       "train.learning_rate_g or train.learning_rate_d",
        needs="discriminator", hint="set `train.learning_rate`"),
     _C("this setting", "exchange_epochs or exchange.moments or train.ema or train.tracking or "
        f"train.proximal or codec.format or {SPARSE} or score.final_samples", ALL, "real_networks"),
@@ -191,7 +192,7 @@ COMPONENTS: Final = (
     _C("a vote", "final=agree", ALL, loses="private_outputs"),
     _C("a last step at the nodes' own pace", f"final & {_OWN_PACE}", reads="daemon.final_"),
     _C("early stopping before a last step", "score.patience & final", needs="common_clock"),
-    # Attacks and defences.
+    # Attacks and defenses.
     _C("a robust rule", RULE, None, "individual_updates member_table", "plain_mean"),
     _C("a robust rule among peers", RULE, {"average", "feedback"}, "weights_only one_process"),
     _C("discriminators that are averaged", "algorithm!=gossip-sites|gossip-feedback",
@@ -199,20 +200,21 @@ COMPONENTS: Final = (
     _C("the score gate", "robust.score_gate", None, "averaged_arrivals weights_only one_process",
        "plain_mean private_outputs"),
     _C("an attack", "attack.kind", needs="one_process"),
-    _C("forging", FORGED, needs="sent_networks gradient_feedback",
+    _C("an attack that forges vectors", FORGED, needs="sent_networks gradient_feedback",
        reads="attack.strength attack.nets"),
     _C("an attack on the others' updates", f"attack.kind={_AIMED}", COORDINATED,
        "common_clock"),
-    _C("attackers that are drawn", "attack.members=()", reads="attack.nodes"),
+    _C("randomly chosen attackers", "attack.members=()", reads="attack.nodes"),
     # Coordinators.
     _C("secure aggregation", "fl.secure", ALL, "coordinated_rounds weights_only exact_values",
        "individual_updates plain_mean", "fl.secure_limit"),
     _C("this setting",
        "fl.fraction or fl.momentum or fl.elastic or fl.fairness or fl.send or final",
        {"federated"}, "coordinated_rounds"),
-    _C("another step than the mean", "fl.fraction or fl.momentum or fl.step_size or fl.elastic",
+    _C("a coordinator step other than the plain mean",
+       "fl.fraction or fl.momentum or fl.step_size or fl.elastic",
        {"federated"}, loses="plain_mean"),
-    _C("rounds of some workers, at their own pace", f"fl.fraction & {_OWN_PACE}",
+    _C("`fl.fraction` in virtual time or with daemons", f"fl.fraction & {_OWN_PACE}",
        reads="fl.over_selection"),
     _C("fairness", "fl.fairness", {"federated"}, "weights_only one_process",
        "individual_updates private_outputs"),
@@ -231,15 +233,16 @@ COMPONENTS: Final = (
     _C("partial views", f"membership.views=partial & {_OWN_PACE}", loses="member_table"),
     _C("this setting", "membership.preset=off or membership.mend or membership.helpers or "
        "membership.rumor_s", needs="member_table"),
-    _C("a sum of statistics", "score.shared=true & dataset=own|sites:*", needs="member_table",
+    _C("a shared score", "score.shared=true & dataset=own|sites:*", needs="member_table",
        hint="set `score.shared=false`"),
     _C("failure detection (`membership.preset`)", "membership.preset!=off & membership.preset or "
        "membership.views=partial or nodes>1000 or clock=daemons", _PEERS,
        reads="membership.probe_s membership.timeout_s membership.helpers membership.suspicion "
        "membership.rumor_s membership.mend"),
-    _C("scores that `score.every` does not fix", "score.every=None", reads="score.times"),
+    _C("runs without `score.every`", "score.every=None", reads="score.times"),
     _C("`score.final_samples`", "score.final_samples", reads="score.final_nodes"),
-    _C("a data set that is cut into shards", "dataset!=own|sites:* & data=None", reads="partition"),
+    _C("a data set that is split into shards", "dataset!=own|sites:* & data=None",
+       reads="partition"),
     *(_C(f"`virtual.{fault}`", f"virtual.{fault} or virtual.preset", reads=f"virtual.{length}")
       for fault, length in (("pauses", "pause_s"), ("partitions", "partition_s"),
                             ("freezes", "freeze_s"), ("full_disks", "full_disk_s"))),

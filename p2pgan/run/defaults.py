@@ -1,8 +1,8 @@
-"""The best known settings, for the keys that the user of a new run leaves open.
+"""The best known settings, for the keys that the user of a new run does not set.
 
-`RunConfig` has the plain values, which stored runs, recipes and handshakes rest on. The rows of
-`TABLE` are laid over it before a run begins, and `run.toml` keeps the result.
-`docs/reference/defaults.md` is made of the table.
+`RunConfig` has the plain defaults, on which stored runs, recipes and handshakes depend. The rows of
+`TABLE` override them before a run begins, and `run.toml` stores the result.
+`docs/reference/defaults.md` is generated from the table.
 """
 
 from collections import Counter
@@ -54,21 +54,22 @@ from p2pgan.run.systems import System, system_of
 from p2pgan.types import NETS
 
 Shell = Literal["all nodes", "one node"]
-"""What a command starts: `simulate` and `up` all nodes, `node start` one beside other machines."""
+"""Whether a command starts all nodes (`simulate`, `up`) or only one (`node start`)."""
 
 
 DIGITS: Final = tuple("0123456789")
-"""The classes of a public data set, for a model that has no outputs for them."""
+"""The class names of a built-in data set, for models that have no class outputs by default."""
 
 GAMMA: Final = 0.1
 """Weight of the penalties R1 and R2 at 28 x 28; it grows with the number of pixels."""
 
 _CLASSES_MAX: Final = 50
 _CLASS_IMAGES_MIN: Final = 20
-"""More subfolders, or smaller ones on average, are more likely patients or days than classes."""
+"""Limits for treating subfolders as classes. More subfolders, or smaller ones on average, are more
+likely patients or days."""
 
 _MANY_NODES: Final = 20
-"""Among more, averaging in pairs is too slow for the usual period."""
+"""With more nodes, pairwise averaging mixes too slowly at the default `exchange_every`."""
 
 
 def _adam(loss: str, rate_g: float, rate_d: float, beta1: float) -> dict[str, Any]:
@@ -89,19 +90,19 @@ OPTIMISERS: Final[Mapping[str, Mapping[str, Any]]] = {
         for rate in [3e-3 if side == 28 else 2e-3 if side == 32 else 4e-4]
     },
 }
-"""A loss, and the rates and moments that go with it; other models keep the thesis's."""
+"""The tuned loss and Adam settings of each model. Other models keep those of the thesis."""
 
 SINGLE: Final = {"train.beta1": 0.9, "score.samples": 10_000}
-"""For a single network."""
+"""The defaults for a single (non-GAN) network."""
 
 
 class Found(NamedTuple):
-    """A value that depends on the run; the text says how, for the reference page."""
+    """A default that is computed for each run. `text` describes it on the reference page."""
 
     text: str
 
 
-_SITE_MODEL: Final = Found("`projected-SIDE`, with `-gray` if no site has colour")
+_SITE_MODEL: Final = Found("`projected-SIDE`, with `-gray` if no site has color")
 _SMALL_MODEL: Final = Found("the smallest `res-` model that fits the images, or `mlp-digits`")
 _CLASSES: Final = Found("the names in the data")
 _PENALTY: Final = Found(f"{GAMMA} up to 28 x 28, and in proportion to the pixels above")
@@ -142,11 +143,11 @@ TABLE: Final = (
         unless=("single network", "early stopping")),
     _Row(("own images",), {"score.all_sites": True}, unless=("single network",)),
     _Row(("single network",), SINGLE),
-    # The layers of a user's network follow the scale of its data, which no gate knows.
+    # The norms of a user's layers follow the scale of the data, so no limit is safe.
     _Row(("single network", "own code"), {"gate.norm": 0.0}),
 )
-"""The first row that sets a key wins. A row is passed over if it names another loss than the run
-has, or if `compatibility` would refuse the run because of it."""
+"""The defaults, in order: the first row that sets a key wins. A row is skipped if it names another
+loss than the run's, or if `compatibility` would reject the run because of it."""
 # fmt: on
 
 KEYS: Final = tuple(dict.fromkeys(key for row in TABLE for key in row.values))
@@ -156,16 +157,16 @@ _PAIRED: Final = (
     *("algorithm", "codec.format", "final", "exchange_every", "score.scorer"),
     *("train.conditional", "train.projection"),
 )
-"""Defaults with which a node could not pair with one of the previous release."""
+"""Keys whose new defaults would keep a node from connecting to one of the previous release."""
 
 
 def best_settings(
     config: RunConfig, given: Collection[str], shell: Shell, data_dir: Path
 ) -> dict[str, Any]:
-    """The best known values of the keys that are not `given`.
+    """Returns the best known values of the keys that are not `given`.
 
     Raises:
-        P2PGanError: for a model, an algorithm or images that are not there.
+        P2PGanError: if the model, the algorithm or the images do not exist.
     """
     given = {*given, *(key for key in KEYS if value_of(config, key) != value_of(RunConfig(), key))}
     if config.train.optimizer == "sgd":
@@ -202,7 +203,7 @@ def best_settings(
 
 
 def _for_privacy(config: RunConfig, given: Collection[str], data_dir: Path) -> dict[str, Any]:
-    """The settings of a mixture model; empty if the user's own ask for a GAN, and so for DP-SGD."""
+    """Returns the settings of a private mixture model, or none if the user's imply a DP-SGD GAN."""
     of_gans = ("model", "batch_size", "privacy.clip", "train.", "exchange_epochs", "virtual.train")
     if any(key.startswith(of_gans) and key != "train.conditional" for key in given):
         return {}
@@ -230,10 +231,11 @@ def _for_privacy(config: RunConfig, given: Collection[str], data_dir: Path) -> d
     }
     values = {key: value for key, value in values.items() if key not in given}
     changed = with_settings(config, values)
-    # Own images have no other private default, so the refusal of this one says what is in the way.
+    # Own images have no other private default, so a conflict is left for the checks to report.
     if not is_mixture(name) or (_conflicts(changed) and is_built_in(config)):
         return {}
-    if algorithm(changed.algorithm).groups and "final" not in given:  # it reaches every node
+    # Averaging spreads each site's statistics to all nodes.
+    if algorithm(changed.algorithm).groups and "final" not in given:
         values["final"] = "average"
     names = (
         changed.train.conditional
@@ -244,7 +246,7 @@ def _for_privacy(config: RunConfig, given: Collection[str], data_dir: Path) -> d
 
 
 def with_settings(config: RunConfig, values: Mapping[str, Any]) -> RunConfig:
-    """The configuration with other values of some keys."""
+    """Returns the configuration with new values for some dotted keys."""
     changes = (nested(key, value) for key, value in values.items())
     return config_from(merge(to_tables(config), *changes), at="defaults")
 
@@ -259,7 +261,7 @@ def _is_untuned(config: RunConfig) -> bool:
 
 
 def _traits(config: RunConfig, sites: list[Survey]) -> set[str]:
-    """The words by which rows refer to a run, among them its model, algorithm and loss."""
+    """Returns the traits by which rows select a run, including its model, algorithm and loss."""
     name, chosen = with_model(config).model or "", algorithm(config.algorithm)
     is_own, labels = "model" in own_code(config), sum((site.labels for site in sites), Counter())
     are_classes = 2 <= len(labels) <= min(_CLASSES_MAX, labels.total() / _CLASS_IMAGES_MIN)
@@ -297,7 +299,7 @@ def _has_other_draw(config: RunConfig) -> bool:
 
 
 def _resolved(value: Found, config: RunConfig, sites: list[Survey], data_dir: Path) -> Any:
-    """The value for this run; `None` or empty if there is nothing to set."""
+    """Computes a `Found` default for this run; `None` or empty if there is nothing to set."""
     shapes, pair = [site.shape for site in sites], model(with_model(config).model or "")
     if value == _PENALTY:
         return round(GAMMA * max(1, pair.image_shape[1] / 28) ** 2, 1)
@@ -313,19 +315,21 @@ def _resolved(value: Found, config: RunConfig, sites: list[Survey], data_dir: Pa
 
 
 def _conflicts(config: RunConfig) -> set[tuple[int, str]]:
-    """The rows that refuse a configuration under every clock that could run it."""
+    """Returns the rows that reject a configuration under every clock that could run it."""
     clock: Clock | None = "daemons" if config.membership.views == "partial" else None
     return compatibility.conflicts(config, clock, algorithm(config.algorithm))
 
 
 def _held_back(config: RunConfig, shell: Shell) -> set[object]:
-    """The keys and models that `node start` leaves plain, so that it pairs with a node of the
-    previous release that was given the same options."""
+    """Returns the keys and models for which `node start` keeps the plain defaults.
+
+    The node can then connect to a node of the previous release that was given the same options.
+    """
     chosen = algorithm(config.algorithm)
     if shell == "all nodes":
         return set()
     if chosen.name == "gossip-sites" or is_site_model(config.model):
-        # Peers would be told the names of the classes, and a last step admits no newcomers.
+        # Conditional training would reveal the class names, and a last step blocks late joins.
         return {"train.conditional", "final"}
     if is_single(config.model):
         return set()
@@ -337,12 +341,12 @@ def _held_back(config: RunConfig, shell: Shell) -> set[object]:
     if not chosen.traits.is_tuned:  # that release chooses neither for these algorithms
         held |= {"model", "train.loss"}
     if any(chosen.moments(net, config) == "travel" for net in NETS):
-        held.add("train.beta1")  # with 0, one moment less would travel
+        held.add("train.beta1")  # with 0, the first moment would not be sent
     return held
 
 
 def _surveys(config: RunConfig, data_dir: Path) -> list[Survey]:
-    """A first look at each set of the user's images that is readable."""
+    """Returns a quick survey (shape and labels) of each readable set of the user's images."""
     kind, path = kind_of(config.dataset), config.dataset.partition(":")[2]
     if (given := held_images(config)) is not None:
         places = [*given.sites.values()]
@@ -354,11 +358,14 @@ def _surveys(config: RunConfig, data_dir: Path) -> list[Survey]:
         places = [folder_at(path, data_dir)] if kind == FOLDER else []
     images = [place for place in places if not isinstance(place, Examples)]
     with _reading(config):
-        return [found for place in images if (found := survey(place))]
+        return [surveyed for place in images if (surveyed := survey(place))]
 
 
 def _of_start(config: RunConfig) -> dict[str, Any]:
-    """The built-in model of `start_from`, and its classes as its run or else its layout tells."""
+    """Returns the built-in model of `start_from`, and its class settings.
+
+    The class settings come from the checkpoint's `run.toml`, or else are inferred from its layout.
+    """
     path = Path(config.start_from or "").expanduser()
     about = about_of(path) if config.start_from else None
     if about is None or config.model not in (None, about.model):

@@ -26,11 +26,11 @@ _STEPS: Final = 3
 
 
 class Trial(NamedTuple):
-    """The result of one model."""
+    """The result of training one model on the device and on the CPU."""
 
     name: str
     agreement: float
-    """The cosine between the generator's change on the device, and in float32 on the CPU."""
+    """The cosine similarity of the generator's updates on the device and on the CPU in float32."""
     per_s: float
     cpu_per_s: float
 
@@ -45,7 +45,7 @@ def trials(device: str) -> Iterator[Trial]:
 
 
 def _trained(name: str, device: str, more: dict[str, str]) -> tuple[Tensor, float]:
-    """Returns the generator's change in the first steps, and the iterations a second after them."""
+    """Returns the generator's change over the first steps, and then the iterations per second."""
     pair = model(name)
     images = np.random.default_rng(0).integers(256, size=(200, *pair.image_shape), dtype=np.uint8)
     held = hold({"": [ArrayPart(images, ())]})

@@ -53,15 +53,15 @@ class Experiment(RunPlan):
     dataset: Dataset
     shards: Mapping[str, np.ndarray]
     whole: Dataset
-    """The data set with all its training images, of which `dataset` may have fewer."""
+    """The data set before `images` reduces it to `dataset`."""
     tests: Mapping[str, np.ndarray] = field(default_factory=dict, kw_only=True)
     """Positions of test images that only one node has; empty: all nodes share them."""
     secret: int | None = field(default=None, repr=False)
     """If set, privacy noise comes from a cryptographic generator, and not from the run's seed."""
     own_classes: tuple[str, ...] = field(default=(), repr=False)
-    """Names by label, where images are a node's own or in memory; peers may have others."""
+    """Class names by label, for a node's own or in-memory images. Peers may have other names."""
     streams: Mapping[str, "optional.streams.Stream"] = field(default_factory=dict, repr=False)
-    """The data of each node, if a `Task` reads a program's own."""
+    """Each node's data stream, if a `Task` trains on data that the program passed in."""
 
     @property
     def architecture(self) -> str:
@@ -108,7 +108,7 @@ class Experiment(RunPlan):
 
     @property
     def device(self) -> torch.device:
-        """Where the networks live: on a machine with several GPUs, torch's current one."""
+        """The device that holds the networks; with several GPUs, torch's current one."""
         if self.config.device == "cuda":
             return torch.device("cuda", torch.cuda.current_device())
         return torch.device(self.config.device)
@@ -126,11 +126,12 @@ class Experiment(RunPlan):
         )
 
     def exchanged_size(self, net: Net) -> int:
-        """Values of a network as it is exchanged: P, or 3P if Adam's moments travel with it, and P
-        more for its movement, with `train.tracking`.
+        """Returns the number of values that are sent for a network of P values.
 
-        Moments have the layout of a vector. Those of buffers are always 0, and are sent for the
-        sake of one layout: they are a few in a thousand.
+        It is P, plus 2P if Adam's moments are sent, plus P for the update with `train.tracking`.
+
+        The moments of buffers are always 0. They are sent anyway, so that moments have the same
+        layout as weights; they are a few values in a thousand.
         """
         parts = (3 if self.moments(net) == "travel" else 1) + self.config.train.tracking
         return parts * self.model.networks[net].size
@@ -141,7 +142,7 @@ class Experiment(RunPlan):
 
     @cached_property
     def given_vectors(self) -> Mapping[Net, Tensor]:
-        """The networks in `start_from`; of a generator its running mean, if it has one.
+        """The networks of `start_from`, with the generator's moving average if it has one.
 
         Raises:
             CheckpointError: if they cannot be read, are of another model, or have diverged.
@@ -154,31 +155,32 @@ class Experiment(RunPlan):
         except CheckpointError as error:
             hint = "name a file such as RUN/nodes/0/best.safetensors"
             if about_of(path) is not None:
-                hint = "take `model`, `classes` and `train.conditional` from its run's `run.toml`"
+                hint = "copy `model`, `classes` and `train.conditional` from its run's `run.toml`"
             raise error.changed(at=f"--from {path}", hint=hint) from None
         vectors: dict[Net, Tensor] = {**saved.vectors, "G": saved.generator}
         if self.size_table is not None:  # the sites of the earlier run are not those of this one
             self.size_table.view(vectors["G"]).zero_()
         if not all(vector_P.isfinite().all() for vector_P in vectors.values()):
             raise CheckpointError(
-                expected="finite weights", got="networks that have diverged", at=f"--from {path}"
+                message="the checkpoint has diverged: its weights are not finite",
+                at=f"--from {path}",
             )
         return vectors
 
     @cached_property
     def random_vectors(self) -> Mapping[Net, Tensor]:
-        """Untrained networks."""
+        """The randomly initialized networks."""
         rng = stream(self.config.seed, EVERYONE, "initial-weights")
         init = self.config.train.init
         return {net: self.model.networks[net].initial_vector(rng, init) for net in NETS}
 
     def initial_rows(self, nodes: int) -> dict[Net, Tensor]:
-        """Networks before the first iteration, the same for all nodes.
+        """Returns the state of each network before the first iteration, equal for all N nodes.
 
-        Each is `(N, exchanged_size)`: moments that travel are behind the network, and 0, and so is
-        its movement, with `train.tracking`; `(N, P)` corrections follow. With
-        `train.proximal` a network follows once more, and with `train.ema` the generator's running
-        mean, `(N, P)`: itself.
+        A row starts with the `exchanged_size` values: the weights, then zeros for any moments that
+        are sent and for the update of `train.tracking`. Then follow P zero corrections with
+        `train.tracking`, a copy of the weights with `train.proximal`, and, for the generator with
+        `train.ema`, another copy as its moving average.
         """
         initial = self.first_vectors
         rows = {net: torch.zeros(1, self.exchanged_size(net)) for net in NETS}
@@ -200,13 +202,14 @@ class Experiment(RunPlan):
         rows: dict[Net, Tensor] | None = None,
         asking: "optional.judges.Asking | None" = None,
     ) -> Cohort:
-        """A cohort of these nodes before its first iteration.
+        """Returns a cohort of these nodes before its first iteration.
 
         Args:
-            nodes: ids.
+            nodes: the ids of the nodes.
             threads: CPU threads to train on; `None`: those of the machine.
-            rows: as `initial_rows` makes them, used in place; `None`: made here.
-            asking: how they judge each other's images, if they do; they are then one block.
+            rows: the state from `initial_rows`, which is modified in place; `None`: a new one.
+            asking: how the nodes judge each other's images, if they do. They then train as one
+                block.
         """
         machine = self.machine
         if asking is not None:
@@ -233,7 +236,7 @@ class Experiment(RunPlan):
         )
 
     def _task(self, nodes: Sequence[str]) -> Task | None:
-        """How these nodes train, unless the cohort has the model's step itself."""
+        """Returns the training task of these nodes, or `None` for the cohort's built-in step."""
         if self.model.step == "own":
             return optional.own_step.step_of(self, nodes)
         if self.model.step:
@@ -283,13 +286,13 @@ class Experiment(RunPlan):
         )
 
     def _stores(self, nodes: Sequence[str]) -> Stores | None:
-        """These nodes' stores of generated images, if they learn from any."""
+        """Returns these nodes' stores of generated images, or `None` if they learn from none."""
         config, sent = self.config, self.algorithm.images_sent(self.config)
         if not (sent or self.replays):
             return None
         replay, classes = config.replay, np.arange(max(1, self.model.classes))
         images = sent
-        if not sent:  # no more than there is use for until the next exchange
+        if not sent:  # generate only as many as are shown before the next exchange
             iterations = self.exchange_every * self.period("G")
             steps = iterations * config.train.discriminator_steps
             shown = steps * (config.batch_size or 1) * (replay.share or 0.0)
@@ -316,7 +319,7 @@ class Experiment(RunPlan):
         return poisoned(self.dataset, shards, kind, self.config.seed)
 
     def batches(self, nodes: Sequence[str]) -> "RealBatches":
-        """Real images of these nodes, each one's stream at its start."""
+        """Returns new streams of real batches for these nodes."""
         config, seed = self.config, self.config.seed
         assert config.batch_size is not None
         if config.privacy.is_on:
@@ -337,8 +340,7 @@ class Experiment(RunPlan):
         return ShardBatches(self.lessons, samplers, self.device)
 
     def epsilon(self, iterations: int, node: str | None = None) -> float | None:
-        """See `RunPlan.epsilon`; without a node, the ε of the smallest shard, which is the
-        largest."""
+        """See `RunPlan.epsilon`. Without a node, returns the largest ε: the smallest shard's."""
         if not self.config.privacy.is_on:
             return None
         sizes = [self.size_of(each) for each in self.nodes] if node is None else []
@@ -347,21 +349,21 @@ class Experiment(RunPlan):
         return self.price.epsilon(min(map(self.units, [node] if node else self.shards)), iterations)
 
     def units(self, node: str) -> int:
-        """How many images or patients a node protects."""
+        """Returns the number of images, or patients, that privacy protects at a node."""
         return len(np.unique(self.dataset.patients_of(self.shards[node])))
 
     def size_of(self, node: str) -> int | None:
-        """The size of a node's shard; `None` if that is private."""
+        """Returns the size of a node's shard, or `None` if that is private."""
         is_known = self.config.dataset != OWN and node in self.shards
         return len(self.shards[node]) if is_known else None
 
     @property
     def price(self) -> PrivacyCost:
-        """The privacy cost of iterations."""
+        """The model that computes the privacy cost of this run's iterations."""
         return PrivacyCost.of(self.config)
 
     def latents(self, nodes: Sequence[str]) -> LatentSource:
-        """Latents of these nodes, each one's streams at their start."""
+        """Returns new streams of latents for these nodes."""
         seed = self.config.seed
         streams = [
             LatentStreams(
@@ -380,7 +382,7 @@ class Experiment(RunPlan):
 
     @cached_property
     def scoring(self) -> Scoring:
-        """All measures of the run. The methods below are those that `RunPlan` asks for."""
+        """The run's scoring, to which the `RunPlan` methods below delegate."""
         kind = optional.single.LossScoring if self.model.objective else Scoring
         if self.model.step == "own":
             own = optional.own_step

@@ -1,7 +1,7 @@
-"""Which images the nodes of a run have: parts of one data set, or images of their own.
+"""Loads the images of a run's nodes: shards of one data set, or each node's own images.
 
-Images of its own come with a daemon (`data`), or lie in the subfolders of `sites:PATH`, where a
-simulation plays the same nodes. Both give a node the same shard, test images and labels.
+A daemon reads its own images from `data`. A simulation of the same nodes reads them from the
+subfolders of `sites:PATH`. Both give a node the same shard, test images and labels.
 """
 
 import hashlib
@@ -40,34 +40,34 @@ from p2pgan.types import SITE_SEPARATOR
 from p2pgan.user_code import is_own
 
 BY_HEART: Final = 200
-"""Below this many training images a discriminator reveals them: in three of four pairs it rates
-them above an unseen image of the same classes (`tools/studies/sites.py`)."""
+"""With fewer training images than this, a discriminator reveals them: in three of four pairs, it
+rates one above an unseen image of the same class (`tools/studies/sites.py`)."""
 
 Site = TypeVar("Site")
 
 Say = Callable[[str], None]
-"""Shows a line to the owner of the images only."""
+"""A callback that shows a message to the owner of the images, and to nobody else."""
 
 
 def unheard(line: str) -> None:
-    """Drops the line."""
+    """A `Say` callback that discards its message."""
 
 
 @dataclass(frozen=True, eq=False)
 class RunImages:
-    """All images that this process has, and whose they are."""
+    """All images that this process holds, and which node each belongs to."""
 
     dataset: Dataset
     whole: Dataset
-    """The same with all its training images, of which `dataset` may have fewer."""
+    """The data set before `images` reduces it to `dataset`."""
     classes: tuple[str, ...] = ()
-    """Names, by label, where images are a node's own or in memory."""
+    """Class names by label, for a node's own or in-memory images."""
     sites: Mapping[str, tuple[Indices, Indices | None]] = field(default_factory=dict)
     """Positions of the training images of each node, and of the test images that only it has."""
 
 
 def picture_shape(inputs: tuple[int, ...]) -> tuple[int, int, int]:
-    """What images are fitted to, for a network that takes such inputs: a square, if it is flat."""
+    """Returns the image shape for a network's input shape. A flat input means a square image."""
     squares = ((c, *[math.isqrt(inputs[0] // c)] * 2) for c in (1, 3))
     fitting = (square for square in squares if (math.prod(square),) == inputs)
     channels, height, width = inputs if len(inputs) == 3 else next(fitting, FOLDER_SHAPE)
@@ -87,7 +87,10 @@ def has_secrets(config: RunConfig) -> bool:
 
 @contextmanager
 def _reading(config: RunConfig) -> Iterator[None]:
-    """While entered, images are read by the run's rules: with secrets, each without the others."""
+    """Applies the run's rules for reading images within this context.
+
+    With differential privacy, each image is decoded independently of the others.
+    """
     site, rules = config.site, optional.image_rules
     is_held = optional.memory.is_held(config.data or config.dataset.removeprefix(f"{SITES}:"))
     asked = (config.classes, site.labels, site.label_column, site.patient_column)
@@ -109,22 +112,22 @@ def _reading(config: RunConfig) -> Iterator[None]:
         try:
             yield
         except MemoryError as error:
-            message = f"the images need more memory than there is. {error}".strip(" .")
-            hint = "take fewer or smaller images, or give the process more memory"
+            message = f"there is not enough memory for the images. {error}".strip(" .")
+            hint = "use fewer or smaller images, or give the process more memory"
             raise DataError(message=message, at="the images", hint=hint) from None
 
 
 def drawn_by_content(images: np.ndarray, purpose: bytes) -> np.ndarray:
-    """Returns a number in [0, 1) for each image, which no other image changes."""
+    """Hashes each image to a number in [0, 1) that does not depend on any other image."""
     digests = (hashlib.blake2b(one.tobytes(), digest_size=6, key=purpose) for one in images)
     return np.array([int.from_bytes(one.digest()) / 2**48 for one in digests])
 
 
 def held_images(config: RunConfig) -> "optional.memory.MemoryImages | None":
-    """The images of a run, if a program has handed them over.
+    """Returns the run's images if a program passed them in memory, else `None`.
 
     Raises:
-        MissingDataError: if that was another process.
+        MissingDataError: if they were passed to another process.
     """
     name = config.data or config.dataset.removeprefix(f"{SITES}:")
     return optional.memory.held(name) if optional.memory.is_held(name) else None
@@ -133,19 +136,24 @@ def held_images(config: RunConfig) -> "optional.memory.MemoryImages | None":
 def shared_images(
     config: RunConfig, shape: tuple[int, int, int], data_dir: Path, say: Say = unheard
 ) -> RunImages:
-    """The data set that is cut into shards; a folder's images are fitted to `shape`.
+    """Loads the data set that is split into shards. A folder's images are fitted to `shape`.
 
     Raises:
-        DataError: if it is not there, damaged, or has fewer images than `images` asks for.
+        DataError: if it is missing, damaged, or has fewer images than `images` asks for.
     """
     is_labelled = config.dataset in DATASETS and config.site.labels
-    check(not is_labelled, "--labels", "your own images for a table", config.dataset)
+    check(
+        not is_labelled,
+        "--labels",
+        "your own images (a built-in data set takes no table of labels)",
+        config.dataset,
+    )
     classes: tuple[str, ...] = ()
     wanted, (kind, _, path) = _wanted(config, shape), config.dataset.partition(":")
     if optional.memory.is_held(config.dataset):
         with _reading(config):
-            found = _one_held(config, optional.memory.held(config.dataset), wanted, unheard)
-        whole, classes = replace(found.whole, name=MEMORY), found.classes
+            held = _one_held(config, optional.memory.held(config.dataset), wanted, unheard)
+        whole, classes = replace(held.whole, name=MEMORY), held.classes
     elif (
         wanted.is_exact
         and kind == FOLDER
@@ -178,53 +186,52 @@ def shared_images(
 
 
 def tell_of_shard(dataset: Dataset, shard: Indices, say: Say) -> None:
-    """Tells a node that it leaves out most of a folder, which may be its own."""
+    """Warns that a node trains on only its shard of a folder, which may be its private one."""
     if dataset.name == FOLDER and len(shard) < len(dataset.images):
         say(
             f"this node trains on {len(shard):,} of {len(dataset.images):,} images: `folder:` is "
-            "cut into a shard for each node; `--data PATH` takes all of a node's own"
+            "split into one shard per node; use `--data PATH` to train on all of them"
         )
 
 
 def for_scores(config: RunConfig, shape: tuple[int, int, int], say: Say) -> RunImages:
-    """A coordinator's own test images, if it has any, in a run whose workers bring theirs.
+    """Loads a coordinator's own test images, if any, in a run whose workers have their own data.
 
     Raises:
-        ConfigError: if classes are told apart, but have no names; or as `own_images`.
+        ConfigError: if the run is conditional but `classes` is empty; or as `own_images`.
         DataError: as `own_images`.
     """
     if config.data is not None or kind_of(config.dataset) == SITES:
-        found = own_images(config, shape, say)
-        return replace(found, dataset=replace(found.dataset, name=OWN), sites={})
+        images = own_images(config, shape, say)
+        return replace(images, dataset=replace(images.dataset, name=OWN), sites={})
     check_apart(config)
     if config.train.conditional and not config.classes:
         raise ConfigError(
-            expected="the names of the classes, which a coordinator without images cannot know",
-            got="none",
+            message="a coordinator without images needs the class names of a conditional run",
             at="classes",
-            hint='such as `classes = ["covid", "normal"]` in the settings or the overlay file',
+            hint='set e.g. `classes = ["covid", "normal"]` in the settings or the overlay file',
         )
     scores = "does not score"
     if config.score.shared:
-        scores = "does not score until its workers have told statistics of theirs"
-    say(f"this coordinator has no test images, and {scores}; `--data PATH` would name some")
+        scores = "does not score until its workers have shared statistics of theirs"
+    say(f"this coordinator has no test images, and {scores}; give it some with `--data PATH`")
     return without_images(OWN, shape, config.classes)
 
 
 def without_images(
     name: str, shape: tuple[int, int, int], classes: tuple[str, ...] = ()
 ) -> RunImages:
-    """An empty data set."""
+    """Returns an empty data set."""
     images, labels = np.zeros((0, *shape), np.uint8), np.zeros(0, np.int64)
     nothing = Dataset(name, images, labels, images, labels, classes=max(1, len(classes)))
     return RunImages(nothing, nothing, classes)
 
 
 def own_images(config: RunConfig, shape: tuple[int, int, int], say: Say) -> RunImages:
-    """This node's own images, or those of all sites in a simulation, fitted to `shape`.
+    """Loads this node's own images, or those of all simulated sites, fitted to `shape`.
 
     Raises:
-        ConfigError: for settings that mean nothing there, or if the node has no images.
+        ConfigError: for settings that do not apply to own images, or if the node has none.
         DataError: if they cannot be read.
     """
     check_apart(config)
@@ -248,15 +255,14 @@ def _read_own(config: RunConfig, wanted: "optional.own_images.ImageSpec", say: S
         _check_classes(config, own)
         return RunImages(own.dataset, own.dataset, own.classes)
     if kind == SITES:
-        found = optional.own_images.read_sites(
+        sites = optional.own_images.read_sites(
             Path(path).expanduser(), wanted, store=optional.image_cache.usual_store(), say=say
         )
-        return _joined(config, found)
+        return _joined(config, sites)
     raise ConfigError(
-        expected="this node's own images",
-        got="none",
+        message="this node has no images of its own to train on",
         at="--data",
-        hint="such as `--data ./scans`; only a coordinator needs none",
+        hint="give them, such as `--data ./scans`; only a coordinator needs none",
     )
 
 
@@ -282,7 +288,7 @@ def _one_held(
 
 
 def _joined(config: RunConfig, sites: "Mapping[str, optional.own_images.OwnImages]") -> RunImages:
-    """Images of all sites one after the other."""
+    """Concatenates the images of all sites, and records each site's positions."""
     owns = list(sites.values())
     classes = max((own.classes for own in owns), key=len)
     for own in owns:
@@ -315,7 +321,7 @@ def _joined(config: RunConfig, sites: "Mapping[str, optional.own_images.OwnImage
 
 
 def _stacked(parts: list[np.ndarray]) -> np.ndarray:
-    """Joins arrays; many images stay on the disk."""
+    """Concatenates arrays. A large result is backed by a file instead of memory."""
     if len(parts) == 1:
         return parts[0]
     shape = (sum(map(len, parts)), *parts[0].shape[1:])
@@ -331,11 +337,11 @@ def by_node(images: RunImages, nodes: tuple[str, ...], *, at: str) -> RunImages:
     """Assigns the sites to the overlay's nodes.
 
     Args:
-        images: of a run whose nodes bring them.
-        nodes: of the overlay.
-        at: where the sites lie.
+        images: the images of a run in which each node has its own.
+        nodes: the ids of the overlay's nodes.
+        at: the path of the sites, for errors.
     Raises:
-        DataError: if there are not as many.
+        DataError: if the numbers of sites and nodes differ.
     """
     data, sites = images.dataset, images.sites
     if not sites:  # this process is one node; it has no other node's images
@@ -347,13 +353,13 @@ def by_node(images: RunImages, nodes: tuple[str, ...], *, at: str) -> RunImages:
             expected=f"{'images' if is_list else 'a subfolder'} for each of {len(nodes)} nodes",
             got=f"{len(sites)}",
             at="data" if is_list else at,
-            hint="leave out `--nodes`, or take an overlay of as many",
+            hint="leave out `--nodes`, or use an overlay with one node per site",
         )
     return replace(images, sites=dealt(sites, nodes))
 
 
 def dealt(sites: Mapping[str, Site], nodes: tuple[str, ...]) -> dict[str, Site]:
-    """Each node's site: by name if all names match, else in order."""
+    """Assigns a site to each node: by name if all names match, else in order."""
     by_name = {composed(name): site for name, site in sites.items()}
     if by_name.keys() != {*map(composed, nodes)}:
         return dict(zip(nodes, sites.values(), strict=True))
@@ -361,7 +367,7 @@ def dealt(sites: Mapping[str, Site], nodes: tuple[str, ...]) -> dict[str, Site]:
 
 
 def numbered(images: RunImages, outputs: int) -> RunImages:
-    """Classes that are named by numbers get those outputs of a classifier, whichever a node has."""
+    """Maps numeric class names to the same outputs of a classifier, even if a node lacks some."""
     names, data = images.classes, images.dataset
     if not names or not all(name.isdecimal() and int(name) < outputs for name in names):
         return images
@@ -373,11 +379,10 @@ def numbered(images: RunImages, outputs: int) -> RunImages:
 
 
 def named(config: RunConfig, images: RunImages, say: Say) -> RunConfig:
-    """The configuration as others may see it: without the place of a node's own images, and with
-    the classes that are told apart."""
+    """Returns the configuration that peers may see: with class names, without the `data` path."""
     if config.data is not None and config.uses_labels and not config.classes:
         names = ", ".join(f"`{name}`" for name in images.classes)
-        say(f"other nodes are told the names of the classes, so that they have the same: {names}")
+        say(f"the class names are sent to other nodes, so that all use the same classes: {names}")
     kind, _, path = config.dataset.partition(":")
     place = path if optional.memory.is_held(path) else Path(path).expanduser().absolute()
     if path.endswith(SITE_SEPARATOR):
@@ -395,7 +400,7 @@ def named(config: RunConfig, images: RunImages, say: Say) -> RunConfig:
 
 
 def check_small(config: RunConfig, shards: Mapping[str, Indices], say: Say) -> None:
-    """Warns of shards that a discriminator would memorise, or that are smaller than a batch.
+    """Warns of shards that a discriminator would memorize, or that are smaller than a batch.
 
     Raises:
         DataError: for less than a batch, with differential privacy.
@@ -403,12 +408,12 @@ def check_small(config: RunConfig, shards: Mapping[str, Indices], say: Say) -> N
     batch, is_alone = config.batch_size or 1, kind_of(config.dataset) == OWN
     for node, shard in [*shards.items()][: 1 if is_alone else None]:
         whose = "" if is_alone else f" of `{node}`"
-        if task_of(config.model) == "own":  # these are only some of its examples
+        if task_of(config.model) == "own":  # the shard holds only a sample of a task's examples
             continue
         if len(shard) < BY_HEART and not (config.privacy.is_on or config.scorer in OF_SINGLE):
             say(
-                f"warning: {len(shard)} images{whose} to train on: fewer than {BY_HEART} are "
-                "learned by heart, and the networks that leave the site can reveal them"
+                f"warning: {len(shard)} images{whose} to train on: with fewer than {BY_HEART}, the "
+                "networks memorize them, and can reveal them when they leave the site"
             )
         if len(shard) >= batch:
             continue
@@ -417,11 +422,11 @@ def check_small(config: RunConfig, shards: Mapping[str, Indices], say: Say) -> N
                 expected=f"at least {batch} images, one batch, with `privacy`",
                 got=f"{len(shard)}{whose}",
                 at="--batch-size",
-                hint="take a smaller batch",
+                hint="use a smaller batch size",
             )
         say(
             f"warning: {len(shard)} images{whose} to train on, fewer than a batch of {batch}: "
-            "each is in a batch more than once; a smaller `--batch-size` costs less"
+            "batches will repeat images, so a smaller `--batch-size` is cheaper"
         )
 
 
@@ -430,8 +435,8 @@ def _check_classes(config: RunConfig, own: "optional.own_images.OwnImages") -> N
         labels = "`data=(images, labels)`" if held_images(config) else "a subfolder for each class"
         labels += "" if held_images(config) else " or a table of labels"
         raise ConfigError(
-            expected=f"{labels}, with `train.conditional=true`",
-            got="images without classes",
+            message="`train.conditional=true` needs labels, but the images have no classes",
+            hint=f"provide {labels}",
             at="--data" if config.data is not None else "--dataset",
         )
 
@@ -440,22 +445,21 @@ def check_apart(config: RunConfig) -> None:
     """Raises a `ConfigError` for settings that need all images in one place."""
     usual = RunConfig()
     for key, hint in (
-        ("partition", "every node's images are its shard"),
-        ("images", "every node's images are its shard"),
-        ("exchange_epochs", "passes over unequal shards take unequal times: `--exchange-every`"),
+        ("partition", "leave it out; each node trains on all of its own images"),
+        ("images", "leave it out; each node trains on all of its own images"),
+        ("exchange_epochs", "use `--exchange-every`, since epochs differ between unequal shards"),
     ):
         value = getattr(config, key)
         if value != getattr(usual, key):
             raise ConfigError(
-                expected="nothing, where nodes have images of their own",
-                got=f"`{value}`",
+                message=f"cannot use `{key}={value}` when nodes have images of their own",
                 at=f"--{key.replace('_', '-')}",
                 hint=hint,
             )
 
 
 def site_names(config: RunConfig, nodes: tuple[str, ...]) -> dict[str, str]:
-    """What the owner of the images calls each node's site; the node's id where it has no name."""
+    """Returns the name of each node's site, or the node's id if the site has no name."""
     kind, _, path = config.dataset.partition(":")
     names = (
         [name for name, _ in optional.own_images.site_places(Path(path))]
@@ -466,11 +470,10 @@ def site_names(config: RunConfig, nodes: tuple[str, ...]) -> dict[str, str]:
 
 
 def place_of(config: RunConfig, nodes: tuple[str, ...], node: str) -> str | None:
-    """Where the images of one node of `sites:PATH` lie, as `by_node` deals them out; `None`: it has
-    none of its own.
+    """Returns the path of one node's images in `sites:PATH`, or `None` if it has none.
 
     Raises:
-        DataError: if the folder has gone.
+        DataError: if the folder no longer exists.
     """
     kind, _, path = config.dataset.partition(":")
     if kind != SITES or node not in nodes:

@@ -34,7 +34,7 @@ from p2pgan.types import COORDINATOR
 
 @dataclass(frozen=True)
 class Parties:
-    """The two sides of a run of MD-GAN; `slot` is the number of a discriminator, from 0."""
+    """The generator and discriminators of an MD-GAN run. `slot` numbers a discriminator from 0."""
 
     experiment: Experiment
 
@@ -49,52 +49,55 @@ class Parties:
 
     @property
     def batches(self) -> int:
-        """k: batches generated in an iteration."""
+        """The number of batches generated per iteration (k)."""
         if self.judge_together:
             return 2
         return batch_count(self.config.md.batches, self.discriminators, self.config.md.logarithm)
 
     def batches_of(self, slot: int) -> tuple[int, int]:
-        """The batches that a discriminator judges and learns from; the same for all, where they
-        judge together."""
+        """Returns the indices of the batches that a discriminator judges and learns from.
+
+        With `judge_together`, they are the same for all discriminators.
+        """
         return (0, 1) if self.judge_together else batches_of(slot, self.batches)
 
     @property
     def own_batches(self) -> int:
-        """Batches generated at a time for one discriminator, where each is served on its own."""
+        """The number of batches generated at a time for one discriminator in asynchronous runs."""
         return min(2, self.batches)
 
     @cached_property
     def kinds(self) -> tuple[Model, ...]:
-        """The models whose discriminators are dealt to slots in turn."""
+        """The models whose discriminators are assigned to slots in turn."""
         return tuple(for_classes(model(name), self.config) for name in self.config.md.models) or (
             self.experiment.model,
         )
 
     def model(self, slot: int) -> Model:
-        """The model that a discriminator is of."""
+        """Returns the model of the discriminator in this slot."""
         return self.kinds[slot % len(self.kinds)]
 
     def network(self, slot: int) -> Network:
-        """Architecture of a discriminator."""
+        """Returns the architecture of the discriminator in this slot."""
         return self.model(slot).discriminator
 
     def draws(self) -> np.random.Generator:
-        """The coordinator's stream of places and moves, at its start."""
+        """Returns a new random stream for placing and moving the discriminators."""
         return stream(self.config.seed, COORDINATOR, "moves")
 
     @property
     def batch_shape(self) -> tuple[int, int, int, int]:
-        """`(B, C, H, W)`."""
+        """The shape of a batch, `(B, C, H, W)`."""
         assert self.config.batch_size is not None
         return (self.config.batch_size, *self.experiment.model.image_shape)
 
     def generator_row(self) -> Tensor:
-        """The generator at the start, `(1, P)`, or with `train.ema` once more behind itself."""
+        """Returns the initial generator, `(1, P)`, followed by a copy with `train.ema`."""
         return self.experiment.initial_rows(1)["G"]
 
     def source(self, row_1E: Tensor) -> Source:
-        """The generator's side, its networks in that row and its streams at their start."""
+        """Returns the generator's side of training, with the weights in `row_1E` and new
+        streams."""
         config = self.config.train
         player = Player(
             self.experiment.model.generator,
@@ -107,7 +110,7 @@ class Parties:
         return Source(player, latents, self.batch_shape[0], self.config.md.staleness)
 
     def discriminator_row(self, slot: int) -> Tensor:
-        """A discriminator at the start, with Adam's moments behind it, which are 0: `(1, 3P)`."""
+        """Returns an initial discriminator followed by its zero Adam moments, `(1, 3P)`."""
         node = str(slot) if self.config.md.initial == "different" else EVERYONE
         rng = stream(self.config.seed, node, "discriminators")
         vector_P = self.network(slot).initial_vector(rng, self.config.train.init)
@@ -117,27 +120,27 @@ class Parties:
         return row[None].to(self.experiment.device)
 
     def critics(self, network: Network, rows_NE: Tensor) -> Critics:
-        """Discriminators of one architecture, in rows as `discriminator_row` makes them; loaded."""
+        """Returns trainable discriminators of one architecture, from `discriminator_row` rows."""
         player = Player(network, rows_NE, adam_of(self.config.train, self.experiment.model, "D"))
         player.load()
         return Critics(self.game, player)
 
     def real(self, workers: Sequence[str]) -> RealBatches:
-        """The workers' own images, from their streams' start."""
+        """Returns new streams of the workers' real batches."""
         return self.experiment.batches(workers)
 
     def proportions(self, workers: Sequence[str]) -> LatentSource:
-        """Where gradient penalties look, from the workers' streams' start."""
+        """Returns new streams of the workers' interpolation factors for gradient penalties."""
         return self.experiment.latents(workers)
 
     @property
     def game(self) -> Game:
-        """What both sides minimise."""
+        """The losses that the generator and the discriminators minimize."""
         return game_of(self.config.train, self.config.judges.generated_share)
 
     @property
     def judge_together(self) -> bool:
-        """Whether discriminators tell their logits, of which a rule makes one."""
+        """Whether discriminators also send their logits, which `judges.rule` combines."""
         return self.config.judges.rule != "mean"
 
     def step(
@@ -147,9 +150,9 @@ class Parties:
         feedback: Mapping[int, Opinion],
         reminder: Reminder | None = None,
     ) -> None:
-        """Steps the generator along the feedback on the batches `sent`, both by discriminator.
+        """Updates the generator with the feedback on the batches `sent`; both are keyed by slot.
 
-        Asynchronous feedback gives a step each, in the order of `feedback`; else all give one.
+        Asynchronous runs take one step per feedback, in order. Other runs take one combined step.
         """
         slots = list(feedback) if self.config.md.asynchronous else list(feedback)[:1]
         for slot in slots:
@@ -165,10 +168,10 @@ class Parties:
             source.learn(batches, gradient)
 
     def combined(self, feedback: Mapping[int, Opinion]) -> Tensor:
-        """What the generator learns from, `(K, B, C, H, W)`: all feedback on each batch made one.
+        """Combines all feedback on each batch into the generator's gradient, `(K, B, C, H, W)`.
 
         Args:
-            feedback: of each slot on its batch, in order.
+            feedback: each slot's feedback on its batch, in order.
         """
         if self.judge_together:
             weights_J = torch.tensor([self._weight(slot) for slot in feedback])
@@ -181,8 +184,7 @@ class Parties:
         return combined(gradients, judged_of, self.batches, self._merge)
 
     def _weight(self, slot: int) -> float:
-        """How much the data of a slot's discriminator count: the size of the shard that it begins
-        at, or the same for all if they move, and so see all shards."""
+        """Returns a discriminator's weight: the size of its shard, or 1 if discriminators move."""
         if self.config.md.moves:
             return 1.0
         return float(len(self.experiment.shards[self._first_places[slot]]))
@@ -198,15 +200,15 @@ class Parties:
 
 
 # --------------------------------------------------------------------------------------------------
-# What MD-GAN's two sides send each other, as bytes: float32 numbers, one part after another.
+# The payloads of MD-GAN: float32 numbers, one part after another.
 #
-# Batches are the one to learn from and the one to judge, each `B C H W` values and, if classes
-# are asked for, `B` labels. Feedback is `B C H W` values; where only a share is sent, those that
-# are kept and then their positions, as numbers, which float32 holds exactly below 2^24.
+# A discriminator receives two batches, one to learn from and one to judge. Each has `B C H W`
+# values and, in a conditional run, `B` labels. Feedback has `B C H W` values. With `md.share`, it
+# has the kept values and then their positions, which float32 holds exactly below 2^24.
 # Discriminators that judge together put `B` logits before it.
 #
-# With `md.images=bytes` a batch's images are its scale, then a byte for each value, filled up with
-# zeros to whole words. Labels stay numbers, so that there may be any number of classes.
+# With `md.images=bytes`, a batch's images are a scale followed by one byte per value, padded with
+# zeros to whole words. Labels stay float32, so that there may be any number of classes.
 #
 # Shape letters: B batch, C H W image.
 
@@ -216,9 +218,9 @@ class Payloads:
     """The layout of a run's payloads."""
 
     shape: tuple[int, int, int, int]
-    """`(B, C, H, W)`."""
+    """The shape of a batch, `(B, C, H, W)`."""
     classes: int
-    """0: no labels are sent."""
+    """The number of classes; 0 if no labels are sent."""
     share: float
     """The fraction of a feedback's values that is sent."""
     logits: bool = False
@@ -234,7 +236,7 @@ class Payloads:
 
     @property
     def values(self) -> int:
-        """Values in a batch of images."""
+        """The number of values in a batch of images."""
         return math.prod(self.shape)
 
     @property
@@ -244,7 +246,7 @@ class Payloads:
 
     @property
     def labels(self) -> int:
-        """Labels in a batch."""
+        """The number of labels in a batch."""
         return self.shape[0] if self.classes else 0
 
     @property
@@ -259,11 +261,11 @@ class Payloads:
 
     @property
     def logit_values(self) -> int:
-        """Logits at the head of a feedback."""
+        """The number of logits at the start of a feedback message."""
         return self.shape[0] if self.logits else 0
 
     def batch(self, images: Tensor, labels_B: Tensor) -> bytes:
-        """One batch `(B, C, H, W)`."""
+        """Encodes one batch `(B, C, H, W)` and its labels."""
         labels = words(labels_B) if self.classes else b""
         if not self.has_bytes:
             return words(images) + labels
@@ -272,11 +274,11 @@ class Payloads:
         return words(scale) + pixels.cpu().numpy().tobytes() + padding + labels
 
     def as_received(self, images: Tensor) -> Tensor:
-        """What workers decode of batches `(..., B, C, H, W)`."""
+        """Returns batches `(..., B, C, H, W)` as workers decode them, after any rounding."""
         return _restored(*_rounded(images)) if self.has_bytes else images
 
     def batch_values(self, data: bytes, device: torch.device | str = "cpu") -> Tensor:
-        """Two batches as numbers: the image values and then the labels of each."""
+        """Decodes two batches to a flat tensor: the image values and then the labels of each."""
         values = numbers(data, device)
         if not self.has_bytes:
             return values
@@ -286,7 +288,7 @@ class Payloads:
         return torch.cat([images, labels], 1).flatten()
 
     def batches(self, data: bytes, device: torch.device) -> tuple[Fakes, Fakes]:
-        """The batches to learn from and to judge, `(1, B, C, H, W)` each."""
+        """Decodes the batches to learn from and to judge, `(1, B, C, H, W)` each."""
         learnt, judged = self.batch_values(data, device).chunk(2)
         return self._fakes(learnt), self._fakes(judged)
 
@@ -302,7 +304,7 @@ class Payloads:
         """Decodes a feedback, with 0 for values that were not sent.
 
         Raises:
-            RemoteProtocolError: for positions that are none, or do not rise.
+            RemoteProtocolError: if the positions are not increasing integers within the batch.
         """
         logits_B, values = numbers(data, device).tensor_split([self.logit_values])
         return Opinion(self._gradient(values), logits_B if self.logits else None)
@@ -310,12 +312,13 @@ class Payloads:
     def _gradient(self, values: Tensor) -> Tensor:
         if self.share == 1:
             return values.view(self.shape)
-        kept, said = values.chunk(2)
-        positions = said.long()
-        is_whole = bool((positions == said).all()) and bool((positions.diff() > 0).all())
+        kept, raw_positions = values.chunk(2)
+        positions = raw_positions.long()
+        is_whole = bool((positions == raw_positions).all()) and bool((positions.diff() > 0).all())
         if not (is_whole and int(positions[0]) >= 0 and int(positions[-1]) < self.values):
             raise RemoteProtocolError(
-                expected=f"rising positions below {self.values}", got="others", at="feedback"
+                message=f"the feedback's positions are not increasing integers below {self.values}",
+                at="feedback",
             )
         return dense(kept, positions, self.shape)
 
@@ -323,16 +326,16 @@ class Payloads:
         images = values[: self.values].view(1, *self.shape)
         if not self.classes:
             return Fakes(images, torch.zeros(1, self.shape[0], dtype=torch.int64).to(images.device))
-        # An unknown class would end the worker: an index out of range.
+        # Clamp the labels: an unknown class would crash the worker with an index error.
         labels = values[self.values :].long().clamp_(0, self.classes - 1)
         return Fakes(images, labels[None])
 
 
 def _rounded(images: Tensor) -> tuple[Tensor, Tensor]:
-    """The scale of each batch `(..., B, C, H, W)`, and its values as the nearest of 256 levels.
+    """Quantizes batches `(..., B, C, H, W)` to 256 levels; returns their scales and bytes.
 
-    The scale is 1 for images in [-1, 1], whose levels are then those of real images. It is the
-    largest magnitude otherwise: nothing is clipped, and a diverged batch stays not finite.
+    The scale is 1 for images in [-1, 1], which then get the levels of real images. Otherwise it is
+    the largest magnitude, so nothing is clipped and a diverged batch stays non-finite.
     """
     scales = images.abs().amax((-4, -3, -2, -1), keepdim=True).clamp_(min=1.0)
     levels = (images / scales).add_(1.0).mul_(127.5).round_().nan_to_num_(0.0)
@@ -345,6 +348,6 @@ def _restored(scales: Tensor, pixels: Tensor) -> Tensor:
 
 
 def discriminator_bytes(parties: Parties, slot: int) -> int:
-    """Size of a moving discriminator, with its moments if they travel."""
+    """Returns the size of a moving discriminator, with its moments if they are sent."""
     travels = parties.config.md.moments == "travel"
     return WORD_BYTES * parties.network(slot).size * (3 if travels else 1)

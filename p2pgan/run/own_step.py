@@ -1,4 +1,4 @@
-"""A run of a user's `Task`: whose data is whose, and its scores."""
+"""Runs a user's `Task`: assigns its data to nodes and scores it."""
 
 import math
 from collections import defaultdict
@@ -31,7 +31,12 @@ def streams_of(config: RunConfig, nodes: tuple[str, ...]) -> dict[str, Stream]:
     streams = dict(given.streams) if given else {}
     if streams.keys() == {""} and config.data is None:
         check(config.partition == "iid", "partition", "`iid`, or a list of data", config.partition)
-        check(config.images is None, "images", "none, with a `Task`'s own data", config.images)
+        check(
+            config.images is None,
+            "images",
+            "no limit, since a `Task` reads its own data",
+            config.images,
+        )
         return dict(zip(nodes, streams[""].shared_by(len(nodes)), strict=True))
     if streams.keys() == {""}:
         return dict.fromkeys(nodes, streams[""])
@@ -40,7 +45,7 @@ def streams_of(config: RunConfig, nodes: tuple[str, ...]) -> dict[str, Stream]:
 
 
 def step_of(plan: Experiment, nodes: Sequence[str]) -> OwnStep:
-    """Returns what trains these nodes."""
+    """Returns the training step of these nodes."""
     (layer,), batch = cast(TaskNetwork, plan.model.generator).layers, plan.config.batch_size or 1
     loaders = {node: plan.streams[node].loader(batch) if plan.streams else None for node in nodes}
     return OwnStep(
@@ -69,8 +74,8 @@ def _batches(scoring: Scoring, task: Task, node: str, *, is_held_out: bool) -> I
 def _metrics(
     scoring: Scoring, vector_P: Tensor, node: str, *, is_held_out: bool = True
 ) -> dict[str, float]:
-    """Returns the means of `evaluate`, or else of what `step` returns on a copy that is dropped."""
-    network, found = (
+    """Returns the mean metrics of `evaluate`, or else of `step` on a temporary copy."""
+    network, by_name = (
         cast(TaskNetwork, scoring.plan.model.generator),
         defaultdict[str, list[float]](list),
     )
@@ -89,10 +94,10 @@ def _metrics(
                         if has(task, "evaluate")
                         else layer.loaded(values).train().step
                     )
-                    told = measure(on_device(batch, scoring.device))
-                for name, value in numbers_of(told, layer.place).items():
-                    found[name].append(value)
-    return {name: sum(each) / len(each) for name, each in found.items()}
+                    metrics = measure(on_device(batch, scoring.device))
+                for name, value in numbers_of(metrics, layer.place).items():
+                    by_name[name].append(value)
+    return {name: sum(each) / len(each) for name, each in by_name.items()}
 
 
 def _loss_in(metrics: Mapping[str, float], place: str) -> float:
@@ -102,7 +107,7 @@ def _loss_in(metrics: Mapping[str, float], place: str) -> float:
 
 
 class SampleScoring(Scoring):
-    """A task that makes images is scored as a generator is, and by its own metrics."""
+    """Scores a task that generates images like a generator, and also by its own metrics."""
 
     def score(self, vector_P: Tensor, node: str, shared: Reference | None = None) -> Scores:
         scores = super().score(vector_P, node, shared)
@@ -112,7 +117,7 @@ class SampleScoring(Scoring):
 
 
 class MetricScoring(LossScoring):
-    """Any other task is scored by its metric `loss`, or else its first."""
+    """Scores a task that generates no images by its metric `loss`, or else its first metric."""
 
     def score(self, vector_P: Tensor, node: str, shared: Reference | None = None) -> Scores:
         del shared

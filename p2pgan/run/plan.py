@@ -33,8 +33,8 @@ from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import NETS, Net
 
 _AVERAGING_MIN = 10
-"""Rounds of a last step among nodes at their own pace. They mix a vector a round after it was sent,
-so they need several rounds even where every node hears all others."""
+"""Minimum rounds of the last step for asynchronous nodes. They mix a vector one round after it was
+sent, so they need several rounds even on a complete overlay."""
 
 
 @dataclass(frozen=True)
@@ -53,7 +53,7 @@ class RunPlan(ABC):
 
     @abstractmethod
     def exchanged_size(self, net: Net) -> int:
-        """Values of a network as it is exchanged."""
+        """Returns the number of values that are sent for a network."""
 
     @property
     @abstractmethod
@@ -63,20 +63,20 @@ class RunPlan(ABC):
     @property
     @abstractmethod
     def data_name(self) -> str:
-        """The data set, without the path of a folder."""
+        """The name of the data set, without the path of a folder."""
 
     @property
     @abstractmethod
     def scorer_name(self) -> str:
-        """What scores are measured by."""
+        """The name of the scorer."""
 
     @abstractmethod
     def score_real(self) -> Scores:
-        """What a perfect generator gets."""
+        """Returns the scores of real images, which a perfect generator would get."""
 
     @abstractmethod
     def score(self, vector_P: Tensor, node: str, everybody: Reference | None = None) -> Scores:
-        """Scores of a node's generator; `everybody` is the reference that all nodes share."""
+        """Scores a node's generator. `everybody` is the reference that all nodes share."""
 
     @property
     def counts_samples(self) -> bool:
@@ -89,7 +89,7 @@ class RunPlan(ABC):
         return wanted == "samples"
 
     def counted(self, node: str) -> int | None:
-        """The number of images that a node is weighted by; `None` for uniform weights."""
+        """Returns the image count that weights a node, or `None` for uniform weights."""
         del node
         return None
 
@@ -104,38 +104,38 @@ class RunPlan(ABC):
         return False
 
     def sums(self, node: str) -> bytes:
-        """Statistics of a node's test images, as they are added up."""
+        """Returns the statistics of a node's test images, encoded for summing."""
         raise AssertionError(f"`{node}` shares none")
 
     def everybody(
         self, totals: Iterable[tuple[int, bytes]]
     ) -> "optional.sums.SharedReference | None":
-        """The shared reference, from totals of statistics and the number of nodes in each."""
+        """Builds the shared reference from summed statistics and the node count of each sum."""
         del totals
         return None
 
     @abstractmethod
     def samples(self, vector_P: Tensor, node: str) -> Tensor | None:
-        """A generator's images `(K, C, H, W)` of fixed latents; `None` if the node saves none."""
+        """Returns images `(K, C, H, W)` from fixed latents, or `None` if the node saves none."""
 
     @abstractmethod
     def judge(self, vector_P: Tensor, judge: str) -> float:
-        """A node's vote for another node's generator; lower is better."""
+        """Returns the vote of node `judge` on another node's generator; lower is better."""
 
     @abstractmethod
     def merit(self, net: Net, vector_P: Tensor, own: Mapping[Net, Tensor], node: str) -> float:
-        """A cheap score of a network on a node's shard: at least 0, and higher is better.
+        """Returns a cheap score of a network on a node's shard: at least 0, and higher is better.
 
         Args:
             net: which network it is.
-            vector_P: the node's own, or one that came.
+            vector_P: the weights to score, the node's own or received ones.
             own: both networks of the node.
-            node: whose images it is tried on.
+            node: the node whose images are used.
         """
 
     @abstractmethod
     def epsilon(self, iterations: int, node: str | None = None) -> float | None:
-        """The ε that a node spends in so many iterations; `None` without differential privacy."""
+        """Returns the ε that a node spends in `iterations`, or `None` without privacy."""
 
     @property
     def images_told(self) -> str:
@@ -145,7 +145,7 @@ class RunPlan(ABC):
 
     @property
     def class_names(self) -> tuple[str, ...]:
-        """By label; empty if classes have no names."""
+        """The class names by label; empty if classes have no names."""
         return self.config.classes
 
     @property
@@ -158,23 +158,26 @@ class RunPlan(ABC):
 
     @cached_property
     def size_table(self) -> SizeTable | None:
-        """Where a site model keeps the sizes of all sites; `None` for other models."""
+        """The layout of the site sizes in a site model's generator; `None` for other models."""
         shape, is_trusting = self.model.sites, self.config.robust.is_trusting
         if not shape:
             return None
         table, named = SizeTable.of(shape, self.nodes, is_trusting=is_trusting), self.overlay.graph
-        # A site of a study knows its slot among members that its overlay does not list.
+        # In a study the overlay lists only this site, so the slot comes from its attribute.
         own = {n: slot % shape[1] for n, slot in named.nodes(data="slot") if type(slot) is int}
         return replace(table, slots={**table.slots, **own})
 
     def for_site(self, generator_P: Tensor, node: str) -> Tensor:
-        """A generator that makes only the images of a node's site, if the model has site codes."""
+        """Returns the generator restricted to a node's site, if the model has site codes."""
         return generator_P if self.size_table is None else self.size_table.only(generator_P, node)
 
     def mixing(
         self, net: Net, own_P: Tensor, arrivals: Mapping[str, Tensor]
     ) -> AbstractContextManager[None]:
-        """The context in which a rule mixes the arrivals, by sender, into a node's network."""
+        """Returns the context in which received vectors are mixed into a node's network.
+
+        With a robust rule, it protects a site model's size table against forged entries.
+        """
         table = self.size_table if net == "G" else None
         return (
             nullcontext() if table is None or table.is_trusting else table.guarded(own_P, arrivals)
@@ -190,13 +193,13 @@ class RunPlan(ABC):
 
     @property
     def exchange_every(self) -> int:
-        """Iterations of a round."""
+        """The number of iterations in a round."""
         assert self.config.exchange_every is not None
         return self.config.exchange_every
 
     @property
     def rounds(self) -> int:
-        """Rounds of the run; the last one may be shorter, and ends with an exchange as well."""
+        """The number of rounds. The last one may be shorter, and also ends with an exchange."""
         return -(-self.config.iterations // self.exchange_every)
 
     @property
@@ -222,7 +225,7 @@ class RunPlan(ABC):
         return self.attackers if self.config.attack.kind == "free-rider" else frozenset()
 
     def liar(self, node: str) -> "optional.attacks.Liar | None":
-        """The forger of a hostile worker's updates; `None` for an honest one."""
+        """Returns the attacker that forges a node's updates, or `None` for an honest node."""
         config = self.config
         return (
             optional.attacks.Liar(config.attack, node, config.seed)
@@ -237,20 +240,20 @@ class RunPlan(ABC):
 
     @property
     def threads(self) -> int:
-        """Processors that a simulation trains on."""
+        """The number of CPU threads that a simulation trains on."""
         return self.config.engine.threads or cores()
 
     def moments(self, net: Net) -> str:
-        """What becomes of Adam's moments of a network; they stay if it is not exchanged."""
+        """Returns whether a network's Adam moments `stay`, `reset` or `travel` at an exchange."""
         return self.algorithm.moments(net, self.config)
 
     def period(self, net: Net) -> int:
-        """Rounds between two exchanges of a network."""
+        """Returns the number of rounds between two exchanges of a network."""
         return self.algorithm.period(net, self.config)
 
     @cached_property
     def own_exchange(self) -> OwnExchange:
-        """The caller of a user's draw and mixer."""
+        """The adapter that calls a user's `draw` and `mix` functions."""
         assert self.algorithm.own is not None
         rows = zip(self.nodes, self.overlay.neighbor_indices(), strict=True)
         first = {node: tuple(self.nodes[i] for i in sorted(around)) for node, around in rows}
@@ -264,15 +267,14 @@ class RunPlan(ABC):
         return self.algorithm.sends_apart(self.config)
 
     def exchanged(self, round_: int) -> tuple[Net, ...]:
-        """The networks that are exchanged after a round (counted from 1); both for round 0."""
+        """Returns the networks exchanged after a round (counted from 1); both for round 0."""
         return tuple(net for net in NETS if round_ % self.period(net) == 0)
 
     @cached_property
     def codecs(self) -> Mapping[Net, Codec]:
-        """How each network is written when it is exchanged.
+        """The codec with which each network is sent.
 
-        Adam's first moment does not travel where it has no memory (`train.beta1=0`): the next step
-        replaces it.
+        With `train.beta1=0`, Adam's first moment is not sent, because the next step overwrites it.
         """
         config = self.config.codec
         return {
@@ -289,18 +291,18 @@ class RunPlan(ABC):
 
     @cached_property
     def sparse(self) -> "Mapping[Net, optional.sparse.SparseCodec]":
-        """How the changes of each network are written; empty without a sparse codec."""
-        found, bits = self.algorithm.sparse(self.config), self.config.codec.bits
+        """The codec of each network's changes; empty without `codec.sparse`."""
+        share_and_rank, bits = self.algorithm.sparse(self.config), self.config.codec.bits
         return {
             net: optional.sparse.SparseCodec(
-                tuple(one.matrices), one.size - one.parameters, bits, *found
+                tuple(one.matrices), one.size - one.parameters, bits, *share_and_rank
             )
             for net, one in self.model.networks.items()
-            if found is not None
+            if share_and_rank is not None
         }
 
     def copies(self, nets: Iterable[Net]) -> "optional.copies.Copies":
-        """A peer's new memory for sparse gossip of one group of networks."""
+        """Returns a peer's new reference copies for sparse gossip of one group of networks."""
         codecs = [(self.codecs[net], self.sparse[net]) for net in nets]
         return optional.copies.Copies(codecs, self.config.codec.copies)
 
@@ -315,13 +317,13 @@ class RunPlan(ABC):
         return is_whole and all(codec.is_plain for codec in self.codecs.values())
 
     def sender(self, net: Net) -> Sender:
-        """A new encoder of a network, with error feedback if that is configured."""
+        """Returns a new encoder for a network, with error feedback if that is configured."""
         has_feedback = self.algorithm.has_error_feedback(net, self.config)
         trained = self.model.networks[net].parameters if has_feedback else 0
         return Sender(self.codecs[net], trained)
 
     def forgotten(self, round_: int) -> tuple[Net, ...]:
-        """Networks whose moments start again at 0 after that round."""
+        """Returns the networks whose Adam moments are reset to 0 after that round."""
         return tuple(net for net in self.exchanged(round_) if self.moments(net) == "reset")
 
     @property
@@ -342,7 +344,7 @@ class RunPlan(ABC):
 
     @cached_property
     def rehearsed_rounds(self) -> int:
-        """Rounds of averaging or spreading in the last step of nodes at their own pace."""
+        """The number of rounds in the last step of asynchronous nodes, found by a dry run."""
         rounds = (
             optional.last_step.averaging_rounds
             if self.config.final == "average"
@@ -363,8 +365,7 @@ class RunPlan(ABC):
 
 
 def model_of(config: RunConfig) -> Model:
-    """The networks of a resolved configuration, with an output for each agreed class if they are
-    to tell classes apart.
+    """Returns a resolved configuration's model, with one output per class if it is conditional.
 
     Raises:
         ConfigError: if there is no such model.
@@ -373,35 +374,35 @@ def model_of(config: RunConfig) -> Model:
 
 
 def for_classes(pair: Model, config: RunConfig) -> Model:
-    """A model with an output for each agreed class, if a run tells classes apart."""
+    """Returns the model with one output per named class, if the run is conditional."""
     is_named = config.train.conditional and config.classes
     return pair.with_classes(len(config.classes)) if is_named else pair
 
 
 def overlay_of(config: RunConfig, chosen: Algorithm) -> Overlay:
-    """The overlay that a configuration asks for.
+    """Returns the overlay of a configuration.
 
     Raises:
-        OverlayError: if there is no such overlay, or not of so many nodes.
+        OverlayError: if the overlay does not exist, or not with that number of nodes.
     """
     return system_of(config, chosen).overlay()
 
 
 def classes_of(overlay: str) -> tuple[str, ...]:
-    """The classes that an overlay file names for all its nodes; empty if it names none.
+    """Returns the classes that an overlay file names for all its nodes, if any.
 
     Args:
         overlay: as in the configuration.
     Raises:
-        OverlayError: if `classes` is something else than a list of texts that differ.
+        OverlayError: if `classes` is not a list of distinct names.
     """
     if is_family(overlay):
         return ()
-    rng = np.random.default_rng(0)  # a file draws nothing
+    rng = np.random.default_rng(0)  # unused: reading a file needs no random numbers
     named = resolve(overlay, None, rng, allow_disconnected=True).graph.graph.get("classes", [])
     is_list = isinstance(named, list) and all(isinstance(name, str) and name for name in named)
     if not is_list or len({*named}) < len(named):
         raise OverlayError(
-            expected="a list of names that differ", got=f"`{named}`", at=f"`classes` in `{overlay}`"
+            expected="a list of distinct names", got=f"`{named}`", at=f"`classes` in `{overlay}`"
         )
     return tuple(named)

@@ -1,4 +1,4 @@
-"""From a configuration to an experiment: everything resolved, checked and read."""
+"""Turns a configuration into an experiment: resolves defaults, checks it and reads the data."""
 
 import secrets
 from collections.abc import Sequence
@@ -68,17 +68,17 @@ def prepare(
     is_coordinator: bool = False,
     clock: Clock | None = None,
 ) -> Experiment:
-    """The experiment that a configuration describes.
+    """Builds the experiment that a configuration describes.
 
     Args:
-        config: as read; its open fields are resolved here. Nothing of the result has the path of a
-            node's own images.
+        config: the configuration, whose unset fields are resolved here. The result never contains
+            the path of a node's own images.
         data_dir: folder of the data sets.
         say: receives notes on a node's own images, for their owner only.
         is_coordinator: whether it is for a coordinator, which needs no images.
         clock: what will run the nodes; `None` if the run is only read.
     Raises:
-        ConfigError, OverlayError, DataError: if it cannot be run.
+        ConfigError, OverlayError, DataError: if the configuration cannot be run.
     """
     chosen = algorithm(config.algorithm)
     loss(config.train.loss)
@@ -130,9 +130,9 @@ def prepare(
 
 
 def _resolved_training(config: RunConfig, chosen: Algorithm, pair: Model) -> TrainConfig:
-    """Returns the training settings with the rates that the model's name does not tell."""
+    """Returns the training settings, with the learning rates that the model's name omits."""
     train = config.train
-    if pair.step == "own":  # it has optimisers of its own
+    if pair.step == "own":  # a `Task` has its own optimizers
         return train
     if pair.objective is not None:
         rate = float(adam_of(train, pair, "G").learning_rate)
@@ -143,7 +143,7 @@ def _resolved_training(config: RunConfig, chosen: Algorithm, pair: Model) -> Tra
             learning_rate_g=train.learning_rate_g or float(pair.learning_rate),
             learning_rate_d=train.learning_rate_d or float(pair.learning_rate),
         )
-    if not chosen.reads("train.tracking"):  # without a mean, there is no drift to correct
+    if not chosen.reads("train.tracking"):  # without averaging, there is no drift to correct
         train = msgspec.structs.replace(train, tracking=False, proximal=0.0)
     return train
 
@@ -151,7 +151,7 @@ def _resolved_training(config: RunConfig, chosen: Algorithm, pair: Model) -> Tra
 def _with_privacy(
     config: RunConfig, pair: Model, data: Dataset, shards: list[Indices]
 ) -> RunConfig:
-    """Returns private settings with their noise; a coordinator without images adds none."""
+    """Returns a private run's settings with the noise resolved, unless there are no shards."""
     check_privacy(config, pair)
     if is_mixture(pair.name) and not algorithm(config.algorithm).is_pooled:
         most, nodes = pair.sites[1], config.nodes or 0
@@ -159,10 +159,16 @@ def _with_privacy(
     if not shards:
         return config
     units, batch = min(len(np.unique(data.patients_of(one))) for one in shards), config.batch_size
-    check((batch or 0) <= units, "--batch-size", f"at most {units}, the patients of a site", batch)
+    check(
+        (batch or 0) <= units,
+        "--batch-size",
+        f"at most {units}, the images or patients of the smallest shard",
+        batch,
+    )
     given, config = config.privacy, with_noise(config, units)
     cost = PrivacyCost.of(config).epsilon(units, config.iterations)
-    is_planned = given.epsilon is not None or config.dataset != OWN  # else a ledger decides
+    # Otherwise the daemon's privacy ledger enforces the budget.
+    is_planned = given.epsilon is not None or config.dataset != OWN
     if given.budget is not None and cost > given.budget and is_planned:
         raise over_budget(cost, config)
     return config
@@ -171,7 +177,7 @@ def _with_privacy(
 def prepare_all(
     config: RunConfig, data_dir: Path, say: Say = unheard, clock: Clock | None = None
 ) -> Experiment:
-    """As `prepare`, where all nodes are on this machine.
+    """Builds the experiment like `prepare`, for a run with all nodes on this machine.
 
     Raises:
         ConfigError: also for `data` with several nodes, which would all train on the same images.
@@ -179,19 +185,18 @@ def prepare_all(
     experiment = prepare(config, data_dir, say, clock=clock)
     if config.data is not None and len(experiment.nodes) > 1:
         raise ConfigError(
-            expected=f"images for each of {len(experiment.nodes)} nodes",
-            got="those of one",
+            message=f"`data` holds one node's images, but there are {len(experiment.nodes)} nodes",
             at="data",
-            hint="`--dataset sites:PATH` has a subfolder for each; `folder:PATH` makes shards",
+            hint="use `--dataset sites:PATH` (a subfolder per node) or `folder:PATH` (shards)",
         )
     return experiment
 
 
 def with_model(config: RunConfig) -> RunConfig:
-    """The configuration with its model named, and conditional if the generator takes labels.
+    """Returns the configuration with `model` set, and conditional if the generator takes labels.
 
     Raises:
-        ConfigError: if there is no such model, or a user's is for other images than are in memory.
+        ConfigError: if the model is unknown, or a user's model does not fit the images in memory.
     """
     given = held_images(config)
     kind = OWN if config.data is not None else kind_of(config.dataset)
@@ -200,7 +205,12 @@ def with_model(config: RunConfig) -> RunConfig:
     )
     if pair.objective is not None:
         named = config.score.scorer
-        check(named in (None, *OF_SINGLE), "score.scorer", "none, for a single network", named)
+        check(
+            named in (None, *OF_SINGLE),
+            "score.scorer",
+            "no scorer (a single network is scored by its loss)",
+            named,
+        )
         scorer = ACCURACY if pair.objective.classifies else LOSS
         score = msgspec.structs.replace(config.score, scorer=scorer)
         return msgspec.structs.replace(config, model=pair.name, score=score)
@@ -217,8 +227,11 @@ def with_model(config: RunConfig) -> RunConfig:
 
 
 def _with_classes(config: RunConfig) -> RunConfig:
-    """Fills in `classes` from the overlay file, or else with all classes of a user's modules if a
-    node's labels are the numbers of some of them."""
+    """Fills in `classes` from the overlay file, or else from the user's model.
+
+    The model's class numbers are used if a node's labels are numbers, since it may lack some
+    classes.
+    """
     classes = config.classes or classes_of(config.overlay)
     given, pair = held_images(config), model(config.model or "")
     is_numbered = config.data is not None and given is not None and given.is_numbered
@@ -228,7 +241,7 @@ def _with_classes(config: RunConfig) -> RunConfig:
 
 
 def _tell_of_sharing(experiment: Experiment, say: Say, *, is_alone: bool) -> None:
-    """Explains why nodes share no statistics; `is_alone`: this process has one node's images."""
+    """Explains why nodes share no statistics. `is_alone` means that this process is one node."""
     is_shared = experiment.config.score.shared and experiment.model.objective is None
     is_shared = is_shared and not experiment.scoring.has_all_sites
     if not experiment.tests or not is_shared or len(experiment.nodes) < 2:
@@ -236,24 +249,24 @@ def _tell_of_sharing(experiment: Experiment, say: Say, *, is_alone: bool) -> Non
     features = experiment.scoring.scorer.features
     if not experiment.sums_bytes:
         most = optional.sums.most_nodes(optional.sums.bytes_of(features))
-        say(f"scores are held against a node's own images alone: more than {most} nodes")
+        say(f"with more than {most} nodes, each node is scored against its own images only")
         return
     for node in experiment.nodes[: 1 if is_alone else None]:
         if not experiment.gives_sums(node):
             who = "this node" if is_alone else f"`{node}`"
             say(
                 f"{who} has {len(experiment.tests[node])} test images, too few to share statistics "
-                f"of them ({optional.sums.images_min(features)} at least); there is an `FID (all)` "
-                "only if three other sites have as many"
+                f"of them ({optional.sums.images_min(features)} at least); `FID (all)` is computed "
+                "only if three other sites have enough"
             )
 
 
 Gathered = tuple[RunConfig, Overlay, RunImages]
-"""The configuration as far as images decide it, the overlay, and every node's images."""
+"""The configuration with its image-dependent keys set, the overlay, and every node's images."""
 
 
 def _from_shared(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say) -> Gathered:
-    """One data set, cut into a shard for each node."""
+    """Loads one data set and splits it into a shard for each node."""
     pair = model_of(config)
     images = shared_images(config, pair.image_shape, data_dir, say)
     if config.train.conditional and images.classes:
@@ -264,7 +277,7 @@ def _from_shared(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say)
     assert config.batch_size is not None
     check_fits(pair, images.dataset, config, config.batch_size)
     is_blind = config.partition.partition(":")[0] in ("iid", "quantity")
-    expected = "`iid` or `quantity:ALPHA`, where targets are no classes"
+    expected = "`iid` or `quantity:ALPHA` (the targets are not classes)"
     check(is_blind or images.dataset.targets is None, "--partition", expected, config.partition)
     check_enough(config, images.dataset, config.batch_size)
     overlay = overlay_of(config, chosen)
@@ -278,7 +291,10 @@ def _from_shared(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say)
         )
         hint = "with privacy, give each site a folder of its own: `--dataset sites:PATH`"
         if not is_plain:
-            message = "`partition`, `images` and `site.together` would let one image move others"
+            message = (
+                "a private run cannot use `partition`, `images` or `site.together` on a shared "
+                "folder, because one image could then change the shards of others"
+            )
             raise ConfigError(message=message, at=config.dataset, hint=hint)
         draws = drawn_by_content(images.dataset.images, b"shard") * len(shards)
         shards = [np.flatnonzero(draws.astype(int) == place) for place in range(len(shards))]
@@ -288,7 +304,7 @@ def _from_shared(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say)
 
 
 def _from_own(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say) -> Gathered:
-    """Each node's own images."""
+    """Loads each node's own images."""
     del data_dir
     batch_size = config.batch_size or 1
     config = _with_classes(config)
@@ -308,13 +324,13 @@ def _for_outputs(config: RunConfig, images: RunImages) -> RunImages:
     objective = model(config.model or "").objective
     if objective is None or not objective.classifies or config.classes:
         return images
-    if not len(images.dataset.images):  # a coordinator that is told no names counts on numbers
+    if not len(images.dataset.images):  # a coordinator without class names assumes numbered classes
         return replace(images, classes=tuple(map(str, range(objective.outputs[0]))))
     return numbered(images, objective.outputs[0])
 
 
 def _for_coordinator(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say) -> Gathered:
-    """Test images to score with, if there are any; a coordinator needs no others."""
+    """Loads a coordinator's test images, if there are any. It needs no training images."""
     shape = model(config.model or "").image_shape
     if has_own(config):
         config = _with_classes(config)
@@ -324,7 +340,7 @@ def _for_coordinator(config: RunConfig, chosen: Algorithm, data_dir: Path, say: 
         try:
             return _from_shared(config, chosen, data_dir, say)
         except optional.benchmarks.MissingDataError as error:
-            say(f"this coordinator does not score: {error.got}, at {error.at}")
+            say(f"this coordinator does not score: {error.message or error.got}, at {error.at}")
             images = without_images(kind_of(config.dataset), shape)
     overlay = overlay_of(config, chosen)
     refuse(compatibility.WITHOUT_IMAGES, config, chosen)
@@ -333,15 +349,15 @@ def _for_coordinator(config: RunConfig, chosen: Algorithm, data_dir: Path, say: 
 
 
 def with_worker(experiment: Experiment, node: str, since: int) -> Experiment:
-    """The experiment with a shard for a worker that has joined a run with a coordinator.
+    """Returns the experiment with a shard for a worker that joined a run with a coordinator.
 
     A worker with its own images keeps them. Otherwise the data set is cut anew for the larger
     number of workers, and it takes the last shard, which overlaps those of the others.
 
     Args:
-        experiment: of the run as it began.
+        experiment: the experiment as the run began.
         node: the newcomer.
-        since: its place in the order of those that came, from 1.
+        since: its position among the workers that joined later, from 1.
     Raises:
         DataError: if the shard has less than a batch.
     """
@@ -361,7 +377,7 @@ def with_worker(experiment: Experiment, node: str, since: int) -> Experiment:
 
 
 def _exchange_every(config: RunConfig, batch_size: int, shards: Sequence[np.ndarray]) -> int:
-    """Iterations of a round; epochs are counted on the mean shard, so that rounds stay common."""
+    """Returns the iterations per round. Epochs use the mean shard size, so all nodes agree."""
     if config.exchange_epochs is None:
         return config.exchange_every or algorithm(config.algorithm).usual_period
     mean_size = sum(len(shard) for shard in shards) / len(shards)

@@ -1,4 +1,4 @@
-"""What a private run tells its owner before it begins, and what its ε does not cover."""
+"""The notice that a private run shows before it begins, and the limits of its guarantee."""
 
 from typing import Final
 
@@ -18,15 +18,15 @@ NOT_COVERED: Final = (
 
 _OUTLOOKS: Final = (
     (1000, "varied images that are useful for training a classifier"),
-    (250, "recognisable but blurred images"),
+    (250, "recognizable but blurred images"),
     (80, "little more than a mean image of each class"),
     (0, "noise, and classes may be missing: bring more images, or allow a larger ε"),
 )
-"""By the images of a class at one site, in units of σ."""
+"""The expected image quality, by the number of images per class and site divided by σ."""
 
 
 def notice(plan: Experiment, node: str | None = None) -> list[str]:
-    """Returns the guarantee of one node or of all, and what it is likely to leave of the images."""
+    """Returns lines with the privacy guarantee of one node or all, and the expected quality."""
     config, nodes = plan.config, [node] if node else [*plan.shards]
     if not config.privacy.is_on or not plan.shards.keys() >= {*nodes} or not nodes:
         return []
@@ -35,7 +35,7 @@ def notice(plan: Experiment, node: str | None = None) -> list[str]:
     lines = [f"differential privacy of every {unit}: ε {spent:.3g} at δ {config.privacy.delta:g}"]
     if not is_mixture(config.model):
         how = f"it trains by DP-SGD with the loss `{config.train.loss}`, without the tuned defaults"
-        better = "`train`, `simulate` and `study new` do far better with no `model` named"
+        better = "`train`, `simulate` and `study new` do far better if you leave `model` unset"
         return [*lines, f"{how}; expect poor images. With `privacy.epsilon`, {better}"]
     counts = []
     for one in nodes:

@@ -17,31 +17,32 @@ from p2pgan.run.plan import RunPlan
 from p2pgan.user_code import is_own
 
 KEYS: Final = ("iterations", "replay.alone", "privacy.budget")
-"""What changes in `run.toml`."""
+"""The keys of `run.toml` that change when a run is extended."""
 
 
 def stored_config(directory: RunDirectory) -> RunConfig:
-    """The configuration in a run's `run.toml`."""
+    """Returns the configuration in a run's `run.toml`."""
     return config_from(read_settings(directory.run_toml), at=str(directory.run_toml))
 
 
 def extended(config: RunConfig, total: int) -> RunConfig:
-    """The configuration with more iterations; `gossip-samples` trains alone as long as before."""
+    """Returns the configuration with `total` iterations. `gossip-samples` keeps its solo phase."""
     if total <= config.iterations:
         return config
     replay, every = config.replay, config.exchange_every or 1
     if not is_own(config.algorithm) and (
         rounds := algorithm(config.algorithm).rounds_alone(config)
     ):
-        replay = replace(replay, alone=((rounds - 1) * every + 0.5) / total)  # it is rounded up
+        # The 0.5 makes it round up to the same number of rounds.
+        replay = replace(replay, alone=((rounds - 1) * every + 0.5) / total)
     return replace(config, iterations=total, replay=replay)
 
 
 def check_budget(plan: RunPlan, directory: RunDirectory, node: str | None = None) -> None:
-    """More iterations at the same noise cost more privacy, which the user has to grant.
+    """Checks that the privacy budget covers a longer run, which costs more at the same noise.
 
     Raises:
-        ConfigError: if `privacy.budget` does not cover them.
+        ConfigError: if `privacy.budget` is too small.
     """
     total, budget = plan.config.iterations, plan.config.privacy.budget
     if budget is None and total <= stored_config(directory).iterations:
@@ -57,7 +58,7 @@ def extend_daemons(plan: RunPlan, directory: RunDirectory, node: str | None = No
     """Writes a new total into the `run.toml` of daemons that resume.
 
     Raises:
-        ConfigError: if they cannot be trained on.
+        ConfigError: if the run cannot be extended.
     """
     check_budget(plan, directory, node)
     before, every = stored_config(directory).iterations, plan.exchange_every
@@ -65,8 +66,8 @@ def extend_daemons(plan: RunPlan, directory: RunDirectory, node: str | None = No
         return
     if not plan.system.can_extend(before):
         raise ConfigError(
-            expected="a run of whole rounds, for a coordinator to train on",
-            got=f"{before:,} iterations in rounds of {every}",
+            message=f"a coordinator can only extend a run of whole rounds, but this one has "
+            f"{before:,} iterations in rounds of {every}",
             at=str(directory.run_toml),
             hint="begin a new run with its networks: `--from CHECKPOINT`",
         )
@@ -74,7 +75,7 @@ def extend_daemons(plan: RunPlan, directory: RunDirectory, node: str | None = No
 
 
 def store(config: RunConfig, directory: RunDirectory, keys: Iterable[str]) -> bool:
-    """Writes the values of some keys into `run.toml`; whether any has changed."""
+    """Writes the values of some keys into `run.toml`, and returns whether any changed."""
     before = stored_config(directory)
     values = {key: value_of(config, key) for key in keys}
     changes = [nested(k, v) for k, v in values.items() if v not in (None, value_of(before, k))]

@@ -1,4 +1,4 @@
-"""What happens to networks at the start and the end of a round, under every clock."""
+"""The steps that all simulators and daemons apply to networks as a round starts and ends."""
 
 from collections.abc import Collection
 
@@ -8,9 +8,9 @@ from p2pgan.run.plan import RunPlan
 
 
 class Round:
-    """The steps between an exchange and the training, for consecutive rows of a cohort.
+    """The steps between exchanging and training, for consecutive rows of a cohort.
 
-    Lockstep has one for all rows; a node that keeps its own pace has one for its row.
+    Lockstep has one instance for all rows, and an asynchronous node has one for its own row.
     """
 
     STATE = ("tracked",)
@@ -28,7 +28,7 @@ class Round:
         """Resets Adam, refills replay stores, and updates corrections and anchors, as configured.
 
         Args:
-            finished: rounds that are over, their exchanges included.
+            finished: the number of completed rounds, including their exchanges.
             replaying: rows that train in this round and have trained before.
         """
         plan, cohort = self._plan, self._cohort
@@ -43,6 +43,6 @@ class Round:
             cohort.anchors[net][self._slice].copy_(cohort.vectors[net][self._slice])
 
     def end(self, iterations: int) -> None:
-        """Makes the rows ready to be sent, after so many iterations since `start`."""
+        """Prepares the rows for sending, `iterations` iterations after `start`."""
         for tracking in self.tracked.values():
             tracking.arrive(iterations)

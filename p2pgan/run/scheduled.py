@@ -17,23 +17,29 @@ from p2pgan.run import compatibility
 
 
 class ScheduledGossip:
-    """A schedule, for nodes by their ids."""
+    """Draws partners and mixes vectors by an overlay's schedule."""
 
     def __init__(self, schedule: Schedule, overlay: Overlay) -> None:
         self._schedule, self._nodes, self._graph = schedule, overlay.nodes, overlay.graph
         self._place = {node: index for index, node in enumerate(overlay.nodes)}
 
     def draw(self, at: own.Exchange) -> list[str]:
-        """Links that the schedule cannot know, to newcomers or around the dead, are used as often
-        as a random push would use them."""
+        """Returns the peers that a node sends to in this round.
+
+        Links that the schedule lacks, to new nodes or around dead ones, are used as often as a
+        random push would use them.
+        """
         due = self._schedule.at(at.round).get(self._place.get(at.node, -1), ())
         new = [peer for peer in at.neighbors if not self._graph.has_edge(at.node, peer)]
         drawn = (peer for peer in new if at.rng.random() * len(at.neighbors) < 1)
         return [*(self._nodes[index] for index in due), *drawn]
 
     def mix(self, at: own.Exchange, own_P: Tensor, arrivals: Sequence[own.Arrival]) -> Tensor:
-        """Each arrival has the share of the round in which it was sent. Where those of several
-        rounds meet, the shares are scaled down to a sum of 1."""
+        """Mixes each received vector with the schedule's weight for the round it was sent in.
+
+        If the weights sum to more than 1, because several rounds overlap, they are scaled down to
+        1.
+        """
         shares = [self._share(at.node, arrival) for arrival in arrivals]
         mixed_P, total = own_P.clone(), max(1.0, sum(shares))
         for share, arrival in zip(shares, arrivals, strict=True):
@@ -48,10 +54,11 @@ class ScheduledGossip:
 def with_schedule(
     config: RunConfig, chosen: Algorithm, overlay: Overlay
 ) -> tuple[RunConfig, Algorithm]:
-    """Settings and algorithm that follow the overlay's schedule, unless another draw is set.
+    """Returns settings and an algorithm that follow the overlay's schedule, if it applies.
 
     Raises:
-        ConfigError, OverlayError: if they cannot.
+        ConfigError, OverlayError: if the settings conflict with the schedule, or it is missing or
+            invalid.
     """
     draw = config.exchange.draw
     if draw not in ("auto", "schedule") or not chosen.reads("overlay"):

@@ -1,7 +1,8 @@
 """How a run scores its networks: FID and MS, votes, merits, recognition and final quality.
 
-Every measure draws its images and latents from a stream of its own that starts anew at each call.
-So a curve shows the generator and not the draw, and scoring changes nothing in training.
+Every metric draws its images and latents from its own stream, which restarts at each call. A curve
+therefore shows changes in the generator and not sampling noise, and scoring does not affect
+training.
 
 Shape letters: P values of a network, K generated images, M real ones, C H W image.
 """
@@ -32,7 +33,7 @@ from p2pgan.seeds import EVERYONE, SecretStream, stream
 from p2pgan.types import COORDINATOR, SUMMANDS_MIN, Net
 
 JUDGED_IMAGES = 1000
-"""Most images of a shard that a vote rests on."""
+"""Maximum number of a shard's images that a vote uses."""
 
 TRAINING_AT_ONCE = 5_000
 """Training images converted to floats at a time: 16 MB of MNIST, 61 MB of CIFAR-10."""
@@ -47,15 +48,15 @@ def scores_record(
     round_: int = 0,
     after: Literal["average", "agree"] | None = None,
 ) -> schema.Scores:
-    """The log record of a generator's scores, under every clock.
+    """Returns the log record of a generator's scores.
 
     Args:
         scores: what was measured.
         shared: the reference of `scores.fid_all`.
-        iterations: the node's count.
+        iterations: the number of iterations that the node has trained.
         epsilon: the privacy budget spent, if there is one.
-        round_: rounds finished; a node's work leaves this and `after` to its state machine.
-        after: the last step, once it is over.
+        round_: the number of finished rounds. A node's state machine fills in this and `after`.
+        after: the kind of last step, if the scores were taken after it.
     """
     return schema.Scores(
         round=round_,
@@ -73,13 +74,13 @@ def scores_record(
 
 
 def as_logged(body: schema.Scores, plan: RunPlan) -> schema.Scores:
-    """The record, under its own kind if it is of a single network."""
+    """Returns the record to log, which is an `Evaluated` record for a single network."""
     return schema.Evaluated(**asdict(body)) if plan.model.objective else body
 
 
 @dataclass(frozen=True, kw_only=True, eq=False, repr=False)
 class Scoring:
-    """The measures of one run, on the data of its `Experiment`.
+    """Computes the metrics of one run, on the data of its `Experiment`.
 
     The scorer and the statistics of real images are computed at first use, and kept.
     """
@@ -106,13 +107,13 @@ class Scoring:
 
     @property
     def has_all_sites(self) -> bool:
-        """Whether generators are scored against the test images of all sites, which are here."""
+        """Whether this process has all sites' test images, and scores generators against them."""
         return self.plan.config.score.all_sites and self.dataset.name == SITES
 
     # FID and MS.
 
     def score(self, vector_P: Tensor, node: str, shared: Reference | None = None) -> Scores:
-        """Scores of a node's generator, also against the shared reference if one is given."""
+        """Scores a node's generator, also against the shared reference if one is given."""
         rng = stream(self._seed, node, "scores")
         own = self.reference_of(node) if self.can_score else shared
         if self.dataset.name != OWN or not (self.plan.config.score.all_sites and self.shards):
@@ -127,22 +128,22 @@ class Scoring:
     def score_images(
         self, images_KCHW: Tensor, real: Reference | None = None, shared: Reference | None = None
     ) -> Scores:
-        """Scores of images in [-1, 1] against `real` (default: `reference`); NaN if not finite."""
+        """Scores images in [-1, 1] against `real` (default: `reference`); NaN if not finite."""
         if not images_KCHW.isfinite().all():
             return Scores(fid=math.nan, ms=math.nan, samples=len(images_KCHW))
         return score(self.scorer, real or self.reference, images_KCHW, shared)
 
     @cached_property
     def real_scores(self) -> Scores:
-        """Scores of training images in place of generated ones: what a perfect generator gets."""
+        """The scores of real training images, which a perfect generator would get."""
         return score(self.scorer, self.reference, self.real_images(self._samples))
 
     def real_images(self, count: int) -> Tensor:
-        """A fixed sample of all training images, also where `images` leaves the nodes fewer."""
+        """Returns a fixed sample of all training images, including those that `images` omits."""
         return _choose(self.whole.images, count, stream(self._seed, EVERYONE, "sample"))
 
     def part_of_all(self, vector_P: Tensor, node: str, count: int) -> Tensor:
-        """A node's images in the sample of all generators together."""
+        """Returns a node's images for the combined sample of all generators."""
         return self._generated(vector_P, count, stream(self._seed, node, "together"))
 
     @cached_property
@@ -151,11 +152,11 @@ class Scoring:
         return self._reference(self.dataset.test_images)
 
     def reference_of(self, node: str) -> Reference:
-        """Statistics of a node's own test images if it has any, else of the common ones."""
+        """Returns the statistics of a node's own test images, or else of the common ones."""
         if node not in self.tests or self.has_all_sites:
             return self.reference
         if node not in self._test_references:
-            places = self.tests[node]  # a site's are adjacent, so they need no copy
+            places = self.tests[node]  # a site's images are adjacent, so a slice avoids a copy
             own = self.dataset.test_images[places[0] : places[-1] + 1]
             self._test_references[node] = self._reference(own)
         return self._test_references[node]
@@ -179,8 +180,11 @@ class Scoring:
         return len(self.tests.get(node, ())) >= optional.sums.images_min(self.scorer.features)
 
     def sums(self, node: str) -> bytes:
-        """A node's statistics. Under differential privacy they cost a test image the same ε that
-        the whole training costs a training image."""
+        """Returns the statistics of a node's test images.
+
+        With differential privacy, they cost a test image the same ε that the whole training costs a
+        training image.
+        """
         config = self.plan.config
         chosen = stream(self._seed, node, "test-images").permutation(self.tests[node])[
             : optional.sums.MOST_IMAGES
@@ -200,7 +204,7 @@ class Scoring:
 
     @cached_property
     def shared_reference(self) -> "optional.sums.SharedReference | None":
-        """The sum of all nodes' statistics, if this process has their images and they suffice."""
+        """The sum of all nodes' statistics, if this process has enough of their test images."""
         if self.dataset.name != SITES or not self.plan.config.score.shared or self.has_all_sites:
             return None
         givers = [node for node in self.plan.nodes if self.gives_sums(node)]
@@ -210,15 +214,15 @@ class Scoring:
             else None
         )
 
-    # Measures on a node's own shard.
+    # Metrics on a node's own shard.
 
     def vote(self, vector_P: Tensor, voter: str) -> float:
-        """The FID of a generator against the voter's shard; infinity if it has diverged.
+        """Returns a generator's FID against the voter's shard, or infinity if it has diverged.
 
-        The generator is another node's: one that has seen the shard would be favoured.
+        The generator must be another node's, since one trained on that shard would be favored.
         """
         rng = stream(self._seed, voter, "judgement")
-        # This draws every time, because the latents come after it.
+        # Draw even if the reference is cached, because the latents follow in the same stream.
         chosen = _choose(self.dataset.images, JUDGED_IMAGES, rng, self.shards[voter])
         if voter not in self._shard_references:
             self._shard_references[voter] = reference(self.scorer, chosen)
@@ -247,7 +251,7 @@ class Scoring:
     def recognition(
         self, generator_P: Tensor, discriminator_P: Tensor, node: str, model: Model | None = None
     ) -> list[float]:
-        """How well a discriminator tells the test images of each class from a generator's.
+        """Returns, per class, how well a discriminator separates test images from generated ones.
 
         `model` is that of the discriminator, if it differs from the run's.
         """
@@ -281,18 +285,20 @@ class Scoring:
         return spread_out(self._honest_generators, self.plan.config.score.final_nodes)
 
     def quality(self, vector_P: Tensor, node: str) -> Quality:
-        """Quality of a node's generator, on `score.final_samples` images."""
+        """Returns the quality of a node's generator, measured on `score.final_samples` images."""
         count, rng = self.plan.config.score.final_samples, stream(self._seed, node, "quality")
         return self.yardstick.quality(self._generated(vector_P, count, rng))
 
     def quality_real(self) -> Quality:
-        """Quality of a perfect generator: that of training images, with the `nearest` of test
-        images, which are no copies."""
+        """Returns the quality of training images, as a baseline for a perfect generator.
+
+        `nearest` is measured on test images, because they are not copies of training images.
+        """
         return self.yardstick.real(self.real_images(self.plan.config.score.final_samples))
 
     @cached_property
     def yardstick(self) -> Yardstick:
-        """What `quality` compares with: test images, and all training images."""
+        """The real data that `quality` compares with: test images, and all training images."""
         data, rng = self.dataset, stream(self._seed, EVERYONE, "quality")
         counts = np.bincount(data.labels, minlength=data.classes)
         return Yardstick(
@@ -321,14 +327,14 @@ class Scoring:
 
 
 def sample_noise(seed: int) -> np.random.Generator:
-    """The stream of all saved samples, the same for every node and every time."""
+    """Returns the latent stream of saved samples, which is equal for all nodes and rounds."""
     return stream(seed, EVERYONE, "saved-samples")
 
 
 def _choose(
     images_u8: np.ndarray, count: int, rng: np.random.Generator, among: np.ndarray | None = None
 ) -> Tensor:
-    """`count` images without repetition (all, if there are fewer), as floats; `among` limits them.
+    """Draws up to `count` images without replacement, as floats, from the indices `among`.
 
     They stay in the order drawn, so that any first part of them is a fair sample:
     the first half of MNIST's test images is cleaner than the second.
@@ -338,13 +344,13 @@ def _choose(
 
 
 def _float_parts(images_u8: np.ndarray) -> Iterator[Tensor]:
-    """All images as floats, some at a time."""
+    """Yields all images as floats, in chunks."""
     for start in range(0, len(images_u8), TRAINING_AT_ONCE):
         yield torch.from_numpy(to_float(images_u8[start : start + TRAINING_AT_ONCE]))
 
 
 def spread_out(items: Sequence[str], count: int) -> list[str]:
-    """At most `count` items, evenly spaced; the first, and the last unless it is one."""
+    """Returns at most `count` evenly spaced items: the first and, if `count` > 1, the last."""
     if len(items) <= count:
         return list(items)
     last = max(1, count - 1)

@@ -1,4 +1,4 @@
-"""A run of a single network: the check of its data, and its scores."""
+"""Checks the data of a single (non-GAN) network, and scores it."""
 
 import math
 from collections.abc import Mapping, Sequence
@@ -19,10 +19,10 @@ from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import Net
 
 AT_ONCE: Final = 500
-"""Examples that are scored in one pass."""
+"""The number of examples that are scored in one pass."""
 
 TRIED: Final = 7
-"""Examples on which a loss is tried."""
+"""The number of examples on which the loss is tested before training."""
 
 
 def check_examples(model: Model, data: Dataset) -> None:
@@ -42,7 +42,7 @@ def check_examples(model: Model, data: Dataset) -> None:
         refuse("labels or targets", "images without classes", "give each class a subfolder")
     if objective.classifies and data.targets is not None:
         hint = "other targets need a loss, such as `p2pgan.Learner(module, loss=nn.MSELoss())`"
-        refuse("a label for each example: a whole number from 0 on", "other targets", hint)
+        refuse("an integer label of 0 or more for each example", "other targets", hint)
     if objective.classifies and data.classes > objective.outputs[0]:
         refuse(f"at most {objective.outputs[0]} classes, one per output", f"{data.classes}")
     targets = torch.from_numpy(data.training_targets[np.arange(TRIED) % len(data.images)])
@@ -50,29 +50,31 @@ def check_examples(model: Model, data: Dataset) -> None:
     is_squeezed = outputs.shape != targets.shape and outputs.numel() == targets.numel()
     if is_squeezed and not objective.classifies:
         hint = "a loss would compare each output with all targets; reshape one of the two"
-        refuse(f"targets of {objective.outputs}, as outputs", f"{tuple(targets.shape[1:])}", hint)
+        refuse(
+            f"targets of {objective.outputs}, like the outputs", f"{tuple(targets.shape[1:])}", hint
+        )
     objective.gradient(outputs[None], targets[None])
 
 
 class LossScoring(Scoring):
-    """The mean loss takes the place of FID, and the accuracy that of MS."""
+    """Scores a single network: its mean loss is stored as `fid`, and its accuracy as `ms`."""
 
     def score(self, vector_P: Tensor, node: str, shared: Reference | None = None) -> Scores:
-        """On the node's test examples if it has any, else on the common ones."""
+        """Scores on the node's test examples if it has any, else on the common ones."""
         data = self.dataset
         own = self.tests.get(node, np.arange(len(data.test_images)))
         chosen = stream(self._seed, EVERYONE, "scores").permutation(own)[: self._samples]
         return self._tested(vector_P, data.test_images[chosen], data.held_out_targets[chosen])
 
     def vote(self, vector_P: Tensor, voter: str) -> float:
-        """The loss on the voter's shard; infinity if the network has diverged."""
+        """Returns the loss on the voter's shard, or infinity if the network has diverged."""
         chosen = stream(self._seed, voter, "judgement").permutation(self.shards[voter])
         chosen, data = chosen[:JUDGED_IMAGES], self.dataset
         loss = self._tested(vector_P, data.images[chosen], data.training_targets[chosen]).fid
         return loss if math.isfinite(loss) else math.inf
 
     def merit(self, net: Net, vector_P: Tensor, own: Mapping[Net, Tensor], node: str) -> float:
-        """One over the loss on the node's shard."""
+        """Returns the inverse of the loss on the node's shard."""
         if net == "D":
             return 1.0
         loss = self.vote(vector_P, node)
@@ -80,7 +82,7 @@ class LossScoring(Scoring):
 
     @cached_property
     def real_scores(self) -> Scores:
-        """Nothing is known of a perfect network; the number of test examples."""
+        """NaN scores with the number of test examples: a single network has no ideal score."""
         return Scores(math.nan, math.nan, min(self._samples, len(self.dataset.test_images)))
 
     @property

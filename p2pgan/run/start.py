@@ -27,19 +27,19 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
 
 SLOW_SCORERS: Final = ("inception", "resnet18", "dinov2")
-"""A daemon that scored real images with them at its start would keep its peers waiting."""
+"""Scorers so slow that a daemon skips scoring real images at its start, to not delay its peers."""
 
 
 def begin(design: RunPlan, out: Path | None, overlay: Overlay, **about: Any) -> RunDirectory:
-    """A new run directory with its configuration and overlay.
+    """Creates a run directory with its configuration and overlay.
 
     Args:
-        design: what will run.
+        design: the plan of the run.
         out: the directory; `None`: a new one under `runs/`.
         overlay: the overlay to save, with addresses where nodes are daemons.
-        about: what else `run.toml` is to say of the run, such as its clock.
+        about: more entries for the `[run]` table of `run.toml`, such as the clock.
     Raises:
-        RecordError: if there is something already, or nothing can be written.
+        RecordError: if the directory is not empty or cannot be written.
     """
     config = design.config
     name = f"{config.algorithm}-{design.data_name}-n{config.nodes}-s{config.seed}"
@@ -51,7 +51,7 @@ def begin(design: RunPlan, out: Path | None, overlay: Overlay, **about: Any) -> 
         "name": directory.path.name,
         "versions": versions(),
         "commit": commit() or "",
-        "threads": design.threads,  # blocks, and so bits, depend on it
+        "threads": design.threads,  # it determines the blocks, and so the rounding
         **about,
     }
     if design.model.fingerprint:
@@ -62,7 +62,7 @@ def begin(design: RunPlan, out: Path | None, overlay: Overlay, **about: Any) -> 
 
 
 def start_of(plan: RunPlan) -> Checkpoint | None:
-    """The networks of `start_from`, of which a run keeps a copy; `None`: it names none.
+    """Returns the `start_from` networks, which a run stores a copy of; `None` if it is unset.
 
     Raises:
         P2PGanError: if the run cannot begin with them.
@@ -70,14 +70,16 @@ def start_of(plan: RunPlan) -> Checkpoint | None:
     if plan.config.start_from is None:
         return None
     if not isinstance(plan, Experiment):
-        raise ConfigError(expected="a run that trains networks", got="a stand-in", at="--from")
+        raise ConfigError(
+            message="a run of stand-ins has no networks to load a checkpoint into", at="--from"
+        )
     return Checkpoint(vectors=plan.given_vectors, run="", node="", iterations=0)
 
 
 def run_started(
     config: RunConfig, time: Literal["virtual"] | None = None, *, is_anew: bool = False
 ) -> RunStarted:
-    """The first record of a log, or of a start that found nothing to go on from."""
+    """Returns the first record of a log, or of a restart that found nothing to resume from."""
     return RunStarted(
         config=msgspec.to_builtins(without_places(config)),
         versions=versions(),
@@ -88,14 +90,14 @@ def run_started(
 
 
 def attacks(config: RunConfig) -> FaultInjected:
-    """The record of a hostile member."""
+    """Returns the log record that marks a node as an attacker."""
     nets = " and ".join(config.attack.poisoned)
     detail = f"{config.attack.kind} of {nets}" if nets else config.attack.kind
     return FaultInjected(fault="attack", detail=detail)
 
 
 def versions() -> dict[str, str]:
-    """Versions of the software that results depend on."""
+    """Returns the versions of the software that results depend on."""
     return {
         "p2pgan": __version__,
         "python": platform.python_version(),
@@ -106,7 +108,7 @@ def versions() -> dict[str, str]:
 
 @cache
 def commit() -> str | None:
-    """Commit of the checkout that p2pgan runs from; `None` if it is installed elsewhere."""
+    """Returns the git commit that p2pgan runs from, or `None` outside a checkout."""
     checkout = Path(__file__).parents[2]
     if not (checkout / ".git").exists():
         return None
@@ -125,7 +127,7 @@ def first_record(
     node: str | None = None,
     is_anew: bool = False,
 ) -> RunStarted:
-    """`run_started` with the shards and the FID of real images, as far as privacy allows.
+    """Returns `run_started` with the shards and the FID of real images, where privacy allows.
 
     `node` is the daemon that writes the log; `None` for a simulation of all nodes.
     """
@@ -159,7 +161,7 @@ def _shard(experiment: Experiment, node: str) -> Shard:
 
 
 def _real_fid(experiment: Experiment, nodes: Sequence[str]) -> float:
-    """The FID of real images against the same test images as the generators'."""
+    """Returns the FID of real images against the same test images as the generators."""
     scored = [node for node in nodes if node in experiment.generators and node in experiment.tests]
     if not scored:
         return experiment.score_real().fid

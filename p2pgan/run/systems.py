@@ -1,6 +1,6 @@
-"""Who plays which part in a run: equal peers, one node with all data, FL-GAN or MD-GAN.
+"""The structures of a run: equal peers, one node with all data, FL-GAN or MD-GAN.
 
-What differs between these systems is a method here, so callers need not ask which one is running.
+Each difference between these systems is a method, so that callers need not check which one runs.
 """
 
 from collections.abc import Iterable, Mapping
@@ -30,7 +30,7 @@ Nodes = tuple[str, ...]
 
 
 class Quorum(NamedTuple):
-    """The vectors of which a coordinator makes one: their number, and their source in words."""
+    """The number of vectors that a coordinator combines, and a description of their source."""
 
     size: int
     source: str
@@ -38,58 +38,60 @@ class Quorum(NamedTuple):
 
 @dataclass(frozen=True)
 class System:
-    """Equal peers on an overlay, each with both networks. Subclasses say what differs."""
+    """Equal peers on an overlay, each with both networks. Subclasses override what differs."""
 
     config: RunConfig
 
     hubs: ClassVar[Nodes] = ()
-    """Members that are in the run beside the nodes with shards."""
+    """The members that have no shard: the coordinator, if there is one."""
     consensus_nets: ClassVar[tuple[Net, ...]] = NETS
-    """Networks that nodes hold between rounds, and that have a consensus distance therefore."""
+    """The networks that nodes keep between rounds, and that therefore have a consensus distance."""
     best_settings: ClassVar[Mapping[str, float]] = {"train.ema": 0.997}
-    """The running mean of a new run, which `run.defaults` sets unless a coordinator averages."""
+    """The moving average that `run.defaults` sets for new runs, unless a coordinator averages."""
 
     def overlay(self) -> Overlay:
-        """The overlay of the nodes with shards; `OverlayError` if there is none of that size."""
+        """Returns the overlay of the nodes with shards, or raises `OverlayError`."""
         return self._resolved(self.config.nodes, allow_disconnected=self.config.allow_disconnected)
 
     def with_hubs(self, overlay: Overlay) -> Overlay:
-        """The overlay of all members, given that of the nodes with shards."""
+        """Returns the overlay of all members, given that of the nodes with shards."""
         return overlay
 
     def without_hubs(self, overlay: Overlay) -> Overlay:
-        """The overlay of the nodes that began the run, given that of all members."""
+        """Returns the overlay of the initial nodes with shards, given that of all members."""
         return overlay
 
     @property
     def shards(self) -> int | None:
-        """Into how many shards the data set is cut; `None`: the overlay decides."""
+        """The number of shards of the data set; `None`: the overlay decides."""
         return self.config.nodes
 
     @property
     def partition(self) -> str:
-        """How the data set is cut."""
+        """The scheme by which the data set is split into shards."""
         return self.config.partition
 
     def separate_sites(self, sites: Mapping[str, Site]) -> Mapping[str, Site]:
-        """The sites whose images stay apart, each at a node of its own."""
+        """Returns the sites that each get their own node; none if the images are pooled."""
         return sites
 
     def round_nodes(self, nodes: int) -> int:
-        """How many of the nodes train in a round."""
+        """Returns how many of the nodes train in a round."""
         return nodes
 
     def generators(self, nodes: Nodes) -> Nodes:
-        """The members that train a generator."""
+        """Returns the members that train a generator."""
         return nodes
 
     def peers(self, nodes: Iterable[str]) -> Nodes:
-        """Those of the nodes that have a model of their own, and work for no coordinator."""
+        """Returns the nodes that have their own model, as opposed to a coordinator's workers."""
         return tuple(nodes)
 
     def owners(self, nodes: Iterable[str]) -> Nodes:
-        """The members whose models are the run's result. As daemons, they alone score, count the
-        run's iterations and resume from checkpoints."""
+        """Returns the members whose models are the run's result.
+
+        Among daemons, only they score, count the run's iterations and resume from checkpoints.
+        """
         return (*self.hubs, *self.peers(nodes))
 
     def is_owner(self, node: str) -> bool:
@@ -97,22 +99,23 @@ class System:
         return node in self.owners([node])
 
     def quorum(self, nodes: int) -> Quorum | None:
-        """What a robust rule gets to choose from; `None`: the draw decides."""
+        """Returns the vectors that a robust rule combines; `None` if gossip decides their
+        number."""
         del nodes
         return None
 
     def traffic(self, networks: tuple[int, int], kinds: Mapping[str, Tally]) -> tuple[int, int]:
-        """Messages and bytes of the training, given those of networks and of each kind."""
+        """Returns the training's messages and bytes, from the totals for networks and by kind."""
         del kinds
         return networks
 
     def can_extend(self, iterations: int) -> bool:
-        """Whether daemons that have finished after so many iterations can train on."""
+        """Returns whether daemons that finished after `iterations` can be trained further."""
         del iterations
         return True
 
     def agreed(self, data_name: str, nodes: Nodes) -> tuple[object, ...]:
-        """What the handshake compares beside the layout of vectors."""
+        """Returns the values that the handshake compares besides the layout of vectors."""
         del data_name, nodes
         return ()
 
@@ -123,12 +126,12 @@ class System:
 
     @property
     def step_gain(self) -> float:
-        """How many times further than local training a round can move a network."""
+        """The factor by which a round can amplify the change that local training makes."""
         return 1.0
 
     @property
     def steps_per_batch(self) -> int:
-        """Discriminator steps that see the same real batch."""
+        """The number of discriminator steps that see the same real batch."""
         return 1
 
     @property
@@ -138,7 +141,7 @@ class System:
 
     @property
     def collapse_hint(self) -> str:
-        """What to try when generators have collapsed or diverged."""
+        """Advice for when generators have collapsed or diverged."""
         return "a lower `train.learning_rate_g` and `train.learning_rate_d` may help"
 
     def _resolved(self, nodes: int | None, *, allow_disconnected: bool) -> Overlay:
@@ -168,15 +171,15 @@ class Star(System):
 
     def overlay(self) -> Overlay:
         if not is_family(self.config.overlay):
-            found = self._resolved(None, allow_disconnected=True)
-            if COORDINATOR in found.nodes:
-                return self.without_hubs(found)
+            listed = self._resolved(None, allow_disconnected=True)
+            if COORDINATOR in listed.nodes:
+                return self.without_hubs(listed)
         return super().overlay()
 
     def with_hubs(self, overlay: Overlay) -> Overlay:
-        """The star, with the coordinator's address and key from the overlay file."""
-        found = self._resolved(None, allow_disconnected=True)
-        about = found.graph.nodes[COORDINATOR] if COORDINATOR in found.nodes else None
+        """Returns the star, with the coordinator's address and key from the overlay file."""
+        listed = self._resolved(None, allow_disconnected=True)
+        about = listed.graph.nodes[COORDINATOR] if COORDINATOR in listed.nodes else None
         return overlay.with_hub(COORDINATOR, about)
 
     def without_hubs(self, overlay: Overlay) -> Overlay:
@@ -191,7 +194,7 @@ class Star(System):
         return iterations % (self.config.exchange_every or 1) == 0
 
     def agreed(self, data_name: str, nodes: Nodes) -> tuple[object, ...]:
-        """Nearly all settings, since the workers train one model."""
+        """Returns nearly all settings, since the workers train one shared model."""
         common = common_settings(self.config).items()
         return data_name, nodes, sorted(s for s in common if s[0] not in OWN_WITH_COORDINATOR)
 
@@ -245,7 +248,7 @@ class MdGan(Star):
         return Quorum(discriminators // batches, "discriminators that judge the same batch")
 
     def traffic(self, networks: tuple[int, int], kinds: Mapping[str, Tally]) -> tuple[int, int]:
-        """Batches and feedback count as well."""
+        """Returns the totals of all vectors, including batches and feedback."""
         del networks
         sent = vectors_of(kinds)
         return sent.messages, sent.payload_bytes
@@ -269,7 +272,7 @@ _SYSTEMS: Final[Mapping[Family, type[System]]] = {
 
 
 def system_of(config: RunConfig, chosen: Algorithm | None = None) -> System:
-    """The system of a run. That of a user's algorithm is known without its code.
+    """Returns the system of a run. A user's algorithm need not be loaded for that.
 
     Raises:
         ConfigError: for an unknown algorithm.

@@ -1,7 +1,7 @@
-"""How much is sent, by formula: the costs of MD-GAN, FL-GAN and gossip (thesis, section 5.2.4).
+"""Predicts the traffic of MD-GAN, FL-GAN and gossip by formula (thesis, section 5.2.4).
 
-Tables 5.3 and 5.4 of the thesis for the run at hand, in bytes of float32. They are written anew
-from sizes and settings, and share nothing with what sends, so that the one checks the other.
+These are tables 5.3 and 5.4 of the thesis for a given run, in bytes. The formulas use only sizes
+and settings, and share no code with the senders, so that each checks the other.
 
 Letters: n discriminators (or nodes), b images of a batch, d values of an image, θ and λ the values
 of discriminator and generator, I iterations, R rounds.
@@ -25,10 +25,10 @@ from p2pgan.types import COORDINATOR
 from p2pgan.user_code import is_own
 
 BYTES_PER_VALUE = 4
-"""float32."""
+"""The size of a float32."""
 
 WITH_MOMENTS = 3
-"""A network that takes Adam's two moments along is so many times as large."""
+"""The factor by which Adam's two moments enlarge a network that is sent."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -36,11 +36,11 @@ class RunExtent:
     """How far a run has come."""
 
     iterations: int
-    """I: of the coordinator, or most of a node."""
+    """The coordinator's iterations, or the most of any node (I)."""
     rounds: Mapping[str, int]
-    """R of each node."""
+    """The rounds of each node (R)."""
     is_networked: bool
-    """Whether its nodes are daemons: they ask more workers than they need, and push."""
+    """Whether the nodes are daemons, which over-select workers and gossip by pushes."""
 
     @property
     def most_rounds(self) -> int:
@@ -49,37 +49,40 @@ class RunExtent:
 
 
 class Communication(msgspec.Struct, frozen=True, kw_only=True):
-    """Table 5.4 for a run without faults: the bytes and the number of each communication. `None`:
-    the algorithm has none. C: coordinator, W: one worker."""
+    """Table 5.4 for a run without faults: the size and the number of each kind of transfer.
+
+    `None` means that the algorithm has no such transfer. C is the coordinator, and W one worker.
+    """
 
     coordinator_sends: int | None = None
-    """C → W, at C."""
+    """Bytes that C sends to all workers in one transfer."""
     worker_receives: int | None = None
-    """C → W, at W."""
+    """Bytes that W receives from C."""
     worker_sends: int | None = None
-    """W → C, at W."""
+    """Bytes that W sends to C."""
     coordinator_receives: int | None = None
-    """W → C, at C."""
+    """Bytes that C receives from all workers."""
     with_coordinator: int = 0
-    """Number of C ↔ W."""
+    """The number of transfers between C and W."""
     between_workers: int | None = None
-    """W → W, at W: the most, where discriminators differ or networks travel apart."""
+    """Bytes that W sends to another worker; the maximum, if the messages differ in size."""
     among_workers: int = 0
-    """Number of W ↔ W: one a round; MD-GAN leaves out the last, since no training follows."""
+    """The number of transfers between workers: one per round. MD-GAN skips the last, since no
+    training follows."""
 
     def to_dict(self) -> dict[str, Any]:
-        """Plain values, for JSON."""
+        """Returns the fields as plain values, for JSON."""
         fields: dict[str, Any] = msgspec.to_builtins(self)
         return fields
 
 
 def predict(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
-    """What a run has sent during the training, by kind of message.
+    """Predicts the traffic of a run's training so far, by kind of message.
 
-    Lost workers, and what is sent again or in vain, are not in the formulas.
+    The formulas do not cover lost workers, or messages that are repeated or wasted.
 
     Args:
-        config: resolved, as in `run.toml`; nothing is predicted without formulas (`_formulas`).
+        config: resolved, as in `run.toml`. The result is empty if `_formulas` has none for it.
         made: how far the run has come.
     Raises:
         ConfigError: for an unknown algorithm or model.
@@ -90,7 +93,7 @@ def predict(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
 
 
 def communication(config: RunConfig) -> Communication:
-    """The bytes of each communication of a configured run, and their numbers.
+    """Returns the size and the number of each kind of transfer in a configured run.
 
     Args:
         config: resolved, as in `run.toml`; empty without formulas.
@@ -101,14 +104,14 @@ def communication(config: RunConfig) -> Communication:
 
 
 class _Formulas(NamedTuple):
-    """A family's formulas: of each communication, and of each kind of message sent."""
+    """The formulas of an algorithm family: for one transfer, and for the totals by message kind."""
 
     each: Callable[[RunConfig, int], Communication] = lambda config, rounds: Communication()
     sent: tuple[Callable[[RunConfig, RunExtent], dict[str, Prediction]], ...] = ()
 
 
 def _formulas(config: RunConfig) -> _Formulas:
-    """There are none for other draws, for changes, or for networks whose sizes are not known."""
+    """Returns a run's formulas; none for custom draws, sent changes or unknown network sizes."""
     if is_own(config.algorithm):
         return _Formulas()
     chosen, name = algorithm(config.algorithm), config.model
@@ -161,9 +164,12 @@ def _each_feedback(config: RunConfig, rounds: int) -> Communication:
 
 
 def _split(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
-    """MD-GAN, per iteration and discriminator `2bd` values one way and `bd` the other, per round
-    and discriminator `|θ|`, but for the last one. Where feedback is applied as it comes, an
-    iteration is as much of it."""
+    """Predicts MD-GAN's traffic.
+
+    Per iteration, each discriminator receives `2bd` values and returns `bd`. Per round but the
+    last, each discriminator moves `|θ|` values. An asynchronous iteration counts as n feedback
+    messages too.
+    """
     count = config.md.discriminators or _nodes(config)
     answers = made.iterations * count
     sizes = {"batches": _batches_bytes(config), "feedback": _feedback_bytes(config)}
@@ -181,7 +187,7 @@ def _split(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
 
 
 def _federated(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
-    """FL-GAN, per round and worker that takes part `|θ| + |λ|` each way."""
+    """Predicts FL-GAN's traffic: `|θ| + |λ|` each way, per round and selected worker."""
     chosen, size = _chosen(config), _exchanged_bytes(config, ("G", "D"))
     asked = min(_nodes(config), math.ceil(round(config.fl.over_selection * chosen, 6)))
     messages = made.most_rounds * (asked if made.is_networked else chosen)
@@ -192,7 +198,7 @@ def _federated(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
 
 
 def _masked(rounds: int, asked: int, chosen: int, size: int) -> dict[str, Prediction]:
-    """Masked updates of the K chosen workers, and the messages of secure aggregation.
+    """Predicts the masked updates of K chosen workers, and the messages of secure aggregation.
 
     Every asked worker sends 80 bytes of keys. A chosen one sends 48 bytes of sealed shares for each
     other one, and reveals K shares of 16 bytes. It receives the keys, its shares and the list of
@@ -212,7 +218,7 @@ def _masked(rounds: int, asked: int, chosen: int, size: int) -> dict[str, Predic
 
 
 def _gossip(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
-    """Gossip, per round and node each group of networks to as many as a draw allows."""
+    """Predicts an upper bound for gossip: each round, each node sends to all possible partners."""
     rule = algorithm(config.algorithm)
     pushes = made.is_networked or config.exchange.draw == "push" or config.exchange.probability < 1
     pushes = pushes or (rule.traits.carries_weights and config.exchange.draw == "auto")
@@ -223,7 +229,10 @@ def _gossip(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
 
 
 def _pairs(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
-    """A node asks for one pair a round and answers one; in lockstep it has one of the two roles."""
+    """Predicts pairwise exchanges: per round, a node asks once and answers once.
+
+    In lockstep, it does only one of the two.
+    """
     rounds, size = sum(made.rounds.values()), _exchanged_bytes(config, ("G", "D"))
     each = rounds if made.is_networked else rounds // 2
     most = Prediction(messages=each, payload_bytes=each * size, is_most=True)
@@ -245,16 +254,17 @@ def _askings(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
 
 
 def _asked_bytes(config: RunConfig) -> dict[str, int]:
-    """In an iteration a node sends `bd` values to each neighbor that it asks, and answers as many
-    with `b (d + 1)`."""
+    """Returns a node's bytes per iteration of `gossip-feedback`, by kind.
+
+    It sends `bd` values to each neighbor that it asks, and as many answers of `b (d + 1)` values.
+    """
     batch, values = config.batch_size or 0, math.prod(model_of(config).image_shape)
     each = BYTES_PER_VALUE * config.judges.asked * batch
     return {"batches": each * values, "feedback": each * (values + 1)}
 
 
 def _images(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
-    """Generated images, per round and node those of one generator, but none while nodes train
-    alone."""
+    """Predicts `gossip-samples`: one set of images per round and node, after the solo phase."""
     sending = sum(max(0, rounds - _silent(config)) for rounds in made.rounds.values())
     pushes = made.is_networked or config.exchange.draw == "push" or config.exchange.probability < 1
     messages = sending * (config.exchange.fanout if pushes else 1)
@@ -278,25 +288,30 @@ _FORMULAS: Final[Mapping[Family, _Formulas]] = {
 
 
 def _silent(config: RunConfig) -> int:
-    """Rounds after which nothing is sent: the last one alone has images to send."""
+    """Returns the number of initial rounds that send nothing: all solo rounds but the last."""
     alone = math.ceil(config.replay.alone * config.iterations / (config.exchange_every or 1))
     return max(0, alone - 1)
 
 
 def _images_bytes(config: RunConfig) -> int:
-    """A byte for every value and every label, in whole float32 numbers, and 8 for the origin."""
+    """Returns the size of a set of images: 8 bytes of origin, and a byte per value and label.
+
+    The labels are padded to whole words.
+    """
     count, values = config.replay.images, math.prod(model_of(config).image_shape)
     return 8 + BYTES_PER_VALUE * math.ceil(count / BYTES_PER_VALUE) + count * values
 
 
 def _periods(made: RunExtent, every: int) -> int:
-    """How often all nodes together have done what is due every so many rounds."""
+    """Returns how often, over all nodes, an action was due that recurs every `every` rounds."""
     return sum(rounds // every for rounds in made.rounds.values())
 
 
 def _batches_bytes(config: RunConfig) -> int:
-    """`2bd`: two batches of images, each with its label if there are any. As bytes, a batch's
-    images are a scale and whole words of four values."""
+    """Returns the size of two batches (`2bd`), with labels in a conditional run.
+
+    With `md.images=bytes`, a batch's images are a scale and whole words of four values.
+    """
     batch = config.batch_size or 0
     words = batch * math.prod(model_of(config).image_shape)
     if config.md.images == "bytes":
@@ -305,8 +320,10 @@ def _batches_bytes(config: RunConfig) -> int:
 
 
 def _feedback_bytes(config: RunConfig) -> int:
-    """`bd`, or of the share that is sent the values and their positions. Labels get none.
-    Discriminators that judge together send `b` logits as well."""
+    """Returns the size of one feedback: `bd` values, or the kept values and their positions.
+
+    Discriminators that judge together send `b` logits as well.
+    """
     values = (config.batch_size or 0) * math.prod(model_of(config).image_shape)
     if config.md.share < 1:
         share = Fraction(config.md.share).limit_denominator(10**6)  # 0.07 is 7/100
@@ -317,7 +334,7 @@ def _feedback_bytes(config: RunConfig) -> int:
 
 
 def _moved_bytes(config: RunConfig) -> list[int]:
-    """`|θ|` of each discriminator, with its moments if they travel."""
+    """Returns the size `|θ|` of each discriminator, with its moments if they are sent."""
     names = config.md.models or (config.model or "",)
     sizes = [for_classes(model(name), config).discriminator.size for name in names]
     times = WITH_MOMENTS if config.md.moments == "travel" else 1
@@ -326,7 +343,7 @@ def _moved_bytes(config: RunConfig) -> list[int]:
 
 
 def _exchanged_bytes(config: RunConfig, group: tuple[str, ...]) -> int:
-    """Size of these networks with travelling moments; with β₁ = 0 the first is not sent."""
+    """Returns the size of these networks with any moments; with β₁ = 0 the first is not sent."""
     rule = algorithm(config.algorithm)
     total = 0
     for net, network in model_of(config).networks.items():
@@ -341,7 +358,7 @@ def _exchanged_bytes(config: RunConfig, group: tuple[str, ...]) -> int:
 
 
 def _second_moments_bytes(config: RunConfig, network: Network) -> int:
-    """As many as there are values; or of every matrix the means of rows and columns."""
+    """Returns the size of Adam's second moments: all values, or row and column means."""
     if not config.codec.factored:
         return _written_bytes(config, network.size)
     total = 0
@@ -354,14 +371,14 @@ def _second_moments_bytes(config: RunConfig, network: Network) -> int:
 
 
 def _written_bytes(config: RunConfig, values: int) -> int:
-    """Size of values in the codec's format, in whole words; 128 of `int8` share a scale."""
+    """Returns the encoded size of values, in whole words. Each 128 `int8` values share a scale."""
     each = {"float32": 4, "bfloat16": 2, "int8": 1}[config.codec.format]
     shared = math.ceil(values / 128) if config.codec.format == "int8" else 0
     return 4 * (shared + math.ceil(each * values / 4))
 
 
 def _chosen(config: RunConfig) -> int:
-    """Workers whose networks make a round."""
+    """Returns the number of workers whose networks are averaged in a round."""
     return max(1, round(config.fl.fraction * _nodes(config)))
 
 

@@ -1,6 +1,7 @@
-"""What a worker sends where it sends changes: with a sparse codec, asynchronously, or for fairness.
+"""Encodes the updates of workers that send changes: sparse, asynchronous or fair (q-FFL) runs.
 
-An update is the change of each network, then the worker's loss. Daemons and lockstep share it.
+An update holds the change of each network, then the worker's loss. Daemons and lockstep use the
+same format.
 
 Shape letters: P values of a network, T the trained ones among them.
 """
@@ -28,7 +29,7 @@ class Update(NamedTuple):
 
     changes: Vectors
     loss: float
-    """Of the coordinator's model on the worker's shard; 0 without `fl.fairness`."""
+    """The loss of the coordinator's model on the worker's shard; 0 without `fl.fairness`."""
 
 
 class UpdateWriter:
@@ -39,10 +40,10 @@ class UpdateWriter:
     def __init__(self, plan: RunPlan) -> None:
         self._plan = plan
         self._left: dict[Net, Tensor] = {}
-        """What the last update has left out, `(T,)` each."""
+        """The compression error of the last update, `(T,)` for each network."""
 
     def __call__(self, own: Vectors, base: Vectors, loss: float = 0.0) -> bytes:
-        """The update that leads from the coordinator's model `base` to `own`."""
+        """Encodes the change from the coordinator's model `base` to the worker's `own`."""
         plan, parts = self._plan, []
         for net in NETS:
             trained = plan.model.networks[net].parameters
@@ -57,7 +58,7 @@ class UpdateWriter:
 
 
 def read_update(plan: RunPlan, data: bytes) -> Update:
-    """Raises `ValueError` for malformed bytes."""
+    """Decodes an update, or raises `ValueError` if it is malformed."""
     *parts, loss = parted(data, len(NETS) + 1)
     if len(loss) != LOSS.size:
         raise ValueError("no loss")
@@ -72,13 +73,13 @@ def _decoded(plan: RunPlan, net: Net, data: bytes) -> Tensor:
 
 
 def most_update_bytes(plan: RunPlan) -> int:
-    """No update is longer."""
+    """Returns the maximum size of an encoded update."""
     sizes = [plan.sparse[net].most_bytes if plan.sparse else plan.codecs[net].bytes for net in NETS]
     return sum(WORD_BYTES + size for size in (*sizes, LOSS.size))
 
 
 def parameter_servers(plan: RunPlan, models: Vectors) -> dict[Net, ParameterServer]:
-    """The servers of an asynchronous run, which change `models` in place."""
+    """Returns the parameter servers of an asynchronous run, which change `models` in place."""
     fl, networks = plan.config.fl, plan.model.networks
     rule = plan.algorithm.staleness if fl.staleness == "auto" else fl.staleness
     return {
@@ -96,7 +97,7 @@ def applied(plan: RunPlan, updates: Sequence[Update], net: Net, model_P: Tensor)
 def push(
     servers: Mapping[Net, ParameterServer], worker: str, update: Update, version: int
 ) -> float:
-    """Applies an asynchronous update to both networks, and returns the factor that it got."""
+    """Applies an asynchronous update to both networks, and returns its staleness factor."""
     factors = [
         server.push(worker, update.changes[net].to(server.model_P), version)
         for net, server in servers.items()

@@ -27,16 +27,16 @@ from p2pgan.run.systems import system_of
 from p2pgan.types import NETS, Net
 
 JUDGED_IMAGES_MIN = 2
-"""FID needs a covariance."""
+"""Minimum number of images for a vote, since FID needs a covariance."""
 
 MASKED_MIN = 3
-"""Fewest workers in a masked sum."""
+"""Minimum number of workers in a masked sum."""
 
 TRIED_ROUNDS = 8
-"""Rounds for which a user's draw is tried before the run."""
+"""The number of rounds for which a user's draw is tested before the run."""
 
 POSITIONS_MAX = 2**24
-"""Whole numbers below it are exact in float32."""
+"""Maximum number of positions in sparse feedback: float32 holds integers exactly up to it."""
 
 
 def check_settings(
@@ -46,7 +46,7 @@ def check_settings(
     overlay: Overlay,
     shards: Sequence[np.ndarray],
 ) -> None:
-    """Refuses settings that do not go together, once model, overlay and shards are known."""
+    """Rejects settings that do not fit the model, the overlay or the shards."""
     if chosen.reads("final"):
         check_judges(config, overlay, shards)
     if chosen.reads("md.discriminators"):
@@ -68,10 +68,10 @@ def check_buffer(config: RunConfig, chosen: Algorithm) -> None:
     updates = (config.nodes or 1) * -(-config.iterations // (config.exchange_every or 1))
     if chosen.staleness and 0 < updates < config.fl.buffer:
         raise ConfigError(
-            expected=f"at most the {updates} updates of the whole run",
+            expected=f"at most {updates}, the number of updates in the whole run",
             got=f"`{config.fl.buffer}`",
             at="fl.buffer",
-            hint="the coordinator steps only when it has so many",
+            hint="the coordinator makes a step only when the buffer is full",
         )
 
 
@@ -105,7 +105,7 @@ def check_fits(pair: Model, dataset: Dataset, config: RunConfig, batch_size: int
             expected="a built-in model, and a loss without a gradient penalty",
             got=f"`{pair.name}` with `{config.train.loss}`",
             at="train.projection",
-            hint="without it the discriminator classifies (ACGAN)",
+            hint="set `train.projection=false` to use a classifying discriminator (ACGAN)",
         )
     batch_min = max(network.batch_min for network in pair.networks.values())
     if batch_size < batch_min:
@@ -117,7 +117,7 @@ def check_fits(pair: Model, dataset: Dataset, config: RunConfig, batch_size: int
 
 
 def check_scorer(scorer: Scorer, dataset: Dataset) -> None:
-    """Refuses a scorer of other images now, and not after the first rounds."""
+    """Rejects a scorer for another image shape, before any training time is spent."""
     if scorer.image_shape not in (None, dataset.image_shape):
         raise ConfigError(
             expected=f"a scorer of images of {dataset.image_shape}",
@@ -132,7 +132,7 @@ def check_enough(config: RunConfig, dataset: Dataset, batch_size: int) -> None:
     most = len(dataset.images) // batch_size
     if most == 0:
         raise DataError(
-            expected=f"at most {len(dataset.images)}, the images of `{dataset.name}`",
+            expected=f"at most {len(dataset.images)}, the number of images in `{dataset.name}`",
             got=f"`{batch_size}`",
             at="--batch-size",
         )
@@ -142,7 +142,7 @@ def check_enough(config: RunConfig, dataset: Dataset, batch_size: int) -> None:
             f"{batch_size}",
             got=f"`{config.nodes}`",
             at="--nodes",
-            hint="take fewer nodes or a smaller `--batch-size`",
+            hint="use fewer nodes or a smaller `--batch-size`",
         )
 
 
@@ -151,10 +151,10 @@ def check_judges(config: RunConfig, overlay: Overlay, shards: Sequence[np.ndarra
     sizes = [len(shard) for shard in shards]
     if config.final == "agree" and len(sizes) > 1 and min(sizes) < JUDGED_IMAGES_MIN:
         raise DataError(
-            expected=f"at least {JUDGED_IMAGES_MIN} images in every shard, to judge on",
+            expected=f"at least {JUDGED_IMAGES_MIN} images in every shard, to vote with",
             got=f"`{min(sizes)}`",
             at=f"node {overlay.nodes[sizes.index(min(sizes))]}, with `final=agree`",
-            hint="take fewer nodes, a more even `--partition` or another `--final`",
+            hint="use fewer nodes, a more even `--partition` or another `--final`",
         )
 
 
@@ -164,10 +164,10 @@ def check_secure(config: RunConfig, chosen: Algorithm, workers: int) -> None:
     made_of = system_of(config, chosen).round_nodes(workers)
     if config.fl.secure and made_of < MASKED_MIN:
         raise ConfigError(
-            expected=f"at least {MASKED_MIN} workers in a round: of two, each knows the other's",
-            got=f"`{made_of}`",
+            message=f"secure aggregation needs at least {MASKED_MIN} workers in a round to hide "
+            f"their updates, but this run has {made_of}",
             at="fl.secure",
-            hint="take more `--nodes`, or a larger `fl.fraction`",
+            hint="use more `--nodes`, or a larger `fl.fraction`",
         )
 
 
@@ -180,7 +180,7 @@ def check_parties(config: RunConfig, pair: Model, workers: int, batch_size: int)
             expected=f"at most {workers} discriminators, one per worker",
             got=f"`{discriminators}`",
             at="md.discriminators",
-            hint="take fewer, or more `--nodes`",
+            hint="use fewer discriminators, or more `--nodes`",
         )
     batches = optional.md_rules.batch_count(config.md.batches, discriminators, config.md.logarithm)
     if batches > discriminators:
@@ -188,7 +188,7 @@ def check_parties(config: RunConfig, pair: Model, workers: int, batch_size: int)
             expected=f"at most {discriminators} batches, one per discriminator",
             got=f"`{batches}`",
             at="md.batches",
-            hint="`log` takes the logarithm of their number",
+            hint="`md.batches=log` chooses a number that fits",
         )
     for other in _other_models(config):
         if (other.image_shape, other.classes) != (pair.image_shape, pair.classes):
@@ -201,10 +201,10 @@ def check_parties(config: RunConfig, pair: Model, workers: int, batch_size: int)
     values = batch_size * math.prod(pair.image_shape)
     if config.md.share < 1 and values > POSITIONS_MAX:
         raise ConfigError(
-            expected=f"batches of at most {POSITIONS_MAX} values: positions are sent as float32",
+            expected=f"batches of at most {POSITIONS_MAX} values (positions are sent as float32)",
             got=f"`{values}`",
             at="md.share",
-            hint="take a smaller `--batch-size`, or `md.share=1`",
+            hint="use a smaller `--batch-size`, or `md.share=1`",
         )
     lose_every = config.coordinator.lose_every
     if lose_every and lose_every * workers < config.iterations:
@@ -212,12 +212,12 @@ def check_parties(config: RunConfig, pair: Model, workers: int, batch_size: int)
             expected=f"at least {-(-config.iterations // workers)}, so that a worker is left",
             got=f"`{lose_every}`",
             at="coordinator.lose_every",
-            hint="make fewer `--iterations`, or take more `--nodes`",
+            hint="use fewer `--iterations`, or more `--nodes`",
         )
 
 
 def _other_models(config: RunConfig) -> list[Model]:
-    """The models of `md.models`, which takes built-in names only."""
+    """Returns the models of `md.models`, which accepts only built-in names."""
     for name in config.md.models:
         if name not in MODELS:
             raise unknown_name(ConfigError, "a model", name, MODELS, "md.models")
@@ -255,12 +255,12 @@ def check_rules(config: RunConfig, chosen: Algorithm, nodes: int) -> None:
                 message=f"`{text}` needs at least {rows_min(rule)} {quorum.source} to outvote an "
                 f"attacker, and this run has {quorum.size}",
                 at=key,
-                hint="take more `--nodes`" + ", or `md.batches=1`" * chosen.is_split,
+                hint="use more `--nodes`" + ", or `md.batches=1`" * chosen.is_split,
             )
 
 
 def _robust_rules(config: RunConfig) -> dict[str, str]:
-    """Rules other than the mean, by their keys."""
+    """Returns the mixing rules other than `mean`, by key."""
     texts = dict(config.robust.rule(net) for net in NETS)
     return {key: text for key, text in texts.items() if rule_text(text, key).name != "mean"}
 
@@ -274,20 +274,22 @@ def check_members(config: RunConfig, chosen: Algorithm, nodes: Sequence[str]) ->
     count = len(attack.members) or attack.nodes
     if count >= len(nodes):
         key = "attack.members" if attack.members else "attack.nodes"
-        _refuse(key, str(count), f"fewer than {len(nodes)}, so that a node is honest", "")
+        _refuse(
+            key, str(count), f"fewer than {len(nodes)}, so that at least one node is honest", ""
+        )
     if strangers := ", ".join(sorted(set(attack.members) - set(nodes))):
-        _refuse("attack.members", strangers, "ids of nodes", "")
+        _refuse("attack.members", strangers, "ids of the run's nodes", "")
 
 
 def check_arrivals(config: RunConfig, chosen: Algorithm, overlay: Overlay) -> None:
-    """Refuses robust rules that need more arrivals than a node gets in a round."""
+    """Rejects robust rules that need more vectors than a node receives in a round."""
     check(config, None, chosen)
     if not chosen.reads("exchange.fanout"):
         return
     exchange, degree = config.exchange, max(map(len, overlay.neighbor_indices()))
     hint = (
-        "set `exchange.draw=push` and `exchange.fanout={}`, where nodes have as many neighbors, or "
-        "take `clipped-gossip`, which needs one arrival"
+        "set `exchange.draw=push` and `exchange.fanout={}` on an overlay with that many "
+        "neighbors, or use `clipped-gossip`, which needs only one vector"
     )
     for net in NETS:
         _check_arrivals(
@@ -301,11 +303,11 @@ def check_own_draw(plan: RunPlan) -> None:
     for nets in plan.algorithm.own_drawn:
         most = max(len(heard) for i in rounds for heard in plan.own_exchange.arrivals(i, nets))
         for net in nets if most else ():
-            _check_arrivals(plan.config, net, most, "draw {} neighbors, or take `clipped-gossip`")
+            _check_arrivals(plan.config, net, most, "draw {} neighbors, or use `clipped-gossip`")
 
 
 def _check_arrivals(config: RunConfig, net: Net, arrivals: int, hint: str) -> None:
-    """`{}` in the hint is the number that the network's rule needs."""
+    """Checks one network's rule. `{}` in the hint becomes the number of vectors that it needs."""
     key, text = config.robust.rule(net)
     rule = (
         None
@@ -315,8 +317,8 @@ def _check_arrivals(config: RunConfig, net: Net, arrivals: int, hint: str) -> No
     needed = 0 if rule is None else rows_min(rule) - 1
     if arrivals < needed:
         raise ConfigError(
-            expected=f"at least {needed} arrivals in a round: of fewer it can tell no lie",
-            got=f"about `{arrivals}`",
+            message=f"this rule needs at least {needed} received vectors in a round to outvote an "
+            f"attacker, but a node receives about {arrivals}",
             at=f"{key}, with `{text}`",
             hint=hint.format(needed),
         )
@@ -335,22 +337,20 @@ def check_privacy(config: RunConfig, pair: Model) -> None:
     for own in (pair, *_other_models(config)):
         if own.discriminator.couples_samples:
             raise ConfigError(
-                expected="a discriminator that looks at each image alone, since gradients are "
-                "clipped image by image",
-                got=f"`{own.name}`, with batch norm or mini-batch discrimination",
+                message="differential privacy clips each image's gradient, but the discriminator "
+                f"of `{own.name}` mixes images by batch norm or mini-batch discrimination",
                 at=f"{own.place}, with `privacy`",
-                hint="`mlp-mnist`, `cnn-mnist-ch4` and the small ones have none",
+                hint="use `mlp-mnist`, `cnn-mnist-ch4` or a `-small` model",
             )
         if own.discriminator.is_random:
             raise ConfigError(
-                expected="a discriminator that draws no random numbers, since gradients are "
-                "clipped image by image",
-                got=f"`{own.name}`, with dropout or noise",
+                message="differential privacy needs a deterministic discriminator to clip each "
+                f"image's gradient, but that of `{own.name}` has dropout or noise",
                 at=f"{own.place}, with `privacy`",
             )
     if loss(config.train.loss).penalty is not None:
         raise ConfigError(
-            expected="a loss without a gradient penalty, which is not clipped",
+            expected="a loss without a gradient penalty (DP-SGD cannot clip the penalty)",
             got=f"`{config.train.loss}`",
             at="train.loss, with `privacy`",
         )

@@ -297,7 +297,7 @@ def test_merge_joins_tables_and_later_wins() -> None:
 
 
 def test_a_missing_file(tmp_path: Path) -> None:
-    with pytest.raises(ConfigError, match=r"readable TOML file, got No such file .*none\.toml"):
+    with pytest.raises(ConfigError, match=r"No such file .*none\.toml"):
         read_tables(tmp_path / "none.toml")
 
 

@@ -46,7 +46,7 @@ def test_every_source_takes_the_same(value_from, key, text, value):
         ("log.part_bytes", "1.000.000", "thousands"),
         ("train.beta1", "0,5", "decimal point"),
         ("virtual.latency_s", '"lognormal:1,000"', "thousands"),
-        ("daemon.readers", "[true]", "a list of texts"),
+        ("daemon.readers", "[true]", "a list of"),
     ],
 )
 def test_every_source_refuses_the_same(value_from, key, text, cause):

@@ -31,7 +31,7 @@ def test_the_same_call_goes_on_after_an_interrupt(tmp_path, monkeypatch, capsys)
         Bar, "move", lambda *_: next(moves) == 2 and signal.raise_signal(signal.SIGINT)
     )
     monkeypatch.setattr(pictures, "draw", lambda *_: [])
-    with pytest.warns(UserWarning, match="goes on"):
+    with pytest.warns(UserWarning, match="out="):
         assert compared().interrupted
     found = compared()
     assert "1 run to train; 1 run already there" in capsys.readouterr().err

@@ -44,14 +44,14 @@ def test_ranges_and_layouts_give_the_same_images_and_name(data):
 @pytest.mark.parametrize(
     ("data", "said"),
     [
-        (X / 255 * 16, "near white"),
-        ((X - X.mean()) / X.std(), "without normalising"),
+        (X / 255 * 16, "0 … 255"),
+        ((X - X.mean()) / X.std(), "without normalizing"),
         (X * np.nan, "nan"),
         (X.reshape(12, -1), "got 12 x 90"),
         (pixels(12, (3, 8, 3)), "but not both"),
         (X[0], "several images"),
         (list(T), "torch.stack"),
-        ([X, Y], "in a tuple"),
+        ([X, Y], "images, labels"),
         ((X, X), "one for each image"),
         ((X, Y[1:]), "one for each image"),
         ((X, Y - 1), "from 0"),

@@ -46,9 +46,9 @@ def test_unfit_nodes_are_left_out_and_named(tmp_path, capsys):
     run = p2pgan.open(save_run(tmp_path / "run", config, networks))
     assert torch.equal(run.sample(4, everybody=True), run.sample(4, node=0))
     assert capsys.readouterr().err.splitlines() == [
-        "without saved networks, and left out: 3",
-        "hostile, and left out: 1",
-        "diverged, and left out: 2",
+        "left out (without saved networks): 3",
+        "left out (hostile): 1",
+        "left out (diverged): 2",
     ]
 
 

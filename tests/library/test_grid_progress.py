@@ -66,7 +66,7 @@ def test_what_is_interrupted_or_replaced_is_told(progress: GridProgress, text: i
     progress.on_interrupt()
     play(progress, RUNS[0], summary(interrupted=True))
     assert text.getvalue().splitlines()[1:] == [
-        "centralised-n1-s0 is not finished: from the start",
+        "centralised-n1-s0 is not finished and restarts from the beginning",
         "Stopping after this round; Ctrl-C again stops at once.",
         f"[1/2] centralised-n1-s0: interrupted; {GOES_ON}",
     ]

@@ -102,7 +102,7 @@ def test_a_newcomers_copy_of_the_runs_code_is_no_other_setting():
     node_plan._warn_of_own_settings({"model": "own-mine-0123abcd"}, said.append)
     assert said == []
     node_plan._check_same_code({"model": "own-mine-0123abcd"}, theirs)
-    with pytest.raises(ConfigError, match="other code"):
+    with pytest.raises(ConfigError, match=r"own-theirs-ffffffff.*at --join, model"):
         node_plan._check_same_code({"model": "own-theirs-ffffffff"}, theirs)
 
 
@@ -110,5 +110,11 @@ def test_a_newcomer_is_told_how_to_name_its_own_folder(monkeypatch):
     config = RunConfig(dataset="folder:/their/scans", model="mlp-digits")
     charter = msgspec.structs.replace(joining.ask(), config=to_toml(config))
     monkeypatch.setattr(joining, "ask", lambda *_, **__: charter)
-    with pytest.raises(MissingDataError, match="name yours with `--dataset folder:PATH`"):
+    with pytest.raises(MissingDataError, match="`--dataset folder:PATH`"):
         planned()
+
+
+def test_a_missing_id_is_reported_before_any_image_is_read():
+    with pytest.raises(ConfigError) as caught:
+        plan_node(Sources({}), OPTIONS._replace(data="no-such-folder"), None, say)
+    assert caught.value.at == "--id"

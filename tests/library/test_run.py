@@ -49,7 +49,7 @@ def test_an_export_is_compared_with_the_images_in_memory(run, tmp_path):
         ["dog", "cat"],
         True,
     )
-    with pytest.raises(p2pgan.ConfigError, match="not there yet"):
+    with pytest.raises(p2pgan.ConfigError, match="--force"):
         run.export(path)
 
 

@@ -97,7 +97,7 @@ def test_an_interrupt_returns_what_there_is(clock, monkeypatch):
 def test_a_file_of_settings_loads_no_code(tmp_path):
     (tmp_path / "nets.py").write_text("raise SystemExit('was run')")
     (tmp_path / "a.toml").write_text(f"model = '{tmp_path}/nets.py:pair'")
-    with pytest.raises(p2pgan.ConfigError, match="never loaded"):
+    with pytest.raises(p2pgan.ConfigError, match="never loads"):
         p2pgan.simulate(config=tmp_path / "a.toml")
 
 

@@ -9,7 +9,7 @@ QUICK = {"nodes": 2, "iterations": 20, "progress": False}
 
 
 @pytest.mark.slow
-@pytest.mark.filterwarnings("ignore:a run in virtual time is played again")
+@pytest.mark.filterwarnings("ignore:a run in virtual time")
 @pytest.mark.parametrize(("clock", "runs"), [("lockstep", 1), ("virtual", 2)])
 def test_a_resumed_run_is_sent_too(clock, runs, tmp_path, capsys):
     run = p2pgan.simulate(**QUICK, clock=clock, out=tmp_path / "run")

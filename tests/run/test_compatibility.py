@@ -84,6 +84,12 @@ def test_a_row_holds_for_its_algorithms_alone():
     assert caught.value.args == ("`none`", "`agree`", "--final, with `gossip-ind`", "not agree")
 
 
+def test_a_written_refusal_names_the_setting_the_reason_and_the_allowed_value():
+    rows = [Refusal({"average"}, "final", "`{default}` because of REASON")]
+    with pytest.raises(ConfigError, match=r"`final=agree`.*REASON.*`none` - at --final"):
+        refuse(rows, CONFIG, algorithm("gossip"))
+
+
 def test_a_derived_refusal_names_both_settings_and_the_reason():
     config = configured({"algorithm": "fl-gan", "fl.secure": True, "robust.generator": "median"})
     with pytest.raises(ConfigError) as caught:

@@ -134,7 +134,7 @@ def test_a_shard_smaller_than_a_batch_is_told_of(sites: Path) -> None:
         config(data=str(sites / "c"), nodes=3, batch_size=64), NOWHERE, told.append
     )
     assert sum("fewer than a batch of 64" in line for line in told) == 1
-    assert sum("learned by heart" in line for line in told) == 1
+    assert sum("fewer than 200" in line for line in told) == 1
     (batch,) = experiment.batches(["0"])([0], 1)
     assert batch.images.shape[1] == 64
     assert len(batch.images[0].unique(dim=0)) == len(experiment.shards["0"])

@@ -68,7 +68,7 @@ def test_a_newcomer_sends_and_is_sent_to():
         ("overlay=matchings algorithm=push-sum", "`gossip` or `gossip-ind`"),
         ("overlay=matchings algorithm=gossipgrad", "`gossip` or `gossip-ind`"),
         ("overlay=matchings exchange.fanout=2", "exchange.fanout"),
-        ("overlay=base robust.generator=clipped-gossip", "gives the shares"),
+        ("overlay=base robust.generator=clipped-gossip", "mixing weights"),
     ],
 )
 def test_what_cannot_follow_a_schedule_is_refused(settings, expected):

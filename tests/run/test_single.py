@@ -32,7 +32,7 @@ def test_a_resumed_run_ends_as_a_whole_one_and_is_exported(tmp_path):
     assert torch.equal(run.network("0")[1].weight, whole.network("0")[1].weight)
     run.export(tmp_path / "net.safetensors")
     assert json.loads((tmp_path / "net.json").read_text())["scores"]["loss"] > 0
-    with pytest.raises(ConfigError, match="a run with a generator"):
+    with pytest.raises(ConfigError, match="single network"):
         run.sample()
 
 

@@ -1,9 +1,9 @@
-"""What a user's functions do, as a text that is the same on every machine, for a digest.
+"""Turns a user's functions into a text that is equal on every machine, to hash for own names.
 
-A function counts by its syntax tree, without its name, docstring and annotations. Each global or
-enclosed name in it is replaced by the text of its value, so helpers and constants count too.
-Libraries count by name. A function without its source, as at Python's prompt, counts by its
-bytecode, which differs between versions of Python.
+A function is represented by its syntax tree, without its name, docstring and annotations. Each
+global or closure variable is replaced by the text of its value, so helpers and constants are
+included. Libraries are represented by name. A function without source, such as one typed at
+Python's prompt, is represented by its bytecode, which differs between versions of Python.
 """
 
 import ast
@@ -26,7 +26,7 @@ import numpy as np
 from torch import Tensor, nn
 
 LIBRARIES: Final = {*sys.stdlib_module_names, "torch", "numpy", "scipy", "networkx", "p2pgan"}
-"""They count by name even where a user brings one of their functions."""
+"""Packages that are represented by name, even if the user passes one of their functions."""
 
 IGNORED_FIELDS: Final = {"annotation", "returns", "type_comment", "type_params", "ctx", "kind"}
 
@@ -34,21 +34,21 @@ _UNKNOWN: Final = object()
 
 
 def code_text(*values: object) -> str:
-    """The text of some functions, and of the values that go with them."""
+    """Returns the canonical text of some functions and their accompanying values."""
     return _Reader({_package(value) for value in values}).text(values)
 
 
 class _Reader:
-    """Reads values, each once.
+    """Converts values to canonical text, visiting each object once.
 
     Args:
-        packages: of the user's functions; read even if they are installed.
+        packages: the packages of the user's functions, whose code is read even if installed.
     """
 
     def __init__(self, packages: set[str]) -> None:
         self._packages = packages
         self._read: dict[int, tuple[object, str]] = {}
-        """By id; the value is held so that no other gets its id."""
+        """The text of each object by id. The object is kept alive so that its id is not reused."""
 
     def text(self, value: object) -> str:
         if isinstance(value, np.generic):
@@ -73,7 +73,7 @@ class _Reader:
         return [self.text(type(value)), *map(self.text, _state(value))]
 
     def _definition(self, value: Any) -> object:
-        """Of a module, a class or a function."""
+        """Returns the parts that represent a module, a class or a function."""
         owner = getattr(value, "__self__", None)
         if isinstance(value, MethodType):
             return self.text(value.__func__), self.text(owner)
@@ -98,7 +98,7 @@ class _Reader:
         return self._syntax([tree.args, body], outer), defaults
 
     def _syntax(self, node: object, outer: Mapping[str, object]) -> object:
-        """Empty fields are left out: each version of Python has more of them."""
+        """Returns a syntax tree as plain values, without empty fields, which vary by Python."""
         if isinstance(node, list):
             return [self._syntax(part, outer) for part in node if not _is_docstring(part)]
         if not isinstance(node, ast.AST):
@@ -114,7 +114,7 @@ class _Reader:
         }
 
     def _value(self, node: ast.AST, outer: Mapping[str, object]) -> object:
-        """What a name stands for, or an attribute of a user's module."""
+        """Resolves a name, or an attribute of a user's module, to its value or `_UNKNOWN`."""
         if isinstance(node, ast.Name):
             return outer.get(node.id, _UNKNOWN)
         if isinstance(node, ast.Attribute):
@@ -141,7 +141,7 @@ def _package(value: object) -> str:
 
 
 def _state(value: Any) -> list[object]:
-    """What an object holds; nothing of a file, a lock or a logger."""
+    """Returns an object's state; none for a file, a lock or a logger."""
     if isinstance(value, Tensor):
         value = value.detach().cpu().to_dense()
     state: list[object] = []
@@ -163,7 +163,7 @@ def _state(value: Any) -> list[object]:
 
 
 def _members(owner: object) -> dict[str, object]:
-    """What a user has written in a class or a module."""
+    """Returns the members that the user defined in a class or a module."""
     if isinstance(owner, type) and issubclass(owner, Enum):
         return dict(owner.__members__)
     return {
@@ -174,25 +174,25 @@ def _members(owner: object) -> dict[str, object]:
 
 
 def _is_written(value: object) -> bool:
-    """Whether it is a function with source, unlike those that `dataclass` makes."""
+    """Returns whether a value is a function with source, unlike those that `dataclass` makes."""
     is_own = isinstance(value, FunctionType) and _package(value) not in LIBRARIES
     return is_own and isinstance(value, FunctionType) and _tree(value.__code__) is not None
 
 
 def _outer(function: FunctionType) -> dict[str, object]:
-    """The global and enclosed values that a function reads, but its module's name and file."""
+    """Returns the globals and closure values that a function reads, except dunder names."""
     code, known = function.__code__, function.__globals__
     steps = [step for inner in _codes(code) for step in dis.get_instructions(inner)]
     names = [step.argval for step in steps if step.opname in ("LOAD_GLOBAL", "LOAD_NAME")]
-    found = {name: known[name] for name in names if name in known and not name.endswith("__")}
+    values = {name: known[name] for name in names if name in known and not name.endswith("__")}
     for name, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
         with suppress(ValueError):  # not assigned yet
-            found[name] = cell.cell_contents
-    return found
+            values[name] = cell.cell_contents
+    return values
 
 
 def _tree(code: CodeType) -> ast.FunctionDef | ast.Lambda | None:
-    """The source of a function; `None` if there is none, or its file has changed since."""
+    """Returns a function's syntax tree, or `None` if its source is missing or has changed."""
     file, flags = code.co_filename, ast.PyCF_ALLOW_TOP_LEVEL_AWAIT
     try:
         source = (
@@ -209,12 +209,12 @@ def _tree(code: CodeType) -> ast.FunctionDef | ast.Lambda | None:
     functions = (
         node for node in ast.walk(module) if isinstance(node, ast.FunctionDef | ast.Lambda)
     )
-    found = [node for node in functions if _is_source(node, code)]
-    return found[-1] if found else None
+    matches = [node for node in functions if _is_source(node, code)]
+    return matches[-1] if matches else None
 
 
 def _is_source(node: ast.FunctionDef | ast.Lambda, code: CodeType) -> bool:
-    """Lambdas of one line are told apart by the columns of their instructions."""
+    """Returns whether `node` is the source of `code`. Lambdas on one line differ by column."""
     if isinstance(node, ast.FunctionDef):
         first = min([node.lineno, *(decorator.lineno for decorator in node.decorator_list)])
         return (node.name, first) == (code.co_name, code.co_firstlineno)
@@ -226,7 +226,7 @@ def _is_source(node: ast.FunctionDef | ast.Lambda, code: CodeType) -> bool:
 
 
 def _codes(code: CodeType) -> Iterator[CodeType]:
-    """A function's code, and that of all functions inside it."""
+    """Yields a function's code, and that of all functions inside it."""
     yield code
     for constant in code.co_consts:
         if isinstance(constant, CodeType):
@@ -234,7 +234,7 @@ def _codes(code: CodeType) -> Iterator[CodeType]:
 
 
 def _steps(code: CodeType) -> list[tuple[str, object]]:
-    """Instructions and operands, without what differs between a file and a notebook's cell."""
+    """Returns instructions and operands, without the differences between files and notebooks."""
 
     def operand(step: dis.Instruction) -> object:
         if isinstance(step.argval, CodeType):

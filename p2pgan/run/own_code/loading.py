@@ -43,18 +43,18 @@ REGISTRARS: Final[Mapping[str, Callable[[Brought], str]]] = {
     "robust.discriminator": _rule,
     "train.loss": _loss,
 }
-"""The keys that take code, each with what checks and registers it, and gives its own name. They
-import PyTorch only when they are called."""
+"""For each key that takes code, the function that checks and registers it and returns its own name.
+These functions import PyTorch only when they are called."""
 
 _sources: dict[str, tuple[str, str]] = {}
-"""Key and source of each own name."""
+"""The key and the source of each own name."""
 
 
 def admit(key: str, value: Any) -> Any:
-    """The own name of the code that a value is or names; any other value as it is.
+    """Loads a value that is or names code, and returns its own name. Others are unchanged.
 
     Args:
-        key: of the configuration, such as `model` or `train.loss`.
+        key: a configuration key, such as `model` or `train.loss`.
         value: a built-in name, a source or an object.
     Raises:
         ConfigError: with file and line, if the code cannot be loaded or is of another kind.
@@ -67,7 +67,7 @@ def admit(key: str, value: Any) -> Any:
     if key not in REGISTRARS or not is_code:
         return value
     if REGISTRARS[key] is _rule and str(value).partition(":")[0] in FORMS:
-        return value  # `krum:F` is a built-in rule with a wrong number, and no module
+        return value  # a malformed built-in rule such as `krum:F` must not be imported
     from p2pgan.gan.modules.state import seeded
 
     with seeded(0):  # tensors that a file makes on import are the same on all machines
@@ -79,7 +79,7 @@ def admit(key: str, value: Any) -> Any:
 
 
 def admitted(tables: Mapping[str, Any], above: str = "") -> dict[str, Any]:
-    """Nested settings with `admit` applied to each; `above` is the key of their table and a dot."""
+    """Applies `admit` to nested settings. `above` is the dotted prefix of their keys."""
     return {
         key: admitted(value, f"{above}{key}.")
         if isinstance(value, Mapping)
@@ -89,5 +89,5 @@ def admitted(tables: Mapping[str, Any], above: str = "") -> dict[str, Any]:
 
 
 def sources_of(settings: Mapping[str, Any]) -> tuple[tuple[str, str], ...]:
-    """Key and source of the code that flat settings name, for a child process to `admit`."""
+    """Returns the key and source of the code in flat settings, for a child process to `admit`."""
     return tuple(source for name, source in _sources.items() if name in settings.values())

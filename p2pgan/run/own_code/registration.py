@@ -1,4 +1,4 @@
-"""A user's algorithm, rule or loss is checked, and kept under an own name."""
+"""Checks a user's algorithm, rule or loss, and registers it under an own name."""
 
 import inspect
 from collections.abc import Mapping
@@ -19,10 +19,10 @@ Value = TypeVar("Value", Algorithm, Rule, Loss)
 
 
 def register_algorithm(code: Brought) -> str:
-    """The own name of a `p2pgan.Algorithm`.
+    """Checks and registers a `p2pgan.Algorithm`, and returns its own name.
 
     Raises:
-        ConfigError: with file and line, if it is none, or a function takes other arguments.
+        ConfigError: with file and line, for another type or a function with the wrong signature.
     """
     own = _instance(code, Algorithm, "draw=..., mix=...")
     _check_functions(code, {"draw": "at", "mix": "at, own, arrivals"}, optional=True)
@@ -33,7 +33,7 @@ def register_algorithm(code: Brought) -> str:
 
 
 def register_rule(code: Brought) -> str:
-    """The own name of a `p2pgan.Rule` or of its function; raises as `register_algorithm`."""
+    """Registers a `p2pgan.Rule` or a plain function, like `register_algorithm`."""
     if callable(code.value):
         code = code._replace(value=Rule(code.value))
     own = _instance(code, Rule, "function")
@@ -44,7 +44,7 @@ def register_rule(code: Brought) -> str:
 
 
 def register_loss(code: Brought) -> str:
-    """The own name of a `p2pgan.Loss`; raises as `register_algorithm` and `differentiated`."""
+    """Registers a `p2pgan.Loss`, like `register_algorithm`. `differentiated` may raise too."""
     own = _instance(code, Loss, "real=..., fake=..., generator=...")
     _check_functions(code, dict.fromkeys(("real", "fake", "generator"), "logits"))
     _check_functions(code, {"penalty": "discriminator, real, fake, uniform"}, optional=True)
@@ -66,7 +66,7 @@ def _instance(code: Brought, kind: type[Value], arguments: str) -> Value:
 
 
 def _check_functions(code: Brought, wanted: Mapping[str, str], *, optional: bool = False) -> None:
-    """Refuses fields that are no functions of the wanted arguments."""
+    """Rejects fields that are not functions with the wanted arguments."""
     for field, arguments in wanted.items():
         function, expected = getattr(code.value, field), f"a function of `({arguments})`"
         if function is None and optional:
@@ -80,7 +80,7 @@ def _check_functions(code: Brought, wanted: Mapping[str, str], *, optional: bool
         except TypeError:
             raise ConfigError(
                 expected=f"{expected} as `{field}`",
-                got=f"one of `({', '.join(signature.parameters)})`",
+                got=f"a function of `({', '.join(signature.parameters)})`",
                 at=defined_at(function) or code.place,
             ) from None
 

@@ -1,1 +1,1 @@
-"""What a run leaves behind: its summary, and saved generators to sample, evaluate and export."""
+"""The results of a run: its summary, and saved generators to sample, evaluate and export."""

@@ -32,14 +32,15 @@ from p2pgan.seeds import EVERYONE, stream
 Row = dict[str, Any]
 
 _LOOKED_UP, _DESCRIBED, _TAUGHT = 500, 1000, 10_000
-"""The most images that are looked up, whose features are taken, and that a classifier gets."""
+"""Maximum numbers of images for nearest-neighbor search, for features, and for a classifier."""
 
 _CLASS_MIN: Final = 5
 _PLANTED_SHARE, _PLANTED_NOISE = 0.2, 12
-"""The planted leak: this share of the training images among the samples, with so much noise."""
+"""The planted leak that tests an attack's power: this share of the training images is added to the
+samples, with noise of this standard deviation."""
 
 _PLANTED_MAX, _PLANTING_STEPS, _PLANTING_S = 16, 400, 20.0
-"""A discriminator's planted leak: so many images that it is trained on, for so long at most."""
+"""Limits of the leak planted in a discriminator: its images, training steps and seconds."""
 
 
 class Auditor:
@@ -61,7 +62,7 @@ class Auditor:
         self._described = order[:_DESCRIBED]
         firsts = np.unique(data.patients_of(order), return_index=True)[1]
         self._members = np.sort(firsts[firsts < _DESCRIBED])[:_LOOKED_UP]
-        """Places among the described images, one for each patient."""
+        """Indices into `_described`, with one image for each patient."""
         self._tests = rng.permutation(len(data.test_images))[:_LOOKED_UP]
         self._images = {
             "samples": self.samples,
@@ -79,7 +80,7 @@ class Auditor:
     def quality(self, names: tuple[str, ...]) -> Iterator[Row]:
         """Yields precision and recall by class, of samples and of as many training images.
 
-        A sample that was not asked for by class has that of the nearest training image.
+        An unconditional sample gets the class of its nearest training image.
         """
         samples_KF, training_MF, tests_MF = self._features.values()
         labels_M = torch.from_numpy(self._data.labels[self._described])
@@ -87,19 +88,19 @@ class Auditor:
         labels_K = labels_K if self._asked is None else torch.from_numpy(self._asked)
         for label in sorted({*labels_M.tolist()}):
             held_MF = tests_MF[self._data.test_labels[self._tests] == label]
-            made_KF, real_MF = samples_KF[labels_K == label], training_MF[labels_M == label]
-            count = min(len(held_MF), len(made_KF), len(real_MF))
+            generated_KF, real_MF = samples_KF[labels_K == label], training_MF[labels_M == label]
+            count = min(len(held_MF), len(generated_KF), len(real_MF))
             scores: list[tuple[float, float] | None] = [None, None]
             if count >= _CLASS_MIN:
                 held = Manifold.of(held_MF[:count])
-                scores = [precision_recall(held, one[:count]) for one in (made_KF, real_MF)]
+                scores = [precision_recall(held, one[:count]) for one in (generated_KF, real_MF)]
             yield {
                 "class": names[label]
                 if label < len(names)
                 else str(label)
                 if labels_M.any()
                 else "all",
-                "share": len(made_KF) / len(samples_KF),
+                "share": len(generated_KF) / len(samples_KF),
                 "real_share": len(real_MF) / len(training_MF),
                 "compared": count,
                 "samples": scores[0],
@@ -113,15 +114,19 @@ class Auditor:
             return None
         chosen = self._rng.permutation(len(data.images))[:_TAUGHT]
         own = data.images[chosen], data.labels[chosen]
-        made = synthetic_set(self._sampler, data.labels, min(_TAUGHT, max(len(chosen), 2000)))
-        both = np.concatenate([own[0], made[0]]), np.concatenate([own[1], made[1]])
-        found = {}
-        for name, (images, labels) in {"own images": own, "samples": made, "both": both}.items():
+        synthetic = synthetic_set(self._sampler, data.labels, min(_TAUGHT, max(len(chosen), 2000)))
+        both = np.concatenate([own[0], synthetic[0]]), np.concatenate([own[1], synthetic[1]])
+        accuracies = {}
+        for name, (images, labels) in {
+            "own images": own,
+            "samples": synthetic,
+            "both": both,
+        }.items():
             rng = stream(self._sampler.seed, EVERYONE, "utility")
             network = trained_classifier(images, labels, data.classes, rng, cpu)
             are_right = guesses(network, data.test_images, cpu) == data.test_labels
-            found[name] = Estimate.of_share(int(are_right.sum()), len(are_right))
-        return found
+            accuracies[name] = Estimate.of_share(int(are_right.sum()), len(are_right))
+        return accuracies
 
     @cached_property
     def nearest(self) -> dict[str, tuple[Tensor, Tensor]]:
@@ -131,7 +136,7 @@ class Auditor:
         return {name: pixel_distances(thumbnails(one), among) for name, one in looked_up.items()}
 
     def copies(self) -> dict[str, Copies]:
-        """Returns the samples that are nearer to a training image than held-out images are."""
+        """Counts the samples that are nearer to a training image than held-out images are."""
         samples_KF, training_MF, tests_MF = self._features.values()
         samples_K, tests_M = (
             torch.cdist(one, training_MF).amin(1) for one in (samples_KF, tests_MF)
@@ -147,7 +152,7 @@ class Auditor:
         return are_held_out(self.nearest["tests"][0])
 
     def attacks_on_samples(self) -> Iterator[tuple[str, Attack, Attack]]:
-        """Yields attacks that look for a sample near an image, and the same with a planted leak."""
+        """Yields each nearest-sample membership attack, and its control with a planted leak."""
         members, is_control = self._images["training"][self._members], self._are_controls.numpy()
         leaked = members[: max(1, int(_PLANTED_SHARE * len(members)))]
         leaked = (
@@ -167,18 +172,20 @@ class Auditor:
             ],
         }
         for space, (inside, outside, samples, planted) in spaces.items():
-            found, control = (
+            attack, control = (
                 Attack.of(*(-torch.cdist(one, known).amin(1) for one in (inside, outside)))
                 for known in (samples, torch.cat([samples, planted]))
             )
-            yield f"the nearest sample, in {space}", found, control
+            yield f"the nearest sample, in {space}", attack, control
 
 
 def attack_on_discriminator(
     plan: Experiment, node: str, vector_P: Tensor
 ) -> tuple[Attack, Attack | None]:
-    """Returns the attack that asks a node's discriminator how real an image is, and the same after
-    a copy of it was trained on a few held-out images."""
+    """Runs a membership attack on a node's discriminator, using its scores of images.
+
+    Returns the attack, and a control in which a copy was first trained on a few held-out images.
+    """
     data, rng = plan.dataset, stream(plan.config.seed, node, "audit")
     members = data.images[rng.permutation(plan.shards[node])[:_DESCRIBED]]
     tests = rng.permutation(plan.tests.get(node, np.arange(len(data.test_images))))[:_DESCRIBED]
@@ -190,12 +197,12 @@ def attack_on_discriminator(
             *(merit.logits(plan.model, asked_P, one, projection=projection) for one in shown)
         )
 
-    found, count = (
+    actual, count = (
         attack(vector_P, members, data.test_images[tests]),
         min(_PLANTED_MAX, len(tests) // 3),
     )
     if count < _CLASS_MIN:
-        return found, None
+        return actual, None
     leaked = replace(
         data,
         images=data.test_images[tests[:count]],
@@ -212,4 +219,4 @@ def attack_on_discriminator(
     for _ in range(_PLANTING_STEPS // 5):
         if time.monotonic() < end_s:
             cohort.train(5)
-    return found, attack(cohort.vectors["D"][0], leaked.images, data.test_images[tests[count:]])
+    return actual, attack(cohort.vectors["D"][0], leaked.images, data.test_images[tests[count:]])

@@ -19,11 +19,10 @@ BEST: Final = "best.safetensors"
 
 
 def keep_if_best(plan: RunPlan, last: Path, networks: Checkpoint, fid: float | None) -> None:
-    """Saves networks beside the checkpoint `last` if their FID is the node's best so far, and
-    the generator has not collapsed.
+    """Saves networks beside the checkpoint `last` if they have the node's best FID so far.
 
-    The file holds its own score, so the rule outlasts a restart. It is not flushed to the disk,
-    and a disk that refuses it stops no training.
+    A collapsed generator is never saved. The file holds its own score, so the comparison survives a
+    restart. It is not flushed to disk, and a failed write does not stop training.
     """
     if fid is None or not math.isfinite(fid) or not isinstance(plan, Experiment):
         return
@@ -43,9 +42,9 @@ def keep_if_best(plan: RunPlan, last: Path, networks: Checkpoint, fid: float | N
 
 
 def best_summary(plan: RunPlan, directory: RunDirectory) -> dict[str, Any] | None:
-    """`best` of the summary: the best kept networks of all honest nodes; `None`: there are none."""
+    """Returns the summary's `best`: the best checkpoint of any honest node, or `None`."""
     paths = {n: directory.checkpoint(n).with_name(BEST) for n in (COORDINATOR, *plan.honest)}
-    kept = {node: found for node, path in paths.items() if (found := _kept(plan, path))}
+    kept = {node: rated for node, path in paths.items() if (rated := _kept(plan, path))}
     if not kept:
         return None
     node = min(kept, key=lambda node: kept[node][0])
@@ -55,7 +54,7 @@ def best_summary(plan: RunPlan, directory: RunDirectory) -> dict[str, Any] | Non
 
 
 def _kept(plan: RunPlan, path: Path) -> tuple[float, CheckpointHeader] | None:
-    """FID and header of a file, if it was scored as the run scores now."""
+    """Returns a checkpoint's FID and header, if it was scored with the run's current settings."""
     about = about_of(path)
     if about is None or not isinstance(rating := about.rating, Rating):
         return None

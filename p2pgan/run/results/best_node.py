@@ -1,4 +1,4 @@
-"""Which generators of a run are taken when no node is named: the best one, or all."""
+"""Selects a run's generators when no node is named: the best one, or all."""
 
 import math
 from collections.abc import Mapping, Sequence
@@ -25,17 +25,17 @@ class ChosenNode:
 
     node: str
     among: int
-    """Nodes that it was chosen from; 1: there was no choice."""
+    """The number of nodes that it was chosen from; 1 if there was no choice."""
     fid: float | None
-    """`None`: not scored, or diverged; so is the next."""
+    """`None`, like `ms`, if the generator was not scored or has diverged."""
     ms: float | None
     samples: int
-    """Generated images that the scores rest on."""
+    """The number of generated images that were scored."""
     scorer: str
     fid_all: float | None = None
-    """Against the test images of all nodes, where they share statistics of them."""
+    """The FID against the test images of all nodes, if they share statistics."""
     best_at: int | None = None
-    """Iterations of the node's best checkpoint, if that is taken."""
+    """The iterations of the node's best checkpoint, if that checkpoint is used."""
 
     def __str__(self) -> str:
         who = f"node {printable(self.node)}"
@@ -57,9 +57,10 @@ class ChosenNode:
 
 
 def taken(run: Run, node: str | None) -> ChosenNode:
-    """The node of that name, or else the one whose generator has the lowest FID: against
-    the shared reference if all nodes have that score, since a node's own may be easier than
-    another's. A collapsed generator is taken only if there is no other, and with a warning.
+    """Returns the named node, or else the one whose generator has the lowest FID.
+
+    The shared FID is used if all nodes have one, since one node's own test images may be easier
+    than another's. A collapsed generator is chosen only if there is no other, with a warning.
 
     Raises:
         RecordError: if no node has saved networks, or several have and the log has no scores.
@@ -68,8 +69,9 @@ def taken(run: Run, node: str | None) -> ChosenNode:
     saved = _saved(run) if node is None else [node]
     if run.kept == "personal":
         if len(saved) > 1:
-            hint = "personal networks are each for their own node"
-            raise ConfigError(expected="a node's name", got="none", at="--node", hint=hint)
+            hint = "name a node with `--node`"
+            message = "personal networks have no best node, since each is for its own data"
+            raise ConfigError(message=message, at="--node", hint=hint)
         return ChosenNode(saved[0], 1, None, None, 0, run.config.scorer)
     best_at = {each: run.checkpoint(each).iterations for each in saved if run.kept == "best"}
     known = _scores_at(run, best_at) if best_at else _scores(run, saved)
@@ -94,7 +96,7 @@ def taken(run: Run, node: str | None) -> ChosenNode:
 
 
 def _collapsed(run: Run) -> set[str]:
-    """The nodes whose last generators have collapsed, as far as the run's summary says."""
+    """Returns the nodes whose last generators have collapsed, according to the run's summary."""
     with suppress(RecordError, AttributeError):
         failures = run.directory.read_summary().get("unusable", {}) if run.kept == "last" else {}
         return {node for node, word in failures.items() if word == "collapsed"}
@@ -102,7 +104,7 @@ def _collapsed(run: Run) -> set[str]:
 
 
 def ensemble(run: Run) -> list[str]:
-    """All honest nodes with a saved generator that makes images; `run.say` is told of the others.
+    """Returns all honest nodes with a usable saved generator, and reports the others.
 
     Raises:
         RecordError: if no node has saved networks.
@@ -118,28 +120,28 @@ def ensemble(run: Run) -> list[str]:
     }
     for reason, nodes in left_out.items():
         if nodes:
-            run.say(printable(f"{reason}, and left out: {', '.join(nodes)}"))
+            run.say(printable(f"left out ({reason}): {', '.join(nodes)}"))
     unfit = {node for nodes in left_out.values() for node in nodes}
     if unfit.issuperset(saved):
-        expected = "an honest node whose generator makes images"
-        raise CheckpointError(expected=expected, got="none", at=str(run.directory.path))
+        message = "no honest node has a usable generator"
+        raise CheckpointError(message=message, at=str(run.directory.path))
     return [node for node in saved if node not in unfit]
 
 
 def _saved(run: Run) -> list[str]:
     if saved := run.saved_nodes:
         return saved
-    raise RecordError(expected="saved networks", got="none", at=str(run.directory.path / "nodes"))
+    raise RecordError(message="the run has no saved networks", at=str(run.directory.path / "nodes"))
 
 
 def _scores_at(run: Run, iterations: Mapping[str, int]) -> dict[str, Scores]:
-    """Each node's scores at a number of iterations; the best, if a last step left several."""
-    found: dict[str, Scores] = {}
+    """Returns each node's scores at the given iteration; the best, if there are several."""
+    by_node: dict[str, Scores] = {}
     for record in skimmed(run.directory) if run.directory.event_files() else ():
         node, body = record.node, record.body
         if isinstance(body, Scores) and body.iterations == iterations.get(node):
-            found[node] = min(found.get(node, body), body, key=_rank)
-    return found
+            by_node[node] = min(by_node.get(node, body), body, key=_rank)
+    return by_node
 
 
 def _rank(score: Scores) -> list[float]:
@@ -147,7 +149,7 @@ def _rank(score: Scores) -> list[float]:
 
 
 def _scores(run: Run, nodes: Sequence[str]) -> dict[str, Scores]:
-    """The latest scores that lead up to each node's checkpoint."""
+    """Returns each node's latest scores up to its checkpoint."""
     latest = LatestScores()
     for record in skimmed(run.directory) if run.directory.event_files() else ():
         latest.add(record)
@@ -157,12 +159,9 @@ def _scores(run: Run, nodes: Sequence[str]) -> dict[str, Scores]:
 def _without_best(run: Run, *, has_scores: bool) -> CheckpointError | RecordError:
     at = str(run.directory.path)
     if has_scores:
-        return CheckpointError(
-            expected="a generator that makes images", got="only such as have diverged", at=at
-        )
+        return CheckpointError(message="cannot choose the best generator: all have diverged", at=at)
     return RecordError(
-        expected="scores in the log, to tell which generator is the best",
-        got="none",
+        message="cannot choose the best generator: the log has no scores",
         at=at,
         hint="name a node with `--node`",
     )

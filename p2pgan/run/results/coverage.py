@@ -17,16 +17,16 @@ from p2pgan.run.images import site_names
 from p2pgan.seeds import EVERYONE
 
 _TESTS_MAX: Final = 600
-"""Test images of all sites together; each site has its share of them, and at least two."""
+"""Maximum number of test images of all sites. Each site gets its share, and at least two."""
 
 
 def site_coverage(plan: Experiment, generator_P: Tensor) -> list[dict[str, Any]]:
-    """A row for each site.
+    """Returns a row of coverage metrics for each site.
 
-    `coverage` is the share of its test images that have a sample as near as their third-nearest
-    test image (Naeem et al. 2020), and `real_coverage` is the same with training images as samples.
-    `share` is that of the samples whose nearest test image is the site's, and `due` is the site's
-    share of the training images.
+    `coverage` is the fraction of the site's test images that have a sample at least as near as
+    their third-nearest test image (Naeem et al. 2020). `real_coverage` is the same with training
+    images as samples. `share` is the fraction of samples whose nearest test image is the site's,
+    and `due` is the site's fraction of the training images.
     """
     scoring, count = plan.scoring, plan.config.score.samples
 
@@ -39,9 +39,9 @@ def site_coverage(plan: Experiment, generator_P: Tensor) -> list[dict[str, Any]]
         node: Manifold.of(features(torch.from_numpy(to_float(plan.dataset.test_images[places]))))
         for node, places in chosen.items()
     }
-    made_KF = features(scoring.part_of_all(generator_P, EVERYONE, count))
+    generated_KF = features(scoring.part_of_all(generator_P, EVERYONE, count))
     real_KF = features(scoring.real_images(count))
-    nearest = [torch.cdist(made_KF, own.centers_MF).amin(1) for own in tests.values()]
+    nearest = [torch.cdist(generated_KF, own.centers_MF).amin(1) for own in tests.values()]
     shares = np.bincount(torch.stack(nearest).argmin(0), minlength=len(tests)) / count
     names = site_names(plan.config, plan.nodes)
     return [
@@ -50,7 +50,7 @@ def site_coverage(plan: Experiment, generator_P: Tensor) -> list[dict[str, Any]]
             "name": names[node],
             "due": len(plan.shards[node]) / len(plan.dataset.images),
             "share": float(share),
-            "coverage": _covered(own, made_KF),
+            "coverage": _covered(own, generated_KF),
             "real_coverage": _covered(own, real_KF),
         }
         for (node, own), share in zip(tests.items(), shares, strict=True)

@@ -1,4 +1,4 @@
-"""Saved generators against the real images on this machine: their utility, and their copies."""
+"""Compares saved generators with the real images on this machine, for utility and copies."""
 
 from dataclasses import dataclass
 from typing import Final
@@ -16,10 +16,10 @@ from p2pgan.pixels import Floats, ImagesU8, to_float, to_uint8
 from p2pgan.seeds import EVERYONE, stream
 
 COMPARED_MIN: Final = 100
-"""Generated images that are held against training images, however many and large those are."""
+"""Minimum number of generated images in the check for copies, however large the data set."""
 
 PRODUCTS_MAX: Final = 100_000_000_000
-"""Most pixel products in a comparison of more images: some seconds on a processor."""
+"""Maximum number of pixel products in a larger check: a few seconds on a CPU."""
 
 VALUES_AT_ONCE: Final = 20_000_000
 """Floats of training images, and of their distances, held at a time: 80 MB each."""
@@ -30,7 +30,7 @@ SHOWN: Final = 12
 
 @dataclass(frozen=True, kw_only=True)
 class Utility:
-    """Two classifiers on the same real test images."""
+    """The results of two classifiers on the same real test images."""
 
     generated: Accuracy
     """Accuracy after training on generated images alone."""
@@ -49,10 +49,10 @@ def utility(sampler: Sampler, data: Dataset, count: int | None, device: torch.de
     """Trains and tests both classifiers. A generated image's label is the class that was asked for.
 
     Args:
-        sampler: of conditional generators.
+        sampler: a sampler of conditional generators.
         data: real images, with the generators' labels.
-        count: generated images, in the training images' shares of classes; `None`: as many as
-            those, up to `SAMPLES_MAX`.
+        count: the number of generated images, with the training images' class distribution. `None`:
+            as many as there are training images, up to `SAMPLES_MAX`.
         device: where the classifiers learn.
     Raises:
         DataError: if the real images have one class only, or more than the generators.
@@ -62,14 +62,15 @@ def utility(sampler: Sampler, data: Dataset, count: int | None, device: torch.de
     classes, present = data.classes, len(np.unique(data.labels))
     if present < 2 or classes > len(sampler.class_names):
         raise DataError(
-            expected=f"real images of two or more of the run's {len(sampler.class_names)} classes",
-            got="such of one" if present < 2 else f"{classes} classes",
+            message="the data has only one class; at least two are required"
+            if present < 2
+            else f"the data has {classes} classes, but the run only {len(sampler.class_names)}",
             at="--data",
             hint="name a folder with a subfolder for each class",
         )
     count = count or min(len(data.images), SAMPLES_MAX)
     if count < present:
-        expected = f"at least {present} images, as there are classes"
+        expected = f"at least {present} images, one per class"
         raise ConfigError(expected=expected, got=f"`{count}`", at="--samples")
 
     def tested(images: ImagesU8, labels: Labels) -> Accuracy:
@@ -89,18 +90,18 @@ def utility(sampler: Sampler, data: Dataset, count: int | None, device: torch.de
 
 
 def synthetic_set(sampler: Sampler, like: Labels, count: int) -> tuple[ImagesU8, Labels]:
-    """Generated images, rounded as in files, with labels in the same shares as `like`."""
+    """Generates images, rounded to bytes, with the class distribution of the labels `like`."""
     labels = np.sort(like)[(2 * np.arange(count) + 1) * len(like) // (2 * count)]
-    images, made = np.empty((count, *sampler.model.image_shape), np.uint8), 0
+    images, filled = np.empty((count, *sampler.model.image_shape), np.uint8), 0
     for _, part in sampler.labelled(dict(enumerate(np.bincount(labels).tolist()))):
-        images[made : made + len(part)] = to_uint8(part)
-        made += len(part)
+        images[filled : filled + len(part)] = to_uint8(part)
+        filled += len(part)
     return images, labels
 
 
 @dataclass(frozen=True, eq=False)
 class NearestImages:
-    """The nearest training image of each of some images."""
+    """The nearest training image for each of a set of images."""
 
     images: Floats
     distances: torch.Tensor
@@ -108,7 +109,7 @@ class NearestImages:
     """Indices into the training images."""
 
     def closest(self, training: ImagesU8) -> tuple[Floats, Floats]:
-        """Up to `SHOWN` images and their neighbors, the closest first, no neighbor twice."""
+        """Returns up to `SHOWN` images and their distinct neighbors, closest pairs first."""
         order = self.distances.argsort(stable=True).numpy()
         firsts = np.unique(self.places[order], return_index=True)[1]
         shown = order[np.sort(firsts)[:SHOWN]]
@@ -117,7 +118,7 @@ class NearestImages:
 
 @dataclass(frozen=True, eq=False)
 class Memorisation:
-    """How near generated images lie to training images, and how near held-out ones do."""
+    """The nearest training images of generated images, and of held-out images for comparison."""
 
     generated: NearestImages
     tests: NearestImages
@@ -129,7 +130,7 @@ class Memorisation:
 
     @property
     def copied(self) -> int:
-        """Training images that have a copy."""
+        """The number of training images that have a near copy among the samples."""
         is_near = (self.generated.distances < self.copies.threshold).numpy()
         return len(np.unique(self.generated.places[is_near]))
 
@@ -141,8 +142,8 @@ def memorisation(
 
     Args:
         sampler: the generators.
-        data: images that nodes have trained on, and such that they have not.
-        count: generated images; `None`: up to `NEAREST_MAX`, as far as some seconds allow.
+        data: the training images, and held-out images.
+        count: the number of generated images; `None`: up to `NEAREST_MAX`, within a few seconds.
         device: where it is computed.
     Raises:
         CheckpointError: if a generator has diverged.

@@ -36,7 +36,7 @@ from p2pgan.run.results.best_node import ChosenNode
 from p2pgan.run.results.saved import Run
 
 NAME_BYTES_MAX: Final = 200
-"""Longest folder name; file systems take 255 bytes."""
+"""Maximum length of a folder name in bytes; file systems allow 255."""
 
 
 def shares(names: tuple[str, ...], count: int, label: int | None) -> Shares:
@@ -47,8 +47,11 @@ def shares(names: tuple[str, ...], count: int, label: int | None) -> Shares:
 
 
 def folder_names(classes: tuple[str, ...]) -> tuple[str, ...]:
-    """The class names. One that is unsafe as a folder's, which a peer may have chosen, is escaped
-    as in a URL and ends in `~` and its number."""
+    """Returns a folder name for each class.
+
+    A name that is unsafe as a folder name, which a peer may have chosen, is URL-escaped and gets
+    `~` and the class's index appended.
+    """
     counts = Counter(name.casefold() for name in classes)
     return tuple(
         name
@@ -66,8 +69,8 @@ def _names_folder(name: str) -> bool:
 def write_folder(sampler: Sampler, wanted: Shares, out: Path, made: Callable[[int], None]) -> None:
     """Writes generated images into `out` in batches, and reports each batch's size to `made`.
 
-    A new folder is there once it is complete. In one that has something in it, files of the same
-    names are replaced, and others stay.
+    A new folder appears only once it is complete. In a non-empty folder, files of the same names
+    are replaced and others are kept.
 
     Raises:
         CheckpointError: if a generator has diverged.
@@ -92,7 +95,7 @@ def _write(path: Path, image_CHW: np.ndarray) -> None:
 
 @contextmanager
 def _place(out: Path) -> Iterator[Path]:
-    """Where to write: beside `out`, which gets its name at the end, or into what is there."""
+    """Yields the folder to write to: a temporary one that becomes `out`, or a non-empty `out`."""
     if not out.exists() or not any(out.iterdir()):
         with made_whole(out, RecordError, outlasts_power_cut=False) as folder:
             yield folder
@@ -101,7 +104,7 @@ def _place(out: Path) -> Iterator[Path]:
         yield out
     except OSError as refusal:
         raise RecordError(
-            expected="room in a folder that can be written",
+            message=f"cannot write the images: {refusal.strerror or refusal}",
             got=refusal.strerror or str(refusal),
             at=str(out),
         ) from None
@@ -114,11 +117,13 @@ class Export:
     files: dict[str, bytes]
     """Contents by file ending."""
     usage: str
-    """Three lines of Python that load the file where it lies now."""
+    """Three lines of Python that load the file from its output path."""
 
 
 def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Export:
-    """A generator in the format of `out`'s ending, with the copies `found`; nothing is written.
+    """Encodes a generator in the format of `out`'s suffix, without writing it.
+
+    `found` is the result of the check for copies, which goes into the metadata.
 
     Raises:
         CheckpointError: if the node has no generator, or one that has diverged.
@@ -209,15 +214,15 @@ def privacy_of(run: Run) -> dict[str, Any] | None:
 def training_images(
     run: Run, node: str, path: Path | None, data_dir: Path, say: Say, classes: tuple[str, ...] = ()
 ) -> Dataset:
-    """Images that the run has trained on, as far as this machine has them.
+    """Loads the images that the run was trained on, if this machine has them.
 
     Args:
         run: the saved run.
-        node: whose own images they are, if nodes have such.
-        path: where they lie; `None`: where the run or this machine's memory says.
+        node: the node whose images are loaded, if nodes have their own.
+        path: the path of the images; `None`: the one recorded by the run or on this machine.
         data_dir: folder of the data sets.
-        say: told of a node's own images, for their owner alone.
-        classes: names by which a node's own images get their labels, if the run has agreed on none.
+        say: receives notes on a node's own images, for their owner only.
+        classes: the class names for a node's own images, if the run has none.
     Raises:
         DataError: if they are not here, or cannot be read.
     """
@@ -227,10 +232,9 @@ def training_images(
         place = remembered(run.directory.path, node)
         if place is None:
             raise DataError(
-                expected="the images that the node has trained on",
-                got="no word of where they are",
+                message="the path of the node's training images is not known on this machine",
                 at="--data",
-                hint="such as `--data ./scans`",
+                hint="give it, such as `--data ./scans`",
             )
     if place is not None:
         own = RunConfig(

@@ -1,4 +1,4 @@
-"""Personalisation: after the last exchange, each node trains on by itself.
+"""Personalization: after the last exchange, each node fine-tunes its networks on its own data.
 
 It reads a finished run's checkpoints and writes beside them, so it is the same for all clocks.
 """
@@ -30,9 +30,9 @@ def personalise(
     """Trains, saves and scores the personal networks of all nodes on this machine.
 
     Args:
-        run: with the checkpoints to start from: the coordinator's if it is here, else each node's.
+        run: the run to start from: its coordinator's checkpoint if there is one, else each node's.
         data_dir: folder of the data sets.
-        iterations: of each node, with a new optimiser.
+        iterations: the number of iterations per node, with a new optimizer.
         rate: the learning rate; `None`: the run's.
         data: a node's own images; `None`: as in the run.
     Returns:
@@ -86,7 +86,10 @@ def personalise(
 
 
 def own_tests(experiment: Experiment, node: str) -> Indices:
-    """A node's test images; of common ones, as many as keep the shares of its shard's classes."""
+    """Returns the node's test indices.
+
+    A shared test set is subsampled to match the node's class distribution.
+    """
     if node in experiment.tests:
         return experiment.tests[node]
     data = experiment.dataset
@@ -102,23 +105,24 @@ def own_tests(experiment: Experiment, node: str) -> Indices:
 
 
 def _nodes(run: Run, data: str | None) -> list[str]:
-    """Those whose networks and images are here."""
+    """Returns the nodes whose networks and images are on this machine."""
     config, at = run.config, str(run.directory.path)
     if config.privacy.is_on:
-        hint = "further steps would spend ε beyond the run's account"
-        raise ConfigError(expected="a run without `privacy`", got="a private one", at=at, hint=hint)
+        hint = "further training would spend more ε than the run has accounted for"
+        raise ConfigError(message="cannot personalize a private run", at=at, hint=hint)
     is_split = config.algorithm in ALGORITHMS and ALGORITHMS[config.algorithm].is_split
     if is_split or config.virtual.train != "networks":
         got = f"`{config.algorithm}`" if is_split else "stand-ins"
-        raise ConfigError(expected="nodes that train whole networks", got=got, at=at)
+        message = f"cannot personalize a run of {got}: its nodes have no complete networks"
+        raise ConfigError(message=message, at=at)
     known = dict.fromkeys([*run.overlay.nodes, *run.saved_nodes])
     members = [node for node in known if node != COORDINATOR]
     nodes = [node for node in members if run.directory.checkpoint(node).is_file()]
     if run.saved_nodes == [COORDINATOR] and config.dataset != OWN:
         nodes = members
     if not nodes:
-        raise RecordError(expected="a node's saved networks", got="none", at=f"{at}/nodes")
+        raise RecordError(message="no node has saved networks", at=f"{at}/nodes")
     if data is not None and len(nodes) > 1:
-        got = f"one of {len(nodes)} nodes"
-        raise ConfigError(expected="the run directory of one node", got=got, at="--data")
+        message = f"`--data` gives one node's images, but this directory has {len(nodes)} nodes"
+        raise ConfigError(message=message, at="--data")
     return nodes

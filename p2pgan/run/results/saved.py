@@ -1,4 +1,4 @@
-"""A run directory opened again, for its networks, images, scores and pictures.
+"""Opens a stored run, for its networks, images, scores and pictures.
 
 Only the directory is read, so runs of simulators and of daemons are treated alike.
 """
@@ -55,21 +55,21 @@ class SampleStrip:
 
 
 def kept_samples(run_toml: Path, checkpoints: list[Path], iterations: float) -> SampleStrip | None:
-    """What the newest checkpoint of at most so many iterations makes of the noise of all samples.
+    """Generates the fixed-latent samples of the newest checkpoint with at most `iterations`.
 
     Returns:
-        `None`: none has a generator that can be read. A user's networks are never loaded for it.
+        `None` if no checkpoint has a readable generator. A user's networks are never loaded.
     """
     known = [(about.iterations, about.sha256, p) for p in checkpoints if (about := about_of(p))]
     for made_at, digest, path in sorted(known, reverse=True):
-        if made_at <= iterations and (made := _made(run_toml, path, digest)):
-            return made
+        if made_at <= iterations and (strip := _made(run_toml, path, digest)):
+            return strip
     return None
 
 
 @lru_cache(maxsize=256)
 def _made(run_toml: Path, path: Path, digest: str) -> SampleStrip | None:
-    del digest  # tells a file from its successor in the cache
+    del digest  # it is only a cache key, so that a changed file is read again
     try:
         config = config_from(read_settings(run_toml), at=str(run_toml))
         model = model_of(config)
@@ -80,10 +80,10 @@ def _made(run_toml: Path, path: Path, digest: str) -> SampleStrip | None:
             config.samples.images or RunConfig().samples.images,
             sample_noise(config.seed),
         )
-        made = images(model, saved.generator, count, noise, conditional=config.train.conditional)
+        samples = images(model, saved.generator, count, noise, conditional=config.train.conditional)
     except P2PGanError:
         return None
-    return SampleStrip(png_sheet(made.numpy(), count), count, saved.iterations)
+    return SampleStrip(png_sheet(samples.numpy(), count), count, saved.iterations)
 
 
 PICTURED_NODES = 5
@@ -95,18 +95,18 @@ QUALITY_SAMPLES = 10_000
 """Default images per generator: as many as MNIST and CIFAR-10 have test images."""
 
 CHECKPOINTS = ("last", "best", "personal")
-"""What a node keeps: its latest networks, those with its best score, and personalised ones."""
+"""The checkpoints of a node: its latest networks, its best-scored ones, and personalized ones."""
 
 
 @dataclass(frozen=True)
 class Run:
-    """A run that is over, or far enough to have saved networks."""
+    """A stored run that has finished, or has at least saved networks."""
 
     directory: RunDirectory
     config: RunConfig
     """The stored configuration, with `cuda` relaxed to `auto`."""
     networks: Model | None = None
-    """A user's networks, held since later modules of the same structure take their name."""
+    """A user's networks, kept here because a later model of the same structure takes their name."""
     say: Say = unheard
     """Receives notes on the images that are read for scores."""
     kept: str = "last"
@@ -114,16 +114,16 @@ class Run:
 
     @classmethod
     def open(cls, path: Path, model: str | None = None) -> "Run":
-        """The run in a directory.
+        """Opens the run in a directory.
 
         Args:
             path: the directory.
-            model: the user's copy of the run's own networks, by its own name. Their images need
+            model: the own name of the user's copy of the run's networks. Generating images needs
                 it; logs and scores do not.
         Raises:
-            RecordError: if it is none.
-            ConfigError: if its `run.toml` is not ours, or the user has brought no such networks.
-            CheckpointError: if they are not the run's, with what differs.
+            RecordError: if the path is not a run directory.
+            ConfigError: if `run.toml` is invalid, or the user has not loaded `model`.
+            CheckpointError: if `model` differs from the run's; the error says how.
         """
         directory = RunDirectory.open(path)
         tables = read_settings(directory.run_toml)
@@ -135,17 +135,17 @@ class Run:
         run = cls(directory, msgspec.structs.replace(config, model=as_stored(model, config.model)))
         if identity(run.model.name) != identity(config.model or ""):
             if run.model.outline and is_own(config.model or "") and run.saved_nodes:
-                run.checkpoint(run.saved_nodes[0])  # which says what differs
+                run.checkpoint(run.saved_nodes[0])  # raises with the details of the difference
             expected = f"the run's networks, `{one_line(config.model or '')}`"
             raise CheckpointError(expected=expected, got=f"`{run.model.name}`", at=run.model.place)
         return run
 
     def at_checkpoint(self, kept: str) -> "Run":
-        """The same with each node's `last` networks, or its `best` ones.
+        """Returns the same run, reading each node's `last`, `best` or `personal` checkpoint.
 
         Raises:
-            ConfigError: for any other.
-            CheckpointError: if no node has kept its best.
+            ConfigError: for any other name.
+            CheckpointError: if no node has that checkpoint.
         """
         if kept not in CHECKPOINTS:
             raise unknown_name(ConfigError, "a checkpoint", str(kept), CHECKPOINTS, "--checkpoint")
@@ -155,20 +155,20 @@ class Run:
         return run
 
     def file(self, node: str) -> Path:
-        """Where a node's networks lie."""
+        """Returns the path of a node's checkpoint."""
         last = self.directory.checkpoint(node)
         return last if self.kept == "last" else last.with_name(f"{self.kept}.safetensors")
 
     def scored_by(self, scorer: str) -> "Run":
-        """The same with another scorer than during the run."""
+        """Returns the same run with another scorer."""
         score = msgspec.structs.replace(self.config.score, scorer=scorer)
         return replace(self, config=msgspec.structs.replace(self.config, score=score))
 
     def on_device(self, device: str) -> "Run":
-        """The same, scored on `cpu`, `cuda` or `auto`.
+        """Returns the same run, to be scored on `cpu`, `cuda` or `auto`.
 
         Raises:
-            ConfigError: for any other.
+            ConfigError: for an unknown device.
         """
         known = config_from({"device": device}, at="--device").device
         return replace(self, config=msgspec.structs.replace(self.config, device=known))
@@ -179,12 +179,12 @@ class Run:
 
     @property
     def is_single(self) -> bool:
-        """Whether nodes have trained a single network, and no GAN."""
+        """Whether the run trained a single network rather than a GAN."""
         return self.config.scorer in OF_SINGLE
 
     @cached_property
     def study(self) -> dict[str, Any] | None:
-        """What a site last knew of its study: digest, members and shares; `None` for other runs."""
+        """A site's last known study status (digest, members, shares); `None` for other runs."""
         with suppress(OSError, msgspec.DecodeError):
             return msgspec.json.decode(self.directory.study_status.read_bytes(), type=dict)
         return None
@@ -193,10 +193,9 @@ class Run:
         """Raises a `ConfigError` for a run of a single network."""
         if self.is_single:
             raise ConfigError(
-                expected="a run with a generator",
-                got="one of a single network, which makes no images",
+                message="this run trained a single network, which generates no images",
                 at=str(self.directory.path),
-                hint="`score`, `export` and `run.network()` take it",
+                hint="use `score`, `export` or `run.network()` instead",
             )
 
     @cached_property
@@ -212,12 +211,14 @@ class Run:
 
     @property
     def saved_nodes(self) -> list[str]:
-        """Nodes with saved networks, in overlay order, then newcomers; if a coordinator has, it
-        alone: its generator is the run's."""
+        """The nodes with saved networks, in overlay order, followed by those that joined later.
+
+        If a coordinator has saved networks, only it is listed, since its generator is the run's.
+        """
         if hubs := [hub for hub in system_of(self.config).hubs if self.file(hub).is_file()]:
             return hubs
-        told = self.directory.path.glob(f"nodes/*/{self.directory.overlay_json.name}")
-        nodes = dict.fromkeys([*self.overlay.nodes, *sorted(path.parent.name for path in told)])
+        joined = self.directory.path.glob(f"nodes/*/{self.directory.overlay_json.name}")
+        nodes = dict.fromkeys([*self.overlay.nodes, *sorted(path.parent.name for path in joined)])
         return [node for node in nodes if self.file(node).is_file()]
 
     @property
@@ -229,7 +230,7 @@ class Run:
         return [node for node in self.overlay.nodes if node not in saved]
 
     def checkpoint(self, node: str) -> Checkpoint:
-        """A node's saved networks.
+        """Loads a node's saved networks.
 
         Raises:
             RecordError: if the run has no such node, with the nearest match.
@@ -253,7 +254,7 @@ class Run:
         return known or tuple(map(str, range(self.model.classes)))
 
     def module(self, node: str) -> nn.Module:
-        """A node's generator in evaluation mode; of own networks, a copy of the user's module.
+        """Returns a node's generator in eval mode; for own networks, a copy of the user's module.
 
         Raises:
             as `checkpoint`.
@@ -262,8 +263,7 @@ class Run:
         return plain_generator(self.model, vector_P, conditional=conditional).native
 
     def images(self, node: str, count: int, seed: int, label: int | None = None) -> np.ndarray:
-        """`count` images of a node's generator, `(K, C, H, W)` in [-1, 1]; of one class with
-        `label`.
+        """Returns `count` images `(K, C, H, W)` in [-1, 1] from a node, optionally of one class.
 
         Raises:
             as `checkpoint`.
@@ -284,7 +284,7 @@ class Run:
         return prepare(config, data_dir).scoring.real_images(count).numpy()
 
     def sampler(self, nodes: Sequence[str], seed: int, truncation: float = 1.0) -> Sampler:
-        """The generators of these nodes.
+        """Returns a sampler of these nodes' generators.
 
         Raises:
             ConfigError: for a truncation outside [0, 1]; or as `checkpoint`.
@@ -305,12 +305,12 @@ class Run:
     def scores(
         self, data_dir: Path, samples: int | None = None, data: str | None = None
     ) -> dict[str, Scores]:
-        """Scores of every saved generator, on fresh samples of the run's own scoring stream.
+        """Scores every saved generator, on new samples from the run's scoring stream.
 
         Args:
             data_dir: folder of the data sets.
-            samples: generated images each; `None`: as many as during the run.
-            data: images of one's own to score against; `None`: those that each node had.
+            samples: generated images per generator; `None`: as many as during the run.
+            data: the path of real images to score against; `None`: those that each node had.
         Raises:
             RecordError: if nothing is saved.
             DataError, CheckpointError: for data or networks that cannot be read.
@@ -326,7 +326,7 @@ class Run:
     def quality(
         self, data_dir: Path, samples: int | None = None, data: str | None = None
     ) -> tuple[dict[str, Quality], dict[str, Any]]:
-        """Quality of every saved generator, and `quality` of a summary with these nodes.
+        """Returns the quality of every saved generator, and the summary's `quality` for them.
 
         Args:
             data_dir: folder of the data sets.
@@ -350,10 +350,10 @@ class Run:
     def prepared(
         self, data_dir: Path, score: ScoreConfig, data: str | None
     ) -> Callable[[str], Experiment]:
-        """The experiment again as each node had it, with these settings for scores."""
+        """Returns a function that rebuilds a node's experiment, with these score settings."""
         if not self.saved_nodes:
             raise RecordError(
-                expected="saved networks", got="none", at=str(self.directory.path / "nodes")
+                message="the run has no saved networks", at=str(self.directory.path / "nodes")
             )
         overlay = str(self._overlay_file)
         config = msgspec.structs.replace(
@@ -363,7 +363,7 @@ class Run:
         @cache
         def of_images(place: str | None) -> Experiment:
             whole = {} if place is None else {"partition": "iid", "images": None}
-            # Images that the user names are held against all that a generator makes.
+            # Images given by the user are compared with the generator's output for all sites.
             own = msgspec.structs.replace(score, all_sites=score.all_sites and data is None)
             changed = msgspec.structs.replace(config, data=place, score=own, **whole)
             return prepare(changed, data_dir, self.say)
@@ -372,10 +372,9 @@ class Run:
             if data is None and config.dataset == OWN:
                 if (place := remembered(self.directory.path, node)) is None:
                     raise ConfigError(
-                        expected=f"images to score the generator of `{node}` against",
-                        got="none on this machine",
+                        message=f"this machine has no real images to score `{node}` against",
                         at="--data",
-                        hint="such as `--data ./scans`; `p2pgan logs summary` has the run's scores",
+                        hint="give `--data PATH`, or read the scores with `p2pgan logs summary`",
                     )
                 return of_images(place)
             return of_images(data)
@@ -383,13 +382,15 @@ class Run:
         return of_node
 
     def draw_pictures(self) -> list[Path]:
-        """Samples of several nodes, score curves, the overlay, and what discriminators have
-        forgotten, if the log says it, into `pictures/`; the PNG files, each beside a PDF and SVG.
+        """Draws the run's figures into `pictures/`, and returns the paths of the PNG files.
+
+        They show samples of several nodes, score curves, the overlay and, if it was logged, the
+        discriminators' recognition of each class. Each is also saved as PDF and SVG.
 
         Raises:
             RecordError: if the disk refuses.
         """
-        # Here, since a run that draws at its end need not wait for matplotlib at its start.
+        # Imported here, so that a run does not wait for matplotlib at its start.
         from p2pgan.inspect.run_figures import draw_run
 
         _make_folder(self.directory.pictures)
@@ -399,12 +400,11 @@ class Run:
 
 
 def _not_kept(kept: str, at: Path) -> CheckpointError:
-    maker = "only a node that is scored keeps" if kept == "best" else "`p2pgan personalise` makes"
+    maker = "only a scored node saves" if kept == "best" else "`p2pgan personalise` creates"
     return CheckpointError(
-        expected=f"the {kept} networks, in `{kept}.safetensors`",
-        got="none",
+        message=f"there is no {kept} checkpoint (`{kept}.safetensors`)",
         at=str(at),
-        hint=f"{maker} them; `--checkpoint last` takes the latest",
+        hint=f"{maker} one; `--checkpoint last` uses the latest",
     )
 
 

@@ -20,7 +20,7 @@ from p2pgan.seeds import EVERYONE, stream
 
 _PREVIEW: Final = "preview.png"
 COMPARISON: Final = "real-and-generated.png"
-"""It lies outside `pictures/`, since it shows real images and those are made to be passed on."""
+"""It is kept outside `pictures/`, which is meant for sharing, because it shows real images."""
 
 _COLUMNS, _SITES_MAX = 10, 6
 
@@ -41,6 +41,6 @@ def draw_comparison(plan: Experiment, directory: RunDirectory) -> None:
     for site in spread_out(plan.nodes, _SITES_MAX):
         chosen = stream(plan.config.seed, site, "sheet").permutation(plan.shards[site])[:_COLUMNS]
         rows[f"{names[site]}: real"] = to_float(plan.dataset.images[chosen])
-        made_KCHW = plan.scoring.part_of_all(plan.for_site(generator_P, site), site, _COLUMNS)
-        rows[f"{names[site]}: generated"] = made_KCHW.numpy()
+        generated_KCHW = plan.scoring.part_of_all(plan.for_site(generator_P, site), site, _COLUMNS)
+        rows[f"{names[site]}: generated"] = generated_KCHW.numpy()
     image_rows(rows, directory.path / COMPARISON)

@@ -37,7 +37,7 @@ _VERDICT = ("standing", "trend", "title", "tone", "detail", "remedy")
 
 
 def _failures(plan: RunPlan, directory: RunDirectory, iterations: int) -> dict[str, str]:
-    """The honest nodes whose saved generators have `collapsed` or `diverged`, with that word."""
+    """Maps each honest node whose saved generator failed to `collapsed` or `diverged`."""
     if not isinstance(plan, Experiment):
         return {}
     hubs = [hub for hub in plan.system.hubs if directory.checkpoint(hub).is_file()]
@@ -48,8 +48,8 @@ def _failures(plan: RunPlan, directory: RunDirectory, iterations: int) -> dict[s
     )
     if plan.model.objective is not None:
         return {node: "diverged" for node, vector_P in saved if not vector_P.isfinite().all()}
-    found = {node: failure(plan, vector_P, node, iterations) for node, vector_P in saved}
-    return {node: word for node, word in found.items() if word}
+    by_node = {node: failure(plan, vector_P, node, iterations) for node, vector_P in saved}
+    return {node: word for node, word in by_node.items() if word}
 
 
 def _warnings(plan: RunPlan, failures: Mapping[str, str]) -> list[str]:
@@ -68,20 +68,20 @@ def _warnings(plan: RunPlan, failures: Mapping[str, str]) -> list[str]:
 
 
 def collapse_warnings(plan: RunPlan, directory: RunDirectory, iterations: int) -> list[str]:
-    """A line for saved generators that have diverged, and one for those that have collapsed."""
+    """Returns warnings about the saved generators that have diverged or collapsed."""
     return _warnings(plan, _failures(plan, directory, iterations))
 
 
 @dataclass(frozen=True, kw_only=True)
 class Costs:
-    """Where the time of a simulated run went, in seconds; start-up left out.
+    """The seconds that a simulation spent on each activity, without start-up.
 
-    Of a run on several ranks: the first rank's, the time that it waited for others included.
+    With several ranks, these are the first rank's times, including its waits for the others.
     """
 
     train_s: float = 0.0
     exchange_s: float = 0.0
-    """Drawing, moving vectors and mixing."""
+    """Choosing partners, moving vectors and mixing them."""
     score_s: float = 0.0
     """Scores and consensus distances."""
     log_s: float = 0.0
@@ -100,14 +100,14 @@ class Standing:
     consensus: Mapping[Net, float]
     """The consensus distance of each network, where it is known."""
     quality: Mapping[str, Quality] = field(default_factory=dict)
-    """Of each measured node; empty where it was not asked for, or the run was interrupted."""
+    """The quality of each measured node; empty if not requested, or if the run was interrupted."""
     of_all: Sequence[OfAll] = ()
     """Scores against the shared reference, of the nodes that have it."""
     recognition: Mapping[str, Sequence[float | None]] = field(default_factory=dict)
     """How well each node's discriminator knows each class, if that was measured."""
 
     def to_dict(self, samples: int) -> dict[str, Any]:
-        """`scores`, `consensus` and `quality` as in `summary.json`, but for real images."""
+        """Returns `scores`, `consensus` and `quality` of `summary.json`, without real images."""
         rows = {node: asdict(quality) for node, quality in self.quality.items()}
         return {
             "scores": score_statistics(self.scores, samples, self.of_all),
@@ -118,29 +118,29 @@ class Standing:
 
 @dataclass(frozen=True, kw_only=True)
 class LastStep:
-    """What the nodes did after the training."""
+    """The result of the last step (`final`) after training."""
 
     step: Literal["agree", "average"]
     rounds: int
-    """0: there was nothing to do."""
+    """The rounds that the step took; 0 if there was nothing to do."""
     agreed: int | None
-    """Nodes that hold the same pair; `None` after averaging."""
+    """The number of nodes that hold the same networks; `None` after averaging."""
     origin: str | None
-    """The node that trained that pair; `None` after averaging, or if all were equal before."""
+    """The node that trained them; `None` after averaging, or if all were already equal."""
     before: Standing
 
 
 @dataclass(frozen=True, kw_only=True)
 class Outcome:
-    """What a simulator or a supervisor of daemons knows at the end of a run."""
+    """The results that a simulator, or a supervisor of daemons, has at the end of a run."""
 
     rounds: int
     iterations: int
-    """Of each node (the most, where they differ)."""
+    """The iterations per node; the maximum, if they differ."""
     node_iterations: int
-    """Of all nodes together."""
+    """The iterations of all nodes together."""
     standing: Standing
-    """At the end."""
+    """The scores at the end."""
     messages: int
     bytes_total: int
     wall_s: float
@@ -148,20 +148,20 @@ class Outcome:
     """Seconds of training and exchanging; scoring and start-up left out."""
     interrupted: bool
     last_step: LastStep | None = None
-    """If there was one, and it came to its end."""
+    """The last step, if there was one and it finished."""
     costs: Costs | None = None
     """Where the time went; only lockstep measures it."""
     epsilon: float | None = None
     """The largest ε of any node; `None` without differential privacy."""
     kinds: Mapping[str, schema.Tally] = field(default_factory=dict)
-    """What all nodes sent, by kind of message. In MD-GAN `messages` and `bytes_total` follow from
-    it, since its batches and feedback are no networks."""
+    """The traffic of all nodes, by kind of message. In MD-GAN, `messages` and `bytes_total` are
+    computed from it, since batches and feedback are not networks."""
     history: RunHistory | None = None
-    """The reading of the log; `None`: it is yet to be read."""
+    """The history read from the log; `None` if it has not been read yet."""
 
 
 def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[str, Any]:
-    """The content of `summary.json`.
+    """Returns the content of `summary.json`.
 
     `real` scores training images in place of generated ones, a bound for any generator; `together`
     scores all generators as an `Ensemble`. `hostile` members are left out of `scores` and
@@ -179,7 +179,7 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
     history = outcome.history or (
         RunHistory.of(directory) if directory.event_files() else RunHistory()
     )
-    said = history.verdict(real_fid=real.fid if real.samples else None)
+    verdict = history.verdict(real_fid=real.fid if real.samples else None)
     return {
         "run": directory.path.name,
         "algorithm": config.algorithm,
@@ -195,7 +195,7 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
         "exchange_every": config.exchange_every,
         "seed": config.seed,
         "interrupted": outcome.interrupted,
-        "verdict": {key: getattr(said, key) for key in _VERDICT},
+        "verdict": {key: getattr(verdict, key) for key in _VERDICT},
         "warnings": _warnings(design, failures),
         "unusable": failures,
         "unheld": _unheld(design),
@@ -222,7 +222,7 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
 def _sites(
     plan: RunPlan, directory: RunDirectory, best: Mapping[str, Any] | None, failed: Collection[str]
 ) -> list[dict[str, Any]] | None:
-    """Each site's coverage by the last generator of the best node, where all sites are here."""
+    """Returns each site's coverage by the best node's last generator, if all sites are local."""
     if not isinstance(plan, Experiment) or not plan.scoring.has_all_sites or best is None:
         return None
     path = directory.checkpoint(best["node"])
@@ -252,20 +252,20 @@ class Ensemble:
 
     @classmethod
     def of(cls, design: RunPlan, directory: RunDirectory) -> "Ensemble | None":
-        """The honest peers with checkpoints; `None` for fewer than two."""
+        """Returns the ensemble of honest peers with checkpoints, or `None` for fewer than two."""
         paths = {node: directory.checkpoint(node) for node in design.system.peers(design.honest)}
         saved = {node: path for node, path in paths.items() if path.is_file()}
         has_several = len(saved) > 1 and design.model.objective is None
         return cls(design, saved) if isinstance(design, Experiment) and has_several else None
 
     def scores(self) -> dict[str, float]:
-        """On `score.samples` images."""
+        """Scores the ensemble on `score.samples` images."""
         images_KCHW = self._images(self.experiment.config.score.samples)
-        found = self.experiment.scoring.score_images(images_KCHW)
-        return {"fid": found.fid, "ms": found.ms, "samples": found.samples}
+        scores = self.experiment.scoring.score_images(images_KCHW)
+        return {"fid": scores.fid, "ms": scores.ms, "samples": scores.samples}
 
     def quality(self) -> dict[str, Any]:
-        """On `score.final_samples` images."""
+        """Measures the ensemble's quality on `score.final_samples` images."""
         images_KCHW = self._images(self.experiment.config.score.final_samples)
         return asdict(self.experiment.scoring.yardstick.quality(images_KCHW))
 
@@ -304,23 +304,23 @@ def consensus_record(
     round_: int,
     iterations: int | None = None,
 ) -> schema.Consensus:
-    """What the log says of how far nodes are from their mean.
+    """Returns the log record of the nodes' distances from their mean.
 
     Args:
-        nodes: those that count.
-        distances: of each network that they have in common, how far each node's is, `(N,)`.
+        nodes: the nodes that are included.
+        distances: for each shared network, every node's distance from the mean, `(N,)`.
         round_: rounds finished.
-        iterations: of each node, where they agree.
+        iterations: the iterations per node, if they are equal.
     """
-    told = {net: consensus_of(distances_N) for net, distances_N in distances.items()}
+    consensus = {net: consensus_of(distances_N) for net, distances_N in distances.items()}
     each = zip(nodes, distances["G"].tolist() if "G" in distances else (), strict=False)
-    # A line of the log has no number for a node that has diverged.
+    # The log cannot hold the non-finite distance of a diverged node.
     finite = {node: distance for node, distance in each if math.isfinite(distance)}
     return schema.Consensus(
         round=round_,
         iterations=iterations,
-        g=told.get("G"),
-        d=told.get("D"),
+        g=consensus.get("G"),
+        d=consensus.get("D"),
         distances=finite or None,
     )
 
@@ -328,15 +328,16 @@ def consensus_record(
 def quality_summary(
     design: RunPlan, measured: Mapping[str, Quality], everybody: Ensemble | None = None
 ) -> dict[str, Any] | None:
-    """Spread of each figure over the measured nodes; `real`, those of real images in place of
-    generated ones; and `together`, if all are given. `None` if no node was measured.
+    """Returns the spread of each quality metric over the measured nodes, or `None` if none.
+
+    `real` has the metrics of real images, and `together` those of `everybody`, if it is given.
     """
     if not measured:
         return None
     assert isinstance(design, Experiment), "quality of what is no network"
     rows = {node: asdict(quality) for node, quality in measured.items()}
-    told = {**quality_statistics(rows), "real": asdict(design.scoring.quality_real())}
-    return {**told, "together": everybody.quality()} if everybody else told
+    metrics = {**quality_statistics(rows), "real": asdict(design.scoring.quality_real())}
+    return {**metrics, "together": everybody.quality()} if everybody else metrics
 
 
 def _final(step: LastStep | None, after: dict[str, Any], samples: int) -> dict[str, Any] | None:

@@ -31,7 +31,7 @@ def test_the_handshake_holds_the_code_and_not_its_label(key, tmp_path):
 @pytest.mark.parametrize("key", CODE)
 def test_code_that_settings_name_is_not_loaded(key, tmp_path):
     (tmp_path / "theirs.py").write_text("raise SystemExit('loaded')")
-    with pytest.raises(ConfigError, match=f"{key}.*is never loaded"):
+    with pytest.raises(ConfigError, match=f"{key}.*never loads"):
         prepare(config_from(nested(key, f"{tmp_path}/theirs.py:x"), at="test"), tmp_path)
 
 

@@ -48,7 +48,7 @@ def test_classes_have_the_shares_of_the_real_ones(data):
 
 
 def test_nothing_to_tell_apart(data):
-    with pytest.raises(DataError, match="got such of one"):
+    with pytest.raises(DataError, match=r"one class.*at --data"):
         utility(copier(data), replace(data, labels=0 * data.labels), None, CPU)
     with pytest.raises(ConfigError, match="at least 10 images"):
         utility(copier(data), data, 9, CPU)

@@ -38,5 +38,5 @@ def test_personal_generators_are_sampled_by_node():
 def test_a_private_run_spends_no_more():
     pytest.importorskip("opacus")
     run = p2pgan.simulate(nodes=2, iterations=1, privacy={"noise": 1.0}, progress=False)
-    with pytest.raises(ConfigError, match="without `privacy`"):
+    with pytest.raises(ConfigError, match="private"):
         run.personalise(5)

@@ -84,7 +84,7 @@ def test_a_share_of_the_feedback_is_its_largest_values() -> None:
 def test_positions_that_make_no_sense_are_refused(positions: list[float]) -> None:
     layout = Payloads(SHAPE, 0, 0.25)
     data = np.array([1, 2, 3, *positions], dtype="<f4").tobytes()
-    with pytest.raises(RemoteProtocolError, match="rising positions below 12"):
+    with pytest.raises(RemoteProtocolError, match="below 12 - at feedback"):
         layout.received(data, CPU)
 
 

@@ -18,7 +18,7 @@ from p2pgan.gan.scoring.sums import Sums, everybody, images_min, noisy, reach
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
 from p2pgan.sim.virtual.run import simulate
-from tests.protocol.sharing.test_common_sum import COMPLETE, Sharers
+from tests.protocol.sharing.sharers import COMPLETE, Sharers
 from tests.sites import write_sites
 
 CLASSES: Mapping[str, tuple[int, ...]] = {"a": (0, 1, 2, 3), "b": (4, 5, 6), "c": (7, 8, 9)}
