@@ -1,1 +1,1 @@
-"""The command line: `app.py` lists the commands, most other modules hold one or a group."""
+"""The command line. `app.py` lists the commands; most other modules hold one command or group."""

@@ -1,4 +1,4 @@
-"""The command `p2pgan`: composition only.
+"""Assembles the `p2pgan` command from its subcommands.
 
 Commands import slow modules themselves, so that help, lists and completion answer at once.
 """
@@ -43,10 +43,10 @@ TRAIN, RESULTS, PREPARE, DEPLOY = "Train", "Results", "Prepare", "Several machin
 
 _PACKAGE = Path(__file__).parents[1]
 _MANUAL = (_PACKAGE if (_PACKAGE / "docs").is_dir() else _PACKAGE.parent) / "docs"
-"""A wheel has the manual inside the package, a checkout beside it."""
+"""The manual's folder: inside the package in a wheel, and beside it in a checkout."""
 
 app = group(
-    "Train one generative model of many nodes' data by gossip between peers.",
+    "Train one generative model on the data of many nodes, by gossip between peers.",
     name="p2pgan",
     epilog="\b\nA first run: p2pgan simulate quickstart\nYour own images: p2pgan train PATH\n"
     f"The manual: {_MANUAL}",
@@ -92,11 +92,11 @@ def _options(
         typer.Option("--version", callback=_print_version, is_eager=True, help="Show the version."),
     ] = False,
 ) -> None:
-    """The options before a command."""
+    """Declares the options that come before a command."""
 
 
 class _Remarks(io.FileIO):
-    """Drops what cannot be written, so that a closed terminal or pipe does not end a run."""
+    """A stream that ignores write errors, so that a closed terminal or pipe does not end a run."""
 
     def write(self, data: Any) -> int:
         with suppress(OSError):
@@ -105,9 +105,9 @@ class _Remarks(io.FileIO):
 
 
 def main() -> None:
-    """Runs the command line; our errors become one line on stderr and exit status 1."""
-    # Threads of OpenMP that wait by spinning slow small models down up to a hundredfold beside
-    # another program of several threads. Read when torch is loaded, so set before.
+    """Runs the command line. A `P2PGanError` becomes one line on stderr and exit status 1."""
+    # OpenMP threads that busy-wait slow small models down up to a hundredfold when another
+    # multithreaded program is running. Torch reads this variable when it is imported.
     os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")
     os.environ.update(rejoined(os.environ))
     if isinstance(sys.stdout, io.TextIOWrapper) and sys.stdout.errors == "strict":
@@ -128,13 +128,13 @@ def main() -> None:
         )
         sys.exit(EXIT_FAILED)
     except BrokenPipeError:
-        # The reader of our output has gone, as `head` does; nothing is left to say.
+        # The reader has closed the pipe, as `head` does.
         sys.stderr.close()
         sys.exit(EXIT_FAILED)
     except OSError as error:
         if error.errno != errno.ENOSPC or error.filename is not None:
             raise
-        say(f"p2pgan: expected room for the output, got {error.strerror} - at stdout")
-        # What is still buffered would be refused once more at exit, with a traceback.
+        say(f"p2pgan: cannot write the output: {error.strerror} - at stdout")
+        # Flushing the buffer at exit would fail again, with a traceback.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         sys.exit(EXIT_FAILED)

@@ -34,7 +34,9 @@ ClusterOption = Annotated[
 JobsOption = Annotated[
     int | None,
     typer.Option(
-        min=1, help="Jobs at once.  [default: all on Slurm; locally, what the processors allow]"
+        min=1,
+        help="Number of jobs at once.  [default: all on Slurm; locally, as many as the "
+        "cores allow]",
     ),
 ]
 SbatchOption = Annotated[
@@ -75,18 +77,22 @@ def compare(
         list[str] | None,
         typer.Option(
             metavar="KEY=V,V,…",
-            help="One more axis; repeatable. Put semicolons between values that hold commas.",
+            help="Also vary this setting; repeatable. Separate values that contain commas with "
+            "semicolons.",
             autocompletion=assignments,
         ),
     ] = None,
     out: Annotated[
         Path | None,
-        typer.Option(help="Directory, new or to be continued.  [default: runs/compare[-RECIPE]]"),
+        typer.Option(
+            help="Directory of a new comparison, or of one to resume.  [default: "
+            "runs/compare[-RECIPE]]"
+        ),
     ] = None,
     json: JsonOption = False,
     draw_only: Annotated[
         bool,
-        typer.Option("--draw-only", help="Only redo tables and figures."),
+        typer.Option("--draw-only", help="Only redraw tables and figures; train nothing."),
     ] = False,
     track: TrackOption = None,
     cluster: ClusterOption = None,
@@ -95,8 +101,9 @@ def compare(
 ) -> None:
     """Train a grid of runs and compare them in tables and figures.
 
-    Finished runs are kept, so the same command continues after an interrupt. Given axes alone, it
-    extends a comparison and keeps its other settings. One node means `centralised`.
+    Finished runs are kept, so the same command resumes after an interrupt. If you give only
+    --algorithms, --nodes, --seeds or --vary, it extends an existing comparison and keeps its other
+    settings. One node means `centralised`.
 
     Example: p2pgan compare --algorithms standalone,gossip,fl-gan --nodes 2,10 --seeds 3
     """
@@ -131,7 +138,7 @@ def _show(directory: "ComparisonDirectory", *, json: bool) -> None:
 
     results = write_results(directory)
     if results.mixed:
-        say(f"runs of different code: {'; '.join(results.mixed)}")
+        say(f"runs were made by different versions: {'; '.join(results.mixed)}")
     for line in results.damaged:
         say(line)
     if json:
@@ -142,44 +149,42 @@ def _show(directory: "ComparisonDirectory", *, json: bool) -> None:
 
 def _unfinished(failed: int, directory: "ComparisonDirectory") -> P2PGanError:
     return P2PGanError(
-        expected="every job to finish its run",
-        got=f"{failed} that did not",
+        message=f"{failed} of the jobs did not finish",
         at=str(directory.jobs),
-        hint="their logs are named above; the same command trains these runs again",
+        hint="see the logs named above; the same command trains these runs again",
     )
 
 
 def _sbatch_options(texts: Sequence[str]) -> dict[str, str | bool]:
-    """Each `--sbatch` as key and value; a flag has no `=`."""
+    """Parses each `--sbatch` into a key and a value. A flag has no `=`, and becomes `True`."""
     options: dict[str, str | bool] = {}
     for key, equals, value in (text.partition("=") for text in texts):
         if key in options:
-            raise ConfigError(expected="each option once", got="it twice", at=f"--sbatch {key}")
+            raise ConfigError(message="this option is given twice", at=f"--sbatch {key}")
         options[key] = value if equals else True
     return options
 
 
 Axes = tuple[str | None, str | None, int | None, Sequence[str]]
-"""`--algorithms`, `--nodes`, `--seeds` and each `--vary`, as typed."""
+"""The values of `--algorithms`, `--nodes`, `--seeds` and each `--vary`, as typed."""
 
 
 def _check_nothing_said(sources: Sources, own: Sequence[object]) -> None:
     """Refuses settings beside `--draw-only`, except those in the environment."""
-    told = [f"--{key.replace('_', '-')}" for key, v in sources.options.items() if v is not None]
-    told += ["--config"] * (sources.file is not None) + ["--set"] * bool(sources.assignments)
+    given = [f"--{key.replace('_', '-')}" for key, v in sources.options.items() if v is not None]
+    given += ["--config"] * (sources.file is not None) + ["--set"] * bool(sources.assignments)
     names = ("--algorithms", "--nodes", "--seeds", "--vary", "--track", "--cluster")
-    told += [name for name, value in zip(names, own, strict=True) if value]
-    if told:
+    given += [name for name, value in zip(names, own, strict=True) if value]
+    if given:
         raise ConfigError(
-            expected="no settings, since nothing is trained",
-            got="some",
+            message="`--draw-only` trains nothing, so it takes no settings",
             at="--draw-only",
-            hint=f"leave out {', '.join(told)}",
+            hint=f"leave out {', '.join(given)}",
         )
 
 
 def grid_of(base: RunConfig, given: Mapping[str, Any], named: "Grid | None", axes: Axes) -> "Grid":
-    """As `grid_from`, of options as they are typed.
+    """Parses the axes as typed on the command line, and passes them to `grid_from`.
 
     Raises:
         ConfigError: for a list that cannot be read.
@@ -196,17 +201,16 @@ def _all_varied(vary: Sequence[str]) -> dict[str, tuple[Any, ...]]:
         key, values = _varied(text)
         if key in varied:
             raise ConfigError(
-                expected="each key once",
-                got="it twice",
+                message="this key is varied twice",
                 at=f"--vary {key}",
-                hint=f"all its values in one: `--vary {key}=A,B`",
+                hint=f"list all its values in one option: `--vary {key}=A,B`",
             )
         varied[key] = values
     return varied
 
 
 def _varied(text: str) -> tuple[str, tuple[Any, ...]]:
-    """`exchange.fanout=1,2` as key and values; with a semicolon, commas belong to the values."""
+    """Parses `exchange.fanout=1,2` into a key and values. With a semicolon, commas do not split."""
     key, equals, values = text.partition("=")
     if not equals or not key.strip():
         raise ConfigError(expected="KEY=VALUE,VALUE,…", got=f"`{text}`", at="--vary")
@@ -217,7 +221,7 @@ def _varied(text: str) -> tuple[str, tuple[Any, ...]]:
 def _parts(text: str, separator: str, at: str) -> list[str]:
     parts = [part.strip() for part in text.split(separator)]
     if not all(parts):
-        raise ConfigError(expected=f"values with `{separator}` between", got=f"`{text}`", at=at)
+        raise ConfigError(expected=f"values separated by `{separator}`", got=f"`{text}`", at=at)
     for pair in map(separator.join, pairwise(parts)):
         if GROUPED.fullmatch(pair) and ",0" in pair:  # no value of a list is spelled `000`
             raise ambiguous(ConfigError, pair, at)
@@ -237,7 +241,7 @@ def _train(
     track: list[str] | None,
     cluster: Cluster | None,
 ) -> tuple[bool, int]:
-    """Runs what is missing, with progress on stderr; if it was interrupted, and how many failed."""
+    """Trains the missing runs. Returns whether it was interrupted, and how many jobs failed."""
     from p2pgan.cli.simulate import place_from
     from p2pgan.comparison.play import compare as run
     from p2pgan.library.grid_progress import grid_progress
@@ -245,10 +249,10 @@ def _train(
 
     if place_from(os.environ) is not None:
         raise ConfigError(
-            expected="one process",
-            got="several, started by `torchrun`",
+            message="`compare` cannot run under `torchrun`",
             at="compare",
-            hint="share the nodes of single runs: `torchrun … -m p2pgan simulate`",
+            hint="start it without `torchrun`, or distribute a single run: `torchrun … -m "
+            "p2pgan simulate`",
         )
     with Tracking(track, "--track") as tracking, grid_progress(tracking=tracking) as watcher:
         return run(base, grid, directory, data_dir(), watcher, cluster), len(watcher.failures)

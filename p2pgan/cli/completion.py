@@ -1,4 +1,4 @@
-"""The values of options, for help, lists and the shell's completion.
+"""Lists the values of options, for help texts, listings and shell completion.
 
 The tables of algorithms, models and overlays take seconds to import, so `tools/make_reference.py`
 copies their names into `built_in.json`. Nothing is validated against that copy.
@@ -18,12 +18,12 @@ BUILT_IN: Final = Path(__file__).with_name("built_in.json")
 
 @cache
 def built_in() -> Any:
-    """`values` by key of the configuration, and the lists of `overlays` and `recipes`."""
+    """Returns `built_in.json`: the `values` of each setting, the `overlays` and the `recipes`."""
     return json.loads(BUILT_IN.read_text("utf-8"))
 
 
 def values(key: str) -> list[str]:
-    """The named values of a key of the configuration."""
+    """Returns the named values that a setting accepts."""
     if key in built_in()["values"]:
         return list(built_in()["values"][key])
     from p2pgan.config.reference import settings
@@ -32,7 +32,8 @@ def values(key: str) -> list[str]:
 
 
 def values_of(key: str) -> Callable[[str], list[str]]:
-    """Completes a value of a key, or the last of several with commas between."""
+    """Returns a completer for a setting's value, or for the last value in a comma-separated
+    list."""
 
     def complete(incomplete: str) -> list[str]:
         before, comma, _ = incomplete.rpartition(",")
@@ -64,16 +65,16 @@ def assignments(context: typer.Context, incomplete: str) -> list[str]:
     matches = [key] if equals else [name for name in keys() if name.startswith(key)]
     if len(matches) != 1:
         return matches
-    # A shell puts a blank behind a single candidate; of several it types the common beginning.
+    # A shell adds a space after a single candidate; with several, it inserts their common prefix.
     endings = values_of(matches[0])(value) or ([] if equals else ["", "VALUE"])
     return [f"{matches[0]}={ending}" for ending in endings]
 
 
 def rejoined(environment: Mapping[str, str]) -> dict[str, str]:
-    """Bash's variables of completion, with the words joined that it has cut at `=` and `:`.
+    """Returns bash's completion variables, after rejoining words that bash split at `=` and `:`.
 
-    Bash replaces only the part behind the last `=`, so that part stays a word of its own:
-    `--set KEY=VA` becomes `--set KEY= --set VA`, and `--model=VA` becomes `--model VA`.
+    Bash replaces only the part after the last `=`, so that part stays a separate word: `--set
+    KEY=VA` becomes `--set KEY= --set VA`, and `--model=VA` becomes `--model VA`.
     """
     if environment.get("_P2PGAN_COMPLETE") != "complete_bash":
         return {}

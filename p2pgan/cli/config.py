@@ -33,9 +33,9 @@ def config(
     as_json: JsonOption = False,
     *,
     data: DataOption = None,
-    dataset: Annotated[str | None, typer.Option(help="As for `simulate`.")] = None,
-    algorithm: Annotated[str | None, typer.Option(help="As for `simulate`.")] = None,
-    model: Annotated[str | None, typer.Option(help="As for `simulate`.")] = None,
+    dataset: Annotated[str | None, typer.Option(help="The data set, as in `simulate`.")] = None,
+    algorithm: Annotated[str | None, typer.Option(help="The algorithm, as in `simulate`.")] = None,
+    model: Annotated[str | None, typer.Option(help="The model, as in `simulate`.")] = None,
     file: Annotated[Path | None, typer.Option("--config", help="A TOML file of settings.")] = None,
     assignments: Annotated[
         list[str] | None, typer.Option("--set", metavar="KEY=VALUE", help="Any other setting.")
@@ -43,23 +43,23 @@ def config(
 ) -> None:
     """List the settings with the values that a new run gets, or explain some.
 
-    The run is that of `simulate` with the same options. The plain values are those of
-    `--set defaults=plain`.
+    The values are those that `simulate` would use with the same options. The column "plain" shows
+    what `--set defaults=plain` gives instead.
 
     Example: p2pgan config train --data ./north --data ./south
     """
     if toml and as_json:
-        raise ConfigError(expected="`--toml` or `--json`", got="both", at="p2pgan config")
-    found = described_settings() if word is None else _matching(word)
+        raise ConfigError(message="`--toml` and `--json` cannot be combined", at="p2pgan config")
+    shown = described_settings() if word is None else _matching(word)
     options = {"dataset": dataset, "algorithm": algorithm, "model": model}
     changed = _of_new_run(
         Sources(options, file, assignments or (), os.environ).with_data(data or ())
     )
-    found = [replace(one, value=changed.get(one.key, one.default)) for one in found]
+    shown = [replace(one, value=changed.get(one.key, one.default)) for one in shown]
     if as_json:
-        print_json(found)
+        print_json(shown)
     elif toml:
-        typer.echo("\n\n".join(_as_toml(found)).encode())  # TOML is always UTF-8
+        typer.echo("\n\n".join(_as_toml(shown)).encode())  # TOML is always UTF-8
     elif word is None:
         rows = [
             (
@@ -68,17 +68,17 @@ def config(
                 _shortened(one.default_text, 22) if one.value != one.default else "",
                 _shortened(one.type, 16),
             )
-            for one in found
+            for one in shown
         ]
         print_columns([("key", "new run", "plain", "type"), *rows])
         say("`p2pgan config KEY` explains a key or a table; `--set KEY=VALUE` sets a key in a run")
     else:
         table = [_wrapped(table_meanings()[word], "")] if word in table_meanings() else []
-        typer.echo("\n\n".join([*table, *map(_explained, found)]))
+        typer.echo("\n\n".join([*table, *map(_explained, shown)]))
 
 
 def _of_new_run(sources: Sources) -> dict[str, Any]:
-    """The values of a new run by key. Without any setting they are known without PyTorch."""
+    """Returns a new run's values by key. If no setting is given, PyTorch is not imported."""
     if not sources.given():
         return dict(built_in()["new run"])
     from p2pgan.library.defaults import new_run_values
@@ -91,7 +91,7 @@ def _shortened(text: str, width: int) -> str | None:
 
 
 def described_settings() -> list[Setting]:
-    """All settings, with the built-in names of algorithms and models."""
+    """Returns all settings, with the built-in algorithms and models filled in as choices."""
     return [
         replace(one, type=", ".join(values(one.key)), choices=tuple(values(one.key)))
         if one.key in ("algorithm", "model")
@@ -102,14 +102,14 @@ def described_settings() -> list[Setting]:
 
 def _matching(word: str) -> list[Setting]:
     named = [one for one in described_settings() if word.replace("-", "_") in (one.key, one.table)]
-    found = named or [
+    matches = named or [
         one
         for one in described_settings()
         if word.lower() in f"{one.key} {one.type} {one.meaning}".lower()
     ]
-    if not found:
+    if not matches:
         raise unknown_key(word, "p2pgan config")
-    return found
+    return matches
 
 
 def _explained(setting: Setting) -> str:
@@ -121,7 +121,8 @@ def _explained(setting: Setting) -> str:
 
 
 def _as_toml(found: Sequence[Setting]) -> Iterator[str]:
-    """Every key is commented out: one that is set would not follow `defaults = "best"`."""
+    """Yields TOML with every key commented out, since a set key would override `defaults =
+    "best"`."""
     for table, group in groupby(found, lambda setting: setting.table):
         if table:
             yield f"[{table}]\n{_wrapped(table_meanings()[table], '## ')}"

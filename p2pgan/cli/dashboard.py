@@ -23,7 +23,7 @@ KeysOption = Annotated[
 
 
 def mirror_of(members: Sequence[str], keys: Path | None) -> "Mirror":
-    """The mirror that copies the logs of a run on other machines.
+    """Returns the mirror that copies the logs of a run on other machines.
 
     Raises:
         ConfigError: if the folder has not exactly one key pair.
@@ -36,8 +36,7 @@ def mirror_of(members: Sequence[str], keys: Path | None) -> "Mirror":
         owner = only_owner(keys)
         if owner is None:
             raise ConfigError(
-                expected="a folder with one key pair",
-                got="none, or several",
+                message="the folder must contain exactly one key pair",
                 at=f"--keys {keys}",
                 hint=f"`p2pgan keys new watcher --out {shell_word(keys)}` makes one",
             )
@@ -65,25 +64,32 @@ def dashboard(
     keys: KeysOption = None,
     host: Annotated[
         str,
-        typer.Option(help="Where to listen; 0.0.0.0 admits other machines."),
+        typer.Option(help="Address to listen on; 0.0.0.0 lets other machines connect."),
     ] = "127.0.0.1",
     port: Annotated[
-        int, typer.Option(min=0, max=65535, help="0: the last one used, or any free one.")
+        int,
+        typer.Option(
+            min=0, max=65535, help="Port to listen on; 0 reuses the last port, or picks a free one."
+        ),
     ] = 0,
     url: Annotated[
         str | None,
-        typer.Option(help="Where a proxy shows the page, such as https://hub.example/proxy/8765/."),
+        typer.Option(
+            help="Public URL of the page behind a proxy, such as https://hub.example/proxy/8765/."
+        ),
     ] = None,
     prefix: Annotated[
         str | None,
-        typer.Option(metavar="PATH", help="Path that a proxy passes on, such as /node/gpu7/8765."),
+        typer.Option(
+            metavar="PATH", help="Path prefix that a proxy forwards, such as /node/gpu7/8765."
+        ),
     ] = None,
     allow_host: Annotated[
         list[str] | None,
         typer.Option(metavar="NAME", help="Another accepted host name, or *.DOMAIN; repeatable."),
     ] = None,
     new_token: Annotated[
-        bool, typer.Option("--new-token", help="Replace the token that is kept between starts.")
+        bool, typer.Option("--new-token", help="Replace the saved access token.")
     ] = False,
     open_it: Annotated[bool, typer.Option("--open", help="Open it in the browser.")] = False,
 ) -> None:
@@ -127,13 +133,19 @@ def _check_address(host: str, port: int, url: str | None, prefix: str | None) ->
     from p2pgan.dashboard.server import is_loopback
 
     if url is not None and prefix is not None:
-        raise ConfigError(expected="`--url` or `--prefix`", got="both", at="p2pgan dashboard")
+        raise ConfigError(
+            message="`--url` and `--prefix` cannot be combined", at="p2pgan dashboard"
+        )
     if url is not None and not port:
-        raise ConfigError(expected="the port that the proxy calls", got="none", at="--port")
+        raise ConfigError(
+            message="`--url` needs a fixed port",
+            at="--port",
+            hint="give the port that the proxy forwards to",
+        )
     if not is_loopback(host):
         _warn(
-            "not only this machine reaches the page, and what it says is not encrypted; "
-            "`ssh -L` is safer"
+            "other machines can reach the page, and its traffic is not encrypted; "
+            "an `ssh -L` tunnel is safer"
         )
 
 
@@ -148,16 +160,15 @@ def _kept_file() -> Path:
 
 
 def _check_installed() -> None:
-    """Checks that the server's packages are there.
+    """Checks that the packages of the web server are installed.
 
     Raises:
-        ConfigError: if not.
+        ConfigError: if one is missing.
     """
     for package in ("starlette", "uvicorn"):
         if find_spec(package) is None:
             raise ConfigError(
-                expected=f"the package `{package}`",
-                got="none",
+                message=f"the package `{package}` is not installed",
                 at="p2pgan dashboard",
                 hint="`pip install 'p2pgan[ui]'`",
             )

@@ -1,4 +1,4 @@
-"""`p2pgan data`: listing and fetching data sets, and showing how they are read and cut."""
+"""`p2pgan data`: lists and downloads data sets, and shows how they are read and partitioned."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -49,10 +49,13 @@ def check(
     *,
     size: Annotated[
         int | None,
-        typer.Option(metavar="PIXELS", help="Side of the images.  [default: theirs, up to 128]"),
+        typer.Option(
+            metavar="PIXELS", help="Image side length.  [default: that of your images, up to 128]"
+        ),
     ] = None,
     out: Annotated[
-        Path | None, typer.Option(help="The contact sheet.  [default: contact-sheet.png]")
+        Path | None,
+        typer.Option(help="Where to save the sample picture.  [default: contact-sheet.png]"),
     ] = None,
     as_json: Json = False,
     force: ForceOption = False,
@@ -136,7 +139,7 @@ def partition(
     nodes: Annotated[int, typer.Option("--nodes", "-n", min=1, help="Number of shards.")] = 10,
     seed: Annotated[int, typer.Option(help="The run's seed.")] = 0,
     batch_size: Annotated[
-        int | None, typer.Option(min=1, help="Fail if a shard cannot fill such a batch.")
+        int | None, typer.Option(min=1, help="Fail if a shard is smaller than this batch size.")
     ] = None,
     out: Annotated[
         Path | None, typer.Option(help="Also draw the shards: .png, .svg or .pdf.")
@@ -185,7 +188,7 @@ def partition(
 
 
 def _of_sites(dataset: str) -> "tuple[list[str], Dataset, list[Indices]]":
-    """The nodes of `sites:PATH`, all their images, and those that each trains on."""
+    """Returns the node names of `sites:PATH`, the combined data set, and each node's indices."""
     from p2pgan.config.run import RunConfig
     from p2pgan.run.images import own_images
 
@@ -201,7 +204,7 @@ def _state_line(state: "DatasetState") -> str:
 
 
 def _shard_lines(shards: Sequence["Shard"], classes: int) -> list[str]:
-    """A table: node, size, and the images of each class."""
+    """Returns the lines of a table with each shard's node, size and class counts."""
     width = max(5, *(len(str(shard.size)) for shard in shards))
     header = [f"{'node':<8}", f"{'images':>7}", *(f"{label:>{width}}" for label in range(classes))]
     rows = [
@@ -213,7 +216,7 @@ def _shard_lines(shards: Sequence["Shard"], classes: int) -> list[str]:
 
 @contextmanager
 def _progress() -> "Iterator[Progress]":
-    """Bars on standard error; rich leaves them out where that is no terminal."""
+    """Yields a callback that shows download bars on stderr, if that is a terminal."""
     from rich.console import Console
     from rich.progress import BarColumn, DownloadColumn, Progress, TextColumn
 

@@ -1,4 +1,4 @@
-"""`p2pgan doctor`: whether this machine, and those of the neighbors, are fit for a node."""
+"""`p2pgan doctor`: checks that this machine can run a node and reach its neighbors."""
 
 import time
 from collections.abc import Iterator
@@ -16,19 +16,20 @@ if TYPE_CHECKING:
     from p2pgan.daemon.doctor import Finding, Place
 
 AGAIN_S: Final = 1.0
-"""Between two attempts to reach a silent neighbor."""
+"""The pause between two attempts to reach a neighbor that does not answer."""
 
 _AGREEMENT_MIN: Final = 0.95
-"""The least cosine between the updates of two devices."""
+"""The minimum cosine similarity between the weight updates on a device and on the CPU."""
 
 REACH_S: Final = 3.0
-"""A machine that answers at all answers by then."""
+"""The timeout for a neighbor's answer."""
 
 
 def doctor(
     *,
     overlay: Annotated[
-        str | None, typer.Option(help="Overlay file: also try the addresses of a node in it.")
+        str | None,
+        typer.Option(help="Overlay file; also test the addresses of the node `--id` in it."),
     ] = None,
     id: Annotated[str | None, typer.Option("--id", help="Which node of the overlay.")] = None,
     listen: Annotated[
@@ -36,7 +37,7 @@ def doctor(
         typer.Option(
             metavar="SECONDS",
             min=0,
-            help="Listen so long in the node's place, and try neighbors again meanwhile.",
+            help="Listen on the node's address for this long, and keep retrying its neighbors.",
         ),
     ] = 0.0,
     keys: Annotated[
@@ -63,9 +64,9 @@ def doctor(
     place = _place(overlay, id, keys)
     if listen and place is None:
         raise ConfigError(
-            expected="`--overlay FILE` and `--id NODE`, to listen in the node's place",
-            got="neither",
+            message="`--listen` needs the node's address",
             at="--listen",
+            hint="add `--overlay FILE` and `--id NODE`",
         )
     neighbors = 0 if place is None else len(place.neighbors)
     findings = [*findings_of.machine(out, data_dir(), neighbors), findings_of.keys(place)]
@@ -94,19 +95,17 @@ def _device(device: str) -> Iterator["Finding"]:
 
 
 def _place(overlay: str | None, id: str | None, keys: Path | None) -> "Place | None":
-    """The node whose place is tried.
+    """Returns the node whose addresses are tested, or `None` if no node is named.
 
     Raises:
-        ConfigError: if only one of the two is given, or the node has no key where it should.
+        ConfigError: if only one of `overlay` and `id` is given, or the node's key is missing.
         OverlayError: if there is no such file, or no such node in it.
     """
     if overlay is None and id is None and keys is None:
         return None
     if overlay is None or id is None:
         raise ConfigError(
-            expected="`--overlay FILE` and `--id NODE` together",
-            got="one of them, or `--keys` alone",
-            at="doctor",
+            message="testing a node needs `--overlay FILE` and `--id NODE` together", at="doctor"
         )
     from p2pgan.daemon.doctor import Place
     from p2pgan.overlay import files
@@ -115,23 +114,23 @@ def _place(overlay: str | None, id: str | None, keys: Path | None) -> "Place | N
 
 
 def _ports(place: "Place", listen_s: float) -> Iterator["Finding"]:
-    """The node's own address, and those of its neighbors once they answer or time is over."""
+    """Yields findings for the node's address, then for its neighbors, retried for `listen_s`."""
     from p2pgan.daemon.doctor import attended, neighbor, stand_in
 
     own, transport = stand_in(place)
     yield own
     ends_s = time.monotonic() + listen_s
     with attended(transport):
-        found = {peer: neighbor(place, peer, REACH_S) for peer in place.neighbors}
-        # To the end, even if all were reached: they may be about to try us.
+        findings = {peer: neighbor(place, peer, REACH_S) for peer in place.neighbors}
+        # Keep listening even if all neighbors were reached: they may be about to test this node.
         while (left_s := ends_s - time.monotonic()) > 0:
             time.sleep(min(AGAIN_S, left_s))
-            found |= {
+            findings |= {
                 peer: neighbor(place, peer, REACH_S)
-                for peer, finding in found.items()
+                for peer, finding in findings.items()
                 if finding.verdict == "warning"
             }
-    yield from found.values()
+    yield from findings.values()
 
 
 def _print(findings: list["Finding"], *, as_json: bool) -> None:

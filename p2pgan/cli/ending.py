@@ -1,4 +1,4 @@
-"""How a command that trains ends: a second Ctrl-C, the command that resumes, and the status."""
+"""Ends a training command: handles a second Ctrl-C, prints how to resume, and sets the status."""
 
 import os
 import signal
@@ -17,7 +17,7 @@ from p2pgan.text.escaping import shell_word
 
 @contextmanager
 def second_interrupt_exits(command: str) -> Iterator[None]:
-    """While entered, a Ctrl-C after the first ends the process at once. Saves are atomic."""
+    """Makes a second Ctrl-C end the process at once. This is safe because saves are atomic."""
     from p2pgan.library.progress import on_first_interrupt
 
     def leave(*_: object) -> None:

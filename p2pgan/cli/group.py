@@ -1,4 +1,4 @@
-"""What all groups of commands share: help in sections, and one error for every bad value."""
+"""Builds command groups with help in sections and uniform errors for bad options and values."""
 
 import re
 from collections.abc import Callable
@@ -11,16 +11,23 @@ from typer.core import TyperGroup
 from p2pgan.errors import ConfigError, nearest
 from p2pgan.text.numbers import GROUPED, ambiguous
 
+_MISTAKEN = {
+    "--lr": "set the learning rate with `--set train.learning_rate=RATE`",
+    "--learning-rate": "set the learning rate with `--set train.learning_rate=RATE`",
+    "--epochs": "set the length of training in steps, with `--iterations N`",
+}
+"""Hints for options of other tools, for which the most similar name would mislead."""
+
 
 def group(help: str, **settings: Any) -> typer.Typer:
-    """A new group of commands, with plain help."""
+    """Returns a new group of commands, with plain help."""
     return typer.Typer(
         cls=CommandGroup, help=help, no_args_is_help=True, rich_markup_mode=None, **settings
     )
 
 
 class CommandGroup(TyperGroup):
-    """Lists commands by their `rich_help_panel`, and refuses bad values with a `ConfigError`."""
+    """Lists commands by their `rich_help_panel`, and reports bad values as a `ConfigError`."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         parameter: Any
@@ -29,6 +36,21 @@ class CommandGroup(TyperGroup):
                 convert = partial(type(parameter).process_value, parameter)
                 parameter.process_value = partial(_converted, parameter, convert)
         return super().parse_args(ctx, args)
+
+    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
+        """Explains options in `_MISTAKEN`, and reads a bare `--resume` as `--resume latest`."""
+        name, command, words = super().resolve_command(ctx, args)
+        if command is None or ctx.resilient_parsing:
+            return name, command, words
+        options: dict[str, Any] = {flag: one for one in command.params for flag in one.opts}
+        for flag in (word.partition("=")[0] for word in words):
+            if flag in _MISTAKEN and flag not in options and {"--set", "-i"} <= options.keys():
+                ctx.fail(f"No such option: {flag} (hint: {_MISTAKEN[flag]})")
+        if "--resume" in words and "--resume" in options and not options["--resume"].is_flag:
+            after = words.index("--resume") + 1
+            if after == len(words) or words[after].startswith("-"):
+                words = [*words[:after], "latest", *words[after:]]
+        return name, command, words
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
         sections: dict[str, list[tuple[str, str]]] = {}
@@ -44,14 +66,14 @@ class CommandGroup(TyperGroup):
 
 
 def _value_name(parameter: Any, context: Any) -> str:
-    """What help shows for a value, such as `int range`, `PATH` or `auto|cpu|cuda`."""
+    """Returns a value's placeholder in the help, such as `int range`, `PATH` or `auto|cpu|cuda`."""
     label = parameter.get_help_record(context)[0]
     return re.sub(r"^(-[\w-]+[, /]*)+", "", label).strip("<>")
 
 
 def _converted(parameter: Any, convert: Callable[[Any, Any], Any], context: Any, text: Any) -> Any:
     if text is None and not parameter.required:
-        # Typer would import pydantic, a third of the time of a listing, to convert nothing.
+        # Typer would import pydantic to convert `None`, which takes a third of a listing's time.
         return parameter.callback(context, parameter, None) if parameter.callback else None
     name = parameter.opts[0] if parameter.param_type_name == "option" else parameter.metavar
     is_grouped = isinstance(text, str) and GROUPED.fullmatch(text.strip())
@@ -66,7 +88,7 @@ def _converted(parameter: Any, convert: Callable[[Any, Any], Any], context: Any,
             expected=_expected(parameter, choices, f"{kind} {error.message}"),
             got=f"`{text}`",
             at=name,
-            hint="write no separators of thousands" if is_grouped else nearest(text, choices),
+            hint="leave out thousands separators" if is_grouped else nearest(text, choices),
         ) from None
     if is_grouped and isinstance(value, int):  # typer reads `1.000` as 1
         raise ambiguous(ConfigError, text.strip(), name)
@@ -74,7 +96,8 @@ def _converted(parameter: Any, convert: Callable[[Any, Any], Any], context: Any,
 
 
 def _expected(parameter: Any, choices: list[str], complaint: str) -> str:
-    """The values that a parameter takes. Typer refuses only choices, paths and numbers."""
+    """Describes the values that a parameter accepts. Typer checks only choices, paths and
+    numbers."""
     if choices:
         return "one of " + ", ".join(f"`{choice}`" for choice in choices)
     if "not readable" in complaint:

@@ -1,4 +1,4 @@
-"""Ctrl-C before there is anything to save. Imported first, so it imports nothing slow."""
+"""Handles Ctrl-C during start-up. This module is imported first, so it imports nothing slow."""
 
 import os
 import signal
@@ -8,14 +8,14 @@ from types import FrameType
 from typing import Final, NoReturn
 
 EXIT_INTERRUPTED: Final = 130
-"""What shells say of a command that SIGINT has ended."""
+"""The exit status that shells report for a command ended by SIGINT."""
 
 
 @contextmanager
 def ended_by_interrupt() -> Iterator[None]:
-    """While entered, SIGINT ends the process at once and without a word, unless it is ignored.
+    """Makes SIGINT end the process at once and silently, unless the signal is ignored.
 
-    An exception would not do: libraries that are being imported make others of it.
+    Raising `KeyboardInterrupt` is not enough: libraries turn it into other errors during import.
     """
     if signal.getsignal(signal.SIGINT) is not signal.default_int_handler:
         yield  # the caller's handler stays

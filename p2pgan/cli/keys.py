@@ -22,11 +22,9 @@ def _keys() -> None:
 def new(
     nodes: Annotated[
         list[str] | None,
-        typer.Argument(metavar="ID", help="Ids of nodes.  [default: the host's name, and more]"),
+        typer.Argument(metavar="ID", help="Node ids.  [default: a name based on the host name]"),
     ] = None,
-    out: Annotated[Path, typer.Option(help="Folder for `--keys`, new or with others.")] = Path(
-        "keys"
-    ),
+    out: Annotated[Path, typer.Option(help="Key folder, new or existing.")] = Path("keys"),
     json: JsonOption = False,
 ) -> None:
     """Make a CURVE key pair for each node.
@@ -42,13 +40,13 @@ def new(
     wanted = dict.fromkeys(nodes or [any_name()])
     for node in wanted:  # all of them first: a refusal leaves nothing behind
         check_new(out, node)
-    made = {node: create(out, node).public for node in wanted}
+    public_keys = {node: create(out, node).public for node in wanted}
     if json:
-        print_json({"folder": str(out), "public_keys": made})
+        print_json({"folder": str(out), "public_keys": public_keys})
         return
-    for node, public in made.items():
+    for node, public in public_keys.items():
         typer.echo(f"{node}  {public}")
     say(
-        f"give what is in {out / AUTHORIZED} to all other nodes, and start this one with "
+        f"copy the contents of {out / AUTHORIZED} to all other nodes, and start this one with "
         f"`--keys {shell_word(out)}`"
     )

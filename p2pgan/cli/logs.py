@@ -34,7 +34,7 @@ def summary(
     ] = False,
     as_json: AsJson = False,
 ) -> None:
-    """Show warnings, scores, the fate of vectors, and each node.
+    """Show warnings, scores, vector counts, and each node's state.
 
     Example: p2pgan logs summary runs/demo
     """
@@ -76,23 +76,24 @@ def tail(
         str | None,
         typer.Option(
             metavar="WHEN",
-            help="Only from then on: 90s, 5m or 1.5h after the run began, 14:05:30 (UTC), or "
-            "round:20 of each node.",
+            help="Only records since then: 90s, 5m or 1.5h after the run began, 14:05:30 (UTC), "
+            "or round:20 of each node.",
         ),
     ] = None,
     last: Annotated[
-        int, typer.Option(metavar="N", min=0, help="Most records to show; 0: all.")
+        int, typer.Option(metavar="N", min=0, help="Number of records to show; 0 shows all.")
     ] = 20,
     plain: Annotated[
         bool, typer.Option("--plain", help="Raw kinds and fields, not sentences.")
     ] = False,
     as_json: Annotated[
-        bool, typer.Option("--json", help="One JSON document; with --follow one a record.")
+        bool,
+        typer.Option("--json", help="Print one JSON document, or one per record with --follow."),
     ] = False,
 ) -> None:
     """Show the last records of all nodes, merged by time.
 
-    Equal reports of several neighbors appear once, unless you filter by node, kind or peer.
+    Identical reports from several neighbors appear once, unless you filter by node, kind or peer.
 
     Example: p2pgan logs tail runs/demo --kind vector_dropped --last 50
     """
@@ -141,7 +142,7 @@ def exchanges(
     ] = None,
     nets: Annotated[
         Literal["G", "D", "both"] | None,
-        typer.Option(help="Only vectors with this network, or with both at once."),
+        typer.Option(help="Only vectors that carry this network, or both networks."),
     ] = None,
     rounds: Annotated[
         str | None,
@@ -195,12 +196,12 @@ def traffic(run: Run, as_json: AsJson = False) -> None:
     measured = measure(open_log(run))
     tables = {key: value for key, value in measured.config.items() if key != RUN_TABLE}
     config = config_from(tables, at=str(run))
-    made = RunExtent(
+    extent = RunExtent(
         iterations=measured.iterations,
         rounds=measured.rounds,
         is_networked=measured.is_networked,
     )
-    rows, each = compared(measured.kinds, predict(config, made)), communication(config)
+    rows, each = compared(measured.kinds, predict(config, extent)), communication(config)
     if as_json:
         kinds = {row.kind: row.to_dict() for row in rows}
         cut_off = sorted(measured.cut_off)
@@ -217,11 +218,11 @@ def mixing(
         typer.Option(metavar="FROM:TO", help="Only these rounds: 10:20, 10: or 7."),
     ] = None,
     nets: Annotated[
-        Net | None, typer.Option(help="Only this network, where both are exchanged apart.")
+        Net | None, typer.Option(help="Only this network, if the two are exchanged separately.")
     ] = None,
     as_json: AsJson = False,
 ) -> None:
-    """Show how each node's training spreads and nodes converge.
+    """Show how each node's updates spread and how nodes converge.
 
     Example: p2pgan logs mixing runs/demo --rounds 1:10
     """
@@ -231,11 +232,11 @@ def mixing(
     from p2pgan.types import NETS
 
     window = TRAINING if rounds is None else rounds_of(rounds)
-    found = mixing_of(open_log(run), window, NETS if nets is None else (nets,))
+    groups = mixing_of(open_log(run), window, NETS if nets is None else (nets,))
     if as_json:
-        print_json([group.to_dict() for group in found])
+        print_json([group.to_dict() for group in groups])
     else:
-        typer.echo(mixing_text(found))
+        typer.echo(mixing_text(groups))
 
 
 @app.command(rich_help_panel=DETAILS)
@@ -250,13 +251,13 @@ def discriminators(run: Run, as_json: AsJson = False) -> None:
     from p2pgan.record.recognition import Recognitions
     from p2pgan.record.rundir import open_log, records_of
 
-    found = Recognitions()
+    recognitions = Recognitions()
     for record in records_of(open_log(run)):
-        found.add(record)
+        recognitions.add(record)
     if as_json:
-        print_json({"looks": found.looks})
+        print_json({"looks": recognitions.looks})
     else:
-        typer.echo(recognition_text(found))
+        typer.echo(recognition_text(recognitions))
 
 
 @app.command(rich_help_panel=ELSEWHERE)
@@ -301,7 +302,7 @@ def export(
     out: Annotated[
         Path,
         typer.Option(
-            help="Where: a new file for chrome-trace, else a new folder.", show_default=False
+            help="A new file for chrome-trace; a new folder for the others.", show_default=False
         ),
     ],
     as_json: AsJson = False,
@@ -337,7 +338,7 @@ def track(
 ) -> None:
     """Send a run to TensorBoard, Weights & Biases or MLflow.
 
-    The run may be under way; one that the tracker knows is continued.
+    The run may still be training. If the tracker already has part of it, the rest is appended.
 
     Example: p2pgan logs track runs/demo --to tensorboard --follow
     """
@@ -350,8 +351,7 @@ def track(
     daemons = {file.parent.name for file in event_files(log) if file.parent.parent.name == "nodes"}
     if node and not daemons:
         raise ConfigError(
-            expected="a run of daemons, each with its own log",
-            got="one log for all nodes",
+            message="`--node` needs a run of daemons; this run has one log for all nodes",
             at="--node",
             hint="leave it out to send the whole run",
         )
@@ -369,7 +369,7 @@ def node(
     node: Annotated[str, typer.Argument(metavar="ID", help="The node.")],
     as_json: AsJson = False,
 ) -> None:
-    """Tell what one node did, whom it met, what peers said of it.
+    """Show what one node did, and what its peers logged about it.
 
     Example: p2pgan logs node runs/demo 3
     """
@@ -413,10 +413,10 @@ def path(
 @app.command(rich_help_panel=OVERVIEW)
 def diff(
     run: Annotated[
-        Path | None, run_argument("The first run.  [default: the latest but one]", is_filled=False)
+        Path | None, run_argument("The first run.  [default: the second latest]", is_filled=False)
     ],
     other: Annotated[
-        Path | None, run_argument("The second.  [default: the latest other]", is_filled=False)
+        Path | None, run_argument("The second run.  [default: the latest other]", is_filled=False)
     ],
     as_json: AsJson = False,
 ) -> None:
@@ -441,7 +441,8 @@ def diff(
 def replay(
     run: RunArgument,
     node: Annotated[
-        str | None, typer.Option(metavar="ID", help="Only this node; else all with a tape.")
+        str | None,
+        typer.Option(metavar="ID", help="Only this node.  [default: all recorded nodes]"),
     ] = None,
     as_json: AsJson = False,
     model: ModelOption = None,
@@ -451,7 +452,9 @@ def replay(
     ] = None,
     code: Annotated[
         list[str] | None,
-        typer.Option("--set", metavar="KEY=FILE.py:NAME", help="The same for a loss or a rule."),
+        typer.Option(
+            "--set", metavar="KEY=FILE.py:NAME", help="Your copy of the run's own loss or rule."
+        ),
     ] = None,
 ) -> None:
     """Replay recorded inputs and check that nodes act the same.
@@ -467,7 +470,9 @@ def replay(
     given = Sources({"model": model, "algorithm": algorithm}, assignments=code or ()).given()
     if settings := keys_without_code(given):
         raise ConfigError(
-            expected="your copies of the run's code alone", got=f"`{settings[0]}`", at="options"
+            message=f"cannot change `{settings[0]}` in a replay",
+            at="options",
+            hint="options may only name your copies of the run's code",
         )
     if directory.read_run_toml().get(RUN_TABLE, {}).get("clock") == "virtual":
         from p2pgan.cli.virtual import check_replay
@@ -476,7 +481,7 @@ def replay(
         if as_json:
             print_json({"records": count})
         else:
-            typer.echo(f"the same {count:,} records")
+            typer.echo(f"the replay produced the same {count:,} records")
         return
     from p2pgan.node.replay import play_run
 
@@ -495,7 +500,7 @@ def report(
     out: Annotated[
         Path | None,
         typer.Option(
-            metavar="FILE.html", help="The page; it is replaced.  [default: in the run directory]"
+            metavar="FILE.html", help="File to write or replace.  [default: in the run directory]"
         ),
     ] = None,
     as_json: AsJson = False,
@@ -532,7 +537,9 @@ def fetch(
     keys: KeysOption = None,
     out: Annotated[
         Path | None,
-        typer.Option(help="Run directory, new or of an earlier copy.  [default: runs/RUN-copy]"),
+        typer.Option(
+            help="Run directory, new or holding an earlier copy.  [default: runs/RUN-copy]"
+        ),
     ] = None,
     follow: Annotated[
         bool, typer.Option("--follow", "-f", help="Keep following until Ctrl-C.")

@@ -10,7 +10,7 @@ from p2pgan.cli.group import group
 from p2pgan.cli.interrupts import ended_by_interrupt
 from p2pgan.cli.options import JsonOption, Sources, TrackOption, with_sources
 from p2pgan.cli.runs import latest_run, run_option
-from p2pgan.cli.terminal import print_json, say
+from p2pgan.cli.terminal import print_json, print_whole, say
 from p2pgan.errors import ConfigError, ProtocolError, TransportError
 from p2pgan.library.node_options import NodeOptions
 from p2pgan.library.node_options import Role as Role
@@ -27,7 +27,7 @@ HttpOption = Annotated[
     str | None,
     typer.Option(
         metavar="[HOST:]PORT",
-        help="Answer /healthz, /readyz and /metrics there (daemon.http).",
+        help="Serve /healthz, /readyz and /metrics on this port (daemon.http).",
     ),
 ]
 
@@ -45,32 +45,36 @@ def start(
     *,
     id: Annotated[
         str | None,
-        typer.Option("--id", help="Which node of the overlay this is.  [default: coordinator]"),
+        typer.Option(
+            "--id", help="This node's id in the overlay.  [default: from --role or --keys]"
+        ),
     ] = None,
     role: Annotated[
         Role,
-        typer.Option(help="auto: by the id. All nodes but the coordinator are workers."),
+        typer.Option(help="auto decides by the id: every node except the coordinator is a worker."),
     ] = Role.auto,
     data: Annotated[
         str | None,
         typer.Option(
             metavar="PATH",
-            help="This node's own images: a folder, whose subfolders are classes, an .npz or .npy "
-            "file, or the files of a known data set. They and their names stay here.",
+            help="This node's own images: a folder whose subfolders are classes, an .npz or .npy "
+            "file, or the files of a known data set. Neither images nor file names leave "
+            "this machine.",
         ),
     ] = None,
     http: HttpOption = None,
     address: AddressOption = None,
     advertise: Annotated[
         str | None,
-        typer.Option(help="Where others reach it, if not there, such as tcp://10.0.0.3:5550."),
+        typer.Option(help="Address at which others reach this node, if it differs from --address."),
     ] = None,
     join: Annotated[
         str | None,
-        typer.Option(help="Join a run under way, by the address of a member or its coordinator."),
+        typer.Option(help="Join a run in progress, at the address of a member or its coordinator."),
     ] = None,
     run: Annotated[
-        str | None, typer.Option(help="Name of the run.  [default: made of settings and overlay]")
+        str | None,
+        typer.Option(help="Name of the run.  [default: derived from settings and overlay]"),
     ] = None,
     out: Annotated[
         Path | None,
@@ -80,21 +84,23 @@ def start(
         bool,
         typer.Option(
             "--resume",
-            help="Continue the node's log from its checkpoint.",
+            help="Resume from the node's checkpoint, and append to its log.",
         ),
     ] = False,
     insecure: Annotated[
         bool,
         typer.Option(
-            "--insecure", help="Listen without --keys even where other machines can call it."
+            "--insecure",
+            help="Allow listening without --keys on an address that other machines can reach.",
         ),
     ] = False,
     track: TrackOption = None,
 ) -> None:
     """Run one daemon in the foreground.
 
-    Ctrl-C saves and stops, a second one aborts. --join takes settings from the run and weights from
-    a neighbor, --resume the run's settings. A --keys folder with one key pair decides the id.
+    Ctrl-C saves and stops; a second Ctrl-C aborts. --join takes the settings from the run and the
+    weights from a neighbor. --resume uses the run's stored settings. If the --keys folder holds one
+    key pair, its name is the id.
 
     Example: p2pgan node start --overlay three.json --keys keys --data ./scans
 
@@ -157,14 +163,14 @@ def status(run: RunOption = None, control: ControlOption = None, json: JsonOptio
             say(f"node `{answer['node']}`: {gap}")
         if answer.get("turned_away"):
             say(
-                f"node `{answer['node']}` has turned away callers whose key it does not know, "
+                f"node `{answer['node']}` has rejected connections with an unknown key "
                 f"{answer['turned_away']} times"
             )
     _print(answers, columns, as_json=json, rows=rows)
 
 
 def _at_a_glance(answer: dict[str, Any]) -> dict[str, Any]:
-    """A status with shares: of neighbors that are ready, of members that are alive."""
+    """Adds table cells to a status, such as the fractions of ready neighbors and live members."""
     if "error" in answer:
         return answer
     known = [answer[state] for state in ("alive", "suspects", "dead")]
@@ -176,12 +182,12 @@ def _at_a_glance(answer: dict[str, Any]) -> dict[str, Any]:
 
 
 def _keys(answer: dict[str, Any]) -> str:
-    """Whether connections are encrypted, in a word."""
+    """Returns `yes` if connections are encrypted, else `no`."""
     return "yes" if answer["is_encrypted"] else "no"
 
 
 def _link(row: dict[str, Any]) -> str | None:
-    """Which ways a link has, in a word."""
+    """Returns a short label for a link's directions and relay."""
     if row["outward"] == row["inward"] != "relayed":
         return cast("str | None", row["outward"])
     if "none" in (row["outward"], row["inward"]):
@@ -190,12 +196,13 @@ def _link(row: dict[str, Any]) -> str | None:
 
 
 def _tell_faults(who: str, answer: dict[str, Any]) -> None:
-    """Reports refused vectors that no honest node sends; `--json` has all other reasons."""
+    """Reports rejected vectors that an honest node never sends. `--json` shows the other
+    reasons."""
     from p2pgan.protocol.vectors.gate import FAULTS
 
     reasons = answer.get("dropped_reasons", {})
-    if told := ", ".join(f"{reasons[name]} `{name}`" for name in FAULTS if name in reasons):
-        say(f"{who}: vectors that cannot be used: {told}")
+    if faults := ", ".join(f"{reasons[name]} `{name}`" for name in FAULTS if name in reasons):
+        say(f"{who}: vectors that cannot be used: {faults}")
 
 
 @app.command()
@@ -211,10 +218,10 @@ def peers(run: RunOption = None, control: ControlOption = None, json: JsonOption
     columns = ["node", "peer", "state", *vectors, "faults", "keys"]
     rows: list[dict[str, Any]] = []
     for answer in answers:
-        found = answer.get("peers", [])
-        shown = [{**answer, **row, "keys": _keys(row), "link": _link(row)} for row in found]
+        links = answer.get("peers", [])
+        shown = [{**answer, **row, "keys": _keys(row), "link": _link(row)} for row in links]
         rows += shown or [answer]
-        for row in found:
+        for row in links:
             _tell_faults(f"node `{answer['node']}`, peer `{row['peer']}`", row)
     if any(row.get("link") not in (None, "direct") for row in rows):
         columns.append("link")
@@ -241,7 +248,7 @@ def scores(
 
     answers = _ask_all(_queried(run, control), ScoresRequest(now=now))
     if now and any("error" not in answer for answer in answers):
-        say("scoring was asked for; these are the latest until then: ask again")
+        say("scoring was requested; these are the previous scores, so ask again later")
     scorer = max((answer.get("scorer", "") for answer in answers), default="")
     form = metrics_of(scorer)["fid"].format
     rows = [
@@ -261,7 +268,7 @@ def _rounded(score: float | None, form: str) -> str | None:
 
 @app.command()
 def pause(run: RunOption = None, control: ControlOption = None, json: JsonOption = False) -> None:
-    """Pause training; daemons still answer and take vectors.
+    """Pause training; daemons still answer and receive vectors.
 
     Example: p2pgan node pause --run runs/demo
     """
@@ -314,18 +321,17 @@ def _command(controls: dict[str, str], request: "Request", granted: str, *, as_j
 
 
 def _queried(run: Path | None, control: str | None) -> dict[str, str]:
-    """As `_controls`, by default of the latest run. Commands that steer daemons never guess."""
+    """Calls `_controls`, defaulting to the latest run. Only read-only commands use this default."""
     if run is None and control is None:
         run = latest_run(of_daemons=True)
     return _controls(run, control)
 
 
 def _controls(run: Path | None, control: str | None) -> dict[str, str]:
-    """Control address of each node that is asked, by id (empty where the id is not known yet)."""
+    """Returns the control address of each node to query, by id. An unknown id is empty."""
     if (run is None) == (control is None):
         raise ConfigError(
-            expected="one of `--run DIR` and `--control ADDRESS`",
-            got="neither" if run is None else "both",
+            message="give exactly one of `--run DIR` and `--control ADDRESS`",
             at="p2pgan node",
             hint="`--run latest` is the latest run" if run is None else "",
         )
@@ -333,29 +339,27 @@ def _controls(run: Path | None, control: str | None) -> dict[str, str]:
 
 
 def _logged_controls(run: Path | None) -> dict[str, str]:
-    """The latest control address of each node, out of its log; nodes that ended in good order are
-    not asked."""
+    """Returns each node's latest control address from its log, except for nodes that stopped."""
     from p2pgan.record.reader import skimmed
     from p2pgan.record.rundir import RunDirectory
     from p2pgan.record.schema import NodeStarted, NodeStopped
 
     assert run is not None
-    found: dict[str, str] = {}
+    controls: dict[str, str] = {}
     for path in RunDirectory.open(run).event_files():
         for record in skimmed([path]):
             if isinstance(record.body, NodeStarted) and record.body.control is not None:
-                found[record.node] = record.body.control
+                controls[record.node] = record.body.control
             elif isinstance(record.body, NodeStopped):
-                found.pop(record.node, None)
-    if not found:
-        raise TransportError(
-            expected="a run with daemons that have not ended", got="none", at=str(run)
-        )
-    return found
+                controls.pop(record.node, None)
+    if not controls:
+        raise TransportError(message="no daemon of this run is still running", at=str(run))
+    return controls
 
 
 def _ask_all(controls: dict[str, str], question: "Request") -> list[dict[str, Any]]:
-    """Asks all daemons in parallel. The answer of a silent or declining one has an `error`."""
+    """Queries all daemons in parallel. An answer has an `error` if its daemon is silent or
+    declines."""
     from concurrent.futures import ThreadPoolExecutor
 
     with ThreadPoolExecutor(max_workers=16) as pool:
@@ -375,11 +379,11 @@ def _ask(node: str, address: str, question: "Request") -> dict[str, Any]:
     except (TransportError, ProtocolError) as error:
         return {"node": node, "control": address, "answer": "no answer", "error": str(error)}
     if isinstance(answer, Declined):
-        told = {"node": answer.node, "control": address, "answer": "declined"}
-        return {**told, "error": f"node `{answer.node}` cannot: {answer.reason}"}
-    told = msgspec.to_builtins(answer)
-    told.pop("type")
-    return {"control": address, **told}
+        fields = {"node": answer.node, "control": address, "answer": "declined"}
+        return {**fields, "error": f"node `{answer.node}` declined: {answer.reason}"}
+    fields = msgspec.to_builtins(answer)
+    fields.pop("type")
+    return {"control": address, **fields}
 
 
 def _print(
@@ -416,4 +420,4 @@ def _print_table(rows: list[dict[str, Any]], columns: tuple[str, ...]) -> None:
         if "error" in row:
             shown = [row["node"], row["answer"], *[""] * (len(columns) - 2)]
         table.add_row(*(printable("-" if value is None else str(value)) for value in shown))
-    Console(markup=False, emoji=False).print(table)
+    print_whole(Console(markup=False, emoji=False), table)

@@ -1,8 +1,9 @@
-"""The options that commands which train share, and where their values come from.
+"""Defines the options that all training commands share.
 
-A command decorated with `with_run_options` gets one `RunConfig`, merged in this order, later wins:
-defaults, `--config FILE`, environment (`P2PGAN_NODES`, `P2PGAN_TRAIN__LOSS`), options, `--set`.
-One decorated with `with_sources` gets the `Sources`, and can put more beneath them, as a recipe is.
+A command decorated with `with_run_options` gets one `RunConfig`. Later sources override earlier
+ones: defaults, `--config FILE`, environment (`P2PGAN_NODES`, `P2PGAN_TRAIN__LOSS`), options,
+`--set`. A command decorated with `with_sources` gets the `Sources`, and can add layers of lower
+priority, such as a recipe.
 """
 
 import functools
@@ -26,7 +27,7 @@ from p2pgan.library.sources import toml_value as toml_value
 
 
 def _option(kind: Any, help: str, *names: str, default: str = "") -> Any:
-    """An option that may be left out; `default` says what the configuration then holds."""
+    """Returns the annotation of an optional option. `default` only appears in its help."""
     ending = f"  [default: {default}]" if default else ""
     return Annotated[kind | None, typer.Option(*names, help=help + ending)]
 
@@ -38,13 +39,13 @@ def _images_path(text: str) -> Path:
 
 
 def _named(key: str, help: str, default: str) -> Any:
-    """An option whose values are completed; `{}` in its help lists them."""
+    """Returns the annotation of an option with completion. `{}` in `help` lists its values."""
     text = f"{help.format(', '.join(values(key)))}  [default: {default}]"
     return Annotated[str | None, typer.Option(help=text, autocompletion=values_of(key))]
 
 
 OVERLAY_HELP = "A family (ring, watts-strogatz:4,0.1) or name of `p2pgan overlay list`, or a file."
-RESUME_HELP = "Continue a stopped or dead run; with `-i TOTAL` also a finished one."
+RESUME_HELP = "Resume a stopped or crashed run (alone: the latest); `-i TOTAL` extends it."
 PARTITION_HELP = "iid, by-class, by-class:K, dirichlet:ALPHA or quantity:ALPHA."
 
 RUN_OPTIONS: dict[str, Any] = {
@@ -53,9 +54,7 @@ RUN_OPTIONS: dict[str, Any] = {
     ),
     "nodes": _option(int, "Number of nodes.", "--nodes", "-n", default="by the overlay, or 10"),
     "overlay": _named("overlay", OVERLAY_HELP, "complete"),
-    "allow_disconnected": _option(
-        bool, "Accept an overlay in several pieces.", "--allow-disconnected"
-    ),
+    "allow_disconnected": _option(bool, "Accept a disconnected overlay.", "--allow-disconnected"),
     "dataset": _named(
         "dataset", "{}, folder:PATH (any images), or sites:PATH (a subfolder per node).", "digits"
     ),
@@ -67,22 +66,22 @@ RUN_OPTIONS: dict[str, Any] = {
     "exchange_every": _option(
         int, "Iterations between exchanges.", default="20, or by the algorithm"
     ),
-    "exchange_epochs": _option(float, "The same in passes over a node's images."),
+    "exchange_epochs": _option(float, "Epochs between exchanges, instead of iterations."),
     "batch_size": _option(int, "Images per step.", default="by the model"),
     "final": _option(
         Literal["none", "agree", "average"],
-        "A last step by gossip: adopt the best networks, or average until all are equal.",
+        "After training, all nodes adopt the best networks (agree) or average theirs.",
         default="none",
     ),
-    "seed": _option(int, "Decides every random draw.", default="0"),
+    "seed": _option(int, "Seed of all random draws.", default="0"),
     "device": _option(str, "Where to train: auto, cpu, cuda or cuda:N.", default="auto"),
     "keys": _option(
         str,
-        "Daemons' keys: a folder of `p2pgan keys new`, none, or auto (`up` makes them).",
+        "Daemons' keys: a folder from `p2pgan keys new`, none, or auto (`up` makes them).",
         default="auto",
     ),
 }
-"""Options named as the configuration's keys; `labels` is `site.labels`."""
+"""The shared options, by configuration key. `labels` stands for `site.labels`."""
 
 CONFIG_OPTION = _option(Path, "A TOML file of settings.", "--config")
 SET_OPTION = Annotated[
@@ -100,7 +99,7 @@ DataOption = Annotated[
     typer.Option(
         metavar="PATH",
         parser=_images_path,
-        help="Your own images. One path is cut into shards; repeat it for a site each.",
+        help="Your own images. One path is split into shards; with several, each path is a site.",
     ),
 ]
 JsonOption = Annotated[bool, typer.Option("--json", help="Print one JSON document.")]
@@ -136,7 +135,7 @@ def with_sources(*left_out: str) -> Callable[[Callable[..., None]], Callable[...
     """Gives a command the shared options and passes it their `Sources` as its first argument.
 
     Args:
-        left_out: keys of `RUN_OPTIONS` that the command asks for in another way.
+        left_out: keys of `RUN_OPTIONS` that the command omits or declares itself.
     """
     options = {key: option for key, option in RUN_OPTIONS.items() if key not in left_out}
     return functools.partial(_with_sources, options)

@@ -20,10 +20,10 @@ if TYPE_CHECKING:
 app = group("Make, inspect and convert overlays, the graphs of peers.")
 
 WRAPPED_ROWS_MAX = 1000
-"""Longer tables are not fitted to the terminal, which takes half a second for so many rows."""
+"""Longer tables are not fitted to the terminal, because that takes over half a second."""
 
 PADDING_MAX = 120
-"""Their columns are no wider, or a hub's neighbors would lengthen every row."""
+"""The maximum padded column width in long tables, so that a hub does not widen every row."""
 
 SpecArgument = Annotated[
     str,
@@ -81,18 +81,18 @@ def new(
     format: FormatOption = None,
     address_base: Annotated[
         str | None,
-        typer.Option(help="Address of the first node; the others get the ports that follow."),
+        typer.Option(help="Address of the first node; the others get the following ports."),
     ] = None,
     hub: Annotated[
         bool,
         typer.Option(
-            "--hub", help="Make it a star around a further node, `coordinator` (fl-gan, md-gan)."
+            "--hub", help="Make a star around an extra node, `coordinator` (fl-gan, md-gan)."
         ),
     ] = False,
     allow_disconnected: Annotated[
-        bool, typer.Option("--allow-disconnected", help="Accept an overlay in several pieces.")
+        bool, typer.Option("--allow-disconnected", help="Accept a disconnected overlay.")
     ] = False,
-    listed: Annotated[bool, typer.Option("--list", help="As `p2pgan overlay list`.")] = False,
+    listed: Annotated[bool, typer.Option("--list", help="Same as `p2pgan overlay list`.")] = False,
     as_json: JsonOption = False,
     force: ForceOption = False,
     hosts: Annotated[
@@ -113,7 +113,7 @@ def new(
         list_overlays(as_json)
         return
     if not spec:
-        raise typer.BadParameter("give one, or --list", param_hint="SPEC")
+        raise typer.BadParameter("name an overlay, or use --list", param_hint="SPEC")
     places = [] if hosts is None else _places(hosts, nodes, address_base)
     count = nodes if hosts is None else len(places) - hub
     overlay = _resolve(spec, count, seed, allow_disconnected=allow_disconnected)
@@ -138,14 +138,14 @@ def new(
 
 
 def _places(hosts: str, nodes: int | None, address_base: str | None) -> list[str]:
-    """Addresses of the machines, in the order of the nodes; the coordinator's is the first."""
+    """Returns the addresses of `--hosts` in node order. A coordinator's address comes first."""
     from p2pgan.overlay.addresses import address_at
 
     if nodes is not None or address_base is not None:
         raise OverlayError(
-            expected="`--hosts` alone, which says how many nodes there are and where",
-            got="`--nodes` or `--address-base` beside it",
+            message="`--hosts` cannot be combined with `--nodes` or `--address-base`",
             at="--hosts",
+            hint="leave those out; `--hosts` sets the number of nodes and their addresses",
         )
     return [address_at(host.strip(), "--hosts") for host in hosts.split(",")]
 
@@ -189,7 +189,7 @@ def stats(
     seed: SeedOption = 0,
     as_json: JsonOption = False,
 ) -> None:
-    """Measure how well an overlay spreads news.
+    """Measure how fast an overlay spreads information.
 
     Example: p2pgan overlay stats ring --nodes 50
     """
@@ -201,12 +201,12 @@ def stats(
     schedule, rng = schedule_of(overlay, seed), stream(seed, EVERYONE, "draws")
     measured = measure(overlay, rng).to_dict() | {"is_schedule": schedule is not None}
     if schedule is not None:
-        found = consensus(schedule, len(overlay.nodes), rng)
+        convergence = consensus(schedule, len(overlay.nodes), rng)
         measured |= {
             "period": schedule.period,
-            "messages_per_round": found.messages,
-            "consensus_rounds": found.rounds,
-            "consensus_is_exact": found.is_exact,
+            "messages_per_round": convergence.messages,
+            "consensus_rounds": convergence.rounds,
+            "consensus_is_exact": convergence.is_exact,
         }
         measured["bounds"].pop("consensus_rounds", None)
     if as_json:
@@ -219,8 +219,8 @@ def stats(
         texts["connectivity"] = "skipped"
     _echo_table(("measure", "value"), texts.items())
     if schedule is not None:
-        typer.echo("Messages, consensus and period are the schedule's. The other figures are")
-        typer.echo("those of the graph of all its edges together.")
+        typer.echo("Messages, consensus and period describe the schedule. The other metrics")
+        typer.echo("describe the union of all its edges.")
 
 
 @app.command()
@@ -255,7 +255,7 @@ def convert(
     force: ForceOption = False,
     *,
     undirected: Annotated[
-        bool, typer.Option("--undirected", help="Take an edge in one direction for both.")
+        bool, typer.Option("--undirected", help="Treat directed edges as undirected.")
     ] = False,
 ) -> None:
     """Write an overlay file in another format.
@@ -273,7 +273,7 @@ def convert(
 def _resolve(
     spec: str, nodes: int | None, seed: int, *, allow_disconnected: bool = True
 ) -> "Overlay":
-    # Disconnected overlays are accepted: they are the ones that need a look.
+    # Disconnected overlays are accepted, so that users can inspect them.
     from p2pgan.overlay.resolve import resolve
     from p2pgan.run.own_code.loading import admit
     from p2pgan.seeds import EVERYONE, stream
@@ -307,7 +307,7 @@ def _echo_overlay(overlay: "Overlay") -> None:
 
 
 def _labelled(overlay: "Overlay", node: str) -> str:
-    """The id, and what an editor shows in its place."""
+    """Returns a node's id, followed by its label from a graph editor if it has one."""
     about = overlay.graph.nodes[node]
     label = str(about.get("label") or about.get("name") or "").strip()
     return node if label in ("", node) else f"{node} ({label})"
@@ -340,6 +340,6 @@ def _echo_table(columns: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
         return
     table = Table(*columns, box=box.SIMPLE_HEAD, pad_edge=False)
     for row in rows:
-        # Ids are the user's: no markup in them.
+        # Users choose the ids, so they must not be read as markup.
         table.add_row(*(Text(printable(cell), overflow="fold") for cell in row))
     Console().print(table)

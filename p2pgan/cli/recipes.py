@@ -17,7 +17,7 @@ RecipeArgument = Annotated[
     typer.Argument(
         metavar="RECIPE",
         show_default=False,
-        help="Named settings of `p2pgan recipes`, or a TOML file like them.",
+        help="A name from `p2pgan recipes`, or a recipe's TOML file.",
         autocompletion=recipe_names,
     ),
 ]
@@ -28,13 +28,13 @@ def recipes(recipe: RecipeArgument = None, as_json: JsonOption = False) -> None:
 
     Example: p2pgan recipes quickstart
     """
-    found = recipe_named(recipe)
-    if found is None:
+    chosen = recipe_named(recipe)
+    if chosen is None:
         print_recipes(as_json=as_json)
     elif as_json:
-        print_json(described(found))
+        print_json(described(chosen))
     else:
-        typer.echo(found.path.read_bytes(), nl=False)
+        typer.echo(chosen.path.read_bytes(), nl=False)
 
 
 def print_recipes(*, as_json: bool) -> None:

@@ -1,4 +1,4 @@
-"""`p2pgan sample`, `score` and `export`: using the saved generators of a run."""
+"""`p2pgan sample`, `score`, `export`, `audit` and `personalise`: use a run's saved generators."""
 
 from dataclasses import replace
 from pathlib import Path
@@ -25,7 +25,7 @@ ModelOption = Annotated[
     str | None,
     typer.Option(
         metavar="FILE.py:FUNCTION",
-        help="Your copy of the run's own networks, if it has any.",
+        help="Your copy of the model's code, if the run used a custom model.",
     ),
 ]
 CheckpointOption = Annotated[
@@ -33,12 +33,17 @@ CheckpointOption = Annotated[
     typer.Option(
         metavar="last|best|personal",
         autocompletion=lambda: ["last", "best", "personal"],
-        help="Each node's latest networks, those with its best score, or its personal ones.",
+        help="Use each node's latest, best-scoring or personalized networks.",
     ),
 ]
-NodeOption = Annotated[str | None, typer.Option(help="Whose generator.  [default: the best score]")]
+NodeOption = Annotated[
+    str | None, typer.Option(help="The node whose generator is used.  [default: the best-scoring]")
+]
 EverybodyOption = Annotated[
-    bool, typer.Option("--everybody", help="All nodes' generators, with equally many images each.")
+    bool,
+    typer.Option(
+        "--everybody", help="Use all nodes' generators, with equally many images from each."
+    ),
 ]
 OutOption = Annotated[
     Path,
@@ -52,7 +57,7 @@ ClassOption = Annotated[
     typer.Option(
         "--class",
         metavar="NAME",
-        help="Only this class.  [default: equal subfolders in a folder, any class in a file]",
+        help="Only this class.  [default: a folder gets equal subfolders, a file mixed classes]",
     ),
 ]
 InterpolateOption = Annotated[
@@ -60,16 +65,17 @@ InterpolateOption = Annotated[
     typer.Option(
         min=2,
         metavar="LATENTS",
-        help="Loop through this many latents, into FILE.gif or FILE.npy (frames first).  "
-        "[default: 4 for FILE.gif]",
+        help="Interpolate in a loop through this many latents, into FILE.gif or FILE.npy (frames "
+        "first).  [default: 4 for FILE.gif]",
     ),
 ]
 QualityOption = Annotated[
     bool,
     typer.Option(
         "--quality",
-        help="Also precision, recall, classes, nearest training images and the share that the "
-        "scorer is sure of; on 10,000 images unless the run or --samples sets a number.",
+        help="Also measure precision, recall, class coverage, distance to training images and "
+        "the scorer's confidence. Uses 10,000 images unless the run or --samples sets a "
+        "number.",
     ),
 ]
 UtilityOption = Annotated[
@@ -84,7 +90,7 @@ CopiesOption = Annotated[
     bool,
     typer.Option(
         "--copies",
-        help="Count memorised images: nearer to a training image than held-out ones are.",
+        help="Count memorized images: those closer to a training image than held-out images are.",
     ),
 ]
 PictureOption = Annotated[
@@ -103,7 +109,7 @@ DataOption = Annotated[
 
 
 def open_run(path: Path, model: str | None, checkpoint: str) -> "Run":
-    """The run that a command names, with its remarks on stderr."""
+    """Opens the run that a command names. Its notes are printed on stderr."""
     from p2pgan.run.results.saved import Run
 
     opened = Run.open(path, admit("model", model)).at_checkpoint(checkpoint)
@@ -123,17 +129,17 @@ def sample(
     only: ClassOption = None,
     truncation: Annotated[
         float,
-        typer.Option(help="Factor of the latents, 0 to 1: less gives typical, less varied images."),
+        typer.Option(
+            help="Scale the latents by 0 to 1; lower gives more typical, less varied images."
+        ),
     ] = 1.0,
     interpolate: InterpolateOption = None,
     frames: Annotated[
         int | None, typer.Option(min=1, help="Frames between two latents.  [default: 20]")
     ] = None,
     model: ModelOption = None,
-    seed: Annotated[int, typer.Option(help="Decides the latents.")] = 0,
-    force: Annotated[
-        bool, typer.Option("--force", help="Replace the file; in a folder, those of equal name.")
-    ] = False,
+    seed: Annotated[int, typer.Option(help="Seed of the latents.")] = 0,
+    force: Annotated[bool, typer.Option("--force", help="Overwrite existing files.")] = False,
 ) -> None:
     """Save generated images, or an animation.
 
@@ -162,11 +168,11 @@ def sample(
     opened = open_run(run, model, checkpoint)
     label = None if only is None else label_of(opened, only)
     choice = generators.choose(opened, node, everybody=everybody)
-    sampler, made = opened.sampler(choice.nodes, seed, truncation), f"{count} images"
+    sampler, description = opened.sampler(choice.nodes, seed, truncation), f"{count} images"
     if is_animated:
         latents, frames = interpolate or generators.LATENTS, frames or generators.FRAMES
         animation = generators.interpolation(sampler, count, latents, frames, label)
-        made = f"{latents * frames} frames of {made}"
+        description = f"{latents * frames} frames of {description}"
         if kind == ".gif":
             generators.write_gif(animation, out)
         else:
@@ -176,7 +182,7 @@ def sample(
         write(sampler.finite_images(count, label), out)
     else:
         _write_folder(sampler, count, label, out)
-    typer.echo(f"{made} of {choice.text}: {out}")
+    typer.echo(f"{description} of {choice.text}: {out}")
 
 
 def _check_place(out: Path, *, is_folder: bool, force: bool) -> None:
@@ -188,22 +194,22 @@ def _check_place(out: Path, *, is_folder: bool, force: bool) -> None:
                 expected="a folder, or a file named `.npy`, `.png` or `.gif`",
                 got=f"`{out}`",
                 at="--out",
-                hint="a new folder has no dot in its name",
+                hint="other image formats are not supported; to use a folder with a dot in its "
+                "name, create it first",
             )
         check_file(out, out.suffix, "--out", force=force)
     elif out.exists() and not out.is_dir():
         raise ConfigError(expected="a folder", got="a file", at=str(out))
     elif out.is_dir() and any(out.iterdir()) and not force:
         raise ConfigError(
-            expected="a new or empty folder",
-            got="one with something in it",
+            message="the folder is not empty",
             at=str(out),
-            hint="`--force` adds to it, and replaces images of equal name",
+            hint="choose another `--out`, or add `--force` to overwrite images of the same name",
         )
 
 
 def _write_folder(sampler: "Sampler", count: int, label: int | None, out: Path) -> None:
-    """A bar on stderr shows how far it is."""
+    """Writes the images as PNG files, with a progress bar on stderr."""
     from rich.console import Console
     from rich.progress import BarColumn, MofNCompleteColumn, Progress, TimeRemainingColumn
 
@@ -282,16 +288,15 @@ def score(
     has_rows = quality or scorer is not None or not (utility or copies)
     if (node is not None or everybody) and not (utility or copies):
         raise ConfigError(
-            expected="`--utility` or `--copies` with it",
-            got="neither",
+            message="this option only applies to `--utility` and `--copies`",
             at="--everybody" if everybody else "--node",
-            hint="other scores have a row for every node",
+            hint="add one of them, or leave it out; other scores have a row for every node",
         )
     if picture is not None:
         check_file(picture, ".png", "--picture", force=force)
     opened = open_run(run, model, checkpoint)
     if has_rows and (missing := opened.unsaved_nodes):
-        opened.say(f"without saved networks, and not scored: {', '.join(missing)}")
+        opened.say(f"not scored, because they have no saved networks: {', '.join(missing)}")
     if device is not None:
         opened = opened.on_device(device)
     if scorer is not None:
@@ -350,7 +355,7 @@ def export(
 def audit(
     run: RunArgument,
     *,
-    out: Annotated[Path, typer.Option(help="The page; FILE.json gets its figures.")] = Path(
+    out: Annotated[Path, typer.Option(help="The HTML page; FILE.json gets its data.")] = Path(
         "audit.html"
     ),
     node: NodeOption = None,
@@ -405,10 +410,10 @@ def personalise(
     ] = None,
     json: JsonOption = False,
 ) -> None:
-    """Let each node train on by itself, and score it before and after.
+    """Fine-tune each node on its own data, and score it before and after.
 
-    The shared networks stay. `--checkpoint personal` of other commands takes the new ones, which
-    replace earlier personal ones.
+    The shared networks are not changed. The new networks replace earlier personal ones, and other
+    commands use them with `--checkpoint personal`.
 
     Example: p2pgan personalise runs/demo --iterations 100
     """

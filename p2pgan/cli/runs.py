@@ -1,4 +1,4 @@
-"""`p2pgan runs`, and the run that a command takes when none is named: the latest."""
+"""`p2pgan runs`, and the RUN argument of other commands, which defaults to the latest run."""
 
 import os
 from contextlib import suppress
@@ -29,9 +29,9 @@ def runs(
     ] = None,
     as_json: JsonOption = False,
 ) -> None:
-    """List runs and their scores, the latest last.
+    """List runs and their scores, oldest first.
 
-    A run with "no summary" is under way, was killed, or is of daemons started one by one.
+    A run with "no summary" is still training, was killed, or used daemons started one by one.
 
     Example: p2pgan runs
     """
@@ -63,7 +63,7 @@ class _Row(msgspec.Struct):
 
 
 def _row(run: "RunDirectory") -> _Row:
-    """Reads no log. A damaged run does not keep the others from being listed."""
+    """Returns a run's row without reading its log. A damaged run gets a row too."""
     path = str(run)
     written = datetime.fromtimestamp(int(_written_s(run)), UTC).astimezone()
     with suppress(P2PGanError, LookupError, TypeError, msgspec.ValidationError):
@@ -89,12 +89,12 @@ def _by_age(folder: Path | None = None) -> list["RunDirectory"]:
     from p2pgan.comparison.search import default_path, search
     from p2pgan.record.rundir import RunDirectory
 
-    found = (entry for _, _, entry in search(folder or default_path()))
-    return sorted((run for run in found if isinstance(run, RunDirectory)), key=_written_s)
+    entries = (entry for _, _, entry in search(folder or default_path()))
+    return sorted((run for run in entries if isinstance(run, RunDirectory)), key=_written_s)
 
 
 def _written_s(run: "RunDirectory") -> float:
-    """When the run last wrote to a log; reports and pictures made later do not count."""
+    """Returns when the run last wrote to a log. Reports and pictures made later do not count."""
     latest_s = 0.0
     for file in (run.run_toml, run.events, *run.path.glob("nodes/*/events.jsonl")):
         with suppress(OSError):
@@ -103,7 +103,7 @@ def _written_s(run: "RunDirectory") -> float:
 
 
 def latest_run(*, besides: Path | None = None, of_daemons: bool = False) -> Path:
-    """The run that was written last; it is named on stderr.
+    """Returns the most recently written run, and names it on stderr.
 
     Raises:
         RecordError: if there is none.
@@ -115,11 +115,11 @@ def latest_run(*, besides: Path | None = None, of_daemons: bool = False) -> Path
             say(printable(f"{what}: {run}"))
             return run.path
     hint = f"name its directory, or make one with `p2pgan {'up' if of_daemons else 'simulate'}`"
-    raise RecordError(expected=f"a {what}", got="none", at="runs/", hint=hint)
+    raise RecordError(message=f"found no {what}", at="runs/", hint=hint)
 
 
 def run_argument(help: str, *, is_filled: bool = True) -> Any:
-    """The argument RUN. Left out it is the latest run, or `None` unless `is_filled`."""
+    """Returns the RUN argument. It defaults to the latest run, or to `None` without `is_filled`."""
     return typer.Argument(
         metavar="RUN",
         help=f"{help}  [default: the latest]" if is_filled else help,
@@ -131,14 +131,24 @@ def run_argument(help: str, *, is_filled: bool = True) -> Any:
 
 
 def run_option(help: str, *, of_daemons: bool = False) -> Any:
-    """An option whose value is a run, or `latest`."""
+    """Returns an option whose value is a run, or `latest`."""
     callback = _named_daemons if of_daemons else _named
     return typer.Option(metavar="RUN", help=help, callback=callback, autocompletion=run_paths)
 
 
 def resolved(path: Path, *, of_daemons: bool = False) -> Path:
-    """The path itself, or the run that `latest` stands for."""
-    return latest_run(of_daemons=of_daemons) if path == LATEST and not path.exists() else path
+    """Returns the path itself, or the run that `latest` stands for.
+
+    Raises:
+        RecordError: if the path exists only inside `runs/`, which the hint then names.
+    """
+    if os.path.exists(path):
+        return path
+    if path == LATEST:
+        return latest_run(of_daemons=of_daemons)
+    if os.path.isdir(meant := "runs" / path):
+        raise RecordError(message="no such folder", at=str(path), hint=f"did you mean `{meant}`?")
+    return path
 
 
 def _named(context: typer.Context, path: Path | None) -> Path | None:
@@ -164,7 +174,8 @@ def run_paths(incomplete: str) -> list[str]:
 
 
 class RunAndId(TyperCommand):
-    """A command of `[RUN] ID`: a single argument is the id, unless it names a run."""
+    """A command with the arguments `[RUN] ID`. A single argument is the id, unless it names a
+    run."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         given = self.make_parser(ctx).parse_args(args=list(args))[0]
@@ -176,6 +187,7 @@ class RunAndId(TyperCommand):
 
 
 def _names_run(word: str) -> bool:
-    """Whether a word is a path, `latest`, or a run, log or archive in the working directory."""
+    """Returns whether a word is a path, `latest`, or a run, log or archive in the working
+    directory."""
     is_log = "." in word and os.path.isfile(word)
     return "/" in word or word == str(LATEST) or is_log or os.path.isfile(f"{word}/run.toml")

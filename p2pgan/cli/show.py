@@ -1,7 +1,6 @@
-"""Results for a reader: the summary at the end of a run, and the tables of `p2pgan score`."""
+"""Prints results for people: the summary at the end of a run, and the tables of `p2pgan score`."""
 
 import math
-import sys
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from statistics import fmean
@@ -11,7 +10,7 @@ import typer
 from rich.console import Console
 from rich.table import Table
 
-from p2pgan.cli.terminal import print_json
+from p2pgan.cli.terminal import print_json, print_whole
 from p2pgan.config.scorers import (
     DINO,
     RANDOM,
@@ -46,23 +45,23 @@ QUALITY_TITLES = {
     "class_kl": "class KL (lower is better)",
     "nearest": "nearest training image",
 }
-"""What people read for each figure of a quality."""
+"""The display name of each quality metric."""
 
 NEED_CLASSES: Final = ("ms", "classes", "class_kl", "sure")
-"""Figures that say nothing where the scorer sorts images into no classes."""
+"""Metrics that are meaningless if the scorer does not classify images."""
 
 
 APART: Final = 0.6
-"""Below this ratio of FIDs, of images of all nodes together to those of each, nodes differ much: it
-is 0.5 with one class each and averages, and above 0.9 with equal shards."""
+"""Nodes count as very different if the FID of their pooled images, divided by their mean FID, is
+below this. The ratio is 0.5 for averaging with one class per node, and above 0.9 for i.i.d."""
 FOR_UNEVEN: Final = ("gossip-swap", "gossip-samples")
-"""Algorithms that bring nodes beyond their own shards, without a coordinator."""
+"""Algorithms without a coordinator that let nodes learn data outside their own shards."""
 
 
 def print_results(
     directory: RunDirectory, summary: Mapping[str, Any], *, as_json: bool, with_pictures: bool
 ) -> None:
-    """The summary on stdout, as one JSON document or for people; pictures drawn before."""
+    """Draws the pictures if asked to, then prints the summary on stdout as text or JSON."""
     drawn = Run.open(directory.path).draw_pictures() if with_pictures else []
     if as_json:
         print_json(summary)
@@ -138,15 +137,15 @@ def _print_quality(console: Console, quality: Mapping[str, Any], scorer: str) ->
     console.print()
     print_line(console, quality_head(quality))
     console.print()
-    told = {name: title for name, title in QUALITY_TITLES.items() if says(name, scorer)}
-    console.print(_spread_table(told, quality, quality["real"], "{:.3f}"))
+    titles = {name: title for name, title in QUALITY_TITLES.items() if says(name, scorer)}
+    console.print(_spread_table(titles, quality, quality["real"], "{:.3f}"))
     shares = [least_share_text(quality)] if says("classes", scorer) else []
     for line in (*shares, *_together_lines(quality.get("together"), scorer)):
         print_line(console, line)
 
 
 def says(figure: str, scorer: str) -> bool:
-    """Whether a figure means anything by this scorer."""
+    """Returns whether a metric is meaningful with this scorer."""
     return figure not in NEED_CLASSES or "ms" in metrics_of(scorer)
 
 
@@ -167,7 +166,7 @@ def _form(scorer: str) -> str:
 
 
 def _together_lines(together: Mapping[str, Any] | None, scorer: str) -> list[str]:
-    """The scores of images pooled equally from all nodes."""
+    """Returns the scores of images pooled equally from all nodes."""
     if together is None:
         return []
     figures = [
@@ -178,22 +177,24 @@ def _together_lines(together: Mapping[str, Any] | None, scorer: str) -> list[str
 
 
 def _best_lines(summary: Mapping[str, Any]) -> list[str]:
-    """Where the best networks of the run lie."""
+    """Returns a line with the score and path of the run's best networks, if there are any."""
     if not (best := summary.get("best")):
         return []
-    made = count_text(best["iterations"], "iteration")
+    iterations = count_text(best["iterations"], "iteration")
     score = f"{titles_of(summary['scorer'])['fid']} {_form(summary['scorer']).format(best['fid'])}"
-    return [f"best networks: {score} after {made}, in {best['path']}"]
+    return [f"best networks: {score} after {iterations}, in {best['path']}"]
 
 
 def _verdict_lines(summary: Mapping[str, Any]) -> list[str]:
-    """The verdict, which summaries of earlier releases lack."""
-    said = summary.get("verdict")
-    return [f"verdict: {RunVerdict(**said)}"] if said and said["trend"] != "unknown" else []
+    """Returns a line with the verdict. Summaries of earlier releases have none."""
+    verdict = summary.get("verdict")
+    return (
+        [f"verdict: {RunVerdict(**verdict)}"] if verdict and verdict["trend"] != "unknown" else []
+    )
 
 
 def _apart_lines(summary: Mapping[str, Any]) -> list[str]:
-    """What to try where exchanges have not brought nodes beyond their own shards."""
+    """Returns advice if nodes have learned little beyond their own shards."""
     together, each = (summary["together"] or {}).get("fid"), summary["scores"]["fid"]["mean"]
     is_apart = None not in (together, each) and together < APART * each
     if not is_apart or not summary["traffic"]["messages"] or summary["algorithm"] in FOR_UNEVEN:
@@ -205,20 +206,20 @@ def _apart_lines(summary: Mapping[str, Any]) -> list[str]:
 
 
 def _unheld_lines(summary: Mapping[str, Any]) -> list[str]:
-    """Classes that no node holds, which lower the scores of any method."""
+    """Returns a line naming the classes that no node holds; they lower any method's scores."""
     names = ", ".join(map(str, summary["unheld"]))
     return [f"no node has images of these classes, which real data has: {names}"] if names else []
 
 
 def _hostile_lines(summary: Mapping[str, Any]) -> list[str]:
-    """The hostile nodes, which the scores leave out."""
+    """Returns a line naming the attackers, which the scores leave out."""
     hostile = summary["hostile"]
     names = ", ".join(f"`{node}`" for node in hostile)
-    return [f"of the honest nodes; hostile: {names}"] if hostile else []
+    return [f"scores cover honest nodes only; hostile: {names}"] if hostile else []
 
 
 def _scorer_lines(summary: Mapping[str, Any]) -> list[str]:
-    """The scorer, with a caveat if it was not trained on these images."""
+    """Returns the scorer, with a caveat if it was not trained on these images."""
     name = summary["scorer"]
     if name not in SCORERS:
         return []
@@ -234,7 +235,7 @@ def _scorer_lines(summary: Mapping[str, Any]) -> list[str]:
 def _spread_table(
     titles: Mapping[str, str], spreads: Mapping[str, Any], real: Mapping[str, Any] | None, form: str
 ) -> Table:
-    """A row for each of these figures: its spread over nodes, and that of real data."""
+    """Returns a table with each metric's spread over nodes, and its value for real data."""
     table = Table(box=None, pad_edge=False)
     for name in ("", "mean", "std", "min", "max", *([] if real is None else ["real data"])):
         table.add_column(name, justify="right" if name else "left")
@@ -247,12 +248,12 @@ def _spread_table(
 
 
 def fixed_text(figure: float | None, form: str) -> str:
-    """As a format says, or a dash for a diverged generator's."""
+    """Formats a metric, or returns a dash if it is missing or NaN, as after divergence."""
     return "-" if figure is None or math.isnan(figure) else form.format(figure)
 
 
 def _privacy_lines(summary: Mapping[str, Any]) -> list[str]:
-    """The privacy spent, if the run has a bound."""
+    """Returns the privacy spent, if the run has a bound."""
     privacy = summary["privacy"]
     if privacy is None:
         return []
@@ -263,7 +264,7 @@ def _privacy_lines(summary: Mapping[str, Any]) -> list[str]:
 
 
 def _final_lines(summary: Mapping[str, Any]) -> list[str]:
-    """What the last step was and what was before it, if there was one."""
+    """Returns lines about the last step (`--final`) and the scores before it, if there was one."""
     final = summary["final"]
     if final is None:
         return []
@@ -298,23 +299,25 @@ def _cost_lines(summary: Mapping[str, Any]) -> list[str]:
         f"{bytes_text(traffic['bytes_total'])} in all; "
         f"consensus distance {distances or 'not measured'}"
     )
-    took = f"{speed['wall_s']:.1f} s, {speed['node_iterations_per_s']:.0f} node-iterations/s"
+    rate = speed["node_iterations_per_s"]
+    took = f"{speed['wall_s']:.1f} s, {rate:.{0 if rate >= 10 else 2}f} node-iterations/s"
     return [sent, took, *([split_line(speed)] if "train_s" in speed else [])]
 
 
 def _virtual_lines(summary: Mapping[str, Any]) -> list[str]:
-    """What happened in virtual time, if the run was in it."""
-    told = summary.get("virtual")
-    if told is None:
+    """Returns the statistics of a run in virtual time, and nothing for other runs."""
+    virtual = summary.get("virtual")
+    if virtual is None:
         return []
-    faults = ", ".join(f"{count} {kind}" for kind, count in told["faults"].items())
+    faults = ", ".join(f"{count} {kind}" for kind, count in virtual["faults"].items())
     length = (
-        f"virtual time {told['duration_s']:,.1f} s, {count_text(told['events'], 'event')}, "
-        f"{count_text(told['trainings'], 'training')} in {told['batched_calls']:,} batched calls"
+        f"virtual time {virtual['duration_s']:,.1f} s, {count_text(virtual['events'], 'event')}, "
+        f"{count_text(virtual['trainings'], 'training')} "
+        f"in {virtual['batched_calls']:,} batched calls"
     )
     trouble = (
-        f"outages: {faults or 'none'}; {count_text(told['messages_lost'], 'message')} lost; "
-        f"{count_text(told['survivors'], 'node')} ended in good order"
+        f"outages: {faults or 'none'}; {count_text(virtual['messages_lost'], 'message')} lost; "
+        f"{count_text(virtual['survivors'], 'node')} ended normally"
     )
     return [length, trouble]
 
@@ -339,18 +342,18 @@ def print_document(document: Mapping[str, Any], whose: str, *, as_json: bool) ->
 
 def _scores(document: Mapping[str, Any]) -> None:
     scorer, nodes = document["scorer"], document["nodes"]
-    told = list(metrics_of(scorer))
-    rows = [*nodes.items(), *_statistics(document["scores"], told)]
+    metrics = list(metrics_of(scorer))
+    rows = [*nodes.items(), *_statistics(document["scores"], metrics)]
     _print(
-        ["node", *(titles_of(scorer)[name] for name in told)],
-        ([title, *(_form(scorer).format(row[name]) for name in told)] for title, row in rows),
+        ["node", *(titles_of(scorer)[name] for name in metrics)],
+        ([title, *(_form(scorer).format(row[name]) for name in metrics)] for title, row in rows),
         f"{rows[0][1]['samples']} {samples_of(scorer)}"
         + f" per generator, scored by `{scorer}`" * (scorer in SCORERS),
     )
 
 
 def print_personal(document: Mapping[str, Any], *, as_json: bool) -> None:
-    """Prints the scores before and after personalisation."""
+    """Prints the scores before and after personalization."""
     if as_json:
         print_json(document)
         return
@@ -373,42 +376,46 @@ def print_personal(document: Mapping[str, Any], *, as_json: bool) -> None:
 
 def _quality(document: Mapping[str, Any]) -> None:
     scorer, summary = document["scorer"], document["quality"]
-    told = [name for name in QUALITY_FIGURES if says(name, scorer)]
-    rows = [*document["nodes"].items(), *_statistics(summary, told), ("real data", summary["real"])]
+    metrics = [name for name in QUALITY_FIGURES if says(name, scorer)]
+    rows = [
+        *document["nodes"].items(),
+        *_statistics(summary, metrics),
+        ("real data", summary["real"]),
+    ]
     _print(
-        ["node", *told],
-        ([title, *(fixed_text(row[name], "{:.3f}") for name in told)] for title, row in rows),
+        ["node", *metrics],
+        ([title, *(fixed_text(row[name], "{:.3f}") for name in metrics)] for title, row in rows),
         f"{quality_head(summary)}, scored by `{scorer}`",
     )
 
 
 def _utility(document: Mapping[str, Any]) -> None:
-    found = document["utility"]
+    utility = document["utility"]
 
     def row(kind: str, count: int) -> list[str]:
-        of = found[kind]
-        by_class = zip(of["by_class"], found["classes"], strict=True)
+        of = utility[kind]
+        by_class = zip(of["by_class"], utility["classes"], strict=True)
         least, name = min(pair for pair in by_class if not math.isnan(pair[0]))
         shares = (_percent(of["accuracy"]), _percent(of["balanced"]))
         return [f"{count:,} {kind} images", *shares, f"{_percent(least)} (`{printable(name)}`)"]
 
     _print(
         ["classifier trained on", "accuracy", "mean over classes", "worst class"],
-        [row("generated", found["images"]), row("real", found["training"])],
-        f"tested on {found['tests']:,} real images, where always guessing the commonest class gets "
-        f"{_percent(found['commonest'])}",
+        [row("generated", utility["images"]), row("real", utility["training"])],
+        f"tested on {utility['tests']:,} real images, where guessing the commonest class gets "
+        f"{_percent(utility['commonest'])}",
     )
 
 
 def _copies(document: Mapping[str, Any]) -> None:
-    found = document["copies"]
+    copies = document["copies"]
     _print(
-        ["images", f"median distance to the nearest of {found['training']:,} training images"],
-        [["generated", f"{found['median']:.3f}"], ["held out", f"{found['tests_median']:.3f}"]],
-        f"{found['near']:,} of {found['images']:,} generated images lie nearer than "
-        f"{found['threshold']:.3f}, as 1 % of {found['tests']:,} held-out ones do",
-        f"training images with such a neighbor: {found['copied']:,}",
-        COPIES_WARNING if found["many"] else "too few to show that images were learned by heart",
+        ["images", f"median distance to the nearest of {copies['training']:,} training images"],
+        [["generated", f"{copies['median']:.3f}"], ["held out", f"{copies['tests_median']:.3f}"]],
+        f"{copies['near']:,} of {copies['images']:,} generated images lie nearer than "
+        f"{copies['threshold']:.3f}, as 1 % of {copies['tests']:,} held-out ones do",
+        f"training images with such a neighbor: {copies['copied']:,}",
+        COPIES_WARNING if copies["many"] else "too few to show that images were memorized",
     )
 
 
@@ -425,8 +432,6 @@ def _print(heads: Sequence[str], rows: Iterable[Sequence[str]], *lines: str) -> 
     for row in rows:
         table.add_row(*row)
     console = Console(markup=False, emoji=False)
-    whole = console.measure(table, options=console.options.update_width(sys.maxsize)).maximum
-    console.width = max(console.width, whole)  # no figure is cut short
-    console.print(table)
+    print_whole(console, table)
     for line in lines:
         console.print(line, highlight=False, soft_wrap=True)

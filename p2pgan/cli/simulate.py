@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from p2pgan.sim.parallel.ranks import Place
 
 PROCESS_VARIABLES = ("RANK", "WORLD_SIZE", "LOCAL_RANK", "LOCAL_WORLD_SIZE")
-"""What `torchrun` tells each process that it starts; with `MASTER_ADDR`, which torch reads."""
+"""Variables that `torchrun` sets for each process. Torch itself reads `MASTER_ADDR`."""
 
 
 ClockOption = Annotated[
@@ -46,8 +46,8 @@ ClockOption = Annotated[
 TrainOption = Annotated[
     Literal["networks", "gradient-free", "none"] | None,
     typer.Option(
-        help="Virtual time: train networks, a cheap stand-in, or nothing, to try the protocol "
-        "with thousands of nodes.  [default: networks]"
+        help="In virtual time, train real networks, a cheap stand-in, or nothing (to test the "
+        "protocol with thousands of nodes).  [default: networks]"
     ),
 ]
 ReplayOption = Annotated[
@@ -61,7 +61,7 @@ def simulate(
     sources: Sources,
     recipe: RecipeArgument = None,
     *,
-    list_: Annotated[bool, typer.Option("--list", help="As `p2pgan recipes`.")] = False,
+    list_: Annotated[bool, typer.Option("--list", help="Same as `p2pgan recipes`.")] = False,
     data: DataOption = None,
     clock: ClockOption = "lockstep",
     train: TrainOption = None,
@@ -74,7 +74,7 @@ def simulate(
 ) -> None:
     """Simulate many nodes that train together.
 
-    RECIPE names settings that the options refine. Under `torchrun` its processes share the nodes.
+    Options override the settings of RECIPE. Under `torchrun`, the processes share the nodes.
 
     Example: p2pgan simulate --algorithm gossip --nodes 10 --overlay small-world
     """
@@ -89,8 +89,9 @@ def simulate(
         from p2pgan.library.resuming import resumed
 
         if replay is not None or train is not None:
-            got = f"`{replay or train}`"
-            raise ConfigError(expected="neither `--replay` nor `--train`", got=got, at="--resume")
+            raise ConfigError(
+                message="`--resume` cannot be combined with `--replay` or `--train`", at="--resume"
+            )
         run = resumed(resume, sources.given(), out=out, recipe=recipe, wanted_clock=clock)
         with tracking:
             _resume(run, place, tracking, json=json, pictures=pictures)
@@ -163,18 +164,18 @@ def _play(
         except P2PGanError as error:
             if ranks.is_first or isinstance(error, RankLostError):
                 raise
-            raise typer.Exit(1) from None  # the first process tells what they all met
+            raise typer.Exit(1) from None  # the first process reports the shared error
         directory, summary = finished.directory, finished.summary
         if ranks.is_first:
             print_results(directory, summary, as_json=json, with_pictures=pictures)
-        # A process that exits early would have `torchrun` end the one that still draws.
+        # If a process exited early, `torchrun` would kill the one that is still drawing.
         ranks.agree(False)
     is_told = ranks.is_first and directory.state.is_file()
     exit_unless_well(summary, "simulate", directory.path, is_told=is_told)
 
 
 def _trained(config: RunConfig, clock: str, train: str | None) -> RunConfig:
-    """The configuration with `--train`, which needs virtual time."""
+    """Returns the configuration with `--train` applied, which needs virtual time."""
     if train is None:
         return config
     if clock != "virtual":
@@ -185,33 +186,31 @@ def _trained(config: RunConfig, clock: str, train: str | None) -> RunConfig:
 
 
 def _check_alone(sources: Sources, recipe: str | None, train: str | None) -> None:
-    """A replay takes all settings from its run; the user names copies of its code."""
+    """Rejects settings in a replay. Options may only name the user's copies of the run's code."""
     given = sorted(keys_without_code(sources.given()))
     if recipe is not None or train is not None or given:
         got = ", ".join(f"`{name}`" for name in (*filter(None, [recipe, train]), *given))
         raise ConfigError(
-            expected="no settings beside `--replay`, which has those of its run",
-            got=got,
+            message=f"cannot change {got} in a replay, which uses the settings of its run",
             at="--replay",
         )
 
 
 def _check_one_process(place: "Place | None") -> None:
-    """Virtual time is not shared: each process would play the whole run."""
+    """Rejects `torchrun` in virtual time, where each process would repeat the whole run."""
     if place is not None:
         raise ConfigError(
-            expected="one process",
-            got=f"`{place.count}`",
+            message=f"virtual time cannot be split over {place.count} processes",
             at="WORLD_SIZE",
-            hint="`torchrun` shares runs in lockstep; start this one without it",
+            hint="start it without `torchrun`, which only distributes lockstep runs",
         )
 
 
 def place_from(environment: Mapping[str, str]) -> "Place | None":
-    """This process among those that `torchrun` started; `None`: it is the only one.
+    """Returns this process's rank among those that `torchrun` started, or `None` if it is alone.
 
     Raises:
-        ConfigError: if what the environment says makes no sense.
+        ConfigError: if the environment variables are missing or invalid.
     """
     if _int_from(environment, "WORLD_SIZE", 1) == 1 or "MASTER_ADDR" not in environment:
         return None

@@ -17,7 +17,7 @@ from p2pgan.cli.terminal import print_columns, print_json, say
 from p2pgan.errors import ConfigError
 from p2pgan.text.escaping import printable, shell_word
 
-app = group("Train one generator with other institutions: found, invite, join and run.")
+app = group("Train one generator with other institutions: create, invite, join and run.")
 
 Folder = Annotated[Path, typer.Argument(metavar="DIR", help="This site's folder of the study.")]
 SiteName = Annotated[str, typer.Argument(metavar="NAME", help="The other site's name.")]
@@ -27,7 +27,7 @@ Scores = Annotated[
     bool | None,
     typer.Option(
         "--share-scores/--keep-scores",
-        help="Tell the others the FID for this site's images.  [default: unless it is private]",
+        help="Share the FID on this site's images.  [default: share, unless privacy is on]",
     ),
 ]
 
@@ -40,31 +40,34 @@ def new(
     *,
     data: Annotated[str, _DATA],
     address: Annotated[str, _ADDRESS],
-    sites: Annotated[int, typer.Option(help="Sites to begin with, this one included.")] = 2,
+    sites: Annotated[int, typer.Option(help="Sites needed to start, including this one.")] = 2,
     name: Annotated[
         str | None, typer.Option(help="This site's name.  [default: the host's]")
     ] = None,
     minutes: Annotated[
-        float | None, typer.Option(help="Time on this machine.  [default: 10]")
+        float | None, typer.Option(help="Training time, at this machine's speed.  [default: 10]")
     ] = None,
     iterations: Annotated[
         int | None,
-        typer.Option("--iterations", "-i", help="Steps of each site, instead of a time."),
+        typer.Option("--iterations", "-i", help="Steps per site, instead of --minutes."),
     ] = None,
     size: Annotated[
         int | None,
-        typer.Option(metavar="PIXELS", help="Side of the images.  [default: theirs, up to 128]"),
+        typer.Option(
+            metavar="PIXELS", help="Image side length.  [default: that of your images, up to 128]"
+        ),
     ] = None,
     wait: Annotated[
         float | None,
         typer.Option(
             metavar="MINUTES",
-            help="How long the end waits for an offline site.  [default: a fifth of the time]",
+            help="How long to wait for an offline site at the end.  [default: a fifth of the "
+            "training time]",
         ),
     ] = None,
     scores: Scores = None,
 ) -> None:
-    """Found a study, and fix its settings for all sites.
+    """Create a study, and fix its settings for all sites.
 
     Example: p2pgan study new chest --data scans --address a.example.org:5550 --sites 3
     """
@@ -87,10 +90,10 @@ def invite(
     name: SiteName,
     days: Annotated[float, typer.Option(help="How long the ticket is valid.")] = 7,
     steward: Annotated[
-        bool, typer.Option("--steward", help="Let it invite and remove too.")
+        bool, typer.Option("--steward", help="Let the new site invite and remove others.")
     ] = False,
 ) -> None:
-    """Print a ticket with which one site can join, once.
+    """Print a single-use ticket with which another site can join.
 
     Example: p2pgan study invite chest north
     """
@@ -113,7 +116,9 @@ def join(
     data: Annotated[str, _DATA],
     address: Annotated[str, _ADDRESS] = "",
     scores: Scores = None,
-    yes: Annotated[bool, typer.Option("--yes", "-y", help="Accept the terms unasked.")] = False,
+    yes: Annotated[
+        bool, typer.Option("--yes", "-y", help="Accept the terms without asking.")
+    ] = False,
 ) -> None:
     """Read a study's terms, join it, and train.
 
@@ -232,9 +237,9 @@ def _print_status(report: Mapping[str, Any]) -> None:
             "confirmed": one["confirmed"],
             "online": one["is_online"],
         }
-        told = next((word for word, holds in states.items() if holds), "offline")
+        presence = next((word for word, holds in states.items() if holds), "offline")
         role, fid = "steward" if one["is_steward"] else "member", one["fid"] and f"{one['fid']:.1f}"
-        rows.append((one["name"], role, one["iterations"], f"{one['share']:.0%}", fid, told))
+        rows.append((one["name"], role, one["iterations"], f"{one['share']:.0%}", fid, presence))
     print_columns(
         [*rows, *((name, None, None, None, None, "invited") for name in report["invited"])]
     )
@@ -242,7 +247,7 @@ def _print_status(report: Mapping[str, Any]) -> None:
 
 @app.command()
 def remove(path: Folder, name: SiteName) -> None:
-    """Remove a site for good, or withdraw its invitation.
+    """Remove a site permanently, or withdraw its invitation.
 
     Example: p2pgan study remove chest north
     """

@@ -1,4 +1,4 @@
-"""Printing: remarks, JSON, columns, and the lines of a log, colored on a terminal only."""
+"""Prints notes, JSON, columns and log lines. Colors are used only on a terminal."""
 
 import json
 import sys
@@ -14,6 +14,7 @@ from p2pgan.text.escaping import printable
 
 if TYPE_CHECKING:
     from rich.console import Console
+    from rich.table import Table
 
     from p2pgan.inspect.terminal.sentences import Weight
     from p2pgan.record.schema import Record
@@ -24,7 +25,7 @@ STYLES: Final[dict["Weight", str]] = {
     "progress": "",
     "detail": "dim",
 }
-"""By weight of a record. Nothing is told by color alone."""
+"""The style for each record weight. No information is conveyed by color alone."""
 
 
 def say(line: str) -> None:
@@ -33,7 +34,7 @@ def say(line: str) -> None:
 
 
 def print_json(document: Any) -> None:
-    """Prints the one document of `--json`; in ASCII with escapes where UTF-8 is not possible."""
+    """Prints the document of `--json`. It falls back to escaped ASCII if UTF-8 is not possible."""
     from p2pgan.config.scorers import worded
     from p2pgan.record.rundir import to_json
 
@@ -55,8 +56,15 @@ def print_columns(rows: Iterable[Sequence[object]]) -> None:
     typer.echo("\n".join("  ".join(map(str.ljust, row, widths)).rstrip() for row in cells))
 
 
+def print_whole(console: "Console", table: "Table") -> None:
+    """Prints a table, and widens the console so that no cell is cut short."""
+    whole = console.measure(table, options=console.options.update_width(sys.maxsize)).maximum
+    console.width = max(console.width, whole)
+    console.print(table)
+
+
 def print_text(text: str) -> None:
-    """Prints text whose warnings stand out."""
+    """Prints text, and highlights its warning lines."""
     from p2pgan.inspect.terminal.overview import WARNING
 
     print_lines(
@@ -65,14 +73,13 @@ def print_text(text: str) -> None:
 
 
 def print_lines(lines: Iterable[tuple[str, "Weight"]]) -> None:
-    """Prints lines, each with its weight; without colors where `NO_COLOR` says so, or where no
-    terminal reads them."""
+    """Prints each line in the style of its weight; unstyled in a pipe or with `NO_COLOR`."""
     console = _console()
     for line, weight in lines:
         if console is None:
             sys.stdout.write(f"{line}\n")
         else:
-            # Plainly: names are neither taken for markup nor wrapped.
+            # Names must not be read as markup or wrapped.
             console.print(
                 line,
                 style=STYLES[weight],
@@ -86,7 +93,7 @@ def print_lines(lines: Iterable[tuple[str, "Weight"]]) -> None:
 
 @cache
 def _console() -> "Console | None":
-    """The terminal, or `None`, which spares the import of `rich`."""
+    """Returns a console if stdout is a terminal. Otherwise `rich` is not imported."""
     if not sys.stdout.isatty():
         return None
     from rich.console import Console
@@ -98,15 +105,15 @@ class RecordPrinter:
     """Prints records as they come.
 
     Args:
-        plain: whether kinds and fields stand as in the log, not in words.
-        as_json: whether each is a JSON document of one line.
+        plain: whether to print raw kinds and fields instead of sentences.
+        as_json: whether to print each record as one line of JSON.
     """
 
     def __init__(self, *, plain: bool, as_json: bool) -> None:
         self._plain, self._as_json = plain, as_json
 
     def show(self, records: Iterable["Record"], clock: "RecordClock") -> None:
-        """Prints records, with their times by this clock."""
+        """Prints records, using `clock` to format their times."""
         from p2pgan.inspect.terminal.sentences import line_in_words, weigh
         from p2pgan.inspect.terminal.tail import line_of
         from p2pgan.record.schema import encode

@@ -1,4 +1,4 @@
-"""`p2pgan train`: one generator of the images of some sites, with one command."""
+"""`p2pgan train`: trains one generator on the images of one or more sites."""
 
 from dataclasses import replace
 from pathlib import Path
@@ -21,7 +21,7 @@ from p2pgan.cli.runs import run_option
 from p2pgan.text.escaping import printable, shell_word
 
 _OFFERED = {"seed", "device", "start_from", "model", "labels"}
-"""The shared options that it has; `--set` reaches all other settings."""
+"""The shared options that `train` offers. `--set` reaches all other settings."""
 
 
 @with_sources(*RUN_OPTIONS.keys() - _OFFERED)
@@ -36,18 +36,20 @@ def train(
         ),
     ] = None,
     *,
-    minutes: Annotated[float | None, typer.Option(help="Time by the clock.  [default: 10]")] = None,
+    minutes: Annotated[float | None, typer.Option(help="Training time.  [default: 10]")] = None,
     iterations: Annotated[
         int | None,
-        typer.Option("--iterations", "-i", help="Steps of each site, instead of a time."),
+        typer.Option("--iterations", "-i", help="Steps per site, instead of --minutes."),
     ] = None,
     size: Annotated[
         int | None,
-        typer.Option(metavar="PIXELS", help="Side of the images.  [default: theirs, up to 128]"),
+        typer.Option(
+            metavar="PIXELS", help="Image side length.  [default: that of your images, up to 128]"
+        ),
     ] = None,
     out: NewRunOption = None,
     resume: Annotated[
-        Path | None, run_option("Continue a stopped run; with --minutes also a finished one.")
+        Path | None, run_option("Resume a stopped run (alone: the latest); --minutes extends it.")
     ] = None,
     json: JsonOption = False,
     track: TrackOption = None,

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 
 class Restart(StrEnum):
-    """Which nodes are started again."""
+    """The policy for restarting nodes."""
 
     never = "never"
     on_failure = "on-failure"
@@ -49,11 +49,11 @@ def up(
         typer.Option(help="Restart and resume a node that fails or is killed."),
     ] = Restart.never,
     restart_max: Annotated[
-        int, typer.Option(metavar="N", help="Most restarts of a node per minute.")
+        int, typer.Option(metavar="N", help="Maximum restarts of a node per minute.")
     ] = 5,
     logs: Annotated[
         bool,
-        typer.Option("--logs", help="Show all logs on stderr.  [default: without a terminal]"),
+        typer.Option("--logs", help="Also show each node's events on stderr."),
     ] = False,
     json: JsonOption = False,
     pictures: PicturesOption = True,
@@ -61,7 +61,8 @@ def up(
 ) -> None:
     """Train with real daemons on this machine, over ZeroMQ.
 
-    Ctrl-C or SIGTERM saves and stops all, a second Ctrl-C aborts. A coordinator is one more daemon.
+    Ctrl-C or SIGTERM saves and stops all nodes; a second Ctrl-C aborts. An algorithm with a
+    coordinator starts one more daemon.
 
     Example: p2pgan up -n 5 --algorithm gossip --iterations 1000
     """
@@ -70,7 +71,7 @@ def up(
 
     tracking = Tracking(track, "--track")
     config, directory = _config_and_directory(sources.with_data(data or ()), out, resume)
-    warm_up()  # the children's imports take as long as ours: side by side
+    warm_up()  # lets the children's slow imports overlap with this process's
     from p2pgan.cli.show import print_results
     from p2pgan.daemon.up import supervisor
     from p2pgan.daemon.up.processes import RestartPolicy
@@ -79,10 +80,10 @@ def up(
     policy = RestartPolicy(when=restart.value, most=restart_max)
     with (
         tracking,
-        _progress(tracking, logs=logs) as (on_progress, say, all_news),
+        _progress(tracking) as (on_progress, say),
         reading_progress(say),
     ):
-        options = supervisor.UpOptions(policy=policy, logs=all_news, resume=directory)
+        options = supervisor.UpOptions(policy=policy, logs=logs, resume=directory)
         ended = supervisor.up(
             config, data_dir(), out, on_progress=on_progress, say=say, options=options
         )
@@ -99,7 +100,7 @@ def up(
 def _config_and_directory(
     sources: Sources, out: Path | None, resume: Path | None
 ) -> "tuple[RunConfig, RunDirectory | None]":
-    """The configuration, and the directory of a resumed run.
+    """Returns the configuration, and the directory of a resumed run.
 
     Raises:
         ConfigError: for settings that are wrong, or that contradict those of the run.
@@ -118,10 +119,9 @@ def _config_and_directory(
 
     if out is not None:
         raise ConfigError(
-            expected="one of `--resume` and `--out`",
-            got="both",
+            message="`--resume` and `--out` cannot be combined",
             at="p2pgan up",
-            hint="a run goes on where it lies",
+            hint="leave out `--out`; a run resumes in its own directory",
         )
     directory = RunDirectory.open(resume)
     return config_of(directory, sources.given()), directory
@@ -129,9 +129,9 @@ def _config_and_directory(
 
 @contextmanager
 def _progress(
-    tracking: "Tracking", *, logs: bool
-) -> Iterator[tuple[Callable[["Progress"], None], Callable[[str], None], bool]]:
-    """Yields callbacks for the bar and for lines above it, and whether to print the whole log."""
+    tracking: "Tracking",
+) -> Iterator[tuple[Callable[["Progress"], None], Callable[[str], None]]]:
+    """Yields callbacks for the progress bar and for lines above it."""
     from rich.console import Console
 
     from p2pgan.library.progress import DaemonBar
@@ -147,4 +147,4 @@ def _progress(
         def say(line: str) -> None:
             console.print(line, markup=False, highlight=False, soft_wrap=True)
 
-        yield on_progress, say, logs or not console.is_terminal
+        yield on_progress, say

@@ -30,7 +30,7 @@ def run_virtual(
     name: str | None = None,
     tracking: Tracking | None = None,
 ) -> RunDirectory:
-    """Plays a run, or resumes that of a `RunDirectory`, and shows what came of it.
+    """Starts a run, or resumes it if `out` is a `RunDirectory`, and prints its results.
 
     Raises:
         typer.Exit: with 130, if it was interrupted.
@@ -45,7 +45,7 @@ def run_virtual(
 def replay_virtual(
     first: Path, out: Path | None, *, as_json: bool, tracking: Tracking | None = None
 ) -> None:
-    """Plays a run once more, and says whether it was the same."""
+    """Repeats a run, and checks that both logs are the same."""
     config, name = replay.first_play(first)
     second = run_virtual(
         config, out, as_json=as_json, with_pictures=False, name=name, tracking=tracking
@@ -58,24 +58,24 @@ def replay_virtual(
 
 def _warn_of_drift(record: int) -> None:
     typer.echo(
-        f"warning: losses and scores drift from record {record} on, as another processor or "
-        "library rounds; all else is compared",
+        f"warning: losses and scores drift from record {record} on, because another processor "
+        "or library rounds differently; everything else is still compared",
         err=True,
     )
 
 
 def check_replay(first: Path, node: str | None) -> int:
-    """Repeats a run in a temporary folder and compares the logs; the number of records.
+    """Repeats a run in a temporary folder, compares the logs, and returns the number of records.
 
     Raises:
-        ConfigError: if it is to be of one node alone.
+        ConfigError: if a single node is requested.
         RecordError: at the first record that differs.
     """
     if node is not None:
         raise ConfigError(
-            expected="no single node: in virtual time the whole run is played again",
-            got=f"`{node}`",
+            message="a run in virtual time can only be replayed whole",
             at="--node",
+            hint="leave out `--node`",
         )
     config, name = replay.first_play(first)
     is_shown = Console(stderr=True).is_terminal  # a check has no use for lines of scores

@@ -1,1 +1,1 @@
-"""Many runs side by side: grids and recipes, running them, and their tables and figures."""
+"""Compares many runs: plans grids and recipes, trains them, and makes tables and figures."""

@@ -1,7 +1,7 @@
-"""What methods cost until they are nearly as good as one GAN with all the data.
+"""Measures what each method costs until it is nearly as good as a centralized GAN.
 
-Bytes and iterations are those of the first scores at which the mean FID over the nodes is at most
-so many times that of the centralised GAN at its end. Both are known as finely as runs are scored.
+The cost is the bytes and iterations at the first scoring where the nodes' mean FID is at most a
+given multiple of the centralized GAN's final FID. Its resolution is the interval between scorings.
 """
 
 import math
@@ -19,7 +19,7 @@ from p2pgan.text.escaping import markdown_text
 from p2pgan.text.wording import bytes_text, number_text
 
 FACTORS = (2.0, 1.3)
-"""Times the FID of the centralised GAN."""
+"""The target FIDs, as multiples of the centralized GAN's final FID."""
 
 CENTRALISED = "centralised"
 
@@ -27,22 +27,22 @@ NEVER = "not reached"
 
 
 class Cost(msgspec.Struct, frozen=True, kw_only=True):
-    """What a method has cost until its FID was low enough, in each run that came so far."""
+    """The bytes and iterations that a method's runs needed to reach a target FID."""
 
     factor: float
-    """Times the FID of the centralised GAN."""
+    """The target as a multiple of the centralized GAN's FID."""
     fid: float
     """The FID to reach."""
     runs: int
-    """All runs, also those that never came so far."""
+    """The number of runs, including those that never reached the target."""
     bytes_per_node: tuple[float, ...]
-    """Sent until then."""
+    """The bytes sent per node, for each run that reached the target."""
     iterations: tuple[int, ...]
-    """Iterations per node until then."""
+    """The iterations per node, for each run that reached the target."""
 
 
 def goal_of(groups: Iterable[Group], curves: Curves) -> float | None:
-    """The centralised GAN's last FID, as the median over seeds; `None` without one."""
+    """Returns the median over seeds of the centralized GAN's final FID, or `None` without one."""
     last = [
         fids[-1]
         for group in groups
@@ -54,7 +54,7 @@ def goal_of(groups: Iterable[Group], curves: Curves) -> float | None:
 
 
 def costs_of(curves: Sequence[Curve], goal: float) -> list[Cost]:
-    """The costs of a group's runs until each of the `FACTORS` times the FID `goal`."""
+    """Returns the runs' costs of reaching `goal` times each of the `FACTORS`."""
     return [_cost(curves, factor, factor * goal) for factor in FACTORS]
 
 
@@ -74,7 +74,7 @@ def _first_below(curve: Curve, fid: float) -> Point | None:
 
 
 def costs_text(comparison: GridResults, curves: Curves) -> str:
-    """A table of all methods, as Markdown; empty without a centralised GAN to hold them against."""
+    """Returns a Markdown table of all methods' costs; it is empty without a centralized run."""
     rated = list(_rated(comparison, curves))
     if not rated:
         return ""
@@ -92,16 +92,16 @@ def costs_text(comparison: GridResults, curves: Curves) -> str:
         for group, _, costs in rated
     ]
     goals = " or ".join(dict.fromkeys(number_text(goal) for _, goal, _ in rated))
-    told = (
-        f"Until the mean FID over the nodes is at most so many times {goals}, which the centralised"
-        " GAN ends with, by the scores on the way."
+    explanation = (
+        f"The cost until the nodes' mean FID first reaches the given multiple of {goals}, the"
+        " final FID of the centralised GAN."
     )
     title = "## Bytes until as good as a centralised GAN"
-    return "\n\n".join((title, told, markdown_table(header, rows)))
+    return "\n\n".join((title, explanation, markdown_table(header, rows)))
 
 
 def costs_document(comparison: GridResults, curves: Curves) -> list[dict[str, Any]]:
-    """The same as plain values, for JSON."""
+    """Returns the costs of all methods as plain values, for JSON."""
     return [
         {
             "method": group.name,
@@ -117,7 +117,7 @@ def costs_document(comparison: GridResults, curves: Curves) -> list[dict[str, An
 def _rated(
     comparison: GridResults, curves: Curves
 ) -> Iterator[tuple[Group, float, Sequence[Cost]]]:
-    """Every group of several nodes, the FID that the centralised GAN came to, and its costs."""
+    """Yields each multi-node group with the centralized GAN's final FID and the group's costs."""
     groups = comparison.groups
     for group in groups:
         goal = goal_of((other for other in groups if fits(other.vary, group.vary)), curves)
@@ -132,12 +132,12 @@ def _cells(costs: Iterable[Cost]) -> Iterator[str]:
 
 
 def _over_runs(values: Sequence[float], runs: int, put: Callable[[float], str]) -> str:
-    """The median over runs, in which one that never came so far counts as infinitely dear."""
+    """Formats the median and range over runs. A run that missed the target counts as infinite."""
     never = runs - len(values)
     median = statistics.median_high([*values, *[math.inf] * never])
-    told = f"{len(values)} of {runs} seeds"
+    reached = f"{len(values)} of {runs} seeds"
     if math.isinf(median):
-        return f"{NEVER} ({told} did)" if values else NEVER
+        return f"{NEVER} ({reached} did)" if values else NEVER
     low, high = put(min(values)), put(max(values))
     spread = "" if low == high else f" ({low} to {high})"
-    return f"{put(median)}{spread}{f', {told}' if never else ''}"
+    return f"{put(median)}{spread}{f', {reached}' if never else ''}"

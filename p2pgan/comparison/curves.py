@@ -1,4 +1,4 @@
-"""How the runs of a comparison went: scores, distances and bytes sent, from their logs."""
+"""Reads the scores, consensus distances and traffic of each round from a comparison's logs."""
 
 import math
 import statistics
@@ -20,17 +20,18 @@ FinalRecord = Literal["quality", "scores"]
 
 
 class Point(msgspec.Struct, frozen=True, kw_only=True):
-    """A run after a round."""
+    """The metrics of a run after one round."""
 
     round: int
     iterations: int
     """Iterations per node."""
     is_trained: bool = True
-    """Whether iterations were made since the point before; a last step makes none."""
+    """Whether training happened since the previous point. The last step (`final`) does not
+    train."""
     bytes_per_node: float
-    """Sent so far, a coordinator's bytes included."""
+    """The bytes sent so far per node, including a coordinator's."""
     fid: float | None = None
-    """Mean over nodes; `None`: not scored then, or not finite."""
+    """The mean over nodes; `None` if this round was not scored or the value is not finite."""
     ms: float | None = None
     g: float | None = None
     """Consensus distance of the generators; `None`: not measured then."""
@@ -40,16 +41,16 @@ class Point(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Curve(msgspec.Struct, frozen=True, kw_only=True):
-    """One run."""
+    """The metrics of one run over time."""
 
     points: tuple[Point, ...]
     """In the order of rounds."""
     at_end: dict[Score, dict[str, float]]
-    """Last scores of each node whose generator has not diverged, or its quality."""
+    """The final scores by node, without diverged nodes. They may come from quality records."""
 
 
 class SeedRange(msgspec.Struct, frozen=True, kw_only=True):
-    """Median and range of a value over seeds, at one place of an axis."""
+    """The median and range of a value over seeds, at one x position."""
 
     x: float
     low: float
@@ -63,16 +64,16 @@ Value = Callable[[Point], float | None]
 MEGA = 10**6
 
 Curves = Mapping[str, Sequence[Curve]]
-"""Curves of the whole runs of each group, by its key."""
+"""The curves of each group's completed runs, by `Group.key`."""
 
 
 def read_curve(log: Log, nodes: int, judged: FinalRecord = "scores") -> Curve:
-    """The curve of one run of so many nodes.
+    """Reads the curve of one run from its log.
 
     Args:
-        log: of the run.
-        nodes: how many share what is sent.
-        judged: what the end is taken from. Only measured nodes have a quality.
+        log: the run's log.
+        nodes: the number of nodes, by which traffic is divided.
+        judged: the kind of record with the final scores. Only measured nodes have a quality.
     Raises:
         RecordError: if the log cannot be read.
     """
@@ -133,7 +134,7 @@ def read_curve(log: Log, nodes: int, judged: FinalRecord = "scores") -> Curve:
 
 
 def over_seeds(curves: Iterable[Curve], x: Value, y: Value) -> list[SeedRange]:
-    """The median over runs and its range, round by round; without what is not finite."""
+    """Returns the median and range over runs for each round, skipping missing values."""
     by_round: dict[int, list[tuple[float, float]]] = defaultdict(list)
     for curve in curves:
         for point in curve.points:
@@ -147,22 +148,22 @@ def over_seeds(curves: Iterable[Curve], x: Value, y: Value) -> list[SeedRange]:
 
 
 def iterations(point: Point) -> float | None:
-    """Where a point stands on an axis of iterations; nowhere, once the training is over."""
+    """Returns a point's x position in iterations, or `None` once training is over."""
     return float(point.iterations) if point.is_trained else None
 
 
 def rounds(point: Point) -> float | None:
-    """The same on an axis of rounds."""
+    """Returns a point's x position in rounds, or `None` once training is over."""
     return float(point.round) if point.is_trained else None
 
 
 def megabytes(point: Point) -> float:
-    """Where a point stands on an axis of bytes that a node has sent."""
+    """Returns a point's x position in megabytes sent per node."""
     return point.bytes_per_node / MEGA
 
 
 def after_last_step(curves: Iterable[Curve], x: Value, y: Value) -> SeedRange | None:
-    """The median over runs of what a last step left, and its range, where the training ended."""
+    """Returns the median and range of `y` after the last step, placed where training ended."""
     pairs = []
     for curve in curves:
         if curve.points and not curve.points[-1].is_trained:
@@ -180,8 +181,8 @@ def _seen(x: float, values: Sequence[float]) -> SeedRange:
 
 
 def _forgotten(look: Mapping[str, Classes]) -> float | None:
-    told = recognition_statistics(look)
-    share = math.nan if told is None else told["forgotten"]
+    recognition = recognition_statistics(look)
+    share = math.nan if recognition is None else recognition["forgotten"]
     return 100 * share if math.isfinite(share) else None
 
 

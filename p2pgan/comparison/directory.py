@@ -3,7 +3,7 @@
 DIR/compare.toml    the base configuration, and the cells: which run has which values
 DIR/runs/<name>/    an ordinary run directory per cell
 DIR/jobs/           logs of jobs, if a cluster has run the cells
-DIR/table.md, table.csv, table.json, figures/    what came of them
+DIR/table.md, table.csv, table.json, figures/    the results
 """
 
 from collections.abc import Mapping
@@ -18,23 +18,23 @@ from p2pgan.errors import RecordError
 from p2pgan.record.rundir import RunDirectory, check_node_id, write_text_atomic
 
 MACHINE_TABLES = ("device", "daemon", "engine", "keys", "log", "virtual")
-"""Parts of the configuration that say how the machine is used, and not what is run."""
+"""Sections of the configuration that control how the machine is used, not what is computed."""
 
 
 def decides_runs(key: str) -> bool:
-    """Whether a key of the configuration decides what is run, and not only where."""
-    is_rounding = key == "engine.precision"  # to 10 bits, perhaps
+    """Returns whether a setting affects a run's result, and not only where it runs."""
+    is_rounding = key == "engine.precision"  # it may round to 10 bits
     return is_rounding or key.partition(".")[0] not in MACHINE_TABLES
 
 
 class Cell(msgspec.Struct, frozen=True, kw_only=True):
-    """One run of a comparison, in short."""
+    """One run of a comparison: its name and its position in the grid."""
 
     run: str
     """Name of its directory."""
     algorithm: str
     variant: str = ""
-    """Name of the algorithm with settings of its own; empty: it has those of the base."""
+    """The variant's name, or empty if the algorithm uses the base settings."""
     nodes: int
     seed: int
     vary: Mapping[str, Any] = {}
@@ -47,12 +47,12 @@ class Cell(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):
-    """What `compare.toml` holds."""
+    """The content of `compare.toml`."""
 
     vary: tuple[str, ...] = ()
     """Keys of the configuration that differ between cells, beside algorithm, nodes and seed."""
     cells: tuple[Cell, ...] = ()
-    """In the order of tables."""
+    """The cells, in the order in which tables list them."""
     base: Mapping[str, Any] = {}
     """Configuration that all cells share, as in a file."""
     variants: Mapping[str, Mapping[str, Any]] = {}
@@ -60,7 +60,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ComparisonDirectory:
-    """One such directory, which need not be there yet."""
+    """The paths of a comparison's directory, which need not exist yet."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -84,23 +84,23 @@ class ComparisonDirectory:
         return self.path / "jobs"
 
     def table(self, suffix: str) -> Path:
-        """The table as `md`, `csv` or `json`."""
+        """Returns the path of the results table with the suffix `md`, `csv` or `json`."""
         return self.path / f"table.{suffix}"
 
     @property
     def is_there(self) -> bool:
-        """Whether a comparison has been begun in it."""
+        """Whether the directory holds a comparison."""
         return self.compare_toml.is_file()
 
     def run(self, cell: Cell) -> RunDirectory:
-        """The run directory of a cell, which need not be there yet."""
+        """Returns the run directory of a cell, which need not exist yet."""
         return RunDirectory(self.path / "runs" / cell.run)
 
     def read(self) -> Manifest:
         """Reads the manifest.
 
         Raises:
-            RecordError: if there is no `compare.toml`, or it is not ours.
+            RecordError: if `compare.toml` is missing or is not a manifest.
             ConfigError: if it is not TOML.
         """
         if not self.is_there:
@@ -113,7 +113,9 @@ class ComparisonDirectory:
             manifest = msgspec.convert(read_tables(self.compare_toml), Manifest)
         except msgspec.ValidationError as error:
             at = str(self.compare_toml)
-            raise RecordError(expected="cells and their base", got=str(error), at=at) from None
+            raise RecordError(
+                message=f"the file does not describe a comparison: {error}", at=at
+            ) from None
         for cell in manifest.cells:
             check_node_id(cell.run, at=str(self.compare_toml))
         return manifest
@@ -122,6 +124,6 @@ class ComparisonDirectory:
         """Writes the manifest.
 
         Raises:
-            RecordError: if the disk refuses.
+            RecordError: if the file cannot be written.
         """
         write_text_atomic(self.compare_toml, tomli_w.dumps(msgspec.to_builtins(manifest)))

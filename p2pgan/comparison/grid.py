@@ -1,11 +1,11 @@
-"""A grid of runs: one base configuration, and axes along which it is varied.
+"""Plans a grid of runs: one base configuration, varied along several axes.
 
-Algorithms, numbers of nodes and seeds are always axes; any other key of the configuration can be
-one more. A variant is an algorithm with settings and a name of its own, and stands among the
-algorithms, so that methods can be compared that no common axis tells apart.
+Algorithms, numbers of nodes and seeds are always axes, and any other setting can be added as one. A
+variant is an algorithm with its own name and settings. It is listed among the algorithms, so that
+methods which differ in several settings can be compared.
 
-Runs that could not differ are one cell: a pooled algorithm has one node whatever `nodes` says, and
-a key that cannot matter to an algorithm is left at its base value.
+Runs that would be identical share one cell: a pooled algorithm has one node whatever `nodes` says,
+and a key that does not affect an algorithm keeps its base value.
 """
 
 import itertools
@@ -28,25 +28,25 @@ AXES = {"algorithm": "--algorithms", "nodes": "--nodes", "seed": "--seeds"}
 """Keys that are axes of every grid, and the option of each."""
 
 TOTAL_BATCH = "total_batch_size"
-"""A key of variants alone: the batches of all nodes together, so that each gets a smaller one where
-there are more. It keeps the load of MD-GAN's coordinator constant (thesis, figure 5.4)."""
+"""A key that only variants have: the batch size summed over all nodes, so more nodes get smaller
+batches. It keeps the load of MD-GAN's coordinator constant (thesis, figure 5.4)."""
 
 VALUE_CHARACTERS_MAX = 60
-"""Length of a value in a cell's name; file systems allow a name 255 bytes."""
+"""The maximum length of a value in a cell's name; file systems allow 255 bytes per name."""
 
 
 class Grid(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The axes."""
+    """The axes of a comparison."""
 
     algorithms: tuple[str, ...] = ("standalone", "fl-gan", "gossip", "gossip-ind", "centralised")
     """Names of algorithms, and of variants."""
     nodes: tuple[int, ...] = (10,)
     seeds: tuple[int, ...] = (0,)
     vary: Mapping[str, tuple[Any, ...]] = {}
-    """Values of each further key, as TOML or text has them."""
+    """The values of each additional axis, as parsed from TOML or text."""
     variants: Mapping[str, Mapping[str, Any]] = {}
-    """What is other than in the base, by the name of a variant: tables as in a file, `algorithm`
-    among them, and `TOTAL_BATCH` if it is wanted."""
+    """Each variant's overrides of the base, by name. They are tables as in a file, with `algorithm`
+    and optionally `TOTAL_BATCH`."""
 
 
 class Method(NamedTuple):
@@ -55,20 +55,20 @@ class Method(NamedTuple):
     name: str
     algorithm: Algorithm
     settings: Mapping[str, Any] = {}
-    """Values by key, those of tables with a dot."""
+    """The variant's settings by dotted key."""
 
 
 class PlannedRun(NamedTuple):
-    """A cell and what is to run."""
+    """A cell and its configuration."""
 
     cell: Cell
     config: RunConfig
 
 
 def plan(base: RunConfig, grid: Grid) -> list[PlannedRun]:
-    """Every cell of a grid once, in the order of `in_order`.
+    """Returns every cell of a grid once, sorted by `in_order`.
 
-    Algorithms that are not pooled have no cell of one node: it would be the pooled one's run.
+    Only pooled algorithms get a cell with one node; for others it would repeat the pooled run.
 
     Args:
         base: what all cells share; its algorithm, nodes and seed do not count.
@@ -83,7 +83,7 @@ def plan(base: RunConfig, grid: Grid) -> list[PlannedRun]:
     for name, axis in msgspec.structs.asdict(grid).items():
         if not axis and name not in ("vary", "variants"):
             raise ConfigError(expected="at least one value", got="none", at=f"grid: {name}")
-    found: dict[str, PlannedRun] = {}
+    runs: dict[str, PlannedRun] = {}
     for name, seed in itertools.product(grid.algorithms, grid.seeds):
         chosen = method_of(grid, name)
         is_pooled = chosen.algorithm.is_pooled
@@ -92,24 +92,23 @@ def plan(base: RunConfig, grid: Grid) -> list[PlannedRun]:
                 continue
             for values in _combinations(grid.vary):
                 planned = _planned(base, chosen, (nodes, seed), values)
-                first = found.setdefault(planned.cell.run, planned)
+                first = runs.setdefault(planned.cell.run, planned)
                 _check_same(first.cell, planned.cell)
-    if not found:
+    if not runs:
         raise ConfigError(
-            expected="more than one node, or `centralised`",
-            got="a grid without a run",
+            message="there is nothing to run: these algorithms need more than one node",
             at="--nodes",
-            hint="a node alone is the centralised algorithm",
+            hint="raise `--nodes`, or add `centralised` to `--algorithms` for one node",
         )
-    ordered = in_order([planned.cell for planned in found.values()], list(grid.vary))
-    return [found[cell.run] for cell in ordered]
+    ordered = in_order([planned.cell for planned in runs.values()], list(grid.vary))
+    return [runs[cell.run] for cell in ordered]
 
 
 def method_of(grid: Grid, name: str) -> Method:
-    """The algorithm or variant of that name.
+    """Returns the algorithm or variant of that name.
 
     Raises:
-        ConfigError: if there is none, or a variant makes no sense.
+        ConfigError: if there is none, or a variant is invalid.
     """
     if name not in grid.variants:
         if grid.variants and name not in ALGORITHMS and not is_own(name):
@@ -123,27 +122,27 @@ def method_of(grid: Grid, name: str) -> Method:
     config_from({key: value for key, value in tables.items() if key != TOTAL_BATCH}, at=at)
     settings = flat(tables)
     if TOTAL_BATCH in tables and "batch_size" in {*settings, *grid.vary}:
-        raise ConfigError(expected=f"`{TOTAL_BATCH}` or `batch_size`", got="both", at=at)
+        raise ConfigError(message=f"`{TOTAL_BATCH}` and `batch_size` cannot be combined", at=at)
     if type(total := tables.get(TOTAL_BATCH, 1)) is not int or total < 1:
         expected = "a whole number of at least 1"
         raise ConfigError(expected=expected, got=f"`{total}`", at=f"{at}: {TOTAL_BATCH}")
     if "algorithm" not in settings:
-        raise ConfigError(expected="its `algorithm`", got="none", at=at)
+        raise ConfigError(message="the variant has no `algorithm`", at=at)
     if twice := {"nodes", "seed", *grid.vary} & settings.keys():
         raise ConfigError(
-            expected="settings that are no axes", got=f"`{min(twice)}`, which is one", at=at
+            message=f"a variant cannot set `{min(twice)}`, because the grid varies it", at=at
         )
     return Method(name, algorithm(settings["algorithm"]), settings)
 
 
 def grid_there(manifest: Manifest) -> Grid:
-    """The axes of a comparison: each value that some cell has."""
+    """Returns the axes of an existing comparison, with every value that some cell has."""
     cells = manifest.cells
     vary: dict[str, tuple[Any, ...]] = {}
     for key in manifest.vary:
         values = [cell.vary[key] for cell in cells if key in cell.vary]
         vary[key] = tuple({repr(value): value for value in values}.values())
-    several = {cell.nodes for cell in cells if cell.nodes > 1}  # one: pooled algorithms have it
+    several = {cell.nodes for cell in cells if cell.nodes > 1}  # pooled algorithms have one
     return Grid(
         algorithms=tuple(dict.fromkeys(cell.name for cell in cells)),
         nodes=tuple(sorted(several or {1})),
@@ -154,7 +153,7 @@ def grid_there(manifest: Manifest) -> Grid:
 
 
 def without_a_run(grid: Grid) -> str:
-    """The remark that no algorithm of the grid runs with one node; empty if not needed.
+    """Returns a note if one node is requested but no algorithm runs with one, else an empty string.
 
     Raises:
         ConfigError: for an unknown algorithm.
@@ -163,14 +162,14 @@ def without_a_run(grid: Grid) -> str:
         return ""
     if any(method_of(grid, name).algorithm.is_pooled for name in grid.algorithms):
         return ""
-    return "nothing is run with 1 node: that is `centralised`, which `--algorithms` does not name"
+    return "nothing is run with 1 node; add `centralised` to `--algorithms` for that"
 
 
 def in_order(cells: Sequence[Cell], vary: Sequence[str]) -> list[Cell]:
-    """Cells as tables have them: by algorithm, variant, nodes, varied values, and seed last.
+    """Sorts cells for tables: by algorithm, variant, nodes, varied values, and finally seed.
 
     Args:
-        cells: of one grid, in any order.
+        cells: the cells of one grid, in any order.
         vary: the varied keys. Numbers are sorted; other values keep the order of the cells, and so
             do variants and users' algorithms.
     """
@@ -187,7 +186,7 @@ def in_order(cells: Sequence[Cell], vary: Sequence[str]) -> list[Cell]:
 
 
 def irrelevant(chosen: Algorithm, config: RunConfig) -> set[str]:
-    """Keys that cannot change the result of a run of this algorithm."""
+    """Returns the keys that cannot affect a run of this algorithm."""
     return chosen.unread(config)
 
 
@@ -199,7 +198,7 @@ def _combinations(vary: Mapping[str, Sequence[Any]]) -> Iterator[dict[str, Any]]
 def _planned(
     base: RunConfig, method: Method, size: tuple[int, int], values: Mapping[str, Any]
 ) -> PlannedRun:
-    """One combination: the cell that stands for it, and that cell's configuration."""
+    """Returns the cell and configuration for one combination of axis values."""
     nodes, seed = size
     chosen = method.algorithm
     own = {**method.settings, "algorithm": chosen.name, "nodes": nodes, "seed": seed}
@@ -233,7 +232,7 @@ def _planned(
 
 
 def varied(base: RunConfig, values: Mapping[str, Any]) -> RunConfig:
-    """The configuration with other values of some keys; one period replaces the other.
+    """Returns `base` with some keys changed. Setting one of `PERIODS` clears the other.
 
     Raises:
         ConfigError: for values that do not fit.
@@ -245,13 +244,13 @@ def varied(base: RunConfig, values: Mapping[str, Any]) -> RunConfig:
 
 
 def _plain(value: Any) -> str:
-    """The value as part of a folder's name."""
+    """Returns the value as part of a folder's name."""
     text = re.sub(r"[^A-Za-z0-9._]+", "-", str(value)).strip("-")
     return text[-VALUE_CHARACTERS_MAX:]
 
 
 def _places(values: Sequence[Any]) -> dict[str, int]:
-    """Where each value stands among the others; a cell without one stands first."""
+    """Returns each value's sort position by its `repr`. `None` comes first."""
     distinct = list({repr(value): value for value in values if value is not None}.values())
     if all(isinstance(value, int | float) for value in distinct):
         distinct.sort()
@@ -261,20 +260,21 @@ def _places(values: Sequence[Any]) -> dict[str, int]:
 def _check_key(key: str) -> None:
     at = f"--vary {key}"
     if key in AXES:
-        hint = f"`{AXES[key]}` gives its values"
-        raise ConfigError(expected="another key", got=f"`{key}`", at=at, hint=hint)
+        raise ConfigError(
+            message=f"`--vary` cannot vary `{key}`", at=at, hint=f"use `{AXES[key]}` instead"
+        )
     if key not in keys():
         raise unknown_key(key, at)
 
 
 def _check_values(key: str, values: Sequence[Any]) -> None:
-    """Refuses a value that fits the key in no configuration."""
+    """Rejects values that are invalid for the key in any configuration."""
     at = f"--vary {key}"
     if not values:
         raise ConfigError(expected="at least one value", got="none", at=at)
     has_parameters = any(":" in str(value) for value in values)
     for value in values:
-        # A number among texts may be the end of one, as in `ring,watts-strogatz:4,0.1`.
+        # A number may be the tail of a value split at a comma, as in `ring,watts-strogatz:4,0.1`.
         is_torn = has_parameters and bool(readings(str(value)))
         try:
             taken = value_of(config_from(nested(key, value), at=at), key)
@@ -287,7 +287,7 @@ def _check_values(key: str, values: Sequence[Any]) -> None:
 def _check_same(first: Cell, second: Cell) -> None:
     if first != second:
         raise ConfigError(
-            expected="values and variants whose names differ in more than signs",
-            got=f"two cells named `{first.run}`",
+            message=f"two runs would both be named `{first.run}`",
             at="--vary",
+            hint="use values and variant names that differ in more than punctuation",
         )

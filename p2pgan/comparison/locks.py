@@ -1,4 +1,4 @@
-"""Locks on files, which end with their process."""
+"""Provides file locks that are released when their process ends."""
 
 import errno
 import sys
@@ -8,7 +8,7 @@ from p2pgan.errors import RecordError
 
 
 def try_lock(file: IO[bytes]) -> bool:
-    """Locks a file until it is closed; false, at once, if another process has it.
+    """Locks a file until it is closed. Returns `False` at once if another process holds the lock.
 
     Raises:
         RecordError: on a file system without locks.
@@ -25,8 +25,7 @@ def try_lock(file: IO[bytes]) -> bool:
     except OSError as error:
         if error.errno in (errno.ENOLCK, errno.ENOSYS, errno.EOPNOTSUPP):
             raise RecordError(
-                expected="a file system with locks",
-                got=error.strerror or str(error),
+                message=f"the file system does not support locks: {error.strerror or error}",
                 at=str(file.name),
                 hint="choose another place with `--out`; Lustre needs the mount option `flock`",
             ) from None

@@ -1,4 +1,4 @@
-"""What all figures of a comparison share: colors, markers, panels, key, caption and file names."""
+"""Provides what all comparison figures share: colors, markers, panels, legends and file names."""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 _BLUE, _RED, _GREEN, _PINK, _ORANGE, _SKY, _BLACK = COLORS
 _GREY, _WINE, _INDIGO = "#888888", "#882255", "#332288"
-"""Three more that are darker or paler than the palette's in grey, too."""
+"""Three extra colors that also differ from the palette's when printed in grayscale."""
 
 COLOR_OF = {
     "centralised": _BLACK,
@@ -38,14 +38,13 @@ COLOR_OF = {
     "gossipgrad": "#44AA99",
     "braintorrent": "#AA4499",
 }
-"""The same in all figures of all comparisons; variants and later algorithms take what is left."""
+"""The fixed color of each algorithm. Variants and other algorithms take the unused colors."""
 
 SPARE = (
     *("#999933", "#44AA99", "#661100", "#AA4499", "#117733", "#DDCC77"),
     *("#CC6677", "#7F3FFF", "#BBCC33", "#4E79A7", "#FF6FCF", "#00B300", "#7A5C3E", "#B0B0B0"),
 )
-"""Olive, teal, brown, purple, dark green and sand, for when none is left; then those that are
-harder to tell from others."""
+"""Fallback colors: olive, teal, brown, purple, dark green and sand, then less distinct ones."""
 
 FEW = 10
 """More methods than this need a larger figure."""
@@ -57,26 +56,26 @@ _MARKED = tuple(dict.fromkeys([_BLUE, _RED, _GREEN, *_PALETTE]))
 PANEL_INCHES = (COLUMN_INCHES, 1.7)
 LARGE_INCHES = (PAGE_INCHES, 2.8)
 KEY_INCHES = 0.3
-"""Height of the space around the key below the panels."""
+"""The height of the padding around the legend below the panels."""
 LINE_INCHES = 0.15
-"""Height of a line of the key."""
+"""The height of a line of the legend."""
 LETTERS_PER_INCH = 17
-"""Width of the legend's text."""
+"""The number of letters per inch in the legend."""
 STROKE_INCHES = 0.38
 """Width of a line in the legend, with its padding."""
 
 DIVERGED = "diverged"
-"""The word for it in all figures."""
+"""The label of diverged runs in all figures."""
 LAST_STEP = "after the last step"
-"""In the key, beside a diamond."""
+"""The legend label of the diamond marker."""
 DIAMOND = "D"
-"""Marks what a last step left."""
+"""The marker for a value after the last step."""
 HOLLOW: Mapping[str, Any] = {"marker": DIAMOND, "fillstyle": "none", "markersize": 6.5}
 
 
 @dataclass(frozen=True)
 class FigureInputs:
-    """What all figures need: the runs, their curves, and where the figures go."""
+    """The inputs of all figures: the runs, their curves, and the output folder."""
 
     comparison: GridResults
     curves: Curves
@@ -97,7 +96,7 @@ class FigureInputs:
         return [nodes for nodes in sizes if nodes > 1] or sizes
 
     def groups(self, nodes: int, combination: Mapping[str, Any]) -> list[Group]:
-        """The groups of one panel."""
+        """Returns the groups of one panel."""
         return [
             group
             for group in self.comparison.groups
@@ -106,23 +105,23 @@ class FigureInputs:
 
 
 def colors_of(algorithms: Mapping[str, str]) -> dict[str, str]:
-    """A color for each method, distinct as far as the palette allows.
+    """Returns a color for each method, distinct as far as the palette allows.
 
     Args:
-        algorithms: that of each method, by its name.
+        algorithms: the algorithm of each method, by the method's name.
     """
-    found = {name: COLOR_OF[name] for name in algorithms if name in COLOR_OF}
-    for name, algorithm in algorithms.items():  # a variant may have that of an algorithm not here
+    colors = {name: COLOR_OF[name] for name in algorithms if name in COLOR_OF}
+    for name, algorithm in algorithms.items():  # a variant takes its algorithm's color if unused
         own = COLOR_OF.get(algorithm)
-        if name not in found and own is not None and own not in found.values():
-            found[name] = own
-    left = [color for color in _PALETTE if color not in found.values()]
+        if name not in colors and own is not None and own not in colors.values():
+            colors[name] = own
+    left = [color for color in _PALETTE if color not in colors.values()]
     more = cycle(left or SPARE)
-    return {name: found.get(name) or next(more) for name in algorithms}
+    return {name: colors.get(name) or next(more) for name in algorithms}
 
 
 def look_of(color: str, points: int = 1) -> dict[str, Any]:
-    """A method's color with the marker that always goes with it, for a line of so many points."""
+    """Returns the color and matching marker style for a line with `points` points."""
     return {"color": color, **marker(series_of(color), points)}
 
 
@@ -132,24 +131,24 @@ def series_of(color: str) -> int:
 
 
 def file_name(what: str, combination: Mapping[str, Any]) -> str:
-    """Name of a figure of one combination of varied values, which folders may have."""
+    """Returns a safe file name for the figure of one combination of varied values."""
     parts = [what, *(f"{key}-{value}" for key, value in combination.items())]
     return re.sub(r"[^A-Za-z0-9._+]+", "-", "-".join(parts)).strip("-") + ".png"
 
 
 def title_of(what: str, combination: Mapping[str, Any]) -> str:
-    """A title with the varied values on a line of their own."""
-    told = ", ".join(f"{key} = {value}" for key, value in combination.items())
-    return f"{what}\n{told}" if told else what
+    """Returns a title with the varied values on a line of their own."""
+    values = ", ".join(f"{key} = {value}" for key, value in combination.items())
+    return f"{what}\n{values}" if values else what
 
 
 def caption_of(what: str, combination: Mapping[str, Any]) -> str:
-    """The same on one line."""
+    """Returns the title and the varied values on one line."""
     return title_of(what, combination).replace("\n", "; ")
 
 
 def samples_of(comparison: GridResults, *, at_end: bool) -> str:
-    """How many images the scores are of, those on the way or those at the end; empty: of none."""
+    """Returns the sample count of the interim or final scores as text, or an empty string."""
     is_thorough = at_end and comparison.judged == "quality"
     path = "quality.samples" if is_thorough else "scores.fid.samples"
     counts = sorted({row.figures[path] or 0 for row in comparison.rows if path in row.figures})
@@ -157,7 +156,7 @@ def samples_of(comparison: GridResults, *, at_end: bool) -> str:
 
 
 def panels_of(drawn: FigureInputs, rows: int) -> tuple["Figure", list[list["Axes"]]]:
-    """A column of `rows` panels for each number of nodes; panels of a row share their y-axis."""
+    """Creates `rows` panels for each number of nodes. Panels in a row share their y-axis."""
     columns = len(drawn.sizes)
     width, height = PANEL_INCHES if len(drawn.colors) <= FEW else LARGE_INCHES
     figure = new_figure(height * rows + KEY_INCHES, width if columns == 1 else PAGE_INCHES)
@@ -174,15 +173,15 @@ def finish_figure(
     *,
     has_key: bool = True,
 ) -> Path:
-    """Key and caption, and the files.
+    """Adds the legend and caption to a figure, and writes its files.
 
     Args:
         drawn: the comparison.
-        figure: with all its panels.
+        figure: the figure, with all its panels drawn.
         what: begins the file's name.
         title: begins the caption.
-        combination: the varied values that it is of.
-        has_key: no, if names of methods stand in the panels.
+        combination: the varied values that the figure shows.
+        has_key: whether to add a legend; not needed if the panels name the methods.
     Returns:
         The PNG file.
     Raises:
@@ -208,7 +207,7 @@ def finish_figure(
 
 
 def _keys(drawn: FigureInputs, figure: "Figure") -> dict[str, "Line2D"]:
-    """What the key shows, by label: the methods that are there, then what `explain` has named."""
+    """Returns the legend entries by label: the methods drawn, then those added by `explain`."""
     lines = [line for axes in figure.axes for line in axes.lines]
     colors = {line.get_color() for line in lines}
     keys = {name: stroke(**look_of(c)) for name, c in drawn.colors.items() if c in colors}
@@ -216,7 +215,7 @@ def _keys(drawn: FigureInputs, figure: "Figure") -> dict[str, "Line2D"]:
 
 
 def explain(axes: "Axes", name: str, style: str = "", color: str = INK, **look: Any) -> None:
-    """Adds a kind of line or marker to the key of the figure."""
+    """Adds a line style or marker to the figure's legend."""
     axes.figure.lines.append(stroke(color, style, label=name, in_layout=False, **look))
 
 
@@ -229,20 +228,20 @@ def finish_panel(
     x: str = "iterations",
     log: bool = False,
 ) -> None:
-    """Labels a panel, naming those of the algorithms that diverged, or some of whose runs did."""
+    """Labels a panel, and names the methods that have diverged runs."""
     names = list(dict.fromkeys(group.name for group in groups if group.diverged))
-    told = f"{DIVERGED}: {', '.join(names)}" if names else ""
+    diverged = f"{DIVERGED}: {', '.join(names)}" if names else ""
     empty = "" if names or axes.texts else NOTHING
     place = axes.get_subplotspec()
     assert place is not None
     is_headed = place.is_first_row() and place.get_gridspec().ncols > 1
-    title = "; ".join(filter(None, [f"n = {nodes}" if is_headed else "", told]))
+    title = "; ".join(filter(None, [f"n = {nodes}" if is_headed else "", diverged]))
     title = in_lines(title, int(axes.bbox.width / axes.figure.dpi * LETTERS_PER_INCH))
     finish(axes, title, x=x, y=what if place.is_first_col() else "", log=log, empty=empty)
 
 
 def level(axes: "Axes", color: str, point: SeedRange) -> None:
-    """A broken line across the panel, with the method's marker at both ends."""
+    """Draws a dashed horizontal line, with the method's marker at both ends."""
     axes.axhline(point.middle, 0.02, 0.98, linestyle="--", linewidth=0.9, **look_of(color))
 
 
@@ -253,12 +252,12 @@ def log_x(axes: "Axes", places: Sequence[float]) -> None:
 
 
 def on_samples(drawn: FigureInputs, *, at_end: bool = False) -> str:
-    told = samples_of(drawn.comparison, at_end=at_end)
-    return f"; {told}" if told else ""
+    samples = samples_of(drawn.comparison, at_end=at_end)
+    return f"; {samples}" if samples else ""
 
 
 def band(drawn: FigureInputs, what: str = "band") -> str:
-    """What a band is, where there is one."""
+    """Returns the caption's explanation of bands or bars, if there are several seeds."""
     several = len(drawn.comparison.axis("seed")) > 1
     return f"; {what}: least to greatest over seeds" if several else ""
 
@@ -272,7 +271,8 @@ def diamonds(axes: "Axes", color: str, seen: Sequence[SeedRange]) -> None:
 
 
 def ends(drawn: FigureInputs, group: Group, x: float) -> list[SeedRange]:
-    """FID at the end, as the tables judge it; empty if no run has it."""
+    """Returns the final FID over seeds at position `x`, as in the tables; empty if no run has
+    one."""
     median = group.median(f"{drawn.comparison.judged}.fid.mean")
     if median is None:
         return []

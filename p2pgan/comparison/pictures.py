@@ -1,9 +1,8 @@
-"""Figures of a comparison: how runs went, what they came to, and what it cost.
+"""Draws the figures of a comparison: training curves, final scores and costs.
 
-A figure has a panel per number of nodes. An algorithm keeps its color and marker; a line is
-the median over seeds of the mean over nodes, and the band around it reaches from the least to the
-greatest seed. A diamond is what a last step left. A run of one node, which has all the data, is
-drawn in every panel.
+A figure has one panel per number of nodes, and an algorithm always has the same color and marker. A
+line is the median over seeds of the mean over nodes, and its band spans all seeds. A diamond marks
+the value after the last step. A one-node run, which has all the data, appears in every panel.
 """
 
 import statistics
@@ -60,21 +59,21 @@ if TYPE_CHECKING:
 
 
 PANEL_INCHES = (COLUMN_INCHES, 2.6)
-"""One panel of the frontier, whose labels need room."""
+"""The size of one panel of the frontier figure, whose labels need room."""
 ASIDE_POINTS = 7
-"""From a point to its name."""
+"""The distance between a point and its label."""
 POINT_SIZE = 5
-"""Diameter, in points as they are printed."""
+"""The diameter of a marker, in typographic points."""
 POINTS_PER_INCH = 72
 STEPS = 4
-"""Steps in which a label moves by its own height."""
+"""The number of steps in which a label moves by its own height."""
 
 
 @styled()
 def frontier(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None:
-    """Final FID against bytes sent per node, with a line through the Pareto-optimal methods.
+    """Draws final FID against bytes sent per node, with a line through the Pareto-optimal methods.
 
-    A method that sends nothing is a level line. Not drawn unless two methods send.
+    A method that sends nothing is a horizontal line. Returns `None` unless two methods send.
     """
     width, height = PANEL_INCHES if len(drawn.colors) <= FEW else (PAGE_INCHES, 4.4)
     figure = new_figure(height * len(drawn.sizes), width)
@@ -86,16 +85,16 @@ def frontier(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None
         return None
     for axes, labels in zip(panels, names, strict=True):
         _spread(figure, axes, labels)
-    told = "the line joins the methods unbeaten in both"
+    legend = "the line joins the Pareto-optimal methods"
     if any(len(labels) > len(axes.containers) for axes, labels in zip(panels, names, strict=True)):
-        told += "; broken: methods that send nothing"
+        legend += "; dashed: methods that send nothing"
     title = f"FID at the end against bytes sent{on_samples(drawn, at_end=True)}"
-    title += f"{band(drawn, 'bars')}; {told}"
+    title += f"{band(drawn, 'bars')}; {legend}"
     return finish_figure(drawn, figure, "frontier", title, combination, has_key=False)
 
 
 def best(points: Iterable[tuple[float, float]]) -> list[tuple[float, float]]:
-    """The Pareto-optimal points of cost and FID, by cost."""
+    """Returns the Pareto-optimal points of cost and FID, by cost."""
     left: list[tuple[float, float]] = []
     for cost, fid in sorted(points):
         if not left or fid < left[-1][1]:
@@ -106,7 +105,7 @@ def best(points: Iterable[tuple[float, float]]) -> list[tuple[float, float]]:
 def _panel(
     drawn: FigureInputs, axes: "Axes", nodes: int, combination: Mapping[str, Any]
 ) -> list["Annotation"]:
-    """Points, the line through the best, and levels; all their names."""
+    """Draws one panel of the frontier figure, and returns its labels."""
     groups = drawn.groups(nodes, combination)
     names: list[Annotation] = []
     points: dict[str, SeedRange] = {}
@@ -149,7 +148,7 @@ def _level(axes: "Axes", name: str, color: str, end: SeedRange) -> "Annotation":
 
 
 def _name(axes: "Axes", name: str, color: str, point: SeedRange) -> "Annotation":
-    """To the right of its point, or to the left where the axis ends soon."""
+    """Labels a point on its right, or on its left near the end of the axis."""
     place = axes.transAxes.inverted().transform(axes.transData.transform((point.x, point.middle)))
     is_right = place[0] < 0.6
     return axes.annotate(
@@ -166,16 +165,15 @@ def _name(axes: "Axes", name: str, color: str, point: SeedRange) -> "Annotation"
 
 
 def _spread(figure: "Figure", axes: "Axes", names: Sequence["Annotation"]) -> None:
-    """Moves names up or down, each as little as will do, until none covers a point with its bar, a
-    level line or another name.
+    """Moves each label up or down until it covers no point, bar, horizontal line or other label.
 
-    Where a panel has no room left, they do.
+    Labels move as little as possible. A label stays where it is if the panel has no free space.
     """
     from matplotlib.text import Text
     from matplotlib.transforms import Bbox
 
     without_mathtext(figure)
-    figure.draw_without_rendering()  # only then is it known where they are
+    figure.draw_without_rendering()  # computes the labels' positions
     panel = axes.get_window_extent()
     radius = POINT_SIZE / 2 * figure.dpi / POINTS_PER_INCH
     taken = []
@@ -183,7 +181,7 @@ def _spread(figure: "Figure", axes: "Axes", names: Sequence["Annotation"]) -> No
         low, high = axes.transData.transform(container[2][0].get_segments()[0])
         taken.append(Bbox([low - radius, high + radius]))
     for name in names:
-        if name.xycoords != "data":  # of a level
+        if name.xycoords != "data":  # the label of a horizontal line
             _, y = axes.transData.transform((1.0, name.xy[1]))
             taken.append(Bbox([(panel.x0, y - 1), (panel.x1, y + 1)]))
     for name in names:
@@ -205,9 +203,9 @@ STYLES = ("-", "--", ":", "-.")
 """Line styles for the values of a varied key that share a panel."""
 
 ZERO = "v"
-"""Marks a zero where the axis is logarithmic."""
+"""The marker for a zero on a logarithmic axis."""
 SIDE_STEP = 0.08
-"""Between the bars of two algorithms at the same value."""
+"""The horizontal offset between the bars of two algorithms at the same value."""
 
 _FID: Score = "fid"
 _MS: Score = "ms"
@@ -215,10 +213,10 @@ _MS: Score = "ms"
 
 @styled()
 def draw(comparison: GridResults, curves: Curves, folder: Path) -> list[Path]:
-    """Draws all figures that need no networks and have something to show; their PNG files.
+    """Draws all figures that have data and need no saved networks, and returns their PNG files.
 
     Raises:
-        RecordError: if the disk refuses.
+        RecordError: if a file cannot be written.
     """
     if not any(curves.values()):
         return []
@@ -236,7 +234,7 @@ def draw(comparison: GridResults, curves: Curves, folder: Path) -> list[Path]:
 
 
 def _scores(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path:
-    """MS and FID against iterations, as figure 4.2 of the thesis."""
+    """Draws MS and FID against iterations, like figure 4.2 of the thesis."""
     figure, panels = panels_of(drawn, 2)
     for nodes, (top, bottom) in zip(drawn.sizes, panels, strict=True):
         groups = drawn.groups(nodes, combination)
@@ -250,7 +248,7 @@ def _scores(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path:
 
 
 def _nodes(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path:
-    """MS and FID of each node at the end, as figure 4.4 of the thesis."""
+    """Draws each node's final MS and FID, like figure 4.4 of the thesis."""
     figure, panels = panels_of(drawn, 2)
     for nodes, (top, bottom) in zip(drawn.sizes, panels, strict=True):
         groups = drawn.groups(nodes, combination)
@@ -269,14 +267,16 @@ def _nodes(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path:
             axes.set_xlim(-0.6, len(names) - 0.4)
     from_zero([top for top, _ in panels])
     figure.set_figheight(figure.get_figheight() + 0.03 * min(32, max(map(len, drawn.colors))))
-    told = "a dot: a node; box: quartiles; all seeds"
-    title = f"Nodes at the end{on_samples(drawn, at_end=True)}; {told}"
+    legend = "a dot: a node; box: quartiles; all seeds"
+    title = f"Nodes at the end{on_samples(drawn, at_end=True)}; {legend}"
     return finish_figure(drawn, figure, "nodes", title, combination, has_key=False)
 
 
 def _scaling(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None:
-    """Final FID against three or more numbers of nodes, as figure 5.4 of the thesis; a run of one
-    node is a level line."""
+    """Draws final FID against the number of nodes, like figure 5.4 of the thesis.
+
+    It needs at least three numbers of nodes. A one-node run is a horizontal line.
+    """
     sizes = drawn.sizes
     groups = [group for group in drawn.comparison.of(combination) if drawn.of(group)]
     if len({group.nodes for group in groups} - {1}) < 3:
@@ -299,9 +299,9 @@ def _scaling(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None
 
 
 def _traffic(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None:
-    """FID against bytes sent, last step included; a method that sends nothing is a level line.
+    """Draws FID against bytes sent, including the last step.
 
-    A dotted line marks twice the centralised FID.
+    A method that sends nothing is a horizontal line. A dotted line marks twice the centralized FID.
     """
     figure, panels = panels_of(drawn, 1)
     places: list[float] = []
@@ -333,13 +333,13 @@ def _traffic(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None
     if not places:
         return None
     title = f"FID against bytes sent{on_samples(drawn)}{band(drawn)}"
-    title += "; broken: the last scores of methods that send nothing" if levels else ""
+    title += "; dashed: the last scores of methods that send nothing" if levels else ""
     title += "; dotted: twice that of centralised" if goals else ""
     return finish_figure(drawn, figure, "traffic", title, combination)
 
 
 def _consensus(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None:
-    """Consensus distances of generators and discriminators against iterations."""
+    """Draws the consensus distances of generators and discriminators against iterations."""
     shown = (
         {"distance": _g} if drawn.comparison.scorer else {"distance of G": _g, "distance of D": _d}
     )
@@ -352,13 +352,13 @@ def _consensus(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | No
             finish_panel(axes, name, nodes, groups, log=True)
     if not any(axes.lines for axes in figure.axes):
         return None
-    told = "; hollow markers at the floor: 0, all are equal" if zeros else ""
+    legend = "; hollow markers at the floor: 0, all are equal" if zeros else ""
     what = "Consensus distance: root mean square of the nodes' distances from their mean"
-    return finish_figure(drawn, figure, "consensus", f"{what}{band(drawn)}{told}", combination)
+    return finish_figure(drawn, figure, "consensus", f"{what}{band(drawn)}{legend}", combination)
 
 
 def _forgotten(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None:
-    """Share of the classes that discriminators have forgotten, where they were tried."""
+    """Draws the share of classes that discriminators have forgotten, if it was measured."""
     figure, panels = panels_of(drawn, 1)
     for nodes, (axes,) in zip(drawn.sizes, panels, strict=True):
         groups = drawn.groups(nodes, combination)
@@ -373,7 +373,7 @@ def _forgotten(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | No
 
 
 def _splits(drawn: FigureInputs, rest: Mapping[str, Any]) -> Iterator[Path]:
-    """As many figures as the partitions need, since there are no more styles than `STYLES`."""
+    """Draws the partitions in as many figures as needed, with one line style for each."""
     values, most = drawn.comparison.values("partition"), len(STYLES)
     for start in range(0, len(values), most):
         what = f"partitions-{start // most + 1}" if start else "partitions"
@@ -383,7 +383,7 @@ def _splits(drawn: FigureInputs, rest: Mapping[str, Any]) -> Iterator[Path]:
 def _split(
     drawn: FigureInputs, what: str, partitions: Sequence[Any], rest: Mapping[str, Any]
 ) -> Path:
-    """The partitions over each other, as figure 4.5 of the thesis shows the split by class."""
+    """Draws the curves of several partitions together, like figure 4.5 of the thesis."""
     figure, panels = panels_of(drawn, 2)
     for nodes, (top, bottom) in zip(drawn.sizes, panels, strict=True):
         groups: list[Group] = []
@@ -398,14 +398,15 @@ def _split(
         finish_panel(top, "MS", nodes, groups)
         finish_panel(bottom, "FID", nodes, groups, log=True)
     from_zero([top for top, _ in panels])
-    words = {"-": "solid", "--": "broken", ":": "dotted", "-.": "broken and dotted"}
-    told = "MS and FID by partition; "
-    told += ", ".join(f"{words[s]}: {p}" for p, s in zip(partitions, STYLES, strict=False))
-    return finish_figure(drawn, figure, what, f"{told}{on_samples(drawn)}{band(drawn)}", rest)
+    words = {"-": "solid", "--": "dashed", ":": "dotted", "-.": "dash-dotted"}
+    title = "MS and FID by partition; "
+    title += ", ".join(f"{words[s]}: {p}" for p, s in zip(partitions, STYLES, strict=False))
+    return finish_figure(drawn, figure, what, f"{title}{on_samples(drawn)}{band(drawn)}", rest)
 
 
 def _varied(drawn: FigureInputs, key: str, rest: Mapping[str, Any]) -> Path | None:
-    """Final FID against a key's values; a method that ignores the key is a level line."""
+    """Draws final FID against a key's values. A method that ignores the key is a horizontal
+    line."""
     values = drawn.comparison.values(key)
     figure, panels = panels_of(drawn, 1)
     for nodes, (axes,) in zip(drawn.sizes, panels, strict=True):
@@ -433,17 +434,17 @@ def _varied(drawn: FigureInputs, key: str, rest: Mapping[str, Any]) -> Path | No
         axes.set_xlim(-0.4, len(values) - 0.6)
     if not any(key in group.vary and drawn.of(group) for group in drawn.comparison.of(rest)):
         return None
-    told = band(drawn, "bars")
+    legend = band(drawn, "bars")
     if any(key not in group.vary for group in drawn.comparison.of(rest)):
-        told += f"; broken: methods without {key}"
-    title = f"FID at the end by {key}{on_samples(drawn, at_end=True)}{told}"
+        legend += f"; dashed: methods without {key}"
+    title = f"FID at the end by {key}{on_samples(drawn, at_end=True)}{legend}"
     return finish_figure(drawn, figure, f"by-{key}", title, rest)
 
 
 def _curve(
     axes: "Axes", drawn: FigureInputs, group: Group, x: Value, y: Value, style: str = "-"
 ) -> None:
-    """Training as a line, and what a last step left as a diamond at its end."""
+    """Draws training as a line, and the value after the last step as a diamond at its end."""
     _line(axes, drawn.colors[group.name], over_seeds(drawn.of(group), x, y), style)
     after = after_last_step(drawn.of(group), x, y)
     diamonds(axes, drawn.colors[group.name], [after] if after else [])
@@ -452,8 +453,8 @@ def _curve(
 def _distances(
     axes: "Axes", drawn: FigureInputs, groups: Sequence[Group], of: tuple[Value, Value]
 ) -> bool:
-    """Curves on a logarithmic axis, with zeros at its floor; whether there are any."""
-    told, ends_at_zero = 0, False
+    """Draws curves on a log axis, with zeros at its bottom. Returns whether there were zeros."""
+    zero_groups, ends_at_zero = 0, False
     for group in groups:
         curves, color = drawn.of(group), drawn.colors[group.name]
         seen, after = over_seeds(curves, *of), after_last_step(curves, *of)
@@ -461,34 +462,34 @@ def _distances(
             _line(axes, color, part)
         diamonds(axes, color, [after] if after and after.middle > 0 else [])
         if zeros := [point.x for point in seen if point.middle <= 0]:
-            # Around each other, since several may be there.
-            look: dict[str, Any] = {"marker": ZERO, "markersize": 4 + 2.5 * told}
+            # Markers grow so that several at the same place stay visible.
+            look: dict[str, Any] = {"marker": ZERO, "markersize": 4 + 2.5 * zero_groups}
             _at_floor(axes, color, zeros[:: 1 + len(zeros) // 12], look)
             explain(axes, f"{group.name}: 0", color=color, fillstyle="none", **look)
-            told += 1
+            zero_groups += 1
         if after and after.middle <= 0:
             _at_floor(axes, color, [after.x], HOLLOW)
             explain(axes, LAST_STEP, **HOLLOW)
             ends_at_zero = True
-    return told > 0 or ends_at_zero
+    return zero_groups > 0 or ends_at_zero
 
 
 def _at_floor(axes: "Axes", color: str, x: Sequence[float], look: Mapping[str, Any]) -> None:
-    """Hollow markers at the lower end of the axis, whatever its limits are."""
+    """Draws hollow markers at the bottom of the panel, whatever the axis limits are."""
     how = {**look, "fillstyle": "none", "clip_on": False, "linestyle": ""}
     how["transform"] = axes.get_xaxis_transform()
     axes.plot(x, [0.0] * len(x), color=color, **how)
 
 
 def _tell_diverged(axes: "Axes", x: float, group: Group, color: str) -> None:
-    """The word at the top, where some run of the group diverged."""
+    """Writes "diverged" at the top of the panel if a run of the group diverged."""
     if group.diverged:
         look: dict[str, Any] = {"rotation": 90, "ha": "center", "va": "top"}
         axes.text(x, 0.98, DIVERGED, transform=axes.get_xaxis_transform(), color=color, **look)
 
 
 def _are_numbers(values: Sequence[Any]) -> bool:
-    """Whether there is an order between them, that a line can follow."""
+    """Returns whether all values are numbers, so that a line may join them."""
     return all(isinstance(value, int | float) and not isinstance(value, bool) for value in values)
 
 
@@ -497,9 +498,9 @@ def _line(axes: "Axes", color: str, seen: Sequence[SeedRange], style: str = "-")
 
 
 def _above_zero(seen: Sequence[SeedRange]) -> list[list[SeedRange]]:
-    """What a logarithmic axis can show, in parts between which there are zeros.
+    """Splits a curve at its zeros, which a logarithmic axis cannot show.
 
-    A band that reaches 0 ends at the least value above.
+    A band that reaches 0 is cut at the smallest positive value.
     """
     least = min((value for p in seen for value in (p.low, p.middle) if value > 0), default=0.0)
     return [
@@ -513,7 +514,7 @@ def _above_zero(seen: Sequence[SeedRange]) -> list[list[SeedRange]]:
 
 
 def _bars(axes: "Axes", points: Sequence[SeedRange], color: str, *, are_joined: bool) -> None:
-    """Medians, with bars to the least and the greatest, and a line through them if wanted."""
+    """Draws medians with bars from minimum to maximum, optionally joined by a line."""
     if not points:
         return
     middle = [point.middle for point in points]
@@ -525,7 +526,7 @@ def _bars(axes: "Axes", points: Sequence[SeedRange], color: str, *, are_joined: 
 
 
 def _box(axes: "Axes", place: int, values: Sequence[float], color: str) -> None:
-    """Median, quartiles and extremes of the nodes, and a dot for each."""
+    """Draws a box plot of the nodes' values, with a dot for each node."""
     from matplotlib.patches import Rectangle  # `Axes.boxplot` would bring pyplot
 
     if not values:

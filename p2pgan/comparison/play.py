@@ -40,28 +40,28 @@ class Watcher(JobWatcher, Protocol):
     """Receives the progress of a comparison."""
 
     def planned(self, todo: Sequence[PlannedRun], finished: int) -> None:
-        """These will be run; so many others are there."""
+        """Reports the cells that will be run, and the number that have already finished."""
 
     def mixed(self, runs: Sequence[str]) -> None:
-        """These are there, made by other code than the rest will be."""
+        """Reports finished runs that were made by another commit or version."""
 
     def stale(self, runs: Sequence[str]) -> None:
-        """These are there, made with a user's modules that have changed under the same name."""
+        """Reports finished runs whose custom model has changed since, under the same name."""
 
     def replaced(self, cell: Cell) -> None:
-        """What there is of this cell is not a whole run, and is removed."""
+        """Reports that a cell's unfinished run is being removed."""
 
     def started(self, planned: PlannedRun) -> None:
-        """This cell begins."""
+        """Reports that a cell is starting."""
 
     def on_round(self, simulation: Simulation) -> None:
-        """A round of it is over."""
+        """Reports that the current cell has finished a round."""
 
     def on_interrupt(self) -> None:
-        """The user has interrupted; the round will be finished."""
+        """Reports a Ctrl-C. The current round will still be finished."""
 
     def ended(self, planned: PlannedRun, summary: Mapping[str, Any]) -> None:
-        """This cell is over, or was interrupted."""
+        """Reports that a cell has finished or was interrupted."""
 
 
 def compare(
@@ -72,17 +72,17 @@ def compare(
     watcher: Watcher,
     cluster: Cluster | None = None,
 ) -> bool:
-    """Runs the cells that are not there yet; whether an interrupt ended it before the last.
+    """Runs the unfinished cells, and returns whether an interrupt stopped it early.
 
-    The first seed comes first, and small overlays before large ones, so that a comparison that is
-    stopped early has something to compare.
+    Cells run by seed, and then by number of nodes, so that a comparison that is stopped early
+    already has something to compare.
 
     Args:
         base: what all cells share.
-        grid: the axes. A directory of the same base and varied keys is extended.
-        directory: where; new, empty, or of an earlier comparison.
+        grid: the axes. A directory with the same base and varied keys is extended.
+        directory: the output directory; new, empty, or holding an earlier comparison.
         data_dir: folder of the data sets.
-        watcher: is told how it goes.
+        watcher: receives progress reports.
         cluster: where the cells run as jobs; `None`: in this process.
     Raises:
         RecordError: for a directory of another comparison, naming a key that differs, or one that
@@ -119,7 +119,7 @@ def compare(
 
 
 def _planned(base: RunConfig, grid: Grid, directory: ComparisonDirectory) -> list[PlannedRun]:
-    """The cells. Where MD-GAN's runs of version 0.1.0 are stored, further ones get the same k."""
+    """Plans the cells. If MD-GAN runs of version 0.1.0 are stored, new ones get the same k."""
     cells, before = list(plan(base, grid)), _earlier_manifest(directory)
     if before is None or "md.logarithm" in flat(before.base):
         return cells
@@ -139,7 +139,7 @@ def _is_natural(cell: Cell, directory: ComparisonDirectory) -> bool:
 
 
 def _resolved(planned: PlannedRun, data_dir: Path) -> PlannedRun:
-    """The cell with the configuration that its run will have.
+    """Returns the cell with the configuration that its run will have.
 
     Raises:
         P2PGanError: if it cannot be run.
@@ -152,7 +152,7 @@ def _resolved(planned: PlannedRun, data_dir: Path) -> PlannedRun:
 
 
 def _resolved_for_job(planned: PlannedRun, data_dir: Path) -> PlannedRun:
-    """As `_resolved`, but the device is left to the job: a login node has no GPU."""
+    """Calls `_resolved` but leaves the device to the job, since a login node has no GPU."""
     on_cpu = _resolved(PlannedRun(planned.cell, replace(planned.config, device="cpu")), data_dir)
     return PlannedRun(planned.cell, replace(on_cpu.config, device=planned.config.device))
 
@@ -160,7 +160,7 @@ def _resolved_for_job(planned: PlannedRun, data_dir: Path) -> PlannedRun:
 def _state(
     base: RunConfig, grid: Grid, all_planned: Sequence[PlannedRun], directory: ComparisonDirectory
 ) -> tuple[Manifest, list[PlannedRun]]:
-    """The manifest to write, and the cells to run.
+    """Returns the manifest to write, and the cells to run.
 
     Raises:
         RecordError: for a directory or a run of another comparison, or a place that is taken.
@@ -182,18 +182,18 @@ def _state(
 def _run(
     planned: PlannedRun, directory: ComparisonDirectory, data_dir: Path, watcher: Watcher
 ) -> Finished:
-    """One cell from its start."""
+    """Trains one cell from the start."""
     path = directory.run(planned.cell).path
     _clear(planned.cell, directory, watcher)
     watcher.started(planned)
     done = simulate(planned.config, data_dir, path, watcher.on_round, watcher.on_interrupt)
-    done.directory.state.unlink(missing_ok=True)  # a comparison plays a stopped run anew
+    done.directory.state.unlink(missing_ok=True)  # comparisons restart stopped runs
     watcher.ended(planned, done.summary)
     return done
 
 
 def _clear(cell: Cell, directory: ComparisonDirectory, watcher: Watcher) -> None:
-    """Removes what there is of an unfinished run."""
+    """Removes the directory of an unfinished run."""
     path = directory.run(cell).path
     if path.exists():
         watcher.replaced(cell)
@@ -201,10 +201,10 @@ def _clear(cell: Cell, directory: ComparisonDirectory, watcher: Watcher) -> None
 
 
 def _earlier_manifest(directory: ComparisonDirectory) -> Manifest | None:
-    """What an earlier comparison left in the directory.
+    """Returns the manifest of an earlier comparison in the directory, or `None`.
 
     Raises:
-        RecordError: for something else, or an unknown algorithm.
+        RecordError: if the directory holds something else, or an algorithm is unknown.
     """
     path = directory.path
     if directory.compare_toml.exists():
@@ -216,8 +216,7 @@ def _earlier_manifest(directory: ComparisonDirectory) -> Manifest | None:
         return manifest
     if path.exists() and (not path.is_dir() or any(p.name != LOCK for p in path.iterdir())):
         raise RecordError(
-            expected="a new or empty folder, or one of `p2pgan compare`",
-            got="one with something else in it" if path.is_dir() else "a file",
+            message="this path exists, and is neither a comparison nor an empty folder",
             at=str(path),
             hint="choose another place with `--out`",
         )
@@ -227,7 +226,7 @@ def _earlier_manifest(directory: ComparisonDirectory) -> Manifest | None:
 def _joined(
     before: Manifest | None, base: RunConfig, grid: Grid, cells: Sequence[Cell], at: str
 ) -> Manifest:
-    """The cells that were there and those that are asked for."""
+    """Returns a manifest with both the existing and the requested cells."""
     vary = list(grid.vary)
     if before is None:
         tables = {key: value for key, value in to_tables(base).items() if key not in AXES}
@@ -235,16 +234,15 @@ def _joined(
             vary=tuple(vary), cells=tuple(cells), base=tables, variants=dict(grid.variants)
         )
     if odd := sorted(set(vary) ^ set(before.vary)):
-        was_varied = odd[0] in before.vary
-        expected = f"`{odd[0]}` to be {'varied' if was_varied else 'the same in all runs'}"
-        raise _another(expected, "`--vary`" + (" without it" if was_varied else " with it"), at)
+        verb = "varies" if odd[0] in before.vary else "does not vary"
+        raise _another(f"the existing comparison {verb} `{odd[0]}`", at)
     shared = [key for key in keys() if key not in {*AXES, *vary}]
     _check_equal(config_from(before.base, at=at), base, shared, at)
     for name in sorted(before.variants.keys() & grid.variants.keys()):
         there, asked = before.variants[name], grid.variants[name]
         is_same = config_from(there, at=at) == config_from(asked, at=f"variant `{name}`")
         if not is_same or flat(there).keys() != flat(asked).keys():
-            raise _another(f"the variant `{name}` as it is there", "other settings", at)
+            raise _another(f"the existing variant `{name}` has other settings", at)
     known = {cell.run: cell for cell in (*before.cells, *cells)}
     ordered = in_order(list(known.values()), before.vary)
     return Manifest(
@@ -256,12 +254,12 @@ def _joined(
 
 
 def _is_finished(planned: PlannedRun, directory: ComparisonDirectory, is_known: bool) -> bool:
-    """Whether the cell's run is there, whole, and the one that is asked for.
+    """Returns whether the cell's run exists, has finished, and has the requested settings.
 
-    Of a known cell, `compare.toml` says the same as a `run.toml` that cannot be read.
+    If `run.toml` is unreadable but `is_known` is set, the settings in `compare.toml` are trusted.
 
     Raises:
-        RecordError: if it is another one, naming a key that differs.
+        RecordError: if the run has other settings, naming a key that differs.
     """
     there = directory.run(planned.cell)
     at = str(there.run_toml)
@@ -278,12 +276,11 @@ def _is_finished(planned: PlannedRun, directory: ComparisonDirectory, is_known: 
         return False
     except OSError as error:
         raise RecordError(
-            expected="a summary that can be read",
-            got=error.strerror or str(error),
+            message=f"cannot read the run's summary: {error.strerror or error}",
             at=str(there.summary),
-            hint="only it shows whether the run is finished",
+            hint="make it readable; it shows whether the run has finished",
         ) from None
-    with suppress(RecordError):  # a torn one
+    with suppress(RecordError):  # the summary is incomplete
         return there.read_summary().get("interrupted") is False
     return False
 
@@ -291,7 +288,7 @@ def _is_finished(planned: PlannedRun, directory: ComparisonDirectory, is_known: 
 def _of_other_code(
     all_planned: Sequence[PlannedRun], todo: Sequence[PlannedRun], directory: ComparisonDirectory
 ) -> list[str]:
-    """Finished runs that another commit or version has made."""
+    """Returns the finished runs that another commit or version made."""
     now, missing = {"commit": commit() or "", **versions()}, {planned.cell.run for planned in todo}
     others = []
     for planned in all_planned:
@@ -303,7 +300,7 @@ def _of_other_code(
 
 
 def _is_stale(planned: PlannedRun, directory: ComparisonDirectory) -> bool:
-    """Whether the cell's run has begun with other modules than the user has brought now."""
+    """Returns whether the user's model has changed since the cell's run started."""
     if is_own(name := planned.config.model or ""):
         with suppress(ConfigError):  # a missing or damaged one says nothing
             about = directory.run(planned.cell).read_run_toml().get(RUN_TABLE, {})
@@ -312,34 +309,33 @@ def _is_stale(planned: PlannedRun, directory: ComparisonDirectory) -> bool:
 
 
 def _check_equal(there: RunConfig, asked: RunConfig, of: Sequence[str], at: str) -> None:
-    """Refuses another configuration, the use of the machine apart, and names all that differs."""
+    """Raises a `RecordError` that names all differing settings, ignoring machine settings."""
     odd = [
         (key, value_of(there, key), value_of(asked, key))
         for key in of
         if decides_runs(key) and _unlabelled(there, key) != _unlabelled(asked, key)
     ]
     if odd:
-        was = " and ".join(f"`{key}` to be `{value}`" for key, value, _ in odd)
-        as_there = "as it is there" if len(odd) == 1 else "as they are there"
-        raise _another(f"{was}, {as_there}", " and ".join(f"`{wanted}`" for *_, wanted in odd), at)
+        changes = (f"`{key}` from `{old}` to `{new}`" for key, old, new in odd)
+        raise _another(f"cannot change {' and '.join(changes)} in an existing comparison", at)
 
 
 def _unlabelled(config: RunConfig, key: str) -> object:
-    """A user's code is the same under any label."""
+    """Returns a setting's value without the label of user code, which does not affect results."""
     value = value_of(config, key)
     return identity(value) if isinstance(value, str) else value
 
 
-def _another(expected: str, got: str, at: str) -> RecordError:
+def _another(message: str, at: str) -> RecordError:
     hint = (
-        "with axes alone, the settings there are taken; "
-        "choose another place with `--out` for another comparison"
+        "give only `--algorithms`, `--nodes`, `--seeds` or `--vary` to extend it, "
+        "or choose another place with `--out`"
     )
-    return RecordError(expected=expected, got=got, at=at, hint=hint)
+    return RecordError(message=message, at=at, hint=hint)
 
 
 def _check_ours(cell: Cell, before: Manifest | None, directory: ComparisonDirectory) -> None:
-    """Refuses to remove what no comparison has made: a cell's place that holds something else."""
+    """Raises a `RecordError` if a cell's path holds files that this comparison did not create."""
     path = directory.run(cell).path
     known = {cell.run for cell in before.cells} if before else set()
     is_ours = cell.run in known and path.is_dir() and not path.is_symlink()
@@ -348,15 +344,15 @@ def _check_ours(cell: Cell, before: Manifest | None, directory: ComparisonDirect
         is_ours = not parts or "run.toml" in parts
     if path.exists() and not is_ours:
         raise RecordError(
-            expected=f"a free place for the run `{cell.run}`",
-            got="something that no comparison has made",
+            message=f"the path of the run `{cell.run}` holds files that this comparison did not "
+            "create",
             at=str(path),
             hint="move it away, or choose another place with `--out`",
         )
 
 
 def _aside(path: Path) -> Path:
-    """Where a run lies while it is removed."""
+    """Returns the temporary name of a run that is being removed."""
     return path.with_name(f".removed-{path.name}")
 
 
@@ -367,14 +363,12 @@ def _remove(path: Path, aside: Path) -> None:
         shutil.rmtree(aside)
     except OSError as error:
         raise RecordError(
-            expected="an unfinished run that can be removed",
-            got=error.strerror or str(error),
-            at=str(path),
+            message=f"cannot remove the unfinished run: {error.strerror or error}", at=str(path)
         ) from None
 
 
 def _sweep(manifest: Manifest, directory: ComparisonDirectory) -> None:
-    """Removes what an interrupt has left of runs that were being removed."""
+    """Finishes removals of runs that an interrupt cut short."""
     for cell in manifest.cells:
         aside = _aside(directory.run(cell).path)
         if aside.is_dir() and not aside.is_symlink():
@@ -383,10 +377,10 @@ def _sweep(manifest: Manifest, directory: ComparisonDirectory) -> None:
 
 @contextmanager
 def _locked(directory: ComparisonDirectory) -> Iterator[None]:
-    """While entered, no other process runs the cells of the directory; the lock ends with us.
+    """Locks the directory against other comparisons. The lock ends with this process.
 
     Raises:
-        RecordError: if another one does already, or nothing can be written.
+        RecordError: if it is already locked, or cannot be written.
     """
     path = directory.path / LOCK
     try:
@@ -394,16 +388,14 @@ def _locked(directory: ComparisonDirectory) -> Iterator[None]:
         file = path.open("wb")
     except OSError as error:
         raise RecordError(
-            expected="a folder in which a comparison can be made",
-            got=error.strerror or str(error),
+            message=f"cannot write to the comparison's folder: {error.strerror or error}",
             at=str(directory),
             hint="choose another place with `--out`",
         ) from None
     with file:
         if not try_lock(file):
             raise RecordError(
-                expected="a directory that no other comparison works on",
-                got="one that is in use",
+                message="another comparison is using this directory",
                 at=str(directory),
                 hint="wait for it, or choose another place with `--out`",
             )

@@ -1,7 +1,7 @@
-"""What the runs of a comparison came to, from their directories alone, and medians over seeds.
+"""Reads the results of a comparison from its run directories, and takes medians over seeds.
 
-A figure is a number of one run, such as the mean of FID over its nodes. Figures that differ between
-two runs with the same seed (seconds, speeds) are left out.
+In this module, a "figure" is a metric of one run, such as its mean FID over nodes. Metrics that
+differ between two runs with the same seed (times, speeds) are left out.
 """
 
 import math
@@ -24,7 +24,7 @@ State = Literal["finished", "diverged", "interrupted", "missing"]
 
 
 class SummaryField(NamedTuple):
-    """Where `summary.json` has a figure."""
+    """A metric's dotted path in `summary.json`, and its title."""
 
     path: str
     title: str
@@ -82,38 +82,38 @@ SOURCES = (
     SummaryField("quality.real.class_kl", "class KL of real data"),
     SummaryField("quality.real.nearest", "nearest of real data"),
 )
-"""All figures, in the order of tables. Those that no run has are left out."""
+"""All metrics, in table order. Tables leave out those that no run has."""
 
 AGREED = "final.agreed"
 
 TITLES = {source.path: source.title for source in SOURCES}
 
 OF_GANS = ("real.", "consensus.d")
-"""Prefixes of the figures that a single network does not have."""
+"""Prefixes of the metrics that only GANs have, and single networks lack."""
 
 
 class Row(msgspec.Struct, frozen=True, kw_only=True):
-    """One run."""
+    """The results of one run."""
 
     cell: Cell
     state: State
     figures: Mapping[str, float | None] = {}
-    """By path in the summary; `None`: not finite."""
+    """The metrics by their path in the summary; `None` if a value is not finite."""
     settings: Mapping[str, Any] = {}
-    """What the summary repeats of the configuration."""
+    """The settings that the summary repeats."""
     measured: int = 0
-    """Nodes whose quality was measured at the end."""
+    """The number of nodes whose quality was measured at the end."""
     made_by: Mapping[str, str] = {}
     """Commit and versions of the code."""
 
     @property
     def is_whole(self) -> bool:
-        """Whether it went to its end."""
+        """Whether the run completed, even if it diverged."""
         return self.state in ("finished", "diverged")
 
 
 class Median(msgspec.Struct, frozen=True, kw_only=True):
-    """One figure over the seeds, of those runs in which it is finite."""
+    """The median and range of a metric over the seeds in which it is finite."""
 
     median: float
     min: float
@@ -122,7 +122,7 @@ class Median(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def median_of(figures: Iterable[float | None]) -> Median | None:
-    """The median and range of the finite values; `None` if there is none."""
+    """Returns the median and range of the finite values, or `None` if there is none."""
     values = [value for value in figures if value is not None]
     if not values:
         return None
@@ -147,25 +147,25 @@ class Group(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def key(self) -> str:
-        """What tells it from the other groups."""
+        """A string that identifies the group."""
         return repr((self.name, self.nodes, sorted(self.vary.items())))
 
     @property
     def whole(self) -> list[Row]:
-        """Runs that went to their end."""
+        """The runs that completed, including diverged ones."""
         return [row for row in self.rows if row.is_whole]
 
     @property
     def diverged(self) -> int:
-        """Runs with a figure of merit that is not finite."""
+        """The number of runs whose FID or MS is not finite."""
         return sum(row.state == "diverged" for row in self.rows)
 
     def has(self, state: State) -> bool:
-        """Whether one of the runs ended so."""
+        """Returns whether any run of the group has this state."""
         return any(row.state == state for row in self.rows)
 
     def median(self, figure: str) -> Median | None:
-        """A figure over the seeds; `None` if no run has it."""
+        """Returns a metric's median and range over seeds, or `None` if no run has it."""
         return median_of(row.figures.get(figure) for row in self.whole)
 
 
@@ -177,18 +177,18 @@ class GridResults(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def judged(self) -> Literal["quality", "scores"]:
-        """What the end is judged by: the thorough measurement, if runs have it."""
+        """The source of final scores: the quality measurement if any run has one."""
         measured = any("quality.fid.mean" in row.figures for row in self.rows)
         return "quality" if measured else "scores"
 
     @property
     def scorer(self) -> str:
-        """That of a single network if all runs have one, else empty."""
-        found = {row.settings.get("scorer") for row in self.rows if row.settings}
-        return max(map(str, found), default="") if found <= {*OF_SINGLE} else ""
+        """The scorer if all runs train a single network rather than a GAN, else empty."""
+        scorers = {row.settings.get("scorer") for row in self.rows if row.settings}
+        return max(map(str, scorers), default="") if scorers <= {*OF_SINGLE} else ""
 
     def titled(self, text: str) -> str:
-        """A text of ours, with the names that scores have where runs are of single networks."""
+        """Replaces FID and MS in a text with loss and accuracy, if runs train single networks."""
         if not any(row.settings.get("scorer") in OF_SINGLE for row in self.rows):
             return text
         titles, also = titles_of(LOSS), "" if self.scorer else "{} or "
@@ -198,13 +198,13 @@ class GridResults(msgspec.Struct, frozen=True, kw_only=True):
         return re.sub(r"^(## )?(loss|accuracy) ", lambda at: at[0].title(), text, flags=re.M)
 
     def column(self, path: str) -> str:
-        """A figure's path in the runs' `summary.json`."""
+        """Returns a metric's path as the runs' `summary.json` spells it."""
         titles = titles_of(self.scorer) if self.scorer else {}
         return ".".join(titles.get(name, name) for name in path.split("."))
 
     @property
     def figures(self) -> list[str]:
-        """Figures that some run has."""
+        """The paths of the metrics that at least one run has."""
         return [path for path in TITLES if any(path in row.figures for row in self.rows)]
 
     @property
@@ -227,34 +227,35 @@ class GridResults(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def mixed(self) -> list[str]:
-        """What of the code differs between runs, such as `torch 2.4 (3 runs), 2.5 (1 run)`."""
+        """The versions that differ between runs, such as `torch 2.4 (3 runs), 2.5 (1 run)`."""
         whole = [row for row in self.rows if row.is_whole]
-        told = []
+        differences = []
         for name in dict.fromkeys(name for row in whole for name in row.made_by):
             counts = Counter(row.made_by.get(name) or "unknown" for row in whole)
             if len(counts) > 1:
                 parts = (f"{value} ({count_text(n, 'run')})" for value, n in counts.items())
-                told.append(f"{name} {', '.join(parts)}")
-        return told
+                differences.append(f"{name} {', '.join(parts)}")
+        return differences
 
     def of(self, combination: Mapping[str, Any]) -> list[Group]:
-        """The groups of a combination of varied values."""
+        """Returns the groups of a combination of varied values."""
         return [group for group in self.groups if fits(group.vary, combination)]
 
     def axis(self, name: Literal["name", "algorithm", "nodes", "seed"]) -> list[Any]:
-        """Values of an axis; numbers sorted, names in the order of the cells."""
+        """Returns the values of an axis. Numbers are sorted, and names keep the order of the
+        cells."""
         values = list(dict.fromkeys(getattr(cell, name) for cell in self.manifest.cells))
         return values if name in ("name", "algorithm") else sorted(values)
 
     def values(self, key: str) -> list[Any]:
-        """Values of a varied key, in the order of the cells."""
-        found = [cell.vary[key] for cell in self.manifest.cells if key in cell.vary]
-        distinct = list({repr(value): value for value in found}.values())
+        """Returns the distinct values of a varied key. Numbers are sorted."""
+        values = [cell.vary[key] for cell in self.manifest.cells if key in cell.vary]
+        distinct = list({repr(value): value for value in values}.values())
         numbers = all(isinstance(value, int | float) for value in distinct)
         return sorted(distinct) if numbers else distinct
 
     def combinations(self, *left_out: str) -> list[dict[str, Any]]:
-        """Every combination of values of the varied keys; one that is empty if there are none."""
+        """Returns every combination of the varied keys' values; `[{}]` if no key is varied."""
         keys = [key for key in self.manifest.vary if key not in left_out and self.values(key)]
         return [
             dict(zip(keys, values, strict=True))
@@ -263,15 +264,16 @@ class GridResults(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def fits(vary: Mapping[str, Any], combination: Mapping[str, Any]) -> bool:
-    """Whether runs belong to a combination; keys that do not matter to them fit any value."""
+    """Returns whether runs belong to a combination; keys that do not matter to them fit any
+    value."""
     return all(vary[key] == value for key, value in combination.items() if key in vary)
 
 
 def read(directory: ComparisonDirectory) -> GridResults:
-    """The runs of a comparison, those that are missing as well.
+    """Reads the results of all cells of a comparison, including missing ones.
 
     Raises:
-        RecordError: if the directory is none of ours.
+        RecordError: if the directory holds no comparison.
     """
     manifest = directory.read()
     rows = tuple(_row(cell, directory) for cell in manifest.cells)

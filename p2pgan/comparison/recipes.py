@@ -1,9 +1,9 @@
-"""Recipes: configurations with a name, and the grid that each is meant for.
+"""Loads recipes: named configurations, each with a grid for `compare`.
 
-`recipes/NAME.toml` in the package, or any such file: `about` in the table `[recipe]`, the axes in
-`[recipe.grid]` (`algorithms`, `nodes`, `seeds`, `vary`), algorithms with settings of their own in
-`[recipe.grid.variants]`, and the rest is configuration as in any file. What a recipe leaves out has
-the plain value, so that its results stay, unless it says `defaults = "best"`.
+A recipe is `recipes/NAME.toml` in the package, or any file of that form. `[recipe]` holds `about`,
+`[recipe.grid]` the axes (`algorithms`, `nodes`, `seeds`, `vary`), and `[recipe.grid.variants]`
+algorithms with their own settings. The rest is ordinary configuration. Omitted settings have their
+plain values, so that results stay reproducible, unless the recipe says `defaults = "best"`.
 """
 
 from functools import cached_property
@@ -28,10 +28,10 @@ class _Table(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 
 
 class Recipe:
-    """One recipe.
+    """A recipe, loaded from its file.
 
     Raises:
-        ConfigError: for a file that is none.
+        ConfigError: if the file is not a valid recipe.
     """
 
     def __init__(self, path: Path) -> None:
@@ -41,18 +41,22 @@ class Recipe:
             table = msgspec.convert(self.settings.pop("recipe", {}), _Table)
         except msgspec.ValidationError as error:
             at = f"{path}: recipe"
-            raise ConfigError(expected="`about` and `grid`", got=str(error), at=at) from None
+            raise ConfigError(
+                message=f"the table `[recipe]` is invalid: {error}",
+                at=at,
+                hint="it takes `about` and `grid`",
+            ) from None
         self.about, self.grid = table.about, table.grid
         self.at = f"recipe {self.name}"
-        """The place of errors."""
+        """The location that errors name."""
 
     @cached_property
     def config(self) -> RunConfig:
-        """What `simulate` runs where nothing else is said."""
+        """The configuration that `simulate` runs if no option overrides it."""
         return config_from(self.settings, at=self.at)
 
     def about_it(self) -> dict[str, Any]:
-        """Name, what it is, and its size: `runs` is that of its grid."""
+        """Returns the recipe's name, description and size. `runs` counts the cells of its grid."""
         return {
             "name": self.name,
             "about": self.about,
@@ -68,12 +72,12 @@ class Recipe:
 
 
 def names() -> list[str]:
-    """Names of all recipes, sorted."""
+    """Returns the sorted names of the built-in recipes."""
     return sorted(path.stem for path in FOLDER.glob("*.toml"))
 
 
 def recipe(name: str) -> Recipe:
-    """The recipe of that name, or in that file, whose name ends in `.toml`.
+    """Returns the built-in recipe `name`, or loads it as a file if it ends in `.toml`.
 
     Raises:
         ConfigError: if there is none, with the nearest match.

@@ -1,4 +1,4 @@
-"""Tables and figures of a comparison, made from its run directories without training anything."""
+"""Makes the tables and figures of a comparison from its run directories, without training."""
 
 from dataclasses import dataclass
 from pathlib import Path
@@ -17,33 +17,33 @@ from p2pgan.run.results.saved import Run
 from p2pgan.text.wording import number_text
 
 SAMPLES = 12
-"""Images in a row."""
+"""The number of sample images per row."""
 
 
 @dataclass(frozen=True)
 class Results:
-    """What was written."""
+    """The output of `write_results`."""
 
     json: str
     """The content of `table.json`."""
     overview: str
-    """FID by algorithm and nodes, and what that has cost, as Markdown."""
+    """Markdown tables of FID by algorithm and nodes, and of the costs."""
     paths: list[Path]
-    """Tables and PNG files; beside each PNG lie a PDF, an SVG and the caption."""
+    """The tables and PNG files. Each PNG file has a PDF, an SVG and a caption beside it."""
     mixed: list[str]
-    """What of the code differs between the runs."""
+    """The commits and versions that differ between the runs."""
     damaged: list[str]
     """A line with cause and remedy for each damaged run that the figures leave out."""
 
 
 def write_results(directory: ComparisonDirectory) -> Results:
-    """Writes tables and figures of all runs that are there; the same runs give the same tables.
+    """Writes the tables and figures of all existing runs. The same runs give the same tables.
 
-    A run whose log, settings or networks cannot be read is in the tables, and in no figure that
-    needs them.
+    A run whose log, settings or networks cannot be read appears in the tables, but not in the
+    figures that need those files.
 
     Raises:
-        RecordError: if the directory is none of ours, or the disk refuses.
+        RecordError: if the directory holds no comparison, or a file cannot be written.
     """
     # Here, since matplotlib is slow to import.
     from p2pgan.comparison.pictures import draw
@@ -62,21 +62,21 @@ def write_results(directory: ComparisonDirectory) -> Results:
     figures += _draw_samples(comparison, readable, directory)
     paths = [*(directory.table(suffix) for suffix in texts), *figures]
     damaged = list(readable.damaged.values())
-    told = comparison.titled("\n\n".join(filter(None, (overview(comparison), costs))))
-    return Results(texts["json"], told, paths, comparison.mixed, damaged)
+    summary = comparison.titled("\n\n".join(filter(None, (overview(comparison), costs))))
+    return Results(texts["json"], summary, paths, comparison.mixed, damaged)
 
 
 class _Readable:
-    """What can be read of the whole runs, beyond their results."""
+    """The curves and saved networks of those completed runs that can be read."""
 
     def __init__(self, comparison: GridResults, directory: ComparisonDirectory) -> None:
         self._directory = directory
         self.damaged: dict[str, str] = {}
-        """Name of a run, and what is wrong."""
+        """A message for each damaged run, by run name."""
         self.runs: dict[str, tuple[Run, Curve]] = {}
-        """By name."""
+        """The readable runs and their curves, by run name."""
         self.curves: dict[str, list[Curve]] = {group.key: [] for group in comparison.groups}
-        """Of each group, by its key."""
+        """The curves of each group, by `Group.key`."""
         for group in comparison.groups:
             for row in group.whole:
                 self._read(group, row, comparison.judged)
@@ -94,30 +94,29 @@ class _Readable:
         self.runs[row.cell.run] = opened, curve
 
     def leave_out(self, row: Row, error: P2PGanError) -> None:
-        """Notes what is wrong with a run, the first time."""
+        """Records why a run is left out. Only the first error of a run is kept."""
         what = str(error.changed(hint=""))
         remedy = (
             f"remove {self._directory.run(row.cell)} and run the same command to train it again"
         )
-        told = f"{row.cell.run} is left out of figures: {what} (hint: {remedy})"
-        self.damaged.setdefault(row.cell.run, told)
+        line = f"{row.cell.run} is left out of figures: {what} (hint: {remedy})"
+        self.damaged.setdefault(row.cell.run, line)
 
 
 def _check_whole(curve: Curve, row: Row, at: str) -> None:
-    """Refuses a log that was cut between two lines, and so still parses."""
-    made = max((point.iterations for point in curve.points), default=0)
-    wanted = row.settings.get("iterations", made)
-    if not curve.points or made < wanted:
-        got = f"one of {made}"
-        raise RecordError(expected=f"the log of {wanted} iterations", got=got, at=at)
+    """Rejects a log that was truncated at a line break, and therefore still parses."""
+    logged = max((point.iterations for point in curve.points), default=0)
+    wanted = row.settings.get("iterations", logged)
+    if not curve.points or logged < wanted:
+        raise RecordError(message=f"the log ends after {logged} of {wanted} iterations", at=at)
 
 
 def _draw_samples(
     comparison: GridResults, readable: _Readable, directory: ComparisonDirectory
 ) -> list[Path]:
-    """Samples of every competitor, as figure 4.3 of the thesis: a figure per number of nodes.
+    """Draws samples of every method, like figure 4.3 of the thesis, for each number of nodes.
 
-    Of the first seed, and of the node with the median FID at the end.
+    The samples come from the first seed, and from the node with the median final FID.
     """
     from p2pgan.comparison.panels import caption_of, file_name, samples_of
     from p2pgan.inspect.pictures import samples_figure
@@ -132,15 +131,15 @@ def _draw_samples(
             if rows:
                 path = directory.figures / file_name(f"samples-n{nodes}", combination)
                 on = f"; FID on {counted}" if counted else ""
-                told = f"n = {nodes}; node with median FID, first seed{on}"
-                caption = caption_of(f"Samples at the end, {told}", combination)
+                details = f"n = {nodes}; node with median FID, first seed{on}"
+                caption = caption_of(f"Samples at the end, {details}", combination)
                 publish(samples_figure(rows, caption), path)
                 paths.append(path)
     return paths
 
 
 def _samples(row: Row, readable: _Readable) -> list[tuple[str, Any]]:
-    """A label and images of a run; none of one that is damaged, or of a single network."""
+    """Returns a run's label and samples; nothing if it is damaged or trains a single network."""
     if row.cell.run not in readable.runs or readable.runs[row.cell.run][0].is_single:
         return []
     run, curve = readable.runs[row.cell.run]

@@ -12,13 +12,13 @@ from p2pgan.errors import RecordError
 from p2pgan.record.rundir import RunDirectory
 
 RUNS: Final = Path("runs")
-"""Where commands put runs."""
+"""The default folder for runs."""
 
 DEPTH_MAX: Final = 3
 """Levels of folders that are searched."""
 
 ENTRIES_MAX: Final = 50_000
-"""Files and folders, outside of runs, that one search passes."""
+"""The maximum number of files and folders outside runs that one search visits."""
 
 _Found = Iterator[tuple[tuple[str, ...], Path, RunDirectory | ComparisonDirectory]]
 
@@ -31,10 +31,10 @@ def default_path() -> Path:
 
 
 def search(root: Path) -> _Found:
-    """Each run and comparison, with the parts of its name and its folder.
+    """Yields each run and comparison below `root`, with the parts of its name and its folder.
 
     Raises:
-        RecordError: if the folder holds too much else.
+        RecordError: if the folder holds too many other files.
     """
     passed, seen = count(1), set[Path]()
 
@@ -56,8 +56,7 @@ def search(root: Path) -> _Found:
             for entry in entries:
                 if next(passed) > ENTRIES_MAX:
                     raise RecordError(
-                        expected=f"a folder of runs, with at most {ENTRIES_MAX:,} other files",
-                        got="more",
+                        message=f"stopped searching for runs after {ENTRIES_MAX:,} other files",
                         at=str(root),
                         hint="name the folder that holds the runs",
                     )

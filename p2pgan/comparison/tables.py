@@ -1,4 +1,4 @@
-"""A comparison as Markdown for people, CSV with a row per run, and JSON with medians over seeds."""
+"""Formats a comparison as Markdown, as CSV with a row per run, and as JSON with medians."""
 
 import csv
 import io
@@ -25,20 +25,20 @@ ALWAYS = (
     *("recognition.mean", "recognition.least", "recognition.forgotten"),
     *("consensus.g", "consensus.d", "traffic.messages_per_node", "traffic.bytes_per_node"),
 )
-"""Figures that every full row ends with."""
+"""The metrics at the end of every row of the full table."""
 
 SIDE_BY_SIDE = ("fid.mean", "fid.std", "ms.mean")
-"""Figures of the end that are shown for each value of a varied key, and the bytes sent."""
+"""The final metrics that are shown, with the bytes sent, for each value of a varied key."""
 
 
 TOLD = (
     *("algorithm", "nodes", "seed", "model", "dataset", "partition", "overlay", "iterations"),
     "exchange_every",
 )
-"""Keys that the grid in words has a place for; others are named where they are not as usual."""
+"""Keys that the grid's description always covers. Others appear only if they are not defaults."""
 
 SAME = "same"
-"""As in the column before: the key does not matter to the algorithm."""
+"""Marks a cell that equals the previous column, because the algorithm ignores the key."""
 
 COORDINATED = tuple(name for name, one in ALGORITHMS.items() if one.system != "peers")
 """Algorithms in which a coordinator sends as well."""
@@ -49,11 +49,11 @@ ONE_GENERATOR = tuple(name for name, one in ALGORITHMS.items() if one.system == 
 REAL = "real images"
 
 OF_SEVERAL = (".std", "consensus.g", "consensus.d")
-"""Suffixes of the figures that need several nodes."""
+"""Suffixes of the metrics that need several nodes."""
 
 
 def to_csv(comparison: GridResults) -> str:
-    """One row per run: what it is, how it ended, and its figures; empty where there is none."""
+    """Returns CSV with each run's settings, state and metrics. Missing values are empty."""
     file = io.StringIO()
     writer = csv.writer(file, lineterminator="\n")
     keys, figures = comparison.manifest.vary, comparison.figures
@@ -62,15 +62,15 @@ def to_csv(comparison: GridResults) -> str:
     for row in comparison.rows:
         cell = row.cell
         varied = [cell.vary.get(key, "") for key in keys]
-        found = [row.figures.get(path) for path in figures]
-        values = ["" if value is None else _plain(value) for value in found]
+        metrics = [row.figures.get(path) for path in figures]
+        values = ["" if value is None else _plain(value) for value in metrics]
         texts = [cell.run, cell.name, cell.nodes, cell.seed, *varied, row.state, *values]
         writer.writerow(csv_cell(str(text)) for text in texts)
     return file.getvalue()
 
 
 def to_document(comparison: GridResults, **more: Any) -> str:
-    """JSON: the grid, each cell's runs with medians and ranges over seeds, and `more` fields."""
+    """Returns JSON with the grid, each group's runs and medians over seeds, and `more` fields."""
     return to_json(
         {
             "base": dict(comparison.manifest.base),
@@ -108,14 +108,14 @@ def _cell(group: Group, comparison: GridResults) -> dict[str, Any]:
 
 
 def to_markdown(comparison: GridResults, costs: str = "") -> str:
-    """The grid in words, FID by algorithm and nodes, `costs`, all figures, and varied keys."""
+    """Returns the Markdown report: the grid, final FID, `costs`, all metrics, and varied keys."""
     return "\n\n".join(part for part in _parts(comparison, costs) if part) + "\n"
 
 
 def overview(comparison: GridResults) -> str:
-    """The first tables of `to_markdown`: FID at the end, by algorithm and nodes.
+    """Returns the first tables of `to_markdown`: final FID by algorithm and number of nodes.
 
-    Where there is one of each, they would have a single cell: then by the first key that varies.
+    If such a table would have a single cell, it shows FID by the first varied key instead.
     """
     varied = [key for key in comparison.manifest.vary if len(comparison.values(key)) > 1]
     if not varied or len(comparison.axis("name")) * len(comparison.axis("nodes")) > 1:
@@ -133,8 +133,8 @@ def _parts(comparison: GridResults, costs: str) -> Iterator[str]:
     yield f"## All figures at the end{_on_samples(comparison)}"
     yield _full_table(comparison)
     if some := [name for name in comparison.axis("algorithm") if name in COORDINATED]:
-        told = "messages and bytes per node hold what the coordinator sends, divided over the nodes"
-        yield f"{', '.join(some)}: {told}."
+        note = "messages and bytes per node include the coordinator's, divided among the nodes"
+        yield f"{', '.join(some)}: {note}."
     yield from _last_step(comparison)
     for key in comparison.manifest.vary:
         if len(comparison.values(key)) > 1:
@@ -151,8 +151,8 @@ def _grid_words(comparison: GridResults) -> str:
         *(f"`{key}` {', '.join(map(_value, comparison.values(key)))}" for key in vary),
     ]
     states = [row.state for row in comparison.rows]
-    told = [f"{states.count(state)} {state}" for state in dict.fromkeys(states)]
-    lines = ["; ".join(axes), f"{count_text(len(states), 'run')}: {', '.join(told)}"]
+    counts = [f"{states.count(state)} {state}" for state in dict.fromkeys(states)]
+    lines = ["; ".join(axes), f"{count_text(len(states), 'run')}: {', '.join(counts)}"]
     variants = comparison.manifest.variants
     for name in comparison.axis("name"):
         if name in variants:
@@ -165,18 +165,18 @@ def _grid_words(comparison: GridResults) -> str:
 
 
 def _shared_words(comparison: GridResults) -> str:
-    """What all runs have in common: as their summaries say, and what of the base is not usual."""
-    found = [row.settings for row in comparison.rows if row.settings]
+    """Describes the settings that all runs share, including base settings that are not defaults."""
+    all_settings = [row.settings for row in comparison.rows if row.settings]
     base, vary = comparison.manifest.base, comparison.manifest.vary
-    if not found:
+    if not all_settings:
         return ""
 
     def shared(key: str) -> Any:
-        """Its value, if it is the same everywhere."""
-        values = {repr(settings.get(key)) for settings in found}
-        return found[0].get(key) if len(values) == 1 and key not in vary else None
+        """Returns a setting's value if all runs share it, else `None`."""
+        values = {repr(settings.get(key)) for settings in all_settings}
+        return all_settings[0].get(key) if len(values) == 1 and key not in vary else None
 
-    told = [
+    parts = [
         " on ".join(
             filter(
                 None, (_put("{}", shared("model"), markdown_code), _put("{}", shared("dataset")))
@@ -194,12 +194,12 @@ def _shared_words(comparison: GridResults) -> str:
         is_said = key in TOLD or key in vary or not decides_runs(key)
         is_replaced = key == "exchange_epochs" and "exchange_every" in vary
         if not (is_said or is_replaced) and value not in ({}, _plain_value(value_of(usual, key))):
-            told.append(f"`{key}` {_value(value)}")
-    return ", ".join(filter(None, told))
+            parts.append(f"`{key}` {_value(value)}")
+    return ", ".join(filter(None, parts))
 
 
 def _plain_value(value: Any) -> Any:
-    """As TOML and JSON have it."""
+    """Converts a tuple to a list, as TOML and JSON do."""
     return list(value) if isinstance(value, tuple) else value
 
 
@@ -224,9 +224,9 @@ def _reading_words(comparison: GridResults) -> str:
         group.median(f"{'quality.' if comparison.judged == 'quality' else ''}real.fid")
         for group in comparison.groups
     ]
-    found = [median.median for median in floor if median is not None]
-    if found:
-        fid = number_text(statistics.median(found))
+    real_fids = [median.median for median in floor if median is not None]
+    if real_fids:
+        fid = number_text(statistics.median(real_fids))
         words += f" Real training images in place of generated ones: FID {fid}."
     if comparison.scorer:
         return words
@@ -234,29 +234,29 @@ def _reading_words(comparison: GridResults) -> str:
 
 
 def _on_samples(comparison: GridResults) -> str:
-    told = samples_of(comparison, at_end=True)
-    return f", on {told}" if told else ""
+    samples = samples_of(comparison, at_end=True)
+    return f", on {samples}" if samples else ""
 
 
 def _pivots(comparison: GridResults) -> Iterator[str]:
-    """FID by algorithm and nodes, for each combination of varied values."""
+    """Yields a table of FID by algorithm and nodes for each combination of varied values."""
     sizes, figure = comparison.axis("nodes"), f"{comparison.judged}.fid.mean"
     for combination in comparison.combinations():
         groups = comparison.of(combination)
         header = ["", *(f"n = {nodes}" for nodes in sizes)]
         rows = []
         for name in comparison.axis("name"):
-            found = {group.nodes: group for group in groups if group.name == name}
-            if found:
-                cells = [_counted(found[n], figure) if n in found else "" for n in sizes]
+            by_size = {group.nodes: group for group in groups if group.name == name}
+            if by_size:
+                cells = [_counted(by_size[n], figure) if n in by_size else "" for n in sizes]
                 rows.append([markdown_text(name), *cells])
         yield f"## FID at the end{_on_samples(comparison)}{_where(combination)}"
         yield markdown_table(header, rows)
 
 
 def _where(combination: Mapping[str, Any]) -> str:
-    told = [f"`{key}` = {_value(value)}" for key, value in combination.items()]
-    return f" ({', '.join(told)})" if told else ""
+    values = [f"`{key}` = {_value(value)}" for key, value in combination.items()]
+    return f" ({', '.join(values)})" if values else ""
 
 
 def _full_table(comparison: GridResults) -> str:
@@ -268,8 +268,8 @@ def _full_table(comparison: GridResults) -> str:
     rows = []
     for group in comparison.groups:
         varied = varied_texts(group.vary, keys)
-        told = [_text(group, path) for path in figures]
-        rows.append([markdown_text(group.name), str(group.nodes), *varied, _runs(group), *told])
+        cells = [_text(group, path) for path in figures]
+        rows.append([markdown_text(group.name), str(group.nodes), *varied, _runs(group), *cells])
     rows += [
         [real, "", *([""] * len(keys)), "", *(_of_real(comparison, path) for path in figures)]
         for real in _real_images(comparison)
@@ -278,7 +278,7 @@ def _full_table(comparison: GridResults) -> str:
 
 
 def _real_images(comparison: GridResults) -> Iterator[str]:
-    """The name of the row of real images, with how many there were; if runs have measured them."""
+    """Yields the title of the row for real images, with their count, if runs measured them."""
     prefix = _prefix_of_real(comparison)
     if f"{prefix}fid" in comparison.figures:
         path = f"{prefix}samples"
@@ -288,7 +288,7 @@ def _real_images(comparison: GridResults) -> Iterator[str]:
 
 
 def _of_real(comparison: GridResults, path: str) -> str:
-    """What real images get in place of generated ones, over all runs; empty: it is no score."""
+    """Formats a score of real images over all runs. Other metrics give an empty string."""
     kind, _, rest = path.partition(".")
     score, _, what = rest.partition(".")
     if kind != comparison.judged or what != "mean":
@@ -309,14 +309,14 @@ def _is_of_end(path: str, prefix: str) -> bool:
 
 
 def _last_step(comparison: GridResults) -> Iterator[str]:
-    """What the nodes came to by their last step, where a run took one."""
+    """Yields a table of the scores before and after the last step, if any run had one."""
     kind = "quality" if "final.after.quality.fid.mean" in comparison.figures else "scores"
     keys = comparison.manifest.vary
     rows = []
     for group in comparison.groups:
         if group.median(f"final.after.{kind}.fid.mean") is None:
             continue
-        told = [
+        cells = [
             _text(group, f"final.{when}.{kind}.{score}.{what}")
             for score in ("fid", "ms")
             for what in ("mean", "std")
@@ -324,7 +324,7 @@ def _last_step(comparison: GridResults) -> Iterator[str]:
         ]
         varied = varied_texts(group.vary, keys)
         agreed = [_text(group, "final.rounds"), _text(group, "final.agreed")]
-        rows.append([markdown_text(group.name), str(group.nodes), *varied, *agreed, *told])
+        rows.append([markdown_text(group.name), str(group.nodes), *varied, *agreed, *cells])
     if not rows:
         return
     header = ["algorithm", "nodes", *(f"`{key}`" for key in keys), "rounds", "nodes that agree"]
@@ -336,7 +336,7 @@ def _last_step(comparison: GridResults) -> Iterator[str]:
 
 
 def _side_by_side(comparison: GridResults, key: str) -> Iterator[str]:
-    """A table per figure: algorithms and nodes against the values of a key."""
+    """Yields a table for each metric, with methods as rows and a key's values as columns."""
     figures = [f"{comparison.judged}.{name}" for name in SIDE_BY_SIDE]
     figures = [path for path in figures if comparison.scorer != LOSS or ".ms." not in path]
     others = [name for name in comparison.manifest.vary if name != key]
@@ -351,12 +351,13 @@ def _side_by_side(comparison: GridResults, key: str) -> Iterator[str]:
 
 
 def _rows_by(comparison: GridResults, key: str, figure: str) -> Iterator[tuple[Group, list[str]]]:
-    """Groups that differ in a key only: the first of them, and what each came to."""
+    """Yields one row for each set of groups that differ only in `key`: its first group and
+    cells."""
     values = comparison.values(key)
     for first in comparison.groups:
         if key not in first.vary:
-            told = _counted(first, figure)
-            yield first, [told, *([SAME] * (len(values) - 1))]
+            cell = _counted(first, figure)
+            yield first, [cell, *([SAME] * (len(values) - 1))]
             continue
         alike = [group for group in comparison.groups if _differ_in(group, first, key)]
         if alike[0] == first:
@@ -365,7 +366,7 @@ def _rows_by(comparison: GridResults, key: str, figure: str) -> Iterator[tuple[G
 
 
 def _differ_in(group: Group, other: Group, key: str) -> bool:
-    """Whether two groups are alike, that key apart."""
+    """Returns whether two groups are equal except for `key`."""
     return (
         (group.name, group.nodes) == (other.name, other.nodes)
         and group.vary.keys() == other.vary.keys()
@@ -374,40 +375,40 @@ def _differ_in(group: Group, other: Group, key: str) -> bool:
 
 
 def varied_texts(vary: Mapping[str, Any], keys: Sequence[str]) -> list[str]:
-    """The value of each key, or that any is the same."""
+    """Formats the value of each key, or "any" if the method ignores the key."""
     return [_value(vary[key]) if key in vary else "any" for key in keys]
 
 
 def _text(group: Group, figure: str) -> str:
-    """The median over seeds with least and greatest, and what is wrong with some of the runs."""
+    """Formats a metric's median and range over seeds, and notes diverged or missing runs."""
     put = bytes_text if figure == "traffic.bytes_per_node" else number_text
     median = group.median(figure)
     is_single = group.nodes == 1 or (
-        # Discriminators, of which there are several, have a distance if they are of one kind.
+        # Such algorithms still have several discriminators, with a distance if they are alike.
         group.algorithm in ONE_GENERATOR and (median is None or figure.endswith(".std"))
     )
     if is_single and group.whole and figure.endswith(OF_SEVERAL):
         return "-"
     missing = len(group.rows) - len(group.whole)
     lost = sum(row.figures.get(figure, 0.0) is None for row in group.whole)
-    told = "" if median is None else _median_text(median, put)
+    text = "" if median is None else _median_text(median, put)
     if lost and not (median is None and not missing):
-        told = f"{told}, {lost} diverged".removeprefix(", ")
+        text = f"{text}, {lost} diverged".removeprefix(", ")
     elif lost:
-        told = "diverged"
-    if told or not missing or group.whole:
-        return told or "-"
+        text = "diverged"
+    if text or not missing or group.whole:
+        return text or "-"
     return "not finished" if group.has("interrupted") else "not run"
 
 
 def _counted(group: Group, figure: str) -> str:
-    """`_text`, and how many seeds it is without, where no column has the number of runs."""
-    told = [_text(group, figure)]
+    """Returns `_text` plus the number of missing seeds, for tables without a column of runs."""
+    parts = [_text(group, figure)]
     for state, words in (("interrupted", "not finished"), ("missing", "not run")):
         count = sum(row.state == state for row in group.rows)
         if count and group.whole:
-            told.append(f"{count} {words}")
-    return ", ".join(told)
+            parts.append(f"{count} {words}")
+    return ", ".join(parts)
 
 
 def _median_text(median: Median, put: Callable[[float], str]) -> str:
@@ -417,8 +418,8 @@ def _median_text(median: Median, put: Callable[[float], str]) -> str:
 
 def _runs(group: Group) -> str:
     whole = len(group.whole)
-    told = str(whole) if whole == len(group.rows) else f"{whole} of {len(group.rows)}"
-    return f"{told}, {group.diverged} diverged" if group.diverged else told
+    text = str(whole) if whole == len(group.rows) else f"{whole} of {len(group.rows)}"
+    return f"{text}, {group.diverged} diverged" if group.diverged else text
 
 
 def _value(value: Any) -> str:
@@ -426,7 +427,7 @@ def _value(value: Any) -> str:
 
 
 def _plain(value: float) -> str:
-    """All digits; whole numbers without a point."""
+    """Formats a number with all its digits, and a whole number without a decimal point."""
     return str(int(value)) if value == int(value) else repr(value)
 
 

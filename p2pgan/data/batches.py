@@ -8,19 +8,19 @@ from p2pgan.seeds import NoiseSource, go_to, position
 
 
 class BatchSampler:
-    """An endless stream of a shard's indices, pass after pass, each pass freshly shuffled.
+    """Samples batches from a shard endlessly, and reshuffles it for each pass.
 
-    The stream depends on the generator alone, not on how many batches are taken at a time, so that
-    a daemon that takes one batch sees what a simulator sees that takes a thousand. A batch may
-    straddle two passes; no image is left out of a pass.
+    The order depends only on `rng`, not on how many batches are taken at a time. A daemon that
+    takes one batch therefore sees the same images as a simulator that takes a thousand. A batch may
+    straddle two passes, so no image is left out of a pass.
 
     Args:
         indices: the shard, positions in the data set's training images.
         batch_size: images per batch.
         rng: the stream `batches` of the node; the sampler alone draws from it.
-        repeats: whether a batch may be larger than the shard: it then has images more than once.
+        repeats: whether a batch may be larger than the shard, and so repeat images.
     Raises:
-        DataError: if the shard is empty, or smaller than a batch that has each image once.
+        DataError: if the shard is empty, or smaller than a batch without `repeats`.
     """
 
     def __init__(
@@ -46,7 +46,7 @@ class BatchSampler:
         """The generator's state before the latest shuffle."""
 
     def take(self, count: int) -> Indices:
-        """The next batches, int64, shape `[count, batch_size]`."""
+        """Returns the next batches, int64, shape `[count, batch_size]`."""
         needed = count * self._batch_size
         passes_missing = -(-max(needed - len(self._left), 0) // len(self._indices))
         passes = [self._next_pass() for _ in range(passes_missing)]
@@ -64,7 +64,7 @@ class BatchSampler:
         """Restores the `position` of a sampler of the same shard.
 
         Raises:
-            ValueError: if the text is no `position`.
+            ValueError: if the text is not a valid `position`.
         """
         left, _, where = position.partition(" ")
         go_to(self._rng, where)
@@ -86,7 +86,7 @@ class PoissonSampler:
     def __init__(
         self, indices: Indices, batch_size: int, rng: NoiseSource, patients: Indices | None = None
     ) -> None:
-        """With the `patients` of the images, it draws patients, and one image of each."""
+        """If `patients` is given, the sampler draws patients, and then one image of each."""
         patients = np.arange(len(indices)) if patients is None else patients
         self._indices = np.asarray(indices, dtype=np.int64)[np.argsort(patients, kind="stable")]
         self._counts = np.unique(patients, return_counts=True)[1]
@@ -94,9 +94,9 @@ class PoissonSampler:
         self._rate, self._rng = batch_size / len(self._counts), rng
 
     def next(self) -> Indices:
-        """The next batch, int64, in the order of the shard."""
+        """Returns the next batch, int64, in the order of the shard."""
         draws = self._rng.random(len(self._counts)) / self._rate
-        drawn = np.flatnonzero(draws < 1)  # such a draw is uniform again, and chooses the image
+        drawn = np.flatnonzero(draws < 1)  # a draw below 1 is still uniform, and picks the image
         places = self._firsts[drawn] + (draws[drawn] * self._counts[drawn]).astype(np.int64)
         batch: Indices = self._indices[places]
         return batch

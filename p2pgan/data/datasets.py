@@ -32,13 +32,13 @@ OWN = "own"
 """Data set name for a node's own images."""
 
 MEMORY = "memory"
-"""Kind of a data set that a program has handed over (`p2pgan.data.memory`)."""
+"""Kind of a data set that a Python program passes in (`p2pgan.data.memory`)."""
 
 FOLDER_SHAPE = (3, 128, 128)
 """Default shape of a folder's images: CelebA's size in the thesis."""
 
 _DIGITS_TEST_IMAGES = 197
-"""Leaves 1,600 for training: 100 nodes with a batch of 16 each."""
+"""The size of the digits' test split. It leaves 1,600 for training: 16 for each of 100 nodes."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -61,11 +61,11 @@ class Dataset:
     class_names: tuple[str, ...] = ()
     """A folder's class names, by label."""
     targets: npt.NDArray[Any] | None = None
-    """What a single network learns where that is no labels, `[M, ...]`. Its `images` may be float32
-    inputs of any shape."""
+    """A single network's targets, `[M, ...]`, if they are not class labels. `images` may then be
+    float32 inputs of any shape."""
     test_targets: npt.NDArray[Any] | None = None
     patients: Labels | None = None
-    """A number for each training image, equal within a group of `site.together`."""
+    """The group number of each training image, as `site.together` groups them."""
 
     def patients_of(self, shard: Labels) -> Labels:
         """Returns the patients of some training images; without groups, each image is one."""
@@ -86,7 +86,7 @@ class Dataset:
         return channels, height, width
 
     def reduced(self, count: int, rng: np.random.Generator) -> "Dataset":
-        """A copy with `count` training images, sampled without replacement.
+        """Returns a copy with `count` training images, sampled without replacement.
 
         Raises:
             DataError: if there are fewer.
@@ -111,14 +111,14 @@ def load(
     seed: int = 0,
     reading: "optional.folders.ReadOptions | None" = None,
 ) -> Dataset:
-    """A data set, read from its publishers' files and checked, or from a folder of images.
+    """Loads and checks a built-in data set, or reads a folder of images.
 
     Args:
         name: one of `DATASETS`, or `folder:PATH`.
         data_dir: the folder that holds one folder per data set, and the start of a relative PATH
             that is not in the working directory; `digits` does not need it.
         image_shape: the target shape of a folder's images; the others have a shape of their own.
-        seed: decides which of a folder's images are for tests; the others have a cut of their own.
+        seed: decides which of a folder's images are for tests; the others have a fixed split.
         reading: how a folder is read.
     Raises:
         DataError: for an unknown name or a damaged file.
@@ -135,15 +135,15 @@ def load(
         )
     if kind not in _LOADERS:
         raise DataError(
-            expected="one data set, which can be cut into shards",
-            got=f"`{name}`, where every node has images of its own",
+            message=f"`{name}` gives every node its own images, so it cannot be split into shards",
             at="--dataset",
         )
     return _LOADERS[kind](data_dir)
 
 
 def kind_of(name: str) -> str:
-    """A data set's name without its path: one of `DATASETS`, `folder`, `sites`, `memory` or `own`.
+    """Returns a data set's name without its path: one of `DATASETS`, `folder`, `sites`, `memory` or
+    `own`.
 
     Raises:
         DataError: if there is none of that name.
@@ -158,11 +158,11 @@ def kind_of(name: str) -> str:
 
 
 def _digits(data_dir: Path) -> Dataset:
-    """The 1,797 images of 8 x 8 in scikit-learn, cut into 1,600 for training and 197 for tests.
+    """Returns scikit-learn's 1,797 digits of 8 x 8 pixels: 1,600 for training and 197 for tests.
 
-    The rule of the cut: images sorted by class (in file order within a class), then 197 evenly
-    spaced ones are the test images, so that every class gives its share; each part is in file
-    order. Values `0 … 16` become `0 … 255`.
+    The images are stably sorted by class, and 197 evenly spaced ones become the test split, so
+    every class contributes its share. Each split keeps the file order. Values `0 … 16` become `0 …
+    255`.
     """
     del data_dir  # they come with the installation
     table = _digits_table()
@@ -183,7 +183,8 @@ def _digits(data_dir: Path) -> Dataset:
 
 
 def _digits_table() -> npt.NDArray[np.float64]:
-    """64 pixel values and a label per row; read without importing scikit-learn, which is slow."""
+    """Returns rows of 64 pixels and a label. It avoids the slow import of scikit-learn if it
+    can."""
     spec = importlib.util.find_spec("sklearn")
     if spec is not None and spec.origin is not None:
         path = Path(spec.origin).parent / "datasets" / "data" / "digits.csv.gz"
@@ -209,11 +210,11 @@ def _is_digits_table(table: npt.NDArray[np.float64]) -> bool:
 
 
 def _published(name: str, data_dir: Path) -> Dataset:
-    """MNIST or CIFAR-10, with the publishers' own cut."""
+    """Loads MNIST or CIFAR-10 with its official split."""
     with optional.benchmarks.files_at(optional.benchmarks.folder_of(name, data_dir)) as files:
         if not files.has(name) and (other := optional.benchmarks.elsewhere(name, data_dir)):
             raise optional.benchmarks.MissingDataError(
-                expected=f"the data set `{name}`",
+                message=f"the data set `{name}` is missing, but `{other}` has files in its format",
                 got=f"no files, but some of its format in `{other}`",
                 at=str(files.place),
                 hint="move them here, or read them as another data set: `--dataset folder:PATH`; "
@@ -243,7 +244,12 @@ def _folder(
     place = folder_at(path, data_dir)
     if not place.exists() and not optional.archives.archive_of(place):
         raise optional.benchmarks.MissingDataError(
-            expected="a folder of images", got="no such folder", at=str(place)
+            message="no such folder",
+            got="no such folder",
+            at=path,
+            hint=""
+            if Path(path).expanduser().is_absolute()
+            else f"it is not in `{data_dir}` either",
         )
     note = ""
     if not Path(path).is_absolute() and Path(path).exists() and (data_dir / path).exists():
@@ -251,24 +257,24 @@ def _folder(
     if wanted := reading.wanted:
         own = optional.own_images.read_own(place, wanted, store=reading.store, say=reading.say)
         return replace(own.dataset, name=FOLDER, note=note, class_names=own.classes)
-    found = optional.folders.read_folder(
+    folder = optional.folders.read_folder(
         place, shape, stream(seed, EVERYONE, "test-images"), reading
     )
-    cut, note = found.test_images, "; ".join(filter(None, [note, found.note]))
+    cut, note = folder.test_images, "; ".join(filter(None, [note, folder.note]))
     return Dataset(
         name=FOLDER,
-        images=found.images[cut:],
-        labels=found.labels[cut:],
-        test_images=found.images[:cut],
-        test_labels=found.labels[:cut],
-        classes=found.classes,
+        images=folder.images[cut:],
+        labels=folder.labels[cut:],
+        test_images=folder.images[:cut],
+        test_labels=folder.labels[:cut],
+        classes=folder.classes,
         note=note,
-        class_names=found.names,
+        class_names=folder.names,
     )
 
 
 def folder_at(path: str, data_dir: Path) -> Path:
-    """The folder in the working directory, or else in that of the data sets."""
+    """Resolves a path in the working directory if it exists there, else in `data_dir`."""
     here = Path(path).expanduser()
     return here if here.exists() or optional.archives.archive_of(here) else data_dir / here
 

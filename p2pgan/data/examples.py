@@ -28,14 +28,14 @@ class Examples:
     inputs: Array
     targets: Array
     tests: int = 0
-    """How many at the end are held out; 0: the split is open."""
+    """The number of trailing examples that are held out; 0 if no split is given."""
 
 
 def examples_of(arrays: Mapping[str, Array], at: str) -> Examples | None:
-    """The examples of arrays with `NAMES`; `None` for other names, and for labelled 8-bit images.
+    """Converts arrays named as in `NAMES`. Returns `None` for other names or labeled 8-bit images.
 
     Raises:
-        DataError: for what is no finite numbers, and for shapes that do not go together.
+        DataError: if values are not finite numbers, or shapes do not match.
     """
     arrays = {ALIASES.get(name.lower(), name.lower()): array for name, array in arrays.items()}
     if {*arrays} not in map(set, NAMES):
@@ -67,18 +67,18 @@ def examples_of(arrays: Mapping[str, Array], at: str) -> Examples | None:
 
 
 def read_examples(path: Path) -> Examples | None:
-    """As `examples_of`, of an `.npz` file; `None` for anything else."""
+    """Calls `examples_of` on an `.npz` file. Returns `None` for any other path."""
     is_arrays = path.suffix.lower() == ".npz" and path.is_file()
     arrays = arrays_of(path) if is_arrays else {}
-    found = examples_of(arrays, str(path))
-    if found is None and any(a.dtype.kind == "f" and a.ndim > 1 for a in arrays.values()):
+    examples = examples_of(arrays, str(path))
+    if examples is None and any(a.dtype.kind == "f" and a.ndim > 1 for a in arrays.values()):
         expected = "arrays `x` and `y`, and perhaps `x_test` and `y_test`"
         raise DataError(expected=expected, got=", ".join(f"`{n}`" for n in arrays), at=str(path))
-    return found
+    return examples
 
 
 def digests(examples: Examples) -> list[bytes]:
-    """One for each input."""
+    """Returns a digest of each input."""
     return [hashlib.blake2b(row.tobytes(), digest_size=16).digest() for row in examples.inputs]
 
 

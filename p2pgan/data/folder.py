@@ -1,4 +1,4 @@
-"""`folder:PATH` as stored runs of revisions 1 and 2 read it, with a seeded test split.
+"""Reads `folder:PATH` for stored runs of revisions 1 and 2, with a seeded test split.
 
 New runs read it as a node's own images (`p2pgan.data.own`).
 """
@@ -74,13 +74,13 @@ def read_folder(
     rng: np.random.Generator,
     reading: ReadOptions = AS_IT_IS,
 ) -> FolderImages:
-    """The images of a folder; where it has subfolders with images, these are the classes.
+    """Reads the images of a folder. Subfolders with images are the classes.
 
     Args:
         path: the folder. Where its topmost subfolders are `train` and `val` or `test`, with classes
-            in them, these are the parts. Any source of `images_at` works too.
-        shape: `(C, H, W)` of what comes out, C 1 or 3. Of each image the largest part of these
-            proportions is taken, from its middle.
+            in them, these are the splits. Any source of `images_at` works too.
+        shape: `(C, H, W)` of the result, with C 1 or 3. Each image is center-cropped to these
+            proportions.
         rng: draws the test images, unless the folder says which they are.
         reading: agreed classes, cache and progress.
     Raises:
@@ -89,41 +89,41 @@ def read_folder(
     """
     source = images_at(path)
     if isinstance(source, Arrays):
-        found = fitted_arrays(labelled(source.parts, reading.classes, path), shape)
-        names = sorted({file.label for file in found.files}, key=natural)
+        images = fitted_arrays(labelled(source.parts, reading.classes, path), shape)
+        names = sorted({file.label for file in images.files}, key=natural)
     else:
-        found = _fitted(source, shape, reading)
-        source = replace(source, passed_over=source.passed_over + found.passed_over)
-        names = sorted({file.label for file in found.files})
-    if found.damaged:
-        raise found.damaged[0]
-    if len(found.files) < IMAGES_MIN:
+        images = _fitted(source, shape, reading)
+        source = replace(source, passed_over=source.passed_over + images.passed_over)
+        names = sorted({file.label for file in images.files})
+    if images.damaged:
+        raise images.damaged[0]
+    if len(images.files) < IMAGES_MIN:
         raise DataError(
             expected=f"a folder with at least {IMAGES_MIN} images",
-            got=f"{len(found.files)}",
+            got=f"{len(images.files)}",
             at=str(path),
             hint=source.passed_over_text
             or f"images end in {', '.join(sorted(SUFFIXES))}; subfolders are classes",
         )
-    is_test = np.array([bool(file.is_test) for file in found.files])
+    is_test = np.array([bool(file.is_test) for file in images.files])
     if not TEST_MIN <= is_test.sum() < len(is_test):
         tests = max(TEST_MIN, round(TEST_SHARE * len(is_test)))
         is_test = np.zeros(len(is_test), dtype=bool)
         is_test[rng.permutation(len(is_test))[:tests]] = True
     places = {name: place for place, name in enumerate(reading.classes or names)}
-    labels = np.array([places[file.label] for file in found.files], dtype=np.int64)
+    labels = np.array([places[file.label] for file in images.files], dtype=np.int64)
     return FolderImages(
-        images=found.pixels,
+        images=images.pixels,
         labels=np.concatenate([labels[is_test], labels[~is_test]]),
         classes=len(places),
-        test_images=tests_first(found.pixels, is_test),
-        note="; ".join(filter(None, [source.passed_over_text, *found.remarks])),
+        test_images=tests_first(images.pixels, is_test),
+        note="; ".join(filter(None, [source.passed_over_text, *images.remarks])),
         names=tuple(filter(None, places)),
     )
 
 
 def class_names(path: Path) -> list[str]:
-    """The classes that a run would find, without decoding images; empty for arrays."""
+    """Returns the classes that a run would find, without decoding images, or nothing for arrays."""
     source = images_at(path)
     if isinstance(source, Arrays):
         return []
@@ -133,7 +133,7 @@ def class_names(path: Path) -> list[str]:
 
 
 def _fitted(tree: ImageTree, shape: tuple[int, int, int], reading: ReadOptions) -> FittedImages:
-    """Reads the labelled images; caches them if that takes less space than their files."""
+    """Reads the labeled images; caches them if that takes less space than their files."""
     is_smaller = len(tree.files) * math.prod(shape) < sum(file.stamp[0] for file in tree.files)
     kept = kept_folder(reading.store, tree.root, reading.say)
     cache = kept / shape_name(shape) if kept and is_smaller else None
@@ -145,6 +145,6 @@ def _fitted(tree: ImageTree, shape: tuple[int, int, int], reading: ReadOptions) 
 
 
 def _flat(tree: ImageTree) -> list[str]:
-    """If all images are one folder deep, every folder is a class, even `train` or `test`."""
+    """Returns all folder names, even `train` or `test`, as classes if images are one level deep."""
     is_flat = all(len(file.inside) == len(tree.wrapping) + 2 for file in tree.files)
     return sorted({file.inside[-2] for file in tree.files}) if is_flat and not tree.is_disc else []

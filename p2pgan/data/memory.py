@@ -1,7 +1,7 @@
-"""Images passed in by a Python program. They stay in memory and are never written.
+"""Holds images that a Python program passes in. They stay in memory and are never written.
 
-A configuration names them `memory:DIGEST`, where it would have a path. The name can be looked up in
-this process and its forks, as long as the `MemoryImages` is referred to.
+A configuration names them `memory:DIGEST` in place of a path. The name is valid in this process and
+its forks, as long as something references the `MemoryImages`.
 """
 
 import hashlib
@@ -40,9 +40,9 @@ class MemoryImages:
     sites: Mapping[str, Site]
     """Images by node; a single set has the empty key."""
     classes: tuple[str, ...]
-    """Names in the order of the program's labels; empty: it has given no order."""
+    """The class names in the order of the program's labels; empty if it gave no order."""
     streams: Mapping[str, Stream] = field(default_factory=dict)
-    """The data of a `Task` by node. `sites` then stand for them, in scores and sizes."""
+    """The data of a `Task` by node. `sites` then holds stand-ins, used for scores and sizes."""
 
     @property
     def shapes(self) -> set[tuple[int, ...]]:
@@ -56,22 +56,22 @@ class MemoryImages:
         return bool(self.classes) and self.classes == tuple(map(str, range(len(self.classes))))
 
     def read(self, wanted: ImageSpec, say: Say) -> dict[str, OwnImages]:
-        """Each site's images, fitted and cut as files are.
+        """Returns each site's images, resized and split in the same way as files.
 
         Raises:
             DataError: if they are too few, or of classes that the run does not have.
         """
         wanted = replace(wanted, classes=wanted.classes or self.classes)
-        found, said = {}, (lambda _: None) if self.streams else say
+        images, report = {}, (lambda _: None) if self.streams else say
         for node, site in self.sites.items():
             if isinstance(site, Path):
-                found[node] = read_own(site, wanted, store=usual_store(), say=say)
+                images[node] = read_own(site, wanted, store=usual_store(), say=say)
             elif isinstance(site, Examples):
-                found[node] = own_of_examples(site, wanted, place_of(node), said)
+                images[node] = own_of_examples(site, wanted, place_of(node), report)
             else:
                 parts = [self._named(part, wanted.classes) for part in site]
-                found[node] = own_of_arrays(parts, wanted, place_of(node), said)
-        return found if wanted.classes else with_all_classes(found)
+                images[node] = own_of_arrays(parts, wanted, place_of(node), report)
+        return images if wanted.classes else with_all_classes(images)
 
     def _named(self, part: ArrayPart, classes: Sequence[str]) -> ArrayPart:
         """Maps numeric labels to the run's class names, unless those are numbers too."""
@@ -79,7 +79,7 @@ class MemoryImages:
             return part
         if len(self.classes) > len(classes):
             raise DataError(
-                expected=f"labels from 0 to {len(classes) - 1}, the places in `classes`",
+                expected=f"labels from 0 to {len(classes) - 1}, which index `classes`",
                 got=f"`{self.classes[-1]}`",
                 at="data",
             )
@@ -117,26 +117,26 @@ def hold(
 
 
 def is_held(name: str) -> bool:
-    """Whether a name stands for images in memory, of this process or another."""
+    """Returns whether a name stands for images in memory, of this process or another."""
     return name.startswith(f"{MEMORY}:")
 
 
 def held(name: str) -> MemoryImages:
-    """The images of that name.
+    """Returns the images of that name.
 
     Raises:
         MissingDataError: if this process does not have them.
     """
-    if (found := _held.get(name)) is None:
+    if (images := _held.get(name)) is None:
         raise MissingDataError(
-            expected="the images that a Python program gave the run",
+            message="the run's images came from a Python program, and are not stored",
             got="none: a run does not store them",
             at=f"`{name}`",
             hint="pass them as `data` in Python, or name a file or folder of them with `--data`",
         )
-    return found
+    return images
 
 
 def place_of(node: str) -> str:
-    """The name of a node's images in errors."""
+    """Returns the name of a node's images in errors."""
     return f"data[{node}]" if node else "data"

@@ -1,6 +1,6 @@
-"""A node's private images as its data set, with a test split that is stable across starts.
+"""Reads a node's private images as its data set, with a test split that is stable across starts.
 
-Nothing here leaves the machine: `say` and the errors may name files, and reach only the owner's
+Nothing here leaves the machine: `say` and the errors may name files, but reach only the owner's
 terminal.
 """
 
@@ -73,7 +73,7 @@ class _Group:
     """Images that share a split."""
 
     draw: float
-    """In [0, 1), by its content or its name."""
+    """A number in [0, 1), hashed from the group's content or name."""
     images: int = 0
     tests: int = 0
     """Images that were test images at the last start."""
@@ -91,7 +91,8 @@ class _Group:
 def chosen_for_tests(
     origins: Sequence[ImageOrigin], share: float, known: Mapping[bytes, bool]
 ) -> npt.NDArray[np.bool_]:
-    """A mask of the test images: about `share` of the groups, and at least `TEST_MIN` images.
+    """Returns a mask of the test images: about `share` of the groups, and at least `TEST_MIN`
+    images.
 
     `known` maps a `key` to whether an image was a test image before; those stay. Duplicates
     share a split, and so does a group, except for duplicates of an image in the other split. New
@@ -134,18 +135,18 @@ def _draw(name: bytes) -> float:
 
 
 CLASSES_MAX: Final = 100_000
-"""Greater numbers are ids of something else."""
+"""Larger integer targets are not treated as class labels."""
 
 DAMAGED_SHARE: Final = 0.05
-"""Share of files that may be damaged; one always may."""
+"""The share of files that may be damaged. One damaged file is always allowed."""
 
 NAMED_MAX: Final = 10
-"""Most damaged files, or classes, that a message lists."""
+"""The maximum number of damaged files or classes that a message lists."""
 
 _PATIENT: Final = re.compile(
     r"(?<![a-z])(patient|person|subject|sub|case)[-_ ]?[0-9]+", re.IGNORECASE
 )
-"""A patient in the name of a file or folder."""
+"""Matches a patient id in the name of a file or folder."""
 
 _SCREEN: Final = re.compile(r"screen.?(shot|cap)|bildschirmfoto|capture d.écran", re.IGNORECASE)
 
@@ -159,7 +160,7 @@ class ImageSpec:
     classes: tuple[str, ...] = ()
     """The run's class names, which labels index; empty: the folder's own."""
     together: str = "none"
-    """Which images are in one part, as `site.together` says it."""
+    """The value of `site.together`, which says which images must share a split."""
     test_share: float = 0.1
     """Share of images, or of groups, held out for tests."""
     is_exact: bool = False
@@ -204,12 +205,12 @@ def read_own(path: Path, wanted: ImageSpec, *, store: Path | None, say: Say) -> 
 
 
 def own_of_arrays(parts: Sequence[ArrayPart], wanted: ImageSpec, at: str, say: Say) -> OwnImages:
-    """As `read_own` for images in memory, without a cache; `at` names them in errors."""
+    """Does the work of `read_own` for images in memory, without a cache. Errors name them `at`."""
     return _parted(at, _fitted_parts(at, parts, wanted, say), wanted, None, say)
 
 
 def own_of_examples(examples: Examples, wanted: ImageSpec, at: str, say: Say) -> OwnImages:
-    """Splits examples as images are. Whole numbers from 0 on, one for each, are labels."""
+    """Splits examples like images. Targets that are single non-negative integers become labels."""
     x, y = examples.inputs, examples.targets
     if wanted.together not in ("none", "auto"):
         expected = "`none`, or a split of your own: `x_test` and `y_test`"
@@ -277,13 +278,13 @@ def _grouped(
         labels = {file.label for file in found.files}
         if together == "folder" and 1 < len({*groups}) < len(labels):
             say(
-                f"warning: `site.together = folder` takes `{max(groups)}` for a patient; if the "
+                f"warning: `site.together = folder` treats `{max(groups)}` as a patient; if the "
                 "topmost folders are the patients, list them in a table: `--labels FILE`"
             )
         return replace(wanted, together=together), groups
     tags = found.patients or [""] * len(found.files)
     ids = {tag for tag in tags if tag and not tag.startswith("file")}
-    if len(ids) == 1 and not APART.get():  # anonymised scans may all have one id
+    if len(ids) == 1 and not APART.get():  # anonymized scans may all have one id
         ids = set()
     groups = [
         file.patient or tag * (tag in ids) or _patient_in("/".join(file.stored)) or tag
@@ -297,7 +298,7 @@ def _grouped(
     elif largest > 1 and APART.get():
         say("warning: privacy protects single images; `site.together = patient` protects patients")
     elif largest > 1 and len(groups) - largest < TEST_MIN:
-        say("warning: the images are of one patient or volume, which is on both sides of the split")
+        say("warning: training and test images come from the same single patient or volume")
     elif largest > 1:
         say(f"the images of each of {len({*groups} - {''}):,} patients or volumes stay together")
         together = "patient"
@@ -309,7 +310,7 @@ def _grouped(
 
 
 def _patient_in(path: str) -> str:
-    return found[0].casefold() if (found := _PATIENT.search(path)) else ""
+    return match[0].casefold() if (match := _PATIENT.search(path)) else ""
 
 
 def _read(path: Path, wanted: ImageSpec, kept: Path | None, say: Say) -> FittedImages:
@@ -331,17 +332,17 @@ def _read(path: Path, wanted: ImageSpec, kept: Path | None, say: Say) -> FittedI
             say(line)
         if not tree.files:
             raise _too_few(path, 0, tree)
-        found = fitted(tree, wanted.shape, cache, say)
+        images = fitted(tree, wanted.shape, cache, say)
     finally:
         if kept is not None:
             forget_withdrawn(kept, {file.stored: file.stamp for file in listed})
-    tree = replace(tree, passed_over=tree.passed_over + found.passed_over)
+    tree = replace(tree, passed_over=tree.passed_over + images.passed_over)
     if tree.passed_over:
         say(tree.passed_over_text)
-    _check_damaged(path, tree, found, say)
-    if len(found.files) < IMAGES_MIN:
-        raise _too_few(path, len(found.files), tree)
-    return found
+    _check_damaged(path, tree, images, say)
+    if len(images.files) < IMAGES_MIN:
+        raise _too_few(path, len(images.files), tree)
+    return images
 
 
 def _doubts(tree: ImageTree) -> list[str]:
@@ -373,8 +374,8 @@ def _fitted_parts(
         raise DataError(message="a table cannot label arrays", at=str(path), hint=hint)
     if wanted.together not in ("none", "auto") and not all(part.groups for part in parts):
         raise DataError(
-            expected="an array `groups` that says which images stay together",
-            got=f"none, and `{wanted.together}`",
+            message=f"`site.together = {wanted.together}` needs an array `groups`, but there is "
+            "none",
             at=str(path),
         )
     named, notes = [replace(part, labels=()) for part in parts], list[str]()
@@ -393,7 +394,7 @@ def read_sites(
     Without agreed classes, every node gets the union of all nodes' classes.
 
     Raises:
-        DataError: as `read_own`, if there are no nodes, or they write a class in two ways.
+        DataError: if `read_own` fails, there are no nodes, or they spell a class differently.
     """
     sites = {
         node: read_own(place, wanted, store=store, say=_named(node, say))
@@ -407,7 +408,8 @@ def read_sites(
 
 
 def _listed_sites(text: str) -> list[tuple[str, Path]]:
-    """The sites in the order given, named by their last parts, or by whole paths if those clash."""
+    """Returns the sites in the order given, named by their last parts, or by whole paths if those
+    clash."""
     paths = [Path(part).expanduser() for part in text.split(SITE_SEPARATOR) if part]
     if len({path.resolve() for path in paths}) < len(paths):
         got = ", ".join(f"`{path}`" for path in paths)
@@ -417,7 +419,8 @@ def _listed_sites(text: str) -> list[tuple[str, Path]]:
 
 
 def site_places(path: Path) -> list[tuple[str, Path]]:
-    """The name and path of each node's images: those listed, or a folder's in natural order."""
+    """Returns the name and path of each node's images: those listed, or a folder's in natural
+    order."""
     if str(path).endswith(SITE_SEPARATOR):
         return _listed_sites(str(path))
     try:
@@ -426,28 +429,28 @@ def site_places(path: Path) -> list[tuple[str, Path]]:
         got = error.strerror or str(error)
         hint = "unpack it first; each node's images may be an archive" if archive_of(path) else ""
         raise DataError(expected="a folder of nodes", got=got, at=str(path), hint=hint) from None
-    found = [(each.name, each) for each in below if each.is_dir()]
-    found += [(each.stem, each) for each in below if each.suffix.lower() in ARRAYS]
-    unpacked = {name for name, _ in found}
+    places = [(each.name, each) for each in below if each.is_dir()]
+    places += [(each.stem, each) for each in below if each.suffix.lower() in ARRAYS]
+    unpacked = {name for name, _ in places}
     archives = [(archive_stem(each.name), each) for each in below if each.is_file()]
-    found += [(name, each) for name, each in archives if name and name not in unpacked]
-    names = [name for name, _ in found]
+    places += [(name, each) for name, each in archives if name and name not in unpacked]
+    names = [name for name, _ in places]
     images = sorted(each.name for each in below if each.suffix.lower() in {*SUFFIXES, DICOM})
     twice = sorted(name for name, count in Counter(names).items() if count > 1)
-    if not found or images or twice:
+    if not places or images or twice:
         wrong = f"`{images[0]}` beside them" if images else "none"
         raise DataError(
             expected="a subfolder, an archive or a file of arrays for each node",
             got=f"both for `{twice[0]}`" if twice else wrong,
             at=str(path),
         )
-    return sorted(found, key=lambda each: natural(each[0]))
+    return sorted(places, key=lambda each: natural(each[0]))
 
 
 def _cut(
     found: FittedImages, wanted: ImageSpec, groups: list[str], ledger: Path | None, say: Say
 ) -> np.ndarray:
-    """A mask of test images: the folder's own split if it has one, else by content."""
+    """Returns a mask of test images: the folder's own split if it has one, else by content."""
     sizes = Counter(filter(None, groups))
     if wanted.together != "none" and max(sizes.values(), default=0) < 2:
         say(f"warning: `site.together = {wanted.together}` finds no images that belong together")
@@ -456,15 +459,15 @@ def _cut(
         tests = {found.digests[place] for place in np.flatnonzero(is_test).tolist()}
         training = np.flatnonzero(~is_test).tolist()
         if copies := sum(found.digests[place] in tests for place in training):
-            say(f"{copies:,} of the images to train on are among those for tests as well")
+            say(f"{copies:,} training images are also test images")
         tested = Counter(group for group, each in zip(groups, is_test, strict=True) if each)
         if both := sorted(group for group, count in tested.items() if count < sizes[group]):
             say(
-                f"warning: the given parts divide {len(both):,} of the groups that "
+                f"warning: the given split divides {len(both):,} of the groups that "
                 f"`site.together` names, such as `{both[0]}`"
             )
         return is_test
-    # With privacy, one image must not move its duplicates, or their patients, to the other part.
+    # With privacy, one image must not move its duplicates or their patients to the other split.
     alike = [key + group.encode() for key, group in zip(found.keys, groups, strict=True)]
     same = (alike, alike) if APART.get() else (found.keys, found.digests)
     origins = list(map(ImageOrigin, *same, groups))
@@ -478,12 +481,12 @@ def _cut(
             with made_whole(ledger, DataError) as part, private(part) as file:
                 file.write(msgspec.msgpack.encode(parts))
         except DataError as error:
-            say(f"which images are for tests is not kept: {error}")
+            say(f"cannot save the test split for the next start: {error}")
     return is_test
 
 
 def _known(ledger: Path, wanted: ImageSpec, say: Say) -> dict[bytes, bool]:
-    """The split of the last start; empty if that had other settings."""
+    """Returns the split of the last start, or nothing if that had other settings."""
     with suppress(OSError, msgspec.DecodeError):
         parts = msgspec.msgpack.decode(ledger.read_bytes(), type=_Parts)
         if (parts.together, parts.test_share) == (wanted.together, wanted.test_share):
@@ -493,7 +496,7 @@ def _known(ledger: Path, wanted: ImageSpec, say: Say) -> dict[bytes, bool]:
 
 
 def _group(file: ImageEntry, together: str) -> str:
-    """An image's group under `site.together`; empty for none."""
+    """Returns an image's group under `site.together`, or an empty string for none."""
     if together == "folder":
         rules = RULES.get()
         is_top = not (rules.is_old or rules.needs_labels) and file.label in file.inside[:-1]
@@ -516,15 +519,15 @@ def _check_damaged(path: Path, tree: ImageTree, found: FittedImages, say: Say) -
     if not count:
         return
     if not (archive_of(path) or path).exists():
-        raise DataError(expected="a folder that stays", got="gone while it was read", at=str(path))
+        raise DataError(message="the folder disappeared while it was being read", at=str(path))
     for error in found.damaged[:NAMED_MAX]:
         say(f"left out: {error.at}: {error.got}")
     if count > NAMED_MAX:
         say(f"left out: {count - NAMED_MAX:,} more")
     if count > max(1, DAMAGED_SHARE * files):
         raise DataError(
-            expected=f"images that can be read, but for {DAMAGED_SHARE:.0%} of them",
-            got=f"{count:,} of {files:,} that cannot",
+            message=f"{count:,} of {files:,} images cannot be read; at most {DAMAGED_SHARE:.0%} "
+            "may be skipped",
             at=str(path),
             hint=f"the first is `{found.damaged[0].at}`: {found.damaged[0].got}; "
             f"{found.damaged[0].hint}",
@@ -555,15 +558,15 @@ def _too_few(path: Path | str, count: int, tree: ImageTree | None = None) -> Dat
 
 def _not_parted(path: Path | str, training: int, tests: int) -> DataError:
     return DataError(
-        expected=f"images to train on, and {TEST_MIN} or more for tests",
-        got=f"{training} and {tests}",
+        message=f"cannot split the images: {training} for training and {tests} for tests, but at "
+        f"least 1 and {TEST_MIN} are needed",
         at=str(path),
-        hint="copies, and images that stay together (`site.together`), are in one part",
+        hint="add more distinct images; duplicates and groups (`site.together`) stay in one split",
     )
 
 
 def _sorted(labels: set[str]) -> tuple[str, ...]:
-    """Names of classes, 2 before 10; none if no image has a class."""
+    """Returns the class names in natural order (2 before 10), without the empty name."""
     return tuple(sorted(labels - {""}, key=natural))
 
 

@@ -18,7 +18,7 @@ from p2pgan.seeds import stream
 Shards = list[Indices]
 
 SCHEMES = ("iid", "by-class:K", "dirichlet:ALPHA", "quantity:ALPHA")
-"""What `partition` understands; `by-class` alone is `by-class:1`."""
+"""The schemes that `partition` accepts. `by-class` alone means `by-class:1`."""
 
 
 @dataclass(frozen=True)
@@ -34,18 +34,18 @@ class Shard:
 def partition(spec: str, labels: Labels, nodes: int, rng: np.random.Generator) -> Shards:
     """Cuts a data set into one shard per node.
 
-    - `iid`: a shuffled deck dealt out; sizes differ by one at most.
-    - `by-class:K`: node `i` holds the `K` classes from `i K` on, counted round; a class that
+    - `iid`: the images are shuffled and split evenly; sizes differ by one at most.
+    - `by-class:K`: node `i` holds the `K` classes from `i K` on, wrapping around; a class that
       several nodes hold is shared evenly among them (the thesis's non-i.i.d. split, chapter 4).
     - `dirichlet:ALPHA`: each class is divided in proportions drawn from a symmetric Dirichlet
       distribution (Hsu et al. 2019; Yurochkin et al. 2019). Small `ALPHA`: few classes per node;
-      large: nearly i.i.d. Deviation: no redrawing until every shard is large; `check_shards` tells.
+      large: nearly i.i.d. Unlike there, small shards are not redrawn; see `check_shards`.
     - `quantity:ALPHA`: classes mixed as in `iid`, sizes in proportions drawn likewise.
 
     Returns:
         For each node the sorted positions of its images, int64; disjoint; possibly empty.
     Raises:
-        DataError: for an unknown scheme, a parameter that is none, or no nodes.
+        DataError: for an unknown scheme, an invalid parameter, or no nodes.
     """
     if nodes < 1:
         raise DataError(expected="at least 1 node", got=f"`{nodes}`", at="nodes")
@@ -66,8 +66,7 @@ def check_shards(shards: Sequence[Indices], batch_size: int, nodes: Sequence[str
     smallest = int(np.argmin(sizes))
     if sizes[smallest] < batch_size:
         raise DataError(
-            expected=f"at least {batch_size} images in every shard, one batch",
-            got=f"`{sizes[smallest]}`",
+            message=f"a shard has {sizes[smallest]} images, fewer than one batch of {batch_size}",
             at=f"node {nodes[smallest]}, the smallest of {len(shards)} shards",
             hint="take fewer nodes, a smaller `--batch-size` or a more even `--partition`; "
             "with `--data PATH` a node trains on all of its own images",
@@ -75,7 +74,7 @@ def check_shards(shards: Sequence[Indices], batch_size: int, nodes: Sequence[str
 
 
 def unheld(shards: Iterable[Indices], labels: Labels, classes: int) -> list[int]:
-    """The classes that no shard contains."""
+    """Returns the classes that no shard contains."""
     held = {int(label) for shard in shards for label in np.unique(labels[shard])}
     return [label for label in range(classes) if label not in held]
 
@@ -83,7 +82,7 @@ def unheld(shards: Iterable[Indices], labels: Labels, classes: int) -> list[int]
 def describe(
     shards: Sequence[Indices], labels: Labels, classes: int, nodes: Sequence[str] | None = None
 ) -> list[Shard]:
-    """Size and class counts of each shard; `nodes` default to `"0", "1", …`."""
+    """Returns the size and class counts of each shard. `nodes` defaults to `"0", "1", …`."""
     names = nodes if nodes is not None else [str(index) for index in range(len(shards))]
     return [
         Shard(
@@ -133,8 +132,11 @@ def _quantity(parameter: str, labels: Labels, nodes: int, rng: np.random.Generat
 
 
 def _proportions(alpha: float, nodes: int, rng: np.random.Generator) -> npt.NDArray[np.float64]:
-    """A draw from the symmetric Dirichlet distribution, also where `alpha` is so small that all
-    its gamma variables underflow: then one node gets everything, as in the limit."""
+    """Draws proportions from a symmetric Dirichlet distribution.
+
+    If `alpha` is so small that all gamma variables underflow, one node gets everything, as in the
+    limit.
+    """
     drawn = rng.dirichlet(np.full(nodes, alpha))
     if np.isfinite(drawn).all() and np.isclose(drawn.sum(), 1.0):
         return drawn
@@ -144,7 +146,7 @@ def _proportions(alpha: float, nodes: int, rng: np.random.Generator) -> npt.NDAr
 
 
 def _cut(deck: Indices, proportions: npt.NDArray[np.float64]) -> Shards:
-    """A deck cut at the rounded cumulative proportions, so that nothing is lost."""
+    """Splits indices at the rounded cumulative proportions, so that none is lost."""
     ends = np.rint(np.cumsum(proportions)[:-1] * len(deck)).astype(np.int64)
     return np.split(deck, ends)
 
@@ -197,18 +199,18 @@ _CUTS: dict[str, Callable[[str, Labels, int, np.random.Generator], Shards]] = {
 
 
 def poisoned(data: Dataset, shards: Mapping[str, np.ndarray], kind: str, seed: int) -> Dataset:
-    """A copy of the data set with the `shards` of hostile members altered by `kind`.
+    """Returns a copy of the data set with the `shards` of hostile members altered by `kind`.
 
-    - `wrong-labels`: every class is taken for the next one.
-    - `one-class`: the images of the class that the shard has most of, over and over.
-    - `inverted-images`: black for white.
-    - `noise-images`: every value as likely as the others, independently.
+    - `wrong-labels`: every label is shifted to the next class.
+    - `one-class`: the shard repeats the images of its largest class.
+    - `inverted-images`: pixel values are inverted.
+    - `noise-images`: pixels are independent uniform noise.
 
     Args:
         data: the data set, which is left as it is.
         shards: positions of the training images of each hostile member; disjoint.
-        kind: one of those.
-        seed: the run's.
+        kind: one of the attacks above.
+        seed: the run's seed.
     """
     images, labels = data.images.copy(), data.labels.copy()
     for node, shard in shards.items():

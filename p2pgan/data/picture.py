@@ -30,10 +30,10 @@ def draw_shards(shards: Sequence[Shard], title: str, path: Path) -> None:
 
 
 def check_suffix(path: Path) -> None:
-    """Refuses what `draw_shards` cannot draw.
+    """Checks that `draw_shards` can write a file with this suffix.
 
     Raises:
-        DataError: for another suffix than one of `SUFFIXES`.
+        DataError: if the suffix is not in `SUFFIXES`.
     """
     if path.suffix.lower() not in SUFFIXES:
-        raise unknown_name(DataError, "a suffix of pictures", path.suffix, SUFFIXES, str(path))
+        raise unknown_name(DataError, "a picture suffix", path.suffix, SUFFIXES, str(path))

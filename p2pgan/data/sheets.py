@@ -13,7 +13,7 @@ import numpy.typing as npt
 from PIL import Image
 
 TILE_PX: Final = 64
-"""Smaller images are enlarged to it: a digit of 8 pixels reads better smooth than as blocks."""
+"""Smaller images are enlarged to this size: an 8-pixel digit is easier to read when smoothed."""
 
 GAP_PX: Final = 2
 
@@ -38,7 +38,7 @@ def png_sheet(images_KCHW: npt.NDArray[np.float32], columns: int) -> bytes:
 
 
 def gif(frames_HW3: Iterable[npt.NDArray[np.uint8]], frame_ms: int) -> bytes:
-    """One or more frames as a GIF file that loops; each has 256 colours, so greys are exact."""
+    """Encodes frames as a looping GIF. Each frame has its own 256 colors, so grays are exact."""
     frames = map(Image.fromarray, frames_HW3)
     file = io.BytesIO()
     next(frames).save(
@@ -48,14 +48,14 @@ def gif(frames_HW3: Iterable[npt.NDArray[np.uint8]], frame_ms: int) -> bytes:
 
 
 def rearranged(png: bytes, count: int, columns: int, images: int, across: int) -> bytes | None:
-    """The first images of a sheet as another PNG file, with transparent gaps between them.
+    """Returns a new PNG sheet with the first images of `png`, separated by transparent gaps.
 
     Args:
-        png: as `png_sheet` makes it.
-        count, columns: its images, and how many stand in a row.
-        images, across: the same of the new sheet, at most.
+        png: a sheet from `png_sheet`.
+        count, columns: its number of images, in total and per row.
+        images, across: the new sheet's maximum number of images, in total and per row.
     Returns:
-        `None`: it is no such sheet.
+        The PNG file, or `None` if `png` is not a valid sheet.
     """
     if min(count, columns) < 1:
         return None
@@ -73,12 +73,12 @@ def rearranged(png: bytes, count: int, columns: int, images: int, across: int) -
     scale = math.ceil(TILE_PX / max(width, height))
     step_x, step_y = width * scale + GAP_PX, height * scale + GAP_PX
     size = across * step_x - GAP_PX, math.ceil(images / across) * step_y - GAP_PX
-    made = Image.new("RGBA", size)
+    result = Image.new("RGBA", size)
     for index in range(images):
         x, y = index % columns * width, index // columns * height
         tile = sheet.crop((x, y, x + width, y + height))
         tile = tile.resize((width * scale, height * scale), Image.Resampling.BICUBIC)
-        made.paste(tile, (index % across * step_x, index // across * step_y))
+        result.paste(tile, (index % across * step_x, index // across * step_y))
     file = io.BytesIO()
-    made.save(file, "PNG", compress_level=1)
+    result.save(file, "PNG", compress_level=1)
     return file.getvalue()

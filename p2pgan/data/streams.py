@@ -17,13 +17,13 @@ _SIZE_UNKNOWN: Final = 1000
 
 @dataclass(frozen=True)
 class Stream:
-    """The examples of one node. Nothing of them is converted or kept."""
+    """The examples of one node. They are read on demand, and never converted or copied."""
 
     source: Any
-    """A data set with indices, of which some are held out; or a loader or an iterable data set,
-    which is used as it is."""
+    """An indexed data set, part of which is held out; or a loader or iterable data set, which is
+    used unchanged."""
     part: tuple[int, int] = (0, 1)
-    """Which of how many nodes takes its share of them."""
+    """This node's index, and the number of nodes that share the source."""
 
     @property
     def _is_indexed(self) -> bool:
@@ -55,13 +55,14 @@ class Stream:
         return DataLoader(examples, batch, shuffle=True, drop_last=len(own) > batch)
 
     def some(self, batch: int, count: int, *, is_held_out: bool) -> Iterator[Any]:
-        """Yields the first batches, of about so many examples."""
+        """Returns the first batches, which hold about `count` examples."""
         size = getattr(self.source, "batch_size", None) or batch
         return itertools.islice(self.loader(batch, is_held_out=is_held_out), -(-count // size))
 
 
 def whole_batches(indices: np.ndarray, batch: int) -> np.ndarray:
-    """Cuts indices to whole batches, or repeats them to fill one. A step may rely on its size."""
+    """Trims indices to whole batches, or repeats them to fill one. A step may rely on the batch
+    size."""
     return np.resize(indices, max(batch, len(indices) // batch * batch))
 
 
@@ -72,7 +73,7 @@ def _own_copy(loader: DataLoader[Any]) -> DataLoader[Any]:
 
 
 class _Indices(Sequence[int]):
-    """Gives a data set Python's whole numbers, without a list of them all."""
+    """A view of an array that gives a data set Python ints, without building a list of them."""
 
     def __init__(self, values: np.ndarray) -> None:
         self._values = values

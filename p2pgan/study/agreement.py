@@ -1,7 +1,7 @@
-"""How the sites of a study agree on one result: single-decree Paxos (Lamport 2001).
+"""Lets the sites of a study agree on one result, by single-decree Paxos (Lamport 2001).
 
-There are no messages of its own. Each site's vote is part of its signed status, which is saved
-before it is shown and which all members pass on. A result needs a majority, so two groups that
+The protocol has no messages of its own. Each site's vote is part of its signed status, which is
+saved before it is sent and which all members relay. A result needs a majority, so two groups that
 cannot reach each other never end with different generators.
 """
 
@@ -17,7 +17,7 @@ Ballot = tuple[Count, str]
 
 
 class Vote(msgspec.Struct, frozen=True):
-    """A site's part in the agreement. Results are named by their digests."""
+    """A site's Paxos state. Results are identified by their digests."""
 
     promised: Ballot = (0, "")
     accepted: Ballot = (0, "")
@@ -26,8 +26,11 @@ class Vote(msgspec.Struct, frozen=True):
 
 
 def is_quorum(names: Collection[str], members: Sequence[str], founding: int) -> bool:
-    """Returns whether these are a majority of the members, and of the members before each site
-    that joined after the `founding` ones. Newcomers then cannot outvote an earlier result."""
+    """Returns whether `names` are a majority of the members.
+
+    They must also be a majority of every earlier member list, back to the first `founding` members.
+    Newcomers therefore cannot outvote an earlier result.
+    """
     sizes = range(max(1, min(founding, len(members))), len(members) + 1)
     return all(2 * sum(name in names for name in members[:size]) > size for size in sizes)
 
@@ -48,8 +51,8 @@ def next_vote(
         present: the sites that are online, from which an earlier result can be fetched.
     """
     own = votes[name]
-    if known := next((one.confirmed for one in (own, *votes.values()) if one.confirmed), ""):
-        return replace(own, value=known, confirmed=known) if known in held else own
+    if confirmed := next((one.confirmed for one in (own, *votes.values()) if one.confirmed), ""):
+        return replace(own, value=confirmed, confirmed=confirmed) if confirmed in held else own
     top = max(one.promised for one in votes.values())
     if propose and top[1] != name:
         top = (min(top[0] + 1, COUNT_MAX), name)

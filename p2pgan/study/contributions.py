@@ -1,8 +1,8 @@
-"""The shared networks of a study, as the sum of what each site has contributed.
+"""Represents a study's shared networks as the sum of each site's contribution.
 
 A site's contribution is the sum of its weighted changes, and only that site adds to it. Sites that
-hold the same contributions therefore hold the same networks, in whatever order and however late the
-changes came. The founder's contribution includes the initial weights.
+hold the same contributions therefore hold the same networks, whatever the order and delay of the
+changes. The founder's contribution includes the initial weights.
 """
 
 from collections import deque
@@ -19,13 +19,14 @@ from p2pgan.errors import RemoteProtocolError
 from p2pgan.study.signing import Count, Digest, Signed, digest_of
 
 _CHANGES_KEPT: Final = 3
-"""A site that is further behind gets the whole sum, which is as large as four int8 changes."""
+"""The number of recent changes kept. A site that is further behind gets the whole sum, which is as
+large as four int8 changes."""
 
 _VALUE_MAX: Final = 1e4
 
 
 class Share(msgspec.Struct, frozen=True, kw_only=True, tag=True):
-    """What a site signs of its contribution."""
+    """The signed description of a site's contribution."""
 
     round: Count
     iterations: Count
@@ -33,7 +34,7 @@ class Share(msgspec.Struct, frozen=True, kw_only=True, tag=True):
 
 
 class Parcel(msgspec.Struct, frozen=True):
-    """A contribution on its way: the latest changes to it, or else all of it."""
+    """A contribution in transit: either its latest changes or the whole sum."""
 
     share: Signed
     changes: Annotated[list[bytes], msgspec.Meta(max_length=_CHANGES_KEPT)] = []
@@ -48,7 +49,8 @@ class Contribution:
         self.changes = deque(changes, _CHANGES_KEPT)
 
     def parcel(self, held_round: int = -1) -> Parcel:
-        """Returns what a site needs that holds this contribution as of a round; -1: not at all."""
+        """Returns the update for a site that has this contribution up to `held_round` (-1:
+        none)."""
         behind = self.share.round - held_round
         if held_round >= 0 and 0 < behind <= len(self.changes):
             return Parcel(self.signed, list(self.changes)[-behind:])
@@ -68,10 +70,10 @@ def is_sound(values: Tensor) -> bool:
 
 
 def unpacked(parcel: Parcel, share: Share, held: Contribution | None, codec: Codec) -> Contribution:
-    """Returns the contribution that a parcel leads to, if it is the one that its site has signed.
+    """Applies a parcel to the `held` contribution, and returns the result.
 
     Raises:
-        RemoteProtocolError: otherwise.
+        RemoteProtocolError: if the result does not match the signed digest, or is out of range.
     """
     sum_P, changes = torch.zeros(0), []
     if len(parcel.whole) == 4 * codec.values:

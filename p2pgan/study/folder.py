@@ -6,7 +6,7 @@
     DIR/study/members/ID.msgpack  a signed entry of the member list
     DIR/study/tickets/ID.json     an invitation by this site, without its secret
     DIR/study/own.msgpack         this site's status, contribution and accepted result
-    DIR/study/others.msgpack      what it last held of the others
+    DIR/study/others.msgpack      the latest state received from other sites
     DIR/study/status.json         what `p2pgan study status` shows
 
 Entries and invitations are files of their own that are written once, so a command can add one while
@@ -36,12 +36,12 @@ Content = TypeVar("Content")
 
 
 class SiteFile(msgspec.Struct, frozen=True, kw_only=True):
-    """What only this site decides."""
+    """The settings that each site chooses for itself."""
 
     name: str
     data: str
     address: str = ""
-    """Where others reach it; `none`: nowhere; empty: wherever its inviter has seen it."""
+    """The address at which others reach the site. `none` means unreachable; empty means `host`."""
     port: int = 0
     """Its port, if it has no `address`."""
     host: str = ""
@@ -58,7 +58,7 @@ class SiteFile(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Invitation(msgspec.Struct, frozen=True, kw_only=True):
-    """A ticket as its inviter keeps it."""
+    """The inviter's record of a ticket."""
 
     name: str
     curve: bytes
@@ -73,7 +73,7 @@ class _Own(msgspec.Struct):
 
 
 class Others(msgspec.Struct):
-    """What a site can fetch again, and its running means."""
+    """The saved state of other sites, which can be fetched again, and this site's running means."""
 
     statuses: list[Signed] = []
     parcels: list[Parcel] = []
@@ -91,7 +91,7 @@ class StudyFolder:
         """Returns the folder of a study that this site has founded or joined."""
         folder = cls(path)
         if not folder.exists:
-            hint = "`p2pgan study new` founds one, and `p2pgan study join` joins one"
+            hint = "`p2pgan study new` creates one, and `p2pgan study join` joins one"
             raise RecordError(message="there is no study here", at=str(path), hint=hint)
         return folder
 
@@ -137,7 +137,7 @@ class StudyFolder:
         return members
 
     def level(self, members: Members) -> None:
-        """Adds the entries on the disk to a member list, and writes those that are only in it."""
+        """Synchronizes a member list with the disk, adding missing entries in both directions."""
         there = {path.stem for path in self._path.glob("members/[!.]*.msgpack")}
         if new := there - members.entries.keys():
             entries = [self.read(f"members/{name}.msgpack", Signed) for name in new]
@@ -156,7 +156,7 @@ class StudyFolder:
         return sorted(names - members.admitted.keys())
 
     def save_own(self, replica: Replica) -> None:
-        """Writes what the site must never take back."""
+        """Saves the site's status, contribution and accepted result, which must survive a crash."""
         own, result = replica.contributions.get(replica.name), replica.status.vote.value
         self.write(
             "own.msgpack",
@@ -164,7 +164,7 @@ class StudyFolder:
         )
 
     def restore(self, replica: Replica, say: Callable[[str], None]) -> Others:
-        """Puts back what was saved, and returns the part about the other sites."""
+        """Loads the saved state into a replica, and returns the part about the other sites."""
         own = self.read("own.msgpack", _Own, _Own(Status(), None, b""))
         try:
             others = self.read("others.msgpack", Others, Others())

@@ -19,16 +19,17 @@ from p2pgan.study.replica import PRESENT_S, Letter, Replica, Some
 from p2pgan.study.signing import Key, Signed, decoded
 
 WORDS_BYTES: Final = 2_000_000
-"""Room for all but the vectors of a message."""
+"""The size limit of a message, not counting its vectors."""
 
 _PAUSE_S: Final = 0.1
-"""The pause between two letters without cargo, for each member of the study."""
+"""The pause between two letters that carry no weights; it is multiplied by the number of sites."""
 
 _RETRY_S: Final = 2.0
 
 
 class Application(msgspec.Struct, frozen=True):
-    """A request with a ticket: for the terms, or with the site's public keys for admission."""
+    """A request from a ticket holder. Without `keys` it asks for the terms, with them for
+    admission."""
 
     keys: tuple[Key, Key] | None = None
 
@@ -39,12 +40,12 @@ class Welcome(msgspec.Struct, frozen=True, kw_only=True):
     founding: Signed | None = None
     entries: Some = []
     host: str = ""
-    """Where the call came from."""
+    """The host that the request came from."""
     refusal: str = ""
 
 
 class Links:
-    """The threads that level a replica with the other sites'. They touch it under `lock`."""
+    """The threads that synchronize a replica with other sites. They access it under `lock`."""
 
     def __init__(
         self,
@@ -59,9 +60,9 @@ class Links:
         self._callers: set[str] = set()
         self.stop = threading.Event()
         self.failure: BaseException | None = None
-        """What has ended a thread; the site then stops."""
+        """The exception that ended a thread, if any. The site then stops."""
         self.sent = Counter[str]()
-        """Bytes by receiver."""
+        """The bytes sent, by receiver."""
         self._threads: list[threading.Thread] = []
 
     def listen(self) -> str:
@@ -126,7 +127,8 @@ class Links:
             self.stop.wait(_RETRY_S)
 
     def _is_called_by(self, peer: str) -> bool:
-        """Of two sites that reach each other, the one with the lesser name calls."""
+        """Returns whether to let `peer` do the calling. If both can connect, the smaller name
+        calls."""
         is_recent = time.monotonic() < self._called_s.get(peer, -PRESENT_S) + PRESENT_S / 4
         return is_recent and peer < self._replica.name
 

@@ -1,8 +1,8 @@
-"""The terms of a study and its member list, which only stewards can change.
+"""Holds the terms of a study and its member list, which only stewards can change.
 
-The list is a set of signed entries, and its number is their count. Sites merge lists by union, so
-two stewards may change it at once, and an older list takes nothing back. The founder is a steward,
-names the others, and cannot be removed.
+The list is a set of signed entries, and its version number grows with their count. Sites merge
+lists by union, so two stewards may change it at once, and an older list undoes nothing. The founder
+is a steward, appoints the other stewards, and cannot be removed.
 """
 
 from collections.abc import Iterable
@@ -14,13 +14,13 @@ from p2pgan.errors import ConfigError, RemoteProtocolError
 from p2pgan.study.signing import Count, Digest, Key, Name, Signed, Signer, digest_of
 
 SITES_MAX: Final = 64
-"""Sites of a study, removed ones included. Every site holds a vector of each."""
+"""The maximum number of sites, including removed ones. Every site stores a vector for each."""
 
 Amount = Annotated[float, msgspec.Meta(ge=0, le=1e15)]
 
 
 class Terms(msgspec.Struct, frozen=True, kw_only=True, tag=True):
-    """What the founder has fixed. Its digest is the study's identity."""
+    """The rules that the founder has fixed. Their digest identifies the study."""
 
     founder: Name
     curve: Key
@@ -95,7 +95,7 @@ class Members:
         """Adds the entries of another site's list.
 
         Raises:
-            RemoteProtocolError: if one is not a steward's; the list is then unchanged.
+            RemoteProtocolError: if an entry is not signed by a steward; the list is then unchanged.
         """
         before = self.entries
         self._settle(before | {one.id: one for one in entries})
@@ -108,7 +108,7 @@ class Members:
             raise RemoteProtocolError(message=f"the member list is signed by {who}", at=at)
 
     def change(self, signer: Signer, name: str, member: Member | None) -> None:
-        """Admits a site, or removes it if `member` is `None`; raises as `check`."""
+        """Admits a site, or removes it if `member` is `None`. Raises the same errors as `check`."""
         self.check(signer, name, is_steward=bool(member and member.is_steward), admits=bool(member))
         if member is None:
             entry = Entry(number=self.number + 1, name=name, after=tuple(self.entries))

@@ -1,8 +1,8 @@
-"""One site's copy of a study's state, and the letters by which two sites level their copies.
+"""Holds one site's copy of a study's state, and the messages (letters) that synchronize copies.
 
-It does no I/O and reads no clock, so tests run it in virtual time. All that it takes from others is
-signed by its author, and any member may pass it on. A site behind a closed port therefore needs to
-reach only one member.
+This module does no I/O and reads no clock, so tests run it in virtual time. Everything received
+from other sites is signed by its author, and any member may relay it. A site behind a closed port
+therefore needs to reach only one member.
 """
 
 from collections.abc import Callable, Collection
@@ -23,14 +23,14 @@ from p2pgan.study.signing import Address, Count, Digest, Name, Signed, Signer, d
 from p2pgan.text.wording import count_text, names_text
 
 PRESENT_S: Final = 20.0
-"""A site counts as online for so long after its last sign of life."""
+"""A site counts as online for this long after its last new status."""
 
 _BEAT_S: Final = 3.0
 _CLAIM_S: Final = 60.0
-"""How long a contribution is expected from one member before another is asked for it."""
+"""The timeout after which a requested contribution is requested from another member."""
 
 _BEHIND_MAX: Final = 2
-"""Rounds of another site that a site may lack and still train."""
+"""The number of rounds by which a site may lag behind another's contribution and still train."""
 
 Some = Annotated[list[Signed], msgspec.Meta(max_length=4 * SITES_MAX)]
 Rounds = Annotated[
@@ -39,10 +39,10 @@ Rounds = Annotated[
 
 
 class Status(msgspec.Struct, frozen=True, kw_only=True, tag=True):
-    """What a site says of itself."""
+    """The state that a site publishes about itself."""
 
     version: tuple[Count, Count] = (0, 0)
-    """Its starts, and its statuses since the last start."""
+    """The number of the site's starts, and of its statuses since the last start."""
     address: Address = ""
     round: Count = 0
     is_done: bool = False
@@ -57,11 +57,11 @@ class Result(msgspec.Struct, frozen=True):
 
     generator: bytes
     iterations: dict[Name, Count]
-    """How many each site has contributed."""
+    """The number of iterations that each site has contributed."""
 
 
 class Letter(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What one member tells another, as a request and as its answer."""
+    """A message between two members. Requests and replies have the same form."""
 
     listed: Digest = ""
     """The digest of the sender's member list. The entries follow if the receiver's differed."""
@@ -80,7 +80,7 @@ class Letter(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def is_urgent(self) -> bool:
-        """Whether the conversation goes on at once."""
+        """Whether the letter requests or carries weights, so that the next one follows at once."""
         return bool(self.wants or self.wants_result or self.parcel or self.result)
 
 
@@ -88,10 +88,10 @@ class Replica:
     """The state of a study as one site knows it.
 
     Args:
-        codec: of the changes to the shared networks.
+        codec: encodes the changes to the shared networks.
         save: makes `status` and the site's own contribution durable. It is called before either is
             shown to others, since neither may be taken back after a crash.
-        say: takes news for the site's owner.
+        say: prints messages for the site's owner.
         result_values: the size of the generator, if other networks are shared too.
     """
 
@@ -114,11 +114,11 @@ class Replica:
         self.results: dict[str, bytes] = {}
         self._heard_s: dict[str, float] = {}
         self._letters: dict[str, tuple[float, Letter]] = {}
-        """The latest letter of each member, without its cargo."""
+        """The latest letter from each member, without its bulky fields."""
         self._claims: dict[str, tuple[str, float]] = {}
-        """Who was asked for each contribution, and when."""
+        """The member that was asked for each contribution, and when."""
         self._spoiled: set[str] = set()
-        """Contributions whose changes did not add up, and that are asked for whole."""
+        """Contributions whose changes failed verification, and that are requested whole."""
         self._began_s = self._beat_s = 0.0
 
     @property
@@ -132,7 +132,7 @@ class Replica:
         return decoded(self.results[digest], Result, "result") if digest else None
 
     def start(self, now_s: float) -> None:
-        """Begins a start of the site, after what it had saved was put back."""
+        """Announces a new start of the site. Call it after restoring the saved state."""
         self._began_s = now_s
         self.declare(
             version=(self.status.version[0] + 1, 0), round=max(0, self.round_of(self.name))
@@ -165,18 +165,21 @@ class Replica:
         return torch.stack([one.sum_P for _, one in sorted(self.contributions.items())]).sum(0)
 
     def contribute(self, change_P: Tensor, iterations: int, *, is_exact: bool = False) -> None:
-        """Adds a change to this site's contribution, after so many more iterations."""
-        held, made = self.contributions.get(self.name), self.iterations().get(self.name, 0)
+        """Adds a change, the result of `iterations` more iterations, to this site's
+        contribution."""
+        held, contributed = self.contributions.get(self.name), self.iterations().get(self.name, 0)
         changes = [] if is_exact else [self.codec.to_bytes(change_P)]
         sum_P = change_P if is_exact else torch.zeros_like(change_P) if held is None else held.sum_P
         sum_P = added(sum_P, changes, self.codec)
         if not is_sound(sum_P):
-            hint = "nothing of it was sent; `p2pgan study run` goes on from the last checkpoint"
+            hint = "nothing of it was sent; `p2pgan study run` resumes from the last checkpoint"
             raise ConfigError(
                 message="the training has diverged", at=f"site `{self.name}`", hint=hint
             )
         round_ = self.round_of(self.name) + 1
-        share = Share(round=round_, iterations=made + iterations, digest=digest_of(words(sum_P)))
+        share = Share(
+            round=round_, iterations=contributed + iterations, digest=digest_of(words(sum_P))
+        )
         signed, earlier = self._signer.sign(share, self.members.study), held.changes if held else ()
         self.contributions[self.name] = Contribution(signed, share, sum_P, [*earlier, *changes])
         try:
@@ -189,7 +192,7 @@ class Replica:
     # -- letters -----------------------------------------------------------------------------------
 
     def letter(self, peer: str, now_s: float) -> Letter:
-        """Returns what to tell a member, given its latest letter."""
+        """Returns the next letter for a member, based on that member's latest letter."""
         theirs = self._letters.get(peer, (0, Letter()))[1]
         rounds = {site: one.share.round for site, one in self.contributions.items()}
         free = [
@@ -216,14 +219,15 @@ class Replica:
         )
 
     def answer(self, peer: str, letter: Letter, now_s: float) -> Letter:
-        """Reads a caller's letter and returns the answer. A removed site learns only of that."""
+        """Reads a caller's letter and returns the reply. A removed site only learns of its
+        removal."""
         refusal = self.read(peer, letter, now_s)
         if peer in self.members.removed:
             return Letter(entries=[*self.members.entries.values()], refusal=refusal)
         return self.letter(peer, now_s)
 
     def read(self, peer: str, letter: Letter, now_s: float) -> str:
-        """Takes what is new in a member's letter, and returns why a part of it was refused."""
+        """Merges a member's letter. Returns why part of it was rejected, or an empty string."""
         self.hang_up(peer)
         if letter.refusal:
             self._say(f"warning: `{peer}` says: {letter.refusal}")
@@ -241,7 +245,7 @@ class Replica:
         return refusal
 
     def hang_up(self, peer: str) -> None:
-        """Stops expecting what a member was asked for."""
+        """Forgets the pending requests to a member, so that others can be asked."""
         self._claims = {site: one for site, one in self._claims.items() if one[0] != peer}
 
     def _take(self, peer: str, letter: Letter, now_s: float) -> str:
@@ -266,7 +270,8 @@ class Replica:
         return ""
 
     def take_status(self, signed: Signed, now_s: float | None) -> None:
-        """Takes a member's status if it is newer; without a time, it is one from the disk."""
+        """Stores a member's status if it is newer. `now_s` is `None` for a status loaded from
+        disk."""
         site = self.members.name_of(signed.key)
         if site is None or site in self.members.removed or signed == self.signed.get(site):
             return
@@ -274,7 +279,7 @@ class Replica:
         if known is not None and decoded(signed.body, Status, site).version <= known.version:
             return
         status = signed.opened(Status, self.members.study)
-        if site == self.name:  # its folder was put back from a backup
+        if site == self.name:  # its folder was restored from a backup
             self.declare(
                 version=(status.version[0] + 1, 0), vote=replace(status.vote, confirmed="")
             )
@@ -283,7 +288,7 @@ class Replica:
         self._heard_s |= {} if now_s is None else {site: now_s}
 
     def take_parcel(self, parcel: Parcel) -> None:
-        """Takes a contribution if it is newer. That of a removed site stays a part of the sum."""
+        """Stores a contribution if it is newer. A removed site's contribution stays in the sum."""
         site = self.members.name_of(parcel.share.key)
         share = parcel.share.opened(Share, self.members.study)
         if site is not None and share.round > self.round_of(site):
@@ -299,7 +304,7 @@ class Replica:
     # -- decisions ---------------------------------------------------------------------------------
 
     def present(self, now_s: float, within_s: float = PRESENT_S) -> list[str]:
-        """Returns the members that have given a sign of life lately, this site among them."""
+        """Returns the members that were heard from within `within_s`, including this site."""
         heard = {site for site, at_s in self._heard_s.items() if now_s < at_s + within_s}
         return [site for site in self.members.current if site in heard or site == self.name]
 
@@ -328,7 +333,8 @@ class Replica:
         return "fetching the current generator" if self.is_behind(now_s) else ""
 
     def unfinished(self, now_s: float) -> list[str]:
-        """Returns the sites that the end waits for; a silent one only for the time in the terms."""
+        """Returns the sites that must still finish. Offline sites count only for the terms'
+        `wait_s`."""
         wait_s = max(self.members.terms.wait_s, PRESENT_S)
         awaited = (
             self.members.current if now_s < self._began_s + wait_s else self.present(now_s, wait_s)
@@ -347,7 +353,7 @@ class Replica:
         return is_quorum(names, members.current, len({*founding} - members.removed))
 
     def tick(self, now_s: float, generator: Callable[[], Tensor]) -> None:
-        """Gives a sign of life, and takes the next step towards a result."""
+        """Sends a heartbeat if one is due, and advances the agreement on a result."""
         if self.name in self.members.removed:
             return
 

@@ -1,4 +1,4 @@
-"""The state of a study for people and programs: `p2pgan study status`, and exports."""
+"""Builds the report of a study's state, for `p2pgan study status` and for exports."""
 
 from collections.abc import Collection, Mapping
 from functools import lru_cache
@@ -13,16 +13,16 @@ def site_report(
     replica: Replica, iterations: int, state: str, present: Collection[str]
 ) -> dict[str, Any]:
     """Returns the report of a running site."""
-    confirmed, made, digest = replica.status.vote.confirmed, replica.iterations(), None
+    confirmed, contributed, digest = replica.status.vote.confirmed, replica.iterations(), None
     if confirmed:
-        digest, made = _opened(replica.results[confirmed])
+        digest, contributed = _opened(replica.results[confirmed])
     rows = {}
     for site in replica.members.admitted:
         status = replica.statuses.get(site, Status())
         rows[site] = {
             "is_online": site in present,
-            "iterations": made.get(site, 0),
-            "share": made.get(site, 0) / max(1, sum(made.values())),
+            "iterations": contributed.get(site, 0),
+            "share": contributed.get(site, 0) / max(1, sum(contributed.values())),
             "fid": status.score and status.score[1],
             "confirmed": bool(confirmed) and status.vote.confirmed == confirmed,
         }

@@ -48,7 +48,8 @@ class Signed(msgspec.Struct, frozen=True):
         return digest_of(self.key + self.body)
 
     def opened(self, kind: type[Body], study: str) -> Body:
-        """Returns the statement, or raises a `RemoteProtocolError` if it is not of this study."""
+        """Verifies and decodes the statement. Raises `RemoteProtocolError` unless signed for
+        `study`."""
         if not _is_genuine(self, study):
             raise RemoteProtocolError(message="a signature is wrong", at=kind.__name__.lower())
         return decoded(self.body, kind, kind.__name__.lower())
@@ -78,7 +79,7 @@ class Signer:
 
 
 class Ticket(msgspec.Struct, frozen=True, array_like=True):
-    """What a site needs to join. Its inviter keeps the expiry, and admits one site with it."""
+    """An invitation to a study. It admits one site, and its inviter stores when it expires."""
 
     study: Key
     """The digest of the study's terms, which hold its settings."""
@@ -87,7 +88,7 @@ class Ticket(msgspec.Struct, frozen=True, array_like=True):
     address: Address
     name: Name
     secret: Key
-    """The secret CURVE key with which the site calls until it has its own."""
+    """The secret CURVE key with which the site connects until it is admitted."""
 
     def __str__(self) -> str:
         data = msgspec.msgpack.encode(self)

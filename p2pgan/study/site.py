@@ -96,7 +96,7 @@ class _Site:
         self._scored = (self._replica.status.score or (0,))[0]
         self._state, self._report, self._present = "", dict[str, Any](), {self._name}
         self._fids: dict[tuple[str, int], float] = {}
-        """The shared scores, by site and number."""
+        """The FIDs that sites have shared, by site and scoring number."""
         self._saved_s = self._told_s = -float("inf")
 
     def _say(self, line: str) -> None:
@@ -152,16 +152,21 @@ class _Site:
     def _begin(self, address: str) -> None:
         self._record(first_record(self._plan, node=self._name))
         if (resumed := self._place.resumption) is not None:
-            made = resumed.checkpoint.iterations
-            self._record(schema.CheckpointRestored(path=str(resumed.path), iterations=made))
+            iterations = resumed.checkpoint.iterations
+            self._record(schema.CheckpointRestored(path=str(resumed.path), iterations=iterations))
         self._record(schema.NodeStarted(address=address or None))
-        self._say(f"site `{self._name}` " + (f"listens at {address}" if address else "only calls"))
+        self._say(
+            f"site `{self._name}` "
+            + (f"listens at {address}" if address else "does not listen; it only calls other sites")
+        )
 
     def _stopped(self, reason: str, warnings: list[str] | None = None) -> None:
-        made, rounds = self._made, -(-self._made // self._plan.exchange_every)
+        iterations, rounds = self._made, -(-self._made // self._plan.exchange_every)
         self._record_traffic()
         self._record(
-            schema.NodeStopped(reason=reason, iterations=made, rounds=rounds, warnings=warnings)
+            schema.NodeStopped(
+                reason=reason, iterations=iterations, rounds=rounds, warnings=warnings
+            )
         )
 
     @property
@@ -243,8 +248,11 @@ class _Site:
         return not waiting
 
     def _in_step(self, now_s: float, waiting: str) -> str:
-        """Returns what to wait for with a model that has no site codes. It forgets whoever does not
-        train, so all sites keep the slowest one's pace until that one is done."""
+        """Returns why a model without site codes must wait, or an empty string if it may train.
+
+        Such a model forgets the data of sites that do not train, so all sites keep the slowest
+        one's pace until that one is done.
+        """
         replica, present = self._replica, self._replica.present(now_s)
         busy = {site for site in present if not replica.statuses[site].is_done}
         if not busy or (waiting and self._plan.config.privacy.is_on):  # the budget is spent
@@ -294,11 +302,11 @@ class _Site:
         with self._lock:
             replica.contribute(change_P, iterations)
             means.follow(replica)
-        made, now_s = self._made, time.monotonic()
+        contributed, now_s = self._made, time.monotonic()
         self._record(
             schema.RoundFinished(
-                round=-(-made // self._plan.exchange_every),
-                iterations=made,
+                round=-(-contributed // self._plan.exchange_every),
+                iterations=contributed,
                 loss_g=losses[0],
                 loss_d=losses[1],
                 train_s=now_s - start_s,
@@ -308,8 +316,10 @@ class _Site:
             self._save()
         if now_s >= self._told_s + _PROGRESS_S:
             self._told_s, each = now_s, replica.iterations()
-            told = ", ".join(f"`{site}` {each.get(site, 0):,}" for site in replica.members.current)
-            self._say(f"iterations of {self._plan.config.iterations:,}: {told}")
+            counts = ", ".join(
+                f"`{site}` {each.get(site, 0):,}" for site in replica.members.current
+            )
+            self._say(f"iterations of {self._plan.config.iterations:,}: {counts}")
 
     def _networks(self, generator_P: Tensor) -> Checkpoint:
         own = self._trainer.work.checkpoint(SealedState(machine=b"", draws=()).encode())
@@ -350,13 +360,18 @@ class _Site:
 
     def _score(self, number: int, generator_P: Tensor) -> tuple[float | None, Checkpoint]:
         """Scores a generator for this site's images, and shares the FID if the site agrees."""
-        plan, made, self._scored = self._plan, self._made, number
-        self._record(self._place.save_samples(plan, generator_P, made))
-        if not (plan.scoring.can_score and (made or not plan.model.sites)):
+        plan, iterations, self._scored = self._plan, self._made, number
+        self._record(self._place.save_samples(plan, generator_P, iterations))
+        if not (plan.scoring.can_score and (iterations or not plan.model.sites)):
             return None, self._networks(generator_P)
-        measured, round_ = plan.score(generator_P, self._name), -(-made // plan.exchange_every)
-        spent = plan.epsilon(made, self._name)
-        self._record(scores_record(measured, None, iterations=made, epsilon=spent, round_=round_))
+        measured, round_ = (
+            plan.score(generator_P, self._name),
+            -(-iterations // plan.exchange_every),
+        )
+        spent = plan.epsilon(iterations, self._name)
+        self._record(
+            scores_record(measured, None, iterations=iterations, epsilon=spent, round_=round_)
+        )
         name = "loss on this site's data" if plan.model.objective else "FID for this site's images"
         self._say(f"{name}: {figure_text(measured.fid)}")
         if self._replica.status.shares_scores:
@@ -365,7 +380,7 @@ class _Site:
         return measured.fid, replace(self._networks(generator_P), kept={}, state=b"")
 
     def _judge_candidate(self) -> None:
-        """Keeps the best generator and counts the patience, by the mean of all sites' scores."""
+        """Tracks the best generator and early stopping, by the mean of all sites' scores."""
         if self._candidate is None:
             return
         (number, own, networks), replica = self._candidate, self._replica
@@ -389,10 +404,12 @@ class _Site:
         self._save(generator_P)
         total, statuses = plan.config.iterations, self._replica.statuses
         stopped_early = {site for site, one in statuses.items() if one.is_done and one.round}
-        made = {site: result.iterations.get(site, 0) for site in self._replica.members.current}
+        contributed = {
+            site: result.iterations.get(site, 0) for site in self._replica.members.current
+        }
         lacks = [
             f"`{site}` has contributed only {count:,} of {total:,} iterations"
-            for site, count in made.items()
+            for site, count in contributed.items()
             if count < total and site not in stopped_early
         ]
         for line in lacks:

@@ -1,4 +1,4 @@
-"""What a site does with the shared networks: it trains them, and keeps their running mean."""
+"""Trains a study's shared networks at one site, and keeps their running mean."""
 
 from collections.abc import Collection, Mapping
 
@@ -18,7 +18,7 @@ from p2pgan.study.replica import Replica
 
 
 def codec_of(plan: Experiment) -> Codec:
-    """Returns the codec of the shared networks, one after the other."""
+    """Returns the codec for the concatenated shared networks."""
     return Codec(tuple(part for net in plan.algorithm.mixed for part in plan.codecs[net].parts))
 
 
@@ -31,16 +31,16 @@ class Means:
     def __init__(self, plan: Experiment, saved: Mapping[str, tuple[int, bytes]]) -> None:
         self._plan = plan
         self.at_last = {site: (made, numbers(data)) for site, (made, data) in saved.items()}
-        """By site, its iterations and the mean after them. The empty name has the latest mean."""
+        """Each site's iterations and the mean after them. The key `""` holds the latest mean."""
 
     def saved(self) -> dict[str, tuple[int, bytes]]:
-        """Returns what `__init__` takes."""
+        """Returns the state in the form that `__init__` takes."""
         return {site: (made, words(mean_P)) for site, (made, mean_P) in self.at_last.items()}
 
     def follow(self, replica: Replica) -> None:
         """Moves the mean by the iterations that sites have contributed since the last call."""
-        made, generator = replica.iterations(), self._plan.model.generator
-        steps = {site: made[site] - self.at_last.get(site, (0,))[0] for site in made}
+        contributed, generator = replica.iterations(), self._plan.model.generator
+        steps = {site: contributed[site] - self.at_last.get(site, (0,))[0] for site in contributed}
         steps = {site: count for site, count in steps.items() if count > 0}
         if "" in self.at_last and not steps:
             return
@@ -49,15 +49,16 @@ class Means:
             # As in `Player.follow`, a site's first iterations are soon forgotten.
             sites, kept = max(1, sum(not one.is_done for one in replica.statuses.values())), 1.0
             for site, count in steps.items():
-                kept *= min(self._plan.config.train.ema, made[site] / (made[site] + 9)) ** (
-                    count / sites
-                )
+                kept *= min(
+                    self._plan.config.train.ema, contributed[site] / (contributed[site] + 9)
+                ) ** (count / sites)
             trained = generator.parameters
             mean_P[:trained].lerp_(self.at_last[""][1][:trained], kept)
-        self.at_last |= {"": (0, mean_P)} | {site: (made[site], mean_P) for site in steps}
+        self.at_last |= {"": (0, mean_P)} | {site: (contributed[site], mean_P) for site in steps}
 
     def generator(self, replica: Replica) -> Tensor:
-        """Returns the mean. A site model then makes no images of the sites that were removed."""
+        """Returns the mean generator. In a site model, removed sites get size 0 and so no
+        images."""
         mean_P, table = self.at_last[""][1].clone(), self.table(replica)
         for site in replica.members.removed & replica.members.admitted.keys() if table else ():
             assert table is not None
@@ -71,7 +72,8 @@ class Means:
 
 
 class SiteTrainer:
-    """Trains a round from the shared networks. It belongs to the thread that has made it."""
+    """Trains rounds starting from the shared networks. Only the thread that created it may use
+    it."""
 
     def __init__(self, plan: Experiment, place: NodePlace) -> None:
         self._plan, self._node = plan, place.node
@@ -92,9 +94,9 @@ class SiteTrainer:
     def train(
         self, networks_P: Tensor, iterations: int, teachers: list[Tensor], sites: int, round_: int
     ) -> tuple[Tensor, tuple[float, float]]:
-        """Returns this site's share of the mean change of so many `sites`, and the two losses.
+        """Trains a round, and returns its weight change divided by `sites`, and the two losses.
 
-        Each of the `teachers` makes the images of one site that does not train now.
+        Each of the `teachers` generates the images of one site that is not training now.
         """
         plan, cohort = self._plan, self.work.row.cohort
         rows = [cohort.vectors[net][0].detach() for net in plan.algorithm.mixed]

@@ -143,7 +143,7 @@ def test_a_setting_beside_the_axes_is_of_another_comparison(
 ) -> None:
     run(app, *SMALL)
     told = complaint(app, "--out", "here", "--seeds", "2", "-i", "8")
-    assert "expected `iterations` to be `4` and `score.final_samples` to be `20`" in told
+    assert "`iterations` from `4` to `8` and `score.final_samples` from `20`" in told
     assert "as they are there, got `8` and `10000` - at here/compare.toml" in told
     assert "`exchange_every` to be `2`" in complaint(app, "--out", "here", "--exchange-every", "3")
     assert "with axes alone, the settings there are taken" in told
@@ -163,7 +163,7 @@ def test_runs_of_other_code_are_told(app: typer.Typer, tmp_path: Path) -> None:
     path.write_text(re.sub('(?m)^torch = ".*"', 'torch = "older"', path.read_text()))
     assert "older (1 run)" in run(app, "--out", "here", "--draw-only").stderr
     told = run(app, *SMALL, "--seeds", "2").stderr
-    assert "1 run there of other code than this (commit or versions), such as gossip-n2-s0" in told
+    assert "(commit or versions), such as gossip-n2-s0" in told
 
 
 def test_a_damaged_run_is_told_and_the_table_is_shown(app: typer.Typer, tmp_path: Path) -> None:
@@ -185,10 +185,7 @@ def test_an_interrupt_leaves_tables_and_is_status_130(
         patch.setattr(Lockstep, "_play_round", interrupted)
         result = run(app, *SMALL)
     assert result.exit_code == 130
-    assert (
-        "interrupted; the same command goes on; the run that was interrupted starts again"
-        in result.stderr
-    )
+    assert "centralised-n1-s0: interrupted" in result.stderr
     assert "1 interrupted, 1 missing" in (tmp_path / "here/table.md").read_text()
     again = run(app, *SMALL)
     assert again.exit_code == 0
@@ -250,7 +247,7 @@ def test_what_is_said_of_a_key_replaces_a_recipes_axis(tmp_path: Path) -> None:
     ("arguments", "told"),
     [
         (["--nodes", "2,x"], "whole numbers of at least 1, got `x` - at --nodes"),
-        (["--nodes", "2,,3"], "values with `,` between, got `2,,3` - at --nodes"),
+        (["--nodes", "2,,3"], "got `2,,3` - at --nodes"),
         (["--algorithms", "gosip"], "did you mean `gossip`?"),
         (["--vary", "exchange.fanout"], "KEY=VALUE,VALUE"),
         (["--vary", "exchange.fan=1"], "did you mean `exchange.fanout`?"),
@@ -259,10 +256,10 @@ def test_what_is_said_of_a_key_replaces_a_recipes_axis(tmp_path: Path) -> None:
             "at --vary overlay (hint: put semicolons",
         ),
         (["--vary", "overlay=ring,star:x"], "in the run `"),
-        (["--vary", "seed=1"], "`--seeds` gives its values"),
+        (["--vary", "seed=1"], "`--seeds`"),
         (
             ["--vary", "images=9", "--vary", "images=8"],
-            "each key once, got it twice - at --vary images",
+            "twice - at --vary images",
         ),
         (["chapter45"], "did you mean `chapter"),
         (["--partition", "by-class:11"], "K from 1 to 10"),
@@ -294,7 +291,7 @@ def test_several_processes_are_refused(app: typer.Typer, monkeypatch: pytest.Mon
     }
     for name, value in several.items():
         monkeypatch.setenv(name, value)
-    assert "several, started by `torchrun`" in complaint(app, *SMALL)
+    assert "`torchrun` - at compare" in complaint(app, *SMALL)
 
 
 def test_a_wrong_list_is_told_with_its_option() -> None:

@@ -67,7 +67,7 @@ def test_without_anything_it_shows_the_folder_of_runs(tmp_path, monkeypatch) -> 
 
 
 def test_a_path_is_given_once() -> None:
-    with pytest.raises(ConfigError, match="both"):
+    with pytest.raises(ConfigError, match="`--url` and `--prefix`"):
         dashboard(url="http://localhost/a", prefix="/b")
 
 

@@ -116,7 +116,7 @@ def test_a_picture_that_is_there_is_kept_unless_forced(tmp_path: Path) -> None:
 
 def test_shards_smaller_than_a_batch_are_an_error() -> None:
     run("partition", "--nodes", "100", "--batch-size", "16")
-    with pytest.raises(DataError, match="at least 17 images in every shard"):
+    with pytest.raises(DataError, match=r"16 images.* 17 - at node"):
         run("partition", "--nodes", "100", "--batch-size", "17")
 
 

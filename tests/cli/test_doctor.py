@@ -14,7 +14,7 @@ from p2pgan.cli.app import app
 from p2pgan.daemon.network.keys import create
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.errors import P2PGanError
-from tests.cli.test_node import overlay_file
+from tests.cli.overlays import overlay_file
 
 
 @pytest.fixture(autouse=True)
@@ -84,4 +84,4 @@ def test_a_key_that_was_copied_under_a_second_name(tmp_path: Path) -> None:
         tmp_path, "--overlay", str(path), "--id", "A", "--keys", str(keys), "--json"
     )
     assert findings(result)["keys"]["verdict"] == "warning"
-    assert "`B` and `C` have one key" in result.stderr
+    assert "warning: `B` and `C`" in result.stderr

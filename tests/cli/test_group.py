@@ -23,7 +23,7 @@ def test_no_option_takes_thousands_for_decimals(command, number):
         ("up --restart-max 1.5", "a whole number", ""),
         ("compare --seeds 0", "a whole number from 1 to 1000", ""),
         ("overlay show ring --nodes 0", "a whole number of at least 1", ""),
-        ("simulate --device cude", "one of `auto`, `cpu`, `cuda`", "did you mean `cuda`?"),
+        ("simulate --clock virtul", "one of `lockstep`, `virtual`", "did you mean `virtual`?"),
     ],
 )
 def test_a_bad_value_is_told_like_any_other_error(line, expected, hint):
@@ -43,3 +43,38 @@ def test_a_missing_value_is_wrong_usage(line, tmp_path, monkeypatch):
     (tmp_path / "runs/a").mkdir(parents=True)
     (tmp_path / "runs/a/run.toml").touch()
     assert CliRunner().invoke(app, line.split()).exit_code == 2
+
+
+@pytest.mark.parametrize("command", ["simulate", "train", "up", "node start"])
+@pytest.mark.parametrize(
+    ("option", "meant"), [("--lr=0.1", "train.learning_rate"), ("--epochs 3", "--iterations")]
+)
+def test_options_of_other_tools_get_the_right_hint(command, option, meant):
+    result = CliRunner().invoke(app, f"{command} {option}".split())
+    assert result.exit_code == 2
+    assert meant in result.stderr
+    assert "--exchange-epochs" not in result.stderr
+
+
+@pytest.mark.parametrize("line", ["simulate --resume", "train --resume -i 5", "up --resume --json"])
+def test_a_bare_resume_looks_for_the_latest_run(line, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    assert CliRunner().invoke(app, line.split()).exception.at == "runs/"
+
+
+@pytest.mark.parametrize(
+    ("line", "at", "hint"),
+    [
+        ("sample mine --out a.png", "mine", "runs/mine"),
+        ("sample runs/mine --out a.jpg", "--out", "image formats"),
+        ("data partition --dataset folder:./fotos", "./fotos", "either"),
+        ("simulate --dataset folder:./fotos", "./fotos", "either"),
+        ("node start --data ./missing", "--id", "--id"),
+    ],
+)
+def test_a_common_mistake_gets_its_place_and_a_hint(line, at, hint, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "runs/mine").mkdir(parents=True)
+    error = CliRunner().invoke(app, line.split()).exception
+    assert error.at == at
+    assert hint in error.hint

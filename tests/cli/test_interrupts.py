@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from p2pgan.cli.interrupts import EXIT_INTERRUPTED, ended_by_interrupt
-from tests.cli.test_node import overlay_file
+from tests.cli.overlays import overlay_file
 
 AMID_IMPORTS = """
 import os, runpy, signal, sys

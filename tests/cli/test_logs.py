@@ -66,7 +66,7 @@ def test_a_replay_without_tapes_names_the_setting(run: RunDirectory) -> None:
 def test_summary(run: RunDirectory) -> None:
     text = output("summary", run.path)
     assert text.startswith("run trial: gossip\n2 nodes,")
-    assert "warning: reached by no vector of others: `n1`" in text
+    assert "no vectors: `n1`" in text
     assert "\x1b" not in text
 
 

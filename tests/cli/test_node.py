@@ -23,6 +23,7 @@ from p2pgan.inspect.summary import unaccounted
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStarted, NodeStopped
 from p2pgan.record.writer import RecordWriter
+from tests.cli.overlays import overlay_file
 from tests.daemon.forked import Forked
 
 DEADLINE_S = 90.0
@@ -35,21 +36,6 @@ def wait_until(condition: Callable[[], Any]) -> Any:
         assert time.monotonic() < deadline_s
         time.sleep(0.02)
     return value
-
-
-def overlay_file(folder: Path, addresses: dict[str, str | None], name: str = "two.json") -> Path:
-    nodes = [{"id": n, **({"address": a} if a else {})} for n, a in addresses.items()]
-    first, second = addresses
-    tables = {
-        "directed": False,
-        "multigraph": False,
-        "graph": {"name": "two"},
-        "nodes": nodes,
-        "edges": [{"source": first, "target": second}],
-    }
-    path = folder / name
-    path.write_text(json.dumps(tables))
-    return path
 
 
 @pytest.fixture
@@ -215,7 +201,7 @@ def test_an_unknown_id_names_the_nearest(two: Path, tmp_path: Path) -> None:
 def test_where_others_can_call_it_a_node_wants_keys(two: Path, tmp_path: Path) -> None:
     """Nothing listens there then; with keys, their owner is who the node is."""
     words = ("--overlay", str(two), "--out", str(tmp_path / "run"), "--address", "tcp://0.0.0.0:*")
-    assert "expected keys" in refused("--id", "A", *words)
+    assert "`--insecure`" in refused("--id", "A", *words)
     assert not list((tmp_path / "run").glob("nodes/*/events.jsonl"))
     create(tmp_path / "keys", "X")
     assert "got `X` - at --id" in refused(*words, "--keys", str(tmp_path / "keys"))
@@ -249,7 +235,7 @@ def test_settings_that_differ_are_refused(two: Path, tmp_path: Path) -> None:
     line = refused("--id", "B", "--overlay", str(two), "--out", str(folder), "--seed", "9",
                    "--run", "same", "--address", address)  # fmt: skip
     used.close(0)
-    assert "`seed = 9`, got run" in line
+    assert "`seed = 9`" in line
 
 
 # -- questions ------------------------------------------------------------------------------------
@@ -288,7 +274,7 @@ def test_a_node_that_is_gone_is_shown_as_such_at_once(
     assert told.exit_code == 1
     nodes = json.loads(told.stdout)["nodes"]
     assert [node["node"] for node in nodes] == ["B", "C"], "who ended in good order is not asked"
-    assert all("one that is gone" in node["error"] for node in nodes)
+    assert all("no longer running" in node["error"] for node in nodes)
     table = p2pgan(question, "--run", str(run_of_dead_nodes))
     assert table.exit_code == 1
     assert "no answer" in table.stdout
@@ -301,7 +287,7 @@ def test_where_nobody_is_the_error_is_all(address: str, tmp_path: Path) -> None:
         told = p2pgan("status", "--control", address.format(folder=tmp_path, port=port))
     assert (told.exit_code, told.stdout) == (1, "")
     assert told.stderr.count("\n") == 1
-    assert "p2pgan: expected" in told.stderr
+    assert told.stderr.startswith("p2pgan: ")
 
 
 def test_scores_are_rounded_in_the_table_alone(
@@ -334,7 +320,7 @@ def test_a_newcomer_is_warned_of_settings_of_its_own() -> None:
     joins = ("start", "--join", f"tcp://127.0.0.1:{port}", "--address", "tcp://127.0.0.1:*")
     local = ("--dataset", "digits", "--device", "cpu", "--set", "daemon.wait_s=1")
     own = p2pgan(*joins, *local, "--iterations", "5", "--set", "train.loss=hinge")
-    assert "but not `iterations`, `train.loss`" in own.stderr
+    assert "`iterations`, `train.loss`" in own.stderr
     assert "warning" not in p2pgan(*joins, *local).stderr
     held[0].close()
 
@@ -379,19 +365,19 @@ def refused_role(tmp_path: Path, *arguments: str) -> P2PGanError:
 
 
 @pytest.mark.parametrize(
-    ("arguments", "expected"),
+    ("arguments", "at"),
     [
-        ((), "the id of a node"),
-        (("--id", "7"), "a node of the overlay"),
-        (("--id", "0", "--role", "coordinator"), "a node that is a coordinator"),
-        (("--id", "coordinator", "--role", "worker"), "a node that is a worker"),
-        (("--role", "coordinator", "--algorithm", "gossip"), "an algorithm with a coordinator"),
+        ((), "--id"),
+        (("--id", "7"), "--id"),
+        (("--id", "0", "--role", "coordinator"), "--id, --role"),
+        (("--id", "coordinator", "--role", "worker"), "--id, --role"),
+        (("--role", "coordinator", "--algorithm", "gossip"), "--algorithm, --role"),
     ],
 )
-def test_a_role_fits_its_node(tmp_path: Path, arguments: tuple[str, ...], expected: str) -> None:
+def test_a_role_fits_its_node(tmp_path: Path, arguments: tuple[str, ...], at: str) -> None:
     out = tmp_path / "run"
     error = refused_role(tmp_path, "--out", str(out), *arguments)
-    assert error.expected.startswith(expected)
+    assert error.at == at
     assert not out.exists()
 
 
@@ -416,3 +402,15 @@ def test_a_daemon_tells_that_its_score_is_a_loss(monkeypatch, run_of_dead_nodes)
     words = ("scores", "--run", str(run_of_dead_nodes))
     assert {"loss", "accuracy", "0.00123"} <= {*p2pgan(*words).stdout.split()}
     assert json.loads(p2pgan(*words, "--json").stdout)["nodes"][0]["loss"] == 0.001234
+
+
+def test_a_status_in_a_pipe_is_not_cut(monkeypatch: pytest.MonkeyPatch) -> None:
+    counts = dict.fromkeys(("round", "iterations", "sent", "received", "dropped"), 123_456_789)
+    answer = {"node": "coordinator", "phase": "collecting", **counts}
+    answer |= dict.fromkeys(("alive", "suspects", "dead", "peers", "peers_ready"), 100)
+    answer |= {"is_degraded": False, "is_encrypted": True}
+    monkeypatch.setattr("p2pgan.cli.node._ask_all", lambda *_: [answer])
+    monkeypatch.setenv("COLUMNS", "80")
+    shown = CliRunner().invoke(app, ["node", "status", "--control", "unused"]).stdout
+    assert {"coordinator", "collecting", "iterations"} <= {*shown.split()}
+    assert "…" not in shown

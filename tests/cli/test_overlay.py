@@ -225,7 +225,7 @@ def test_a_bound_is_said_to_be_one(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_schedule_says_which_figures_are_its_own() -> None:
-    assert "all its edges together" in done("stats", "base:1")
+    assert "all its edges" in done("stats", "base:1")
     assert json.loads(done("stats", "base:1", "--json"))["is_schedule"]
 
 

@@ -271,7 +271,7 @@ def test_nodes_without_networks_are_named(run: Path, tmp_path: Path, options: li
     there = shutil.copytree(run, tmp_path / "run")
     (there / "nodes/1/checkpoint.safetensors").unlink()
     result = invoke("score", there, "--samples", 40, "--json", *options)
-    assert result.stderr == "without saved networks, and not scored: 1\n"
+    assert result.stderr == "not scored, because they have no saved networks: 1\n"
     assert json.loads(result.stdout)["nodes"].keys() == {"0"}
 
 

@@ -93,10 +93,10 @@ def test_json_keeps_any_path_in_any_encoding(name, charset):
 
 
 def test_questions_go_to_the_latest_daemons_and_commands_never_guess():
-    assert run("node status").exception.expected == "a run of daemons"
+    assert run("node status").exception.at == "runs/"
     Path("runs/c/events.jsonl").rename("runs/c/nodes/0/events.jsonl")
     assert run("node status").stderr == "run of daemons: runs/c\n"
-    assert run("node stop").exception.got == "neither"
+    assert run("node stop").exception.at == "p2pgan node"
     assert run("node stop --run latest").stderr == "run of daemons: runs/c\n"
 
 

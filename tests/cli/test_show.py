@@ -202,7 +202,7 @@ def bar(monkeypatch: pytest.MonkeyPatch, *, is_terminal: bool, width: int = 80) 
     """All that is written on the way to the second of four rounds, line by line."""
     file = io.StringIO()
     console = Console(file=file, force_terminal=is_terminal, width=width, _environ={})
-    monkeypatch.setattr(progress, "Console", lambda **_: console)
+    monkeypatch.setattr(progress, "_Console", lambda **_: console)
     with show.round_progress() as (on_round, _):
         for round_ in (1, 2):
             standing: Any = Standing(round_, scored=round_ - 1)
@@ -238,13 +238,10 @@ def test_a_narrow_terminal_shortens_the_bars_lines(monkeypatch: pytest.MonkeyPat
 
 def test_an_interrupt_is_answered(monkeypatch: pytest.MonkeyPatch) -> None:
     file = io.StringIO()
-    monkeypatch.setattr(progress, "Console", lambda **_: Console(file=file, _environ={}))
+    monkeypatch.setattr(progress, "_Console", lambda **_: Console(file=file, _environ={}))
     with show.round_progress() as (_, on_interrupt):
         on_interrupt()
-    assert file.getvalue().splitlines() == [
-        "Stopping after this round; Ctrl-C again stops at once.",
-        "What it has so far is saved, and it can be resumed from the end of the round.",
-    ]
+    assert file.getvalue().splitlines() == [progress.STOPPING, progress.KEPT]
 
 
 def test_what_the_run_has_cost_the_images(

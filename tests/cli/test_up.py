@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -59,6 +60,7 @@ def test_one_json_document_and_nothing_else_on_stdout(tmp_path: Path) -> None:
     )
     assert done.returncode == 0, done.stderr
     assert done.stderr.count("iteration 60/60: FID ") == 1
+    assert not re.search(r"^\S*\d\d:\d\d", done.stderr, re.MULTILINE), "events need `--logs`"
     assert len(list(tmp_path.glob("run/tensorboard/run-*/nodes/*/events.*"))) == 3
     summary = json.loads(done.stdout)
     assert (summary["algorithm"], summary["nodes"], summary["iterations"]) == ("gossip-ind", 3, 60)
@@ -131,8 +133,8 @@ def test_nodes_do_not_outlive_a_supervisor_that_was_killed(tmp_path: Path) -> No
         (["--algorithm", "gosip"], "did you mean `gossip`"),
         (["-n", "0"], "at least 1"),
         (["--restart", "on-failure", "--restart-max", "0"], "--restart-max"),
-        (["--resume", "there", "--out", "here"], "one of `--resume` and `--out`"),
-        (["--resume", "nowhere"], "a run directory, with a `run.toml`"),
+        (["--resume", "there", "--out", "here"], "`--resume` and `--out`"),
+        (["--resume", "nowhere"], "at nowhere"),
     ],
 )
 def test_what_cannot_be_run_is_one_line(

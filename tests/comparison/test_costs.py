@@ -60,7 +60,7 @@ def test_who_never_comes_so_far_is_infinitely_dear(
 ) -> None:
     text = costs_text(several, curves_of(several, gossip))
     assert row in text
-    assert "so many times 100, which the centralised GAN ends with" in text
+    assert "multiple of 100," in text
     assert "| centralised" not in text
 
 

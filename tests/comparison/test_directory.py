@@ -42,5 +42,5 @@ def test_no_comparison(tmp_path: Path) -> None:
     with pytest.raises(RecordError, match="no such folder"):
         ComparisonDirectory(tmp_path / "none").read()
     (tmp_path / "compare.toml").write_text('cells = "many"')
-    with pytest.raises(RecordError, match="cells and their base"):
+    with pytest.raises(RecordError, match=r"cells.* - at .*toml"):
         ComparisonDirectory(tmp_path).read()

@@ -47,14 +47,14 @@ def test_one_node_is_the_pooled_algorithm_which_has_one_run_per_seed() -> None:
         "centralised-n1-s0",
         "gossip-n2-s0",
     ]
-    with pytest.raises(ConfigError, match="a grid without a run - at --nodes"):
+    with pytest.raises(ConfigError, match="at --nodes"):
         names(algorithms=("gossip",), nodes=(1,))
 
 
 def test_that_one_node_has_no_run_is_told() -> None:
     alone = Grid(algorithms=("gossip",), nodes=(1, 10))
     assert names(algorithms=alone.algorithms, nodes=alone.nodes) == ["gossip-n10-s0"]
-    assert "nothing is run with 1 node: that is `centralised`" in without_a_run(alone)
+    assert "`centralised`" in without_a_run(alone)
     for nodes in ((2, 10), (1,)):
         assert without_a_run(Grid(algorithms=("gossip",), nodes=nodes)) == ""
     assert without_a_run(Grid(algorithms=("gossip", "centralised"), nodes=(1, 10))) == ""
@@ -194,11 +194,11 @@ def test_variants_stand_among_the_algorithms_with_settings_of_their_own() -> Non
 @pytest.mark.parametrize(
     ("variants", "told"),
     [
-        ({"mine": {"exchange_every": 2}}, "its `algorithm`, got none - at variant `mine`"),
+        ({"mine": {"exchange_every": 2}}, "`algorithm` - at variant `mine`"),
         ({"mine": {"algorithm": "gosip"}}, "did you mean `gossip`?"),
         ({"mine": {"algorithm": "gossip", "exchange": {"fan": 2}}}, "variant `mine`"),
-        ({"mine": {"algorithm": "gossip", "seed": 2}}, "`seed`, which is one"),
-        ({"mine": {"algorithm": "gossip", "partition": "iid"}}, "`partition`, which is one"),
+        ({"mine": {"algorithm": "gossip", "seed": 2}}, "cannot set `seed`"),
+        ({"mine": {"algorithm": "gossip", "partition": "iid"}}, "cannot set `partition`"),
         ({"other": {"algorithm": "gossip"}}, "expected an algorithm or a variant"),
     ],
 )
@@ -237,11 +237,11 @@ def test_cells_are_put_in_order_whatever_order_they_came_in() -> None:
         ({"algorithms": ("gosip",)}, "did you mean `gossip`?"),
         ({"seeds": ()}, "at least one value, got none - at grid: seeds"),
         ({"vary": {"exchange.fanout": ()}}, "at --vary exchange.fanout"),
-        ({"vary": {"nodes": (1,)}}, "`--nodes` gives its values"),
+        ({"vary": {"nodes": (1,)}}, "`--nodes`"),
         ({"vary": {"exchange.fan": (1,)}}, "did you mean `exchange.fanout`?"),
         ({"vary": {"exchange.fanout": (0,)}}, "exchange.fanout"),
         ({"vary": {"exchange.moments": ("go",)}}, "one of `stay`, `reset`, `travel`"),
-        ({"vary": {"overlay": ("a:1", "a/1")}}, "two cells named `gossip-n10-overlay-a-1-s0`"),
+        ({"vary": {"overlay": ("a:1", "a/1")}}, "`gossip-n10-overlay-a-1-s0`"),
     ],
 )
 def test_a_grid_that_makes_no_sense_is_refused(axes: dict[str, Any], told: str) -> None:
@@ -352,7 +352,7 @@ def test_a_total_batch_size_is_shared_among_the_nodes() -> None:
     [
         (shared(nodes=(3,)), "divides"),
         (shared(nodes=(160,)), "divides"),
-        (shared(batch_size=4), "got both"),
+        (shared(batch_size=4), "`total_batch_size` and `batch_size`"),
         *((shared(total), "whole number") for total in (0, -80, 80.0, "80", True, {"a": 1})),
     ],
 )

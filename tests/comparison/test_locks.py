@@ -18,5 +18,5 @@ def test_one_has_it_until_the_file_is_closed(tmp_path):
 
 def test_a_file_system_without_locks_is_named(tmp_path, monkeypatch):
     monkeypatch.setattr("fcntl.flock", Mock(side_effect=OSError(errno.ENOSYS, "not implemented")))
-    with (tmp_path / "lock").open("wb") as file, pytest.raises(RecordError, match="with locks"):
+    with (tmp_path / "lock").open("wb") as file, pytest.raises(RecordError, match="flock"):
         try_lock(file)

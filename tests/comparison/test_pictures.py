@@ -15,12 +15,7 @@ from p2pgan.comparison.pictures import STYLES, draw
 from p2pgan.comparison.read import read
 from p2pgan.paper import publish
 from p2pgan.record.schema import Consensus, Quality, Scores, VectorSent
-
-Add = Callable[..., Cell]
-
-
-def summary(fid: float | None) -> dict[str, object]:
-    return {"scores": {"fid": {"mean": fid, "std": 1.0, "samples": 50}}, "interrupted": False}
+from tests.comparison.summaries import Add, summary
 
 
 def drawn(directory: ComparisonDirectory) -> list[Path]:

@@ -151,7 +151,7 @@ def test_a_run_whose_summary_cannot_be_read_is_not_removed(out: Path) -> None:
     summary = out / "runs/centralised-n1-s0/summary.json"
     summary.unlink()
     summary.mkdir()
-    assert "a summary that can be read" in complaint(out, grid)
+    assert "summary.json" in complaint(out, grid)
 
 
 def test_more_seeds_nodes_algorithms_and_values_extend_it(out: Path) -> None:
@@ -176,10 +176,10 @@ def test_another_comparison_is_refused_and_the_key_is_named(out: Path) -> None:
     run(out, Grid(algorithms=("centralised",)))
     other = varied(BASE, {"train.loss": "hinge"})
     told = complaint(out, base=other)
-    assert "expected `train.loss` to be `nonsaturating`, as it is there, got `hinge`" in told
+    assert "`train.loss` from `nonsaturating` to `hinge`" in told
     assert "compare.toml" in told
     told = complaint(out, Grid(vary={"exchange.fanout": (1,)}))
-    assert "expected `exchange.fanout` to be the same in all runs" in told
+    assert "does not vary `exchange.fanout`" in told
 
 
 def test_a_variant_has_the_same_settings_with_every_seed(out: Path) -> None:
@@ -188,7 +188,7 @@ def test_a_variant_has_the_same_settings_with_every_seed(out: Path) -> None:
         return Grid(algorithms=("mine",), nodes=(2,), seeds=(seed,), variants=variants)
 
     run(out, grid(0, 1))
-    assert "the variant `mine` as it is there" in complaint(out, grid(1, 2))
+    assert "variant `mine`" in complaint(out, grid(1, 2))
     assert run(out, grid(1, 1)).finished == 0
 
 
@@ -207,7 +207,7 @@ def test_a_run_of_another_configuration_is_refused(out: Path) -> None:
     run(out, grid)
     path = out / "runs/centralised-n1-s0/run.toml"
     path.write_text(path.read_text().replace("iterations = 4", "iterations = 5"))
-    assert "expected `iterations` to be `5`, as it is there, got `4`" in complaint(out, grid)
+    assert "`iterations` from `5` to `4`" in complaint(out, grid)
 
 
 def test_the_machine_may_be_another(out: Path) -> None:
@@ -222,7 +222,7 @@ def test_rounding_is_not_the_machines_affair(out: Path) -> None:
     grid = Grid(algorithms=("centralised",))
     run(out, grid)
     told = complaint(out, grid, varied(BASE, {"engine.precision": "tf32"}))
-    assert "expected `engine.precision` to be `float32`" in told
+    assert "`engine.precision` from `float32`" in told
 
 
 @pytest.mark.parametrize("what", ["commit", "torch"])
@@ -245,7 +245,7 @@ def test_what_cannot_be_run_is_told_before_anything_is_written(out: Path) -> Non
 def test_a_folder_with_something_else_is_refused(out: Path) -> None:
     out.mkdir()
     (out / "thesis.tex").write_text("years of work")
-    assert "one with something else in it" in complaint(out)
+    assert f"at {out} " in complaint(out)
 
 
 def test_what_compare_has_not_made_is_never_removed(out: Path) -> None:
@@ -254,20 +254,20 @@ def test_what_compare_has_not_made_is_never_removed(out: Path) -> None:
     mine = out / "runs/gossip-n2-s0"
     mine.mkdir()
     (mine / "notes").write_text("mine")
-    assert "something that no comparison has made" in complaint(out)
+    assert "`gossip-n2-s0`" in complaint(out)
     link = out / "runs/centralised-n1-s0"
     link.rename(out / "elsewhere")
     link.symlink_to(out / "elsewhere")
     (link / "summary.json").unlink()
     told = complaint(out, Grid(algorithms=("centralised",)))
-    assert "something that no comparison has made" in told
+    assert "`gossip-n2-s0`" in told
 
 
 def test_two_at_a_time_are_refused(out: Path) -> None:
     out.mkdir()
     with (out / LOCK).open("wb") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
-        assert "one that is in use" in complaint(out)
+        assert "another comparison" in complaint(out)
     run(out, Grid(algorithms=("centralised",)))
 
 
@@ -287,7 +287,7 @@ def test_without_fcntl_it_locks_as_windows_does(out: Path, monkeypatch: pytest.M
     with compare_module._locked(ComparisonDirectory(out)):
         assert locked == [1]
         with (
-            pytest.raises(RecordError, match="one that is in use"),
+            pytest.raises(RecordError, match="another comparison"),
             compare_module._locked(ComparisonDirectory(out)),
         ):
             raise AssertionError("two at a time")

@@ -122,7 +122,7 @@ def test_a_damaged_run_is_in_the_tables_and_in_no_figure_that_needs_it(
     assert not compare(BASE, GRID, damaged, Path("no-data-needed"), Silent())  # type: ignore[arg-type]
     results = write_results(damaged)
     [told] = results.damaged
-    assert told.startswith("gossip-n2-s0 is left out of figures: expected ")
+    assert told.startswith("gossip-n2-s0 is left out of figures: ")
     assert f"remove {damaged.path}/runs/gossip-n2-s0 and run the same command" in told
     assert "\n" not in told
     assert "4 runs: 4 finished" in damaged.table("md").read_text()
@@ -148,7 +148,7 @@ def test_a_log_that_was_cut_is_a_damaged_one(damaged: ComparisonDirectory, kept:
         events.write_bytes(b"".join(lines[: int(kept * len(lines))]))
     results = write_results(damaged)
     assert len(results.damaged) == 4
-    assert all("expected the log of 4 iterations, got one of" in told for told in results.damaged)
+    assert all(" of 4 iterations" in told for told in results.damaged)
     assert {path.parent.name for path in results.paths} == {"damaged"}
 
 

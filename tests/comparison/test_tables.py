@@ -271,7 +271,7 @@ def test_the_middle_of_an_even_number_is_told(
 
 
 def test_what_a_coordinator_sends_is_told(comparison: ComparisonDirectory, add: Add) -> None:
-    told = "fl-gan: messages and bytes per node hold what the coordinator sends"
+    told = "fl-gan: messages and bytes per node include the coordinator"
     add("gossip", 3, summary=summary(40.0))
     assert told not in to_markdown(read(comparison))
     add("fl-gan", 3, summary=summary(40.0))

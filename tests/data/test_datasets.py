@@ -93,7 +93,7 @@ def test_a_missing_data_set_names_folder_and_command(
 
 
 def test_cifar_without_test_images_is_incomplete(write_cifar: Callable[..., Path]) -> None:
-    with pytest.raises(DataError, match=r"no file `test_batch\.bin\.gz`"):
+    with pytest.raises(DataError, match=r"`test_batch\.bin\.gz`"):
         load("cifar10", write_cifar("data_batch_1.bin"))
 
 

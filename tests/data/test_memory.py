@@ -32,5 +32,5 @@ def test_images_are_freed_with_their_last_user():
     name = found.name
     assert held(name) is found
     del found
-    with pytest.raises(DataError, match="does not store them"):
+    with pytest.raises(DataError, match="at `memory:"):
         held(name)

@@ -125,10 +125,10 @@ def test_few_damaged_images_are_left_out_and_named(scans: Path) -> None:
     (scans / "covid" / "0.png").write_bytes(b"no image")
     own = read_own(scans, WANTED, store=None, say=lines.append)
     assert greys(own.dataset.images) | greys(own.dataset.test_images) == set(range(1, 40))
-    assert f"left out: {scans / 'covid' / '0.png'}: a damaged one" in lines
+    assert f"left out: {scans / 'covid' / '0.png'}: a damaged file" in lines
     for number in (2, 4):
         (scans / "covid" / f"{number}.png").write_bytes(b"no image")
-    with pytest.raises(DataError, match="got 3 of 40 that cannot"):
+    with pytest.raises(DataError, match="3 of 40"):
         read(scans)
 
 
@@ -141,14 +141,14 @@ def test_a_folder_that_goes_away_is_told_of(scans: Path, monkeypatch: pytest.Mon
         return tree
 
     monkeypatch.setattr(own, "images_at", listed)
-    with pytest.raises(DataError, match="gone while it was read"):
+    with pytest.raises(DataError, match="disappeared"):
         read(scans)
 
 
 def test_a_store_that_cannot_be_written_is_no_reason_to_stop(scans: Path) -> None:
     lines: list[str] = []
     read_own(scans, WANTED, store=Path("/dev/null/store"), say=lines.append)
-    assert "nothing is kept for the next start" in lines[0]
+    assert "/dev/null/store" in lines[0]
 
 
 def test_what_is_not_read_is_told(scans: Path) -> None:
@@ -190,7 +190,7 @@ def test_a_stack_that_is_cut_off_is_a_damaged_image(scans: Path) -> None:
     whole = stack.read_bytes()
     for size in range(0, len(whole) // 2, 16):
         stack.write_bytes(whole[:size])
-        assert f"left out: {stack}: a damaged one" in told(scans)
+        assert f"left out: {stack}: a damaged file" in told(scans)
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="other systems refuse such names")
@@ -204,13 +204,13 @@ def test_names_in_another_encoding_are_read(scans: Path) -> None:
 @pytest.mark.parametrize("name", ["Covid", "cövid"])
 def test_sites_that_write_a_class_in_two_ways_are_refused(scans: Path, name: str) -> None:
     shutil.copytree(scans / "covid", scans.parent / "other" / name)
-    with pytest.raises(DataError, match=f"names of their own, got .*`{name}`"):
+    with pytest.raises(DataError, match=f"`{name}`"):
         read_sites(scans.parent, WANTED, store=None, say=lambda line: None)
 
 
 def test_the_folder_to_rename_is_that_of_the_class(tmp_path: Path) -> None:
     paint(tmp_path / "p7" / "Covid" / "0.png", 0)
-    with pytest.raises(DataError, match=r"got `Covid` - at .*p7.Covid .*it means `covid`"):
+    with pytest.raises(DataError, match=r"got `Covid` - at .*p7.Covid .*`covid`"):
         read(tmp_path, ImageSpec(shape=(1, 8, 8), classes=("covid",)))
 
 
@@ -246,7 +246,7 @@ def test_a_rule_that_keeps_nothing_together_is_told_of(scans: Path, together: st
 def test_a_patient_in_both_given_parts_is_told_of(tmp_path: Path) -> None:
     for grey, name in enumerate(("train/a_0", "train/b_0", "val/b_1", "val/c_0")):
         paint(tmp_path / f"{name}.png", grey)
-    assert "divide 1 of the groups" in told(tmp_path, ImageSpec(shape=(1, 8, 8), together="name:_"))
+    assert "1 of the groups" in told(tmp_path, ImageSpec(shape=(1, 8, 8), together="name:_"))
 
 
 def test_groups_of_arrays_that_are_not_heeded_are_told_of(scans: Path) -> None:

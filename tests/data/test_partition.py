@@ -142,7 +142,7 @@ def test_no_nodes_are_refused() -> None:
 def test_a_shard_smaller_than_a_batch_names_node_and_size() -> None:
     shards = [np.arange(20), np.arange(20, 23), np.arange(23, 40)]
     check_shards(shards, 3, ["a", "b", "c"])
-    with pytest.raises(DataError, match=r"at least 16 images.*got `3` - at node b.*3 shards"):
+    with pytest.raises(DataError, match=r"3 images.* 16 - at node b.*3 shards"):
         check_shards(shards, 16, ["a", "b", "c"])
 
 

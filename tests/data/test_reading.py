@@ -118,7 +118,7 @@ def test_a_fourth_channel_that_is_no_transparency_is_left_out(scans, most):
         values = np.stack([noise(number)] * 3 + [noise(99) % (most + 1)], axis=-1)
         save(scans / f"{number}.tif", values)
     assert (shown(scans / "0.tif") == noise(0)).all()
-    assert "is no transparency" in read(scans)[1]
+    assert "not transparency" in read(scans)[1]
 
 
 def test_pixels_that_are_not_square_are_made_square(scans):
@@ -259,13 +259,13 @@ def test_a_table_gives_the_classes(scans, head, row, encoding):
 @pytest.mark.parametrize(
     ("text", "cause"),
     [
-        ("file,label,diagnosis\n0.png,a,b", "each of the columns `diagnosis` and `label`"),
+        ("file,label,diagnosis\n0.png,a,b", "`diagnosis` and `label`"),
         ("file,age,sex\n0.png,61,f", "site.label_column"),
         ("file,label\n0.png,a\n0.png,b", "earlier row - at .*line 3"),
         ("file,label\n0.png,a,b", "more cells than the header"),
         ("file,label\n0.png,Covid\n1.png,covid", "`Covid` and `covid`"),
         ("file,label\nother.png,a", "no column holds the names"),
-        ("a,b\n0,1\n1,0", "the files may be in"),
+        ("a,b\n0,1\n1,0", "`column 1` and `column 2`"),
     ],
 )
 def test_an_ambiguous_table_is_refused_with_its_cause(scans, text, cause):

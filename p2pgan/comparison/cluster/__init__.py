@@ -1,1 +1,1 @@
-"""The runs of a comparison as jobs, on Slurm or on this machine, by `submitit`."""
+"""Trains the runs of a comparison as jobs, on Slurm or on this machine, using `submitit`."""

@@ -1,8 +1,8 @@
-"""Submits, watches and cancels jobs: the only module that knows `submitit` and Slurm.
+"""Submits, watches and cancels jobs. Only this module uses `submitit` and Slurm.
 
-`submitit` watches by `sacct`, which needs an accounting database that small clusters lack, and
-takes a pre-empted job for a live one. So `squeue` says which jobs live, and `sacct` only how one
-has ended that `squeue` has forgotten.
+`submitit` watches jobs with `sacct`, which needs an accounting database that small clusters lack,
+and it mistakes a preempted job for a live one. This module therefore asks `squeue` which jobs are
+alive, and asks `sacct` only about jobs that `squeue` has forgotten.
 """
 
 import io
@@ -26,11 +26,11 @@ if TYPE_CHECKING:
     from submitit import Job
 
 ARRAY_MAX: Final = 1000
-"""Jobs of one array; Slurm's usual `MaxArraySize` allows no more."""
+"""The maximum number of jobs in an array, which Slurm's usual `MaxArraySize` allows."""
 
 ANSWER_S: Final = 60.0
 LOCAL_MINUTES: Final = 10 * 365 * 24 * 60
-"""The local executor must have a time limit."""
+"""A time limit that is never reached; the local executor requires one."""
 
 ENDS: Final = frozenset(
     {"completed", "failed", "cancelled", "timeout", "preempted", "out_of_memory"}
@@ -39,30 +39,30 @@ ENDS: Final = frozenset(
 """States that a job never leaves, unless it may be requeued."""
 
 VARIABLES: Final = {"time": "TIMELIMIT", "mem": "MEM_PER_NODE", "array": "ARRAY_INX"}
-"""`SBATCH_…` of the options whose variable has another name."""
+"""The `SBATCH_…` variable suffixes that differ from the name of their option."""
 
 
 class SchedulerError(P2PGanError):
-    """Slurm refuses, or does not answer."""
+    """Slurm rejected a request or did not answer."""
 
 
 class Engine(Protocol):
     """Runs jobs. All methods may raise a `SchedulerError`."""
 
     poll_s: float
-    """The longest pause between two questions."""
+    """The longest pause between two status queries."""
 
     def room(self, live: int, threads: int) -> int:
-        """The size of the next submission, while so many jobs live."""
+        """Returns how many jobs may be submitted next, while `live` jobs are active."""
 
     def submit(self, submission: Submission, threads: int) -> None:
-        """Starts its jobs, with so many processors each, and notes their id."""
+        """Starts a submission's jobs with `threads` cores each, and records their id."""
 
     def statuses(self, submission: Submission) -> list[Status]:
-        """Of each of its jobs, which any call may have submitted."""
+        """Returns the status of each job, even if an earlier process submitted it."""
 
     def cancel(self, submission: Submission) -> None:
-        """Tells its jobs to end."""
+        """Asks a submission's jobs to stop."""
 
 
 def engine_of(cluster: Cluster) -> Engine:
@@ -73,22 +73,23 @@ def check_available(cluster: Cluster) -> None:
     """Refuses an engine that this machine lacks, and options that it would ignore.
 
     Raises:
-        ConfigError: saying what to do.
+        ConfigError: if a program or package is missing, or a variable overrides an option.
     """
     at = f"--cluster {cluster.engine}"
     if sys.platform == "win32":
-        raise ConfigError(expected="Linux or macOS", got="Windows", at=at)
+        raise ConfigError(
+            message="jobs need Linux or macOS", at=at, hint="leave out `--cluster` on Windows"
+        )
     _check_submitit(at)
     for program in ("sbatch", "squeue", "scancel", "srun") if cluster.engine == "slurm" else ():
         if shutil.which(program) is None:
             hint = "start it on a login node; `--cluster local` needs no Slurm"
-            raise ConfigError(expected=f"Slurm's `{program}`", got="none", at=at, hint=hint)
+            raise ConfigError(message=f"Slurm's `{program}` was not found", at=at, hint=hint)
     for key in ("array", "output", *cluster.sbatch) if cluster.engine == "slurm" else ():
         name = f"SBATCH_{VARIABLES.get(key, key.upper().replace('-', '_'))}"
         if (value := os.environ.get(name)) and cluster.sbatch.get(key) not in (value, ""):
             raise ConfigError(
-                expected=f"no variable that overrides `{key}`",
-                got=f"`{value}`",
+                message=f"this environment variable would override `{key}` with `{value}`",
                 at=name,
                 hint=f"`unset {name}`",
             )
@@ -97,11 +98,11 @@ def check_available(cluster: Cluster) -> None:
 def _check_submitit(at: str) -> None:
     if find_spec("submitit") is None:
         hint = "`pip install 'p2pgan[cluster]'`"
-        raise ConfigError(expected="the package `submitit`", got="none", at=at, hint=hint)
+        raise ConfigError(message="the package `submitit` is not installed", at=at, hint=hint)
 
 
 class Slurm:
-    """A submission is a job array."""
+    """An engine that submits each `Submission` as a Slurm job array."""
 
     poll_s = 30.0
 
@@ -124,7 +125,7 @@ class Slurm:
             time=None,  # the partition's, not five minutes
             wckey=None,
             stderr_to_stdout=True,
-            use_srun=False,  # so the signal before the time limit, which goes to steps, ends no run
+            use_srun=False,  # the signal before the time limit goes to steps and would end a run
             additional_parameters={"no-requeue": True, **asked},
         )
         count = len(submission.record.runs)
@@ -134,8 +135,7 @@ class Slurm:
                 jobs = executor.map_array(os.execv, [sys.executable] * count, commands)
         except (FailedJobError, FailedSubmissionError, OSError) as error:
             raise SchedulerError(
-                expected="jobs that Slurm accepts",
-                got=_quoted(str(error)),
+                message=f"Slurm rejected the jobs: {_quoted(str(error))}",
                 at="sbatch",
                 hint="`--sbatch OPTION=VALUE` sets the partition, the account and limits",
             ) from None
@@ -148,7 +148,7 @@ class Slurm:
         listed = _ask(
             "squeue", which, "--all", "--array", "--states=all", "--noheader", "--format=%i|%T"
         )
-        if listed and not number:  # the call that submitted them was killed before it knew
+        if listed and not number:  # the submitter was killed before it saved the id
             submission.note_id(listed.partition("|")[0].partition("_")[0])
         states = _states(listed)
         if number and not states.keys() >= {*indices}:
@@ -167,18 +167,18 @@ class Slurm:
 
 
 def _states(lines: str) -> dict[int, str]:
-    """By index in the array, of lines `ID|STATE`, where an id may stand for a range."""
+    """Parses `ID|STATE` lines into states by array index. An id may stand for a range."""
     from submitit.slurm.slurm import SlurmInfoWatcher
 
-    found = SlurmInfoWatcher().read_info(f"JobID|State\n{lines}")
+    jobs = SlurmInfoWatcher().read_info(f"JobID|State\n{lines}")
     return {
         int(job.partition("_")[2] or 0): about.get("State", "").partition(" ")[0].lower()
-        for job, about in found.items()
+        for job, about in jobs.items()
     }
 
 
 def _ask(*words: str) -> str:
-    """The stdout of a command of Slurm, which the user's usual filters must not narrow."""
+    """Runs a Slurm command without the user's filter variables, and returns its stdout."""
     filters = ("SQUEUE_", "SACCT_", "SCANCEL_")
     try:
         done = subprocess.run(
@@ -193,14 +193,14 @@ def _ask(*words: str) -> str:
             check=False,
         )
     except subprocess.TimeoutExpired:
-        got = f"nothing for {ANSWER_S:g} s"
+        got = f"no answer for {ANSWER_S:g} s"
     except OSError as error:
         got = error.strerror or str(error)
     else:
-        if not done.returncode or "Invalid job id" in done.stderr:  # one that it has forgotten
+        if not done.returncode or "Invalid job id" in done.stderr:  # a forgotten job
             return done.stdout.strip()
         got = _quoted(done.stderr or f"status {done.returncode}")
-    raise SchedulerError(expected="an answer from Slurm", got=got, at=words[0])
+    raise SchedulerError(message=f"the request to Slurm failed: {got}", at=words[0])
 
 
 def _quoted(text: str) -> str:
@@ -208,7 +208,7 @@ def _quoted(text: str) -> str:
 
 
 class Local:
-    """A submission is one process on this machine's CPU."""
+    """An engine that runs each `Submission` as one process on this machine's CPU."""
 
     poll_s = 0.2
 
@@ -227,8 +227,8 @@ class Local:
         try:
             job = executor.submit(os.execv, sys.executable, command(submission.order(0), threads))
         except OSError as error:
-            got = error.strerror or str(error)
-            raise SchedulerError(expected="a new process", got=got, at="--cluster local") from None
+            message = f"cannot start a job: {error.strerror or error}"
+            raise SchedulerError(message=message, at="--cluster local") from None
         self._started[submission.folder.name] = job
         submission.note_id(job.job_id)
 
@@ -242,7 +242,7 @@ class Local:
 
 
 def _give_up(submission: Submission) -> bool:
-    """Withdraws a local job, which may be about to begin, unless it is at work; whether it did."""
+    """Withdraws a local job unless it is already training, and returns whether it was withdrawn."""
     with suppress(FileNotFoundError), lock_of(submission.order(0)).open("wb") as file:
         if not try_lock(file):
             return False

@@ -1,7 +1,7 @@
-"""One job: the order that says which run to train, and the process that carries it out.
+"""Defines a job's order (which run to train) and the process that carries it out.
 
-`submitit` pickles only a call of `os.execv` with `command`. The job is thus a fresh interpreter,
-which takes signals like any simulation, and leaves no pickled result.
+`submitit` pickles only a call of `os.execv` with `command`. The job is therefore a fresh
+interpreter, which handles signals like any simulation and leaves no pickled result.
 """
 
 import hashlib
@@ -35,16 +35,16 @@ _PROGRAM: Final = (
 
 
 class Code(msgspec.Struct, frozen=True):
-    """Code that the user of the submitting process has named."""
+    """A reference to the user's own code, which a job must load."""
 
     key: str
     source: str
     digest: str
-    """Of its file when the comparison began; empty for a module."""
+    """The SHA-256 of its file when the comparison began; empty for a module."""
 
 
 class Order(msgspec.Struct, frozen=True, kw_only=True):
-    """All that a job needs."""
+    """Everything that a job needs to train one run."""
 
     config: RunConfig
     code: tuple[Code, ...]
@@ -57,20 +57,19 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def threads(self) -> int:
-        """Not PyTorch's choice, which would differ between the machines of a cluster."""
+        """The number of threads. It is fixed, since PyTorch's default differs between machines."""
         return self.config.engine.threads or 1
 
 
 def order_of(planned: PlannedRun, out: Path, data_dir: Path, *, is_local: bool) -> Order:
-    """The order for a cell.
+    """Returns the order for a cell.
 
     Raises:
         ConfigError: for images or code that only this process has.
     """
     if held_images(planned.config) is not None:
         raise ConfigError(
-            expected="images that jobs can read",
-            got="some in this process's memory",
+            message="jobs cannot read images that exist only in this process's memory",
             at="data",
             hint='save them, and pass `dataset="folder:PATH"` or `"sites:PATH"`',
         )
@@ -78,8 +77,7 @@ def order_of(planned: PlannedRun, out: Path, data_dir: Path, *, is_local: bool) 
     for key, name in own_code(planned.config).items():
         if not (sources := sources_of({key: name})):
             raise ConfigError(
-                expected="code that jobs can load",
-                got=f"`{name}`, an object of this process",
+                message=f"jobs cannot load `{name}`, which exists only in this process",
                 at=key,
                 hint='put it in a file, and pass `"FILE.py:NAME"`',
             )
@@ -95,13 +93,13 @@ def order_of(planned: PlannedRun, out: Path, data_dir: Path, *, is_local: bool) 
 
 
 def command(order: Path, threads: int) -> list[str]:
-    """The command line of a job, which imports from where this process does."""
-    told = [[os.path.abspath(place) for place in sys.path], str(threads), str(order)]
-    return [sys.executable, "-P", "-u", "-c", _PROGRAM, json.dumps(told)]
+    """Returns a job's command line. The job gets this process's import path."""
+    arguments = [[os.path.abspath(place) for place in sys.path], str(threads), str(order)]
+    return [sys.executable, "-P", "-u", "-c", _PROGRAM, json.dumps(arguments)]
 
 
 def lock_of(order: Path) -> Path:
-    """The file that a local job locks."""
+    """Returns the file that a local job locks."""
     return order.with_suffix(".lock")
 
 
@@ -127,18 +125,19 @@ def _train(path: Path) -> bool:
     with ExitStack() as stack:
         if order.is_local:
             is_ours = try_lock(stack.enter_context(lock_of(path).open("wb")))
-            if not (is_ours and path.exists()):  # a later call has given it up
+            if not (is_ours and path.exists()):  # a later `compare` has withdrawn it
                 return False
         sys.stderr.write(f"training {order.out}\n")
         os.chdir(order.folder)
         torch.set_num_threads(order.threads)
         for code in order.code:
             if _digest(code.source) != code.digest:
-                expected = "the file as it was when the job was submitted"
-                raise ConfigError(expected=expected, got="a changed one", at=code.source)
+                raise ConfigError(
+                    message="the file has changed since the job was submitted", at=code.source
+                )
             admit(code.key, code.source)
         done = simulate(order.config, Path(order.data_dir), Path(order.out), check_wanted)
-        done.directory.state.unlink(missing_ok=True)  # a comparison plays a stopped run anew
+        done.directory.state.unlink(missing_ok=True)  # comparisons restart stopped runs
     return not done.summary["interrupted"]
 
 
@@ -147,8 +146,8 @@ def _read(path: Path) -> Order:
         return msgspec.msgpack.decode(path.read_bytes(), type=Order)
     except (OSError, msgspec.DecodeError) as error:
         raise RecordError(
-            expected="the order of a job that is still wanted",
-            got=getattr(error, "strerror", None) or str(error),
+            message="cannot read the job's order; it may have been canceled: "
+            f"{getattr(error, 'strerror', None) or error}",
             at=str(path),
         ) from None
 
@@ -161,8 +160,7 @@ def _digest(source: str) -> str:
         return hashlib.sha256(Path(where).read_bytes()).hexdigest()
     except OSError as error:
         raise ConfigError(
-            expected="a Python file that jobs can read",
-            got=error.strerror or str(error),
+            message=f"cannot read the Python file: {error.strerror or error}",
             at=where,
             hint="keep it on a file system that all machines share",
         ) from None

@@ -1,4 +1,4 @@
-"""Where the jobs of a comparison run, and what they ask of Slurm."""
+"""Parses and checks the options that say where and how a comparison's jobs run."""
 
 import re
 from collections.abc import Mapping
@@ -16,23 +16,23 @@ RESERVED: Final = {
     **dict.fromkeys(
         ("nodes", "ntasks", "ntasks-per-node", "ntasks-per-gpu"), "a run is one task on one machine"
     ),
-    **dict.fromkeys(("requeue", "no-requeue"), "the next call trains a pre-empted run again"),
+    **dict.fromkeys(("requeue", "no-requeue"), "repeat the command to train preempted runs"),
     **dict.fromkeys(("output", "error", "open-mode"), "logs are in the comparison's `jobs/`"),
     "array": "`--jobs` limits how many run at once",
     **dict.fromkeys(("job-name", "chdir", "signal", "clusters", "wrap"), ""),
     **dict.fromkeys(("wait", "parsable", "quiet", "test-only"), ""),
 }
-"""Options of `sbatch` that would break the jobs or our view of them, each with a hint."""
+"""Options of `sbatch` that would break the jobs or their monitoring, each with a hint."""
 
 _TIME: Final = re.compile(r"(\d+-)?\d+(:\d+){0,2}|(?i:infinite|unlimited)")
 
 
 class Cluster(NamedTuple):
-    """How a comparison is spread."""
+    """The engine and limits for a comparison's jobs."""
 
     engine: EngineName
     jobs: int | None = None
-    """How many run at once; `None`: as many as the engine allows."""
+    """The number of jobs that run at once; `None` leaves it to the engine."""
     sbatch: Mapping[str, str] = {}
     """Long options of `sbatch`, without their dashes; a flag's value is empty."""
 
@@ -43,44 +43,43 @@ class Cluster(NamedTuple):
 
 
 def cluster_from(engine: object, jobs: object, sbatch: object) -> Cluster | None:
-    """The cluster that options or arguments describe; `None`: runs are trained in this process.
+    """Returns the cluster that the options describe, or `None` to train in this process.
 
     Raises:
-        ConfigError: for a value that makes no sense, or one that would have no effect.
+        ConfigError: for a value that is invalid or would have no effect.
     """
     if engine is not None and engine not in ENGINES:
         raise unknown_name(ConfigError, "an engine", str(engine), ENGINES, "--cluster")
     if sbatch is not None and not isinstance(sbatch, Mapping):
         raise ConfigError(expected="options and their values", got=f"`{sbatch}`", at="--sbatch")
     if sbatch and engine != "slurm":
-        got = f"`--cluster {engine}`" if engine else "no cluster"
-        raise ConfigError(expected="`--cluster slurm`", got=got, at="--sbatch")
+        raise ConfigError(message="`--sbatch` needs `--cluster slurm`", at="--sbatch")
     if jobs is not None and (type(jobs) is not int or jobs < 1):
         raise ConfigError(expected="a whole number of at least 1", got=f"`{jobs}`", at="--jobs")
     if engine is None:
         if jobs is not None:
-            expected = "`--cluster local` or `--cluster slurm`"
-            raise ConfigError(expected=expected, got="no cluster", at="--jobs")
+            raise ConfigError(
+                message="`--jobs` needs `--cluster local` or `--cluster slurm`", at="--jobs"
+            )
         return None
     options: dict[str, str] = {}
     for given, value in (sbatch or {}).items():
         key = str(given).removeprefix("--").replace("_", "-")
         if key in options:
-            raise ConfigError(expected="each option once", got="it twice", at=f"--sbatch {key}")
+            raise ConfigError(message="this option is given twice", at=f"--sbatch {key}")
         options[key] = _checked(key, value)
     return Cluster("slurm" if engine == "slurm" else "local", jobs, options)
 
 
 def _checked(key: str, value: object) -> str:
-    """The value of an option as text. Slurm judges all that cannot harm the script."""
+    """Returns an option's value as text. Rejects only what could break the script or the jobs."""
     at = f"--sbatch {key}"
     if not re.fullmatch(r"[a-z][a-z-]+", key):
         expected = "a long option of `sbatch`, such as `partition=gpu`"
         raise ConfigError(expected=expected, got=f"`{key}`", at="--sbatch")
     for name, hint in RESERVED.items():
         if name.startswith(key):  # `sbatch` takes abbreviations
-            expected = "an option that `compare` leaves to you"
-            raise ConfigError(expected=expected, got=f"`{name}`", at=at, hint=hint)
+            raise ConfigError(message=f"`compare` does not let you set `{name}`", at=at, hint=hint)
     text = "" if value is True else str(value)
     is_plain = value is True or (type(value) in (str, int) and text != "")
     if not is_plain or not text.isprintable() or "'" in text:

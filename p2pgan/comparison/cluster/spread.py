@@ -1,5 +1,7 @@
-"""Sees the missing runs of a comparison through as jobs. Only a run's summary says that it is
-finished; the engine says when to stop waiting for one."""
+"""Runs the missing cells of a comparison as jobs, and waits for them.
+
+Only a run's summary shows that it has finished. The engine only says when to stop waiting.
+"""
 
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -14,11 +16,11 @@ from p2pgan.comparison.cluster.options import ENGINES, Cluster, EngineName
 from p2pgan.comparison.cluster.submissions import Status, Submission, open_submissions
 from p2pgan.comparison.directory import Cell, ComparisonDirectory
 from p2pgan.comparison.grid import PlannedRun
-from p2pgan.errors import ConfigError, RecordError
+from p2pgan.errors import ConfigError, P2PGanError, RecordError
 from p2pgan.sim.interrupt import Interrupt
 
 LATE_S: Final = 90.0
-"""Wait for the summary of a completed job; NFS may show a new file a minute late."""
+"""How long to wait for a completed job's summary. NFS may show a new file a minute late."""
 
 STEP_S: Final = 0.2
 
@@ -43,13 +45,13 @@ class JobWatcher(Protocol):
     """Receives the progress of jobs."""
 
     def noted(self, line: str) -> None:
-        """News of the engine."""
+        """Receives a status line about the jobs."""
 
     def job_ended(self, planned: PlannedRun, summary: Mapping[str, Any], run: Path) -> None:
-        """This cell is finished."""
+        """Reports that a cell has finished."""
 
     def job_failed(self, failure: Failure) -> None:
-        """This cell is left to the next call."""
+        """Reports that a cell has failed. The next `compare` trains it again."""
 
 
 @dataclass
@@ -57,22 +59,22 @@ class _Job:
     submission: Submission
     index: int
     is_adopted: bool = False
-    """Whether an earlier call has submitted it."""
+    """Whether an earlier `compare` submitted the job."""
     completed_s: float | None = None
     """When it was first seen completed without a summary."""
 
 
 class Spread:
-    """The jobs of one call.
+    """Submits and watches the jobs of one `compare`.
 
     Args:
-        cluster: where they run.
+        cluster: where the jobs run.
         planned: all cells of the grid.
-        directory: of the comparison; nothing is written before `run`.
+        directory: the comparison's directory; nothing is written before `run`.
         data_dir: folder of the data sets.
-        watcher: is told how it goes.
+        watcher: receives progress reports.
     Raises:
-        ConfigError: if the cells cannot be jobs there.
+        ConfigError: if the cells cannot run as jobs on this cluster.
     """
 
     def __init__(
@@ -97,13 +99,13 @@ class Spread:
         self._is_cancelled = self._is_silent = False
 
     def run(self, todo: Sequence[PlannedRun], clear: Callable[[Cell], None]) -> bool:
-        """Waits for these cells; whether an interrupt has cancelled some.
+        """Trains the cells as jobs, and returns whether an interrupt canceled some of them.
 
         Args:
-            todo: in the order of submission. Live jobs of an earlier call are adopted.
-            clear: removes what there is of an unfinished run.
+            todo: the cells, in submission order. Live jobs of an earlier `compare` are adopted.
+            clear: removes the files of an unfinished run.
         Raises:
-            P2PGanError: if the engine or the disk refuses. Submitted jobs go on.
+            P2PGanError: if the engine or the disk fails. Submitted jobs keep running.
         """
         self._adopt([one.cell.run for one in todo])
         start_s, longest_s = time.monotonic(), self._engines[self._cluster.engine].poll_s
@@ -128,7 +130,7 @@ class Spread:
         for run in todo:
             if run in live:
                 self._jobs[run] = live[run]
-            elif not self._is_finished(run):  # perhaps a moment ago
+            elif not self._is_finished(run):  # it may have finished just now
                 self._waiting.append(run)
         if self._jobs:
             self._watcher.noted(f"waiting for {len(self._jobs)} of an earlier call's jobs")
@@ -144,17 +146,20 @@ class Spread:
                 return
             for run in runs:
                 clear(self._planned[run].cell)
-            made = Submission.create(self._directory, name, {r: self._orders[r] for r in runs})
+            submission = Submission.create(
+                self._directory, name, {r: self._orders[r] for r in runs}
+            )
             try:
-                self._engines[name].submit(made, threads)
+                self._engines[name].submit(submission, threads)
             except SchedulerError:
-                made.close()  # should Slurm have taken them after all, they find no order
+                submission.close()  # if Slurm did accept the jobs, they find no order
                 raise
-            self._jobs |= {run: _Job(made, index) for index, run in enumerate(runs)}
+            self._jobs |= {run: _Job(submission, index) for index, run in enumerate(runs)}
             self._waiting = [run for run in self._waiting if run not in self._jobs]
             what = runs[0] if len(runs) == 1 else f"{len(runs)} runs"
             self._watcher.noted(
-                f"job {made.record.id}: {what}, engine.threads={threads}; logs in {made.folder}"
+                f"job {submission.record.id}: {what}, engine.threads={threads}; "
+                f"logs in {submission.folder}"
             )
 
     def _submissions(self) -> list[Submission]:
@@ -179,7 +184,7 @@ class Spread:
                 submission.close()
 
     def _settle(self, run: str, status: Status) -> None:
-        """Takes leave of a job that is over, unless its summary may yet appear."""
+        """Reports and forgets a job that has ended, unless its summary may still appear."""
         job = self._jobs[run]
         if not self._is_finished(run) and not self._is_cancelled:
             job.completed_s = job.completed_s or time.monotonic()
@@ -194,17 +199,17 @@ class Spread:
         del self._jobs[run]
 
     def _is_finished(self, run: str) -> bool:
-        """Tells the watcher if it is."""
+        """Returns whether a run has finished, and if so reports it to the watcher."""
         planned, summary = self._planned[run], {}
         there = self._directory.run(planned.cell)
-        with suppress(RecordError):  # none, or a torn one
+        with suppress(RecordError):  # missing or incomplete
             summary = there.read_summary()
         if is_finished := summary.get("interrupted") is False:
             self._watcher.job_ended(planned, summary, there.path)
         return is_finished
 
     def _cancel(self) -> None:
-        """Ends the jobs, and waits until they write no more, or for a second Ctrl-C."""
+        """Cancels the jobs, and waits until they have stopped or Ctrl-C is pressed again."""
         self._is_cancelled = True
         for submission in self._submissions():
             submission.withdraw()
@@ -231,8 +236,7 @@ def check_no_jobs(directory: ComparisonDirectory) -> None:
     """
     for job in _live_jobs(directory, {name: engine_of(Cluster(name)) for name in ENGINES}).values():
         raise RecordError(
-            expected="a directory that no jobs work on",
-            got=f"job {job.submission.job_id(job.index)}",
+            message=f"job {job.submission.job_id(job.index)} is still working in this directory",
             at=str(directory),
             hint=f"`--cluster {job.submission.record.engine}` waits for them; Ctrl-C then cancels",
         )
@@ -241,16 +245,15 @@ def check_no_jobs(directory: ComparisonDirectory) -> None:
 def _live_jobs(
     directory: ComparisonDirectory, engines: Mapping[EngineName, Engine]
 ) -> dict[str, _Job]:
-    """The jobs of earlier calls that are not over, by run. Closes submissions that have none."""
+    """Returns the live jobs of earlier commands by run, and closes submissions that have none."""
     live = {}
     for submission in open_submissions(directory):
         try:
             statuses = engines[submission.record.engine].statuses(submission)
         except (SchedulerError, ConfigError, OSError) as error:
-            got = str(error) if isinstance(error, OSError) else f"{error.got} ({error.at})"
+            got = str(error.changed(hint="") if isinstance(error, P2PGanError) else error)
             raise RecordError(
-                expected="to learn whether the jobs of an earlier call are over",
-                got=got,
+                message=f"cannot check whether earlier jobs have ended: {got}",
                 at=str(submission.file),
                 hint="try again where they were submitted, or delete this file if they are over",
             ) from None
@@ -263,15 +266,15 @@ def _live_jobs(
 
 
 def _failure(job: _Job, status: Status) -> Failure:
-    made, index = job.submission, job.index
-    run, log = made.record.runs[index], made.log(index)
-    return Failure(run, made.job_id(index), status.state, log, made.last_line(index))
+    submission, index = job.submission, job.index
+    run, log = submission.record.runs[index], submission.log(index)
+    return Failure(run, submission.job_id(index), status.state, log, submission.last_line(index))
 
 
 def _check(cluster: Cluster, planned: Sequence[PlannedRun], directory: ComparisonDirectory) -> None:
     check_available(cluster)
     place = str(directory.path.absolute())
-    if {*place} & {*"%'\\"} or not place.isprintable():  # patterns and quotes to Slurm
+    if {*place} & {*"%'\\"} or not place.isprintable():  # Slurm treats these specially
         raise ConfigError(expected="a path without `%`, `'` or `\\`", got=f"`{place}`", at="--out")
     devices = {one.config.device.partition(":")[0] for one in planned}
     if cluster.engine == "local" and "cuda" in devices:

@@ -1,9 +1,9 @@
-"""What has been submitted from a comparison's directory, so that no later call repeats it.
+"""Records the jobs submitted from a comparison's directory, so that none is submitted twice.
 
 DIR/jobs/NAME.json    the record: written before its jobs exist, deleted when all are over
 DIR/jobs/NAME/        orders, scripts, pickles and logs; new for each submission, and private
 
-Nothing in the folder of an earlier call is loaded, so a comparison from elsewhere runs no code.
+Nothing in an earlier submission's folder is loaded, so a comparison from elsewhere runs no code.
 """
 
 import secrets
@@ -29,16 +29,16 @@ TAIL_BYTES: Final = 4096
 class Record(msgspec.Struct, frozen=True):
     engine: EngineName
     runs: tuple[str, ...]
-    """In the order of the array."""
+    """The run names, in the order of the job array."""
     id: Annotated[str, msgspec.Meta(pattern=r"^[0-9]*\Z")] = ""
-    """Of the job or the array; empty until the engine has answered."""
+    """The id of the job or array; empty until the engine has answered."""
 
 
 class Status(NamedTuple):
-    """What an engine knows of a job."""
+    """The state of a job, as its engine reports it."""
 
     state: str
-    """In Slurm's words, in lower case."""
+    """Slurm's name of the state, in lower case."""
     is_over: bool
 
 
@@ -56,23 +56,23 @@ class Submission:
         """Writes the record, and the order of each run.
 
         Raises:
-            RecordError: if the disk refuses.
+            RecordError: if the files cannot be written.
         """
         folder = directory.jobs.absolute() / f"p2pgan-{secrets.token_hex(6)}"
         try:
             folder.mkdir(mode=0o700, parents=True)
         except OSError as error:
-            got = error.strerror or str(error)
-            raise RecordError(expected="a new folder for jobs", got=got, at=str(folder)) from None
-        made = cls(folder, Record(engine, tuple(orders)))
+            message = f"cannot create a folder for jobs: {error.strerror or error}"
+            raise RecordError(message=message, at=str(folder)) from None
+        submission = cls(folder, Record(engine, tuple(orders)))
         for index, order in enumerate(orders.values()):
-            write_atomic(made.order(index), msgspec.msgpack.encode(order), RecordError)
-        made.note_id("")
-        return made
+            write_atomic(submission.order(index), msgspec.msgpack.encode(order), RecordError)
+        submission.note_id("")
+        return submission
 
     @property
     def file(self) -> Path:
-        """Of the record."""
+        """The path of the record."""
         return self.folder.with_suffix(".json")
 
     def note_id(self, number: str) -> None:
@@ -87,11 +87,11 @@ class Submission:
         return f"{self.record.id}_{index}" if is_array else self.record.id
 
     def log(self, index: int) -> Path:
-        """A job's stdout and stderr, as `submitit` names them."""
+        """Returns the file with a job's stdout and stderr, as `submitit` names it."""
         return self.folder / f"{self.job_id(index)}_0_log.out"
 
     def last_line(self, index: int) -> str:
-        """Of a job's log, fit for a terminal; empty if there is none."""
+        """Returns the last line of a job's log, escaped for a terminal, or an empty string."""
         with suppress(OSError, IndexError), self.log(index).open("rb") as file:
             file.seek(max(0, file.seek(0, 2) - TAIL_BYTES))
             line = file.read().decode(errors="replace").strip().splitlines()[-1]
@@ -105,7 +105,7 @@ class Submission:
                 self.order(index).unlink()
 
     def close(self) -> None:
-        """Leaves only scripts and logs."""
+        """Deletes the submission's files, except for scripts and logs."""
         self.withdraw()
         with suppress(OSError):
             for pattern in ("*.pkl", "*.lock", ".submission_file_*"):
@@ -116,21 +116,21 @@ class Submission:
 
 
 def open_submissions(directory: ComparisonDirectory) -> list[Submission]:
-    """Those that no call has seen to their end.
+    """Returns the submissions that have not been closed.
 
     Raises:
         RecordError: for a record that cannot be read.
     """
-    found = []
+    submissions = []
     for file in sorted(directory.jobs.absolute().glob(f"p2pgan-{'[0-9a-f]' * 12}.json")):
         try:
             record = msgspec.json.decode(file.read_bytes(), type=Record)
         except (OSError, msgspec.DecodeError) as error:
             raise RecordError(
-                expected="a record of submitted jobs",
-                got=getattr(error, "strerror", None) or str(error),
+                message="cannot read the record of submitted jobs: "
+                f"{getattr(error, 'strerror', None) or error}",
                 at=str(file),
                 hint=f"delete it once no job named `{file.stem}` is left",
             ) from None
-        found.append(Submission(file.with_suffix(""), record))
-    return found
+        submissions.append(Submission(file.with_suffix(""), record))
+    return submissions

@@ -1,7 +1,7 @@
 """File names, sizes, checksums and mirrors of MNIST and CIFAR-10.
 
-Checksums are SHA-256: of the files as served, which a download must match, and of their unpacked
-contents, by which a file on disk is known to be the publishers' own.
+Checksums are SHA-256. Those of the files as served verify a download. Those of the unpacked
+contents show whether a file on disk is the original.
 """
 
 from dataclasses import dataclass
@@ -141,4 +141,4 @@ REMOTES = {
         ),
     ),
 }
-"""What a download of each data set fetches."""
+"""The files to download for each data set."""

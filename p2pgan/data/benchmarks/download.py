@@ -50,20 +50,20 @@ class DatasetState:
     state: Literal["present", "missing", "corrupt"]
     """`missing`: at least one file that it needs is not there."""
     place: str
-    """Its folder; empty for the embedded one."""
+    """The data set's folder; empty for the built-in digits."""
     train_images: int
     test_images: int
     image_shape: tuple[int, ...]
     """`(C, H, W)`; empty if it cannot be loaded."""
     note: str
-    """What is missing, damaged or not the publishers' own."""
+    """A description of the files that are missing, damaged or not original."""
 
 
 def verify(name: str, data_dir: Path) -> DatasetState:
-    """Loads a data set and compares its files with the publishers' checksums.
+    """Loads a data set and compares its files with the original checksums.
 
-    A file of the right form with other contents does not make a data set corrupt (it may be a
-    subset or a re-encoding), but the note says so.
+    A well-formed file with other contents does not make the data set corrupt, since it may be a
+    subset or a re-encoding. The note mentions it.
 
     Raises:
         DataError: for an unknown name only.
@@ -92,7 +92,7 @@ def verify(name: str, data_dir: Path) -> DatasetState:
 
 
 def is_original(name: str, stem: str, data_dir: Path) -> bool:
-    """Whether a file is there and holds exactly what the publishers' does."""
+    """Returns whether a file exists and has exactly the original contents."""
     return _is_original_in(folder_of(name, data_dir), name, stem)
 
 
@@ -111,7 +111,7 @@ Progress = Callable[[str, int, int], None]
 """Called with a file's name, received bytes and total bytes."""
 
 _TIMEOUT_S = 30.0
-"""Seconds of silence after which a mirror is given up."""
+"""The timeout after which a silent mirror is abandoned."""
 
 _CHUNK_BYTES = 1 << 18
 
@@ -135,7 +135,7 @@ class _MirrorError(Exception):
 
 
 def open_url(request: urllib.request.Request) -> Response:
-    """The opener used unless a test hands in another."""
+    """Opens a request with a timeout. Tests pass another opener."""
     response: Response = urllib.request.urlopen(request, timeout=_TIMEOUT_S)
     return response
 
@@ -169,10 +169,10 @@ def download(
                     fetch(remote, folder / remote.name, progress=progress, opener=opener)
     except OSError as error:
         raise DataError(
-            expected="a folder with room to write in",
+            message=f"cannot write the download: {error.strerror or error}",
             got=error.strerror or str(error),
             at=error.filename or str(folder),
-            hint="`P2PGAN_DATA_DIR` names another folder",
+            hint="set `P2PGAN_DATA_DIR` to another folder",
         ) from None
     return [path for stem in CONTENTS[name] if (path := find_file(folder, stem))]
 
@@ -195,19 +195,18 @@ def fetch(remote: Remote, path: Path, *, progress: Progress, opener: Opener) -> 
             os.replace(part, path)
             return
     raise DataError(
-        expected=f"one of {len(remote.mirrors)} mirrors to serve `{remote.name}`",
-        got="; ".join(reasons),
+        message=f"cannot download `{remote.name}`: {'; '.join(reasons)}",
         at=str(path.parent),
-        hint="try again when the network is there: what has come so far is kept",
+        hint="check the network and try again; the download will resume",
     )
 
 
 def _fetch_from(
     mirror: str, remote: Remote, part: Path, progress: Progress, opener: Opener
 ) -> None:
-    """Completes the `.part` file.
+    """Completes the `.part` file from one mirror.
 
-    One that was resumed and turns out wrong gets a fresh start: the fault may lie in its beginning.
+    A resumed file with a wrong checksum is downloaded again, since its old part may be damaged.
     """
     resumed = part.exists()
     _append(mirror, remote, part, progress, opener)
@@ -219,11 +218,11 @@ def _fetch_from(
         raise _MirrorError(f"ended after {size_bytes:,} of {remote.size_bytes:,} bytes")
     if not _matches(part, remote):
         part.unlink()
-        raise _MirrorError("another SHA-256 than the publishers' file")
+        raise _MirrorError("the SHA-256 checksum is wrong")
 
 
 def _append(mirror: str, remote: Remote, part: Path, progress: Progress, opener: Opener) -> None:
-    """Asks for the bytes still missing and appends what comes, never more than the file has."""
+    """Requests the missing bytes and appends them, up to the file's known size."""
     have_bytes = part.stat().st_size if part.exists() else 0
     if have_bytes >= remote.size_bytes:
         return
@@ -248,13 +247,13 @@ def _append(mirror: str, remote: Remote, part: Path, progress: Progress, opener:
 
 
 def _continues(response: Response, have_bytes: int) -> bool:
-    """Whether the server honors the range request; many send the whole file instead."""
+    """Returns whether the server honors the range request; many send the whole file instead."""
     came = str(response.headers.get("Content-Range", ""))
     return response.status == 206 and came.startswith(f"bytes {have_bytes}-")
 
 
 def _chunks(response: Response, limit_bytes: int) -> Iterator[bytes]:
-    """The response body in chunks; more than `limit_bytes` is an error."""
+    """Yields the response body in chunks. Raises `_MirrorError` beyond `limit_bytes`."""
     while True:
         try:
             chunk = response.read(_CHUNK_BYTES)
@@ -277,13 +276,13 @@ def _matches(part: Path, remote: Remote) -> bool:
 
 
 def _reason(error: Exception) -> str:
-    """One line of what urllib or a socket said."""
+    """Returns the reason for a urllib or socket error, on one line."""
     reason = getattr(error, "reason", None) or getattr(error, "strerror", None) or error
     return " ".join(str(reason).split()) or type(error).__name__
 
 
 def _download_archive(data_dir: Path, folder: Path, progress: Progress, opener: Opener) -> None:
-    """CIFAR-10 comes as one archive, which is unpacked and then removed."""
+    """Downloads the CIFAR-10 archive, unpacks it, and removes it."""
     if all(_is_original_in(folder, "cifar10", stem) for stem in CONTENTS["cifar10"]):
         return
     (remote,) = REMOTES["cifar10"]
@@ -294,13 +293,13 @@ def _download_archive(data_dir: Path, folder: Path, progress: Progress, opener: 
 
 
 def unpack_cifar(archive: Path, folder: Path) -> None:
-    """Unpacks the batches of a CIFAR-10 archive, gzipped one by one, and nothing else.
+    """Extracts only the batches from a CIFAR-10 archive, and gzips each one.
 
-    Only regular members of the expected names and size are read, and their bytes are written under
-    names of our own: nothing in the archive decides where anything goes.
+    Only regular members with the expected names and size are read. They are written under fixed
+    names, so the archive cannot choose any path.
 
     Raises:
-        DataError: if it is no such archive or lacks a batch.
+        DataError: if the archive is damaged or lacks a batch.
     """
     wanted = {f"{CIFAR_FOLDER}/{stem}": stem for stem in CONTENTS["cifar10"]}
     try:

@@ -27,13 +27,13 @@ _CIFAR_RECORD_BYTES = 1 + 3 * 32 * 32
 
 
 def corrupt(path: Path, expected: str, got: str, name: str) -> DataError:
-    """The error for a damaged file of the data set `name`."""
+    """Returns the error for a damaged file of the data set `name`."""
     hint = f"the file is damaged: `p2pgan data download {name}` fetches it again"
     return DataError(expected=expected, got=got, at=str(path), hint=hint)
 
 
 def read_plain(path: Path, *, limit_bytes: int, name: str, file: IO[bytes] | None = None) -> bytes:
-    """The bytes of a file, unpacked if it is gzipped, its gzip checksum verified.
+    """Reads a file, and unpacks and verifies it if it is gzipped.
 
     The magic bytes decide, since browsers unpack downloads without renaming them.
 
@@ -59,14 +59,14 @@ def read_plain(path: Path, *, limit_bytes: int, name: str, file: IO[bytes] | Non
         raise corrupt(path, "an intact gzip file", f"`{error}`", name) from None
     except OSError as error:
         reason = error.strerror or str(error)
-        raise DataError(expected="a readable file", got=reason, at=str(path)) from None
+        raise DataError(message=f"cannot read the file: {reason}", at=str(path)) from None
     if len(plain) > limit_bytes:
         raise corrupt(path, f"at most {limit_bytes:,} bytes", "more", name)
     return plain
 
 
 def parse_idx(plain: bytes, *, dimensions: int, path: Path, name: str) -> ImagesU8:
-    """The array of unsigned bytes in an IDX file.
+    """Returns the array of unsigned bytes in an IDX file.
 
     The header is two zero bytes, the element type, the number of dimensions, then each dimension
     as a big-endian 32-bit integer.
@@ -108,7 +108,7 @@ def parse_cifar(plain: bytes, *, path: Path, name: str) -> tuple[ImagesU8, Label
 
 
 def check_labels(raw: ImagesU8, *, classes: int, path: Path, name: str) -> Labels:
-    """The labels as int64, once all of them are known classes.
+    """Returns the labels as int64, after checking that all are in range.
 
     Raises:
         DataError: for a label out of range; the first one and its position are named.
@@ -139,11 +139,11 @@ _CIFAR_VALUES: Final = 3 * 32 * 32
 _NPY_BYTES_MAX: Final = 8 * 60_000 * _MNIST_PIXELS + 4096
 
 _INTEGERS: Final = ("INT", "BININT", "BININT1", "BININT2", "LONG", "LONG1")
-"""Pickle's instructions that are a whole number."""
+"""The pickle opcodes that hold an integer."""
 
 
 def idx_of_npz(plain: bytes, path: Path, *, is_test: bool) -> tuple[bytes, bytes]:
-    """Images and labels of one part of Keras's `mnist.npz`.
+    """Converts one split of Keras's `mnist.npz` to IDX images and labels.
 
     Raises:
         DataError: if it is damaged or has other arrays.
@@ -164,7 +164,7 @@ def idx_of_npz(plain: bytes, path: Path, *, is_test: bool) -> tuple[bytes, bytes
 
 
 def idx_of_csv(plain: bytes, path: Path) -> tuple[bytes, bytes]:
-    """Images and labels of a table as on Kaggle: a label and 784 greys in a row, a header or none.
+    """Converts a Kaggle CSV file to IDX. A row is a label and 784 pixels; the header is optional.
 
     Raises:
         DataError: for any other row, with its line.
@@ -186,8 +186,7 @@ def idx_of_csv(plain: bytes, path: Path) -> tuple[bytes, bytes]:
     table = np.frombuffer(rows, np.uint8).reshape(-1, 1 + _MNIST_PIXELS)
     if len(table) > 1 and not table[:, 0].any() and table[:, -1].any():
         raise DataError(
-            expected="labels in the first column",
-            got="zeros alone",
+            message="the first column should hold the labels, but is all zeros",
             at=str(path),
             hint="if they are in the last, add a header that calls it `label`",
         )
@@ -195,7 +194,7 @@ def idx_of_csv(plain: bytes, path: Path) -> tuple[bytes, bytes]:
 
 
 def _row(cells: list[str], label: int, at: str) -> bytes:
-    """The label, then the greys."""
+    """Returns a row as bytes: the label, then the pixels."""
     expected = f"a label and {_MNIST_PIXELS} whole numbers from 0 to 255"
     if len(cells) != 1 + _MNIST_PIXELS:
         raise DataError(expected=expected, got=f"{len(cells)} columns", at=at)
@@ -215,13 +214,13 @@ def _idx(array: npt.NDArray[Any], path: Path) -> bytes:
 
 
 def records_of_pickle(plain: bytes, path: Path) -> bytes:
-    """The records of a batch of CIFAR-10's Python version.
+    """Converts a batch of CIFAR-10's Python version to binary records.
 
-    The file is never unpickled. Its instructions are listed, not run, and its constants taken: the
-    numbers behind the key `labels`, and the one long string, which is the array `data`.
+    The file is never unpickled. Its opcodes are only scanned for constants: the numbers after the
+    key `labels`, and the one long string, which is the array `data`.
 
     Raises:
-        DataError: if it is damaged or no such batch.
+        DataError: if it is damaged or is not a CIFAR-10 batch.
     """
     numbers: dict[str, list[int]] = {}
     """The integers that follow each short string."""
@@ -248,7 +247,7 @@ def records_of_pickle(plain: bytes, path: Path) -> bytes:
     if sizes != [len(labels) * _CIFAR_VALUES] or not has_rows or "u1" not in numbers:
         got = f"{len(labels):,} labels and {sum(sizes):,} bytes in another form"
         raise corrupt(path, expected, got, "cifar10")
-    # NumPy tells of Fortran's order by a flag before the bytes, or by a letter behind them.
+    # NumPy marks Fortran order with a flag before the bytes, or with a letter after them.
     data, is_fortran = arrays[0]
     images = np.frombuffer(data, np.uint8).reshape(
         (len(labels), _CIFAR_VALUES), order="F" if is_fortran or "F" in numbers else "C"

@@ -56,10 +56,11 @@ class DatasetFiles:
     archive: Archive | None = None
 
     def find(self, stem: str) -> Path | None:
-        """The file with that name or one of its other spellings; in an archive, at any depth.
+        """Returns the file with that name or one of its other spellings; in an archive, at any
+        depth.
 
         Raises:
-            DataError: if an archive has it in folders that do not lie in each other.
+            DataError: if an archive has the file in several unrelated folders.
         """
         if self.archive is None:
             return find_file(self.place, stem)
@@ -70,19 +71,19 @@ class DatasetFiles:
         for path in paths:
             if first and not path.is_relative_to(first.parent):
                 raise DataError(
-                    expected="one data set",
-                    got=f"`{first.relative_to(root)}` and `{path.relative_to(root)}`",
+                    message=f"the archive holds several data sets: `{first.relative_to(root)}` "
+                    f"and `{path.relative_to(root)}`",
                     at=str(root),
                     hint=f"name one folder in it, such as `{first.parent}`",
                 )
         return first
 
     def has(self, name: str) -> bool:
-        """Whether any file of a data set is there."""
+        """Returns whether any file of a data set is there."""
         return any(map(self.find, FILE_NAMES[name]))
 
     def read(self, path: Path, limit_bytes: int, name: str) -> bytes:
-        """`read_plain` for a path from `find`."""
+        """Reads a path from `find` with `read_plain`."""
         file = None
         if self.archive is not None:
             inside = path.relative_to(self.archive.path).parts
@@ -92,7 +93,7 @@ class DatasetFiles:
 
 @contextmanager
 def files_at(place: Path) -> Iterator[DatasetFiles]:
-    """Opens a folder or an archive; raises as `Archive`."""
+    """Opens a folder or an archive. Raises the same errors as `Archive`."""
     if (path := archive_of(place)) is None:
         yield DatasetFiles(place)
     else:
@@ -101,19 +102,22 @@ def files_at(place: Path) -> Iterator[DatasetFiles]:
 
 
 def find_file(folder: Path, stem: str) -> Path | None:
-    """The file of that name in a folder, gzipped or plain; the gzipped one if both are there,
-    since that is what a download writes. Unpacking may have put it into a folder of its name."""
+    """Returns the file `stem` in a folder, or in a subfolder of that name, or `None`.
+
+    A gzipped file is preferred to a plain one, because downloads write gzipped files.
+    """
     paths = (place / name for place in (folder, folder / stem) for name in _spellings(stem))
     return next(filter(os.path.isfile, paths), None)
 
 
 def _spellings(stem: str) -> list[str]:
-    """MNIST's gzip files call their content `….idx3-ubyte`, and some programs unpack it so."""
+    """Returns a file's possible names. Some programs unpack MNIST's files as `….idx3-ubyte`."""
     return [name + end for name in (stem, stem.replace("-idx", ".idx")) for end in (".gz", "")]
 
 
 def folder_of(name: str, data_dir: Path) -> Path:
-    """The folder or archive that holds `mnist` or `cifar10`; by default the download target."""
+    """Returns the folder or archive that holds `mnist` or `cifar10`; by default the download
+    target."""
     usual = data_dir / FOLDERS[name]
     names = (FOLDERS[name], *OTHER_FOLDERS[name])
     folders, level = [usual], [data_dir]
@@ -128,7 +132,7 @@ def folder_of(name: str, data_dir: Path) -> Path:
 
 
 def elsewhere(name: str, data_dir: Path) -> Path | None:
-    """A differently named folder with files in this data set's format."""
+    """Returns a differently named folder with files in this data set's format."""
     with suppress(OSError):
         folders = (folder for each in sorted(data_dir.iterdir()) for folder in (each, each / "raw"))
         return next((folder for folder in folders if DatasetFiles(folder).has(name)), None)
@@ -136,7 +140,7 @@ def elsewhere(name: str, data_dir: Path) -> Path | None:
 
 
 def _named(folder: Path, names: tuple[str, ...]) -> list[Path]:
-    """The entries of a folder with these names, ignoring case, in the order of `names`."""
+    """Returns the entries of a folder with these names, ignoring case, in the order of `names`."""
     with suppress(OSError):
         there = sorted(folder.iterdir())
         return [path for name in names for path in there if path.name.lower() == name]
@@ -144,7 +148,7 @@ def _named(folder: Path, names: tuple[str, ...]) -> list[Path]:
 
 
 def published_in(path: Path) -> tuple[str, Path] | None:
-    """The named data set whose files a folder or an archive holds, and where they are."""
+    """Returns the name and location of MNIST or CIFAR-10 in a folder or archive, or `None`."""
     with files_at(path) as files:
         for name in FOLDERS:
             if files.has(name):
@@ -177,7 +181,7 @@ class PublishedPart:
 
 
 def read_published(name: str, files: DatasetFiles, *, is_test: bool) -> PublishedPart:
-    """The training or test split of `mnist` or `cifar10`.
+    """Returns the training or test split of `mnist` or `cifar10`.
 
     Raises:
         MissingDataError: if a file is not there.
@@ -189,7 +193,7 @@ def read_published(name: str, files: DatasetFiles, *, is_test: bool) -> Publishe
 
 
 def note_of(training: PublishedPart, tests: PublishedPart) -> str:
-    """How the files differ from the originals; empty if they do not."""
+    """Returns how the files differ from the originals, or an empty string if they do not."""
     parts = [
         f"{len(part.images):,} of {part.published:,} {kind} images"
         for part, kind in ((training, "training"), (tests, "test"))
@@ -201,7 +205,7 @@ def note_of(training: PublishedPart, tests: PublishedPart) -> str:
 
 
 def _mnist_files(files: DatasetFiles, *, is_test: bool) -> list[tuple[Path, bytes]]:
-    """Images and labels as IDX, each with the file that it comes from."""
+    """Returns the images and the labels as IDX bytes, each with its source file."""
     image_stem, label_stem, count = MNIST_TEST if is_test else MNIST_TRAIN
     if not files.find(image_stem):
         for stem in (MNIST_NPZ, *(MNIST_TEST_CSV if is_test else MNIST_TRAIN_CSV)):
@@ -237,7 +241,7 @@ def _mnist(files: DatasetFiles, *, is_test: bool) -> PublishedPart:
 
 
 def _cifar10(files: DatasetFiles, stems: tuple[str, ...]) -> PublishedPart:
-    """The batches that are there, in the publishers' order; at least one must be."""
+    """Reads the batches that exist, in their original order. At least one must exist."""
     paths = [
         (stem, path)
         for stem in stems
@@ -259,7 +263,7 @@ def _cifar10(files: DatasetFiles, stems: tuple[str, ...]) -> PublishedPart:
 
 
 def _unless_original(name: str, stem: str, plain: bytes, path: Path) -> list[str]:
-    """The name of a file, unless it holds what the publishers' file `stem` does."""
+    """Returns the file's name in a list, or an empty list if it has the original contents."""
     is_original = hashlib.sha256(plain).hexdigest() == CONTENTS[name][stem]
     return [] if is_original else [path.name.removesuffix(".gz")]
 
@@ -272,10 +276,9 @@ def _require(files: DatasetFiles, stem: str, name: str) -> Path:
 
 
 def _missing(folder: Path, stem: str, name: str) -> MissingDataError:
-    hint = f"`p2pgan data download {name}` fetches it; `P2PGAN_DATA_DIR` names another folder"
     return MissingDataError(
-        expected=f"the data set `{name}`",
+        message=f"the data set `{name}` is missing: found neither `{stem}.gz` nor `{stem}`",
         got=f"no file `{stem}.gz` (nor unpacked)",
         at=str(folder),
-        hint=hint,
+        hint=f"run `p2pgan data download {name}`, or set `P2PGAN_DATA_DIR` to its folder",
     )

@@ -1,4 +1,4 @@
-"""Cuts NIfTI volumes into slices, turned as a radiological viewer shows them."""
+"""Cuts NIfTI volumes into slices, oriented as a radiological viewer shows them."""
 
 import gzip
 from collections.abc import Iterator
@@ -25,14 +25,14 @@ def slices(content: bytes) -> Iterator[DicomFrame]:
     """Yields the slices that are not blank: axial ones, unless those of another axis are thicker.
 
     Raises:
-        UnreadableError: if the file is damaged, or holds no greys.
+        UnreadableError: if the file is damaged, or holds no grayscale volume.
     """
     try:
         volume, sizes, notes = _volume(gzip.decompress(content) if content[0] == 0x1F else content)
     except MemoryError:
         raise
     except Exception:  # noqa: BLE001 - nibabel raises many kinds for damaged files
-        raise UnreadableError("a NIfTI file that is damaged or holds no greys", "") from None
+        raise UnreadableError("a NIfTI file that is damaged or is not grayscale", "") from None
     axis = max((2, 1, 0), key=lambda one: (volume.shape[one] == 1, round(sizes[one], 1)))
     across, down = (size for one, size in enumerate(sizes) if one != axis)
     if (black := volume.min()) <= _AIR:
@@ -46,7 +46,7 @@ def slices(content: bytes) -> Iterator[DicomFrame]:
 
 
 def _volume(content: bytes) -> tuple[np.ndarray, list[float], tuple[str, ...]]:
-    """Returns the first volume with axes to the right, front and top, and its voxel's sides."""
+    """Returns the first volume in RAS orientation, its voxel sizes, and notes for the user."""
     from nibabel import nifti1, nifti2, orientations
 
     kind: Any = nifti2.Nifti2Image if content[4:7] == b"n+2" else nifti1.Nifti1Image

@@ -1,4 +1,4 @@
-"""The choices by which a run reads images, and the memory or disk space that holds them."""
+"""Holds the rules by which a run reads images, and allocates memory or disk space for them."""
 
 import errno
 import math
@@ -19,7 +19,7 @@ from p2pgan.errors import DataError
 from p2pgan.text.wording import bytes_text
 
 _IN_MEMORY_BYTES: Final = 1 << 27
-"""Larger arrays of images lie on the disk."""
+"""Image arrays larger than this are mapped to disk."""
 
 
 class Rules(NamedTuple):
@@ -31,18 +31,18 @@ class Rules(NamedTuple):
     label_column: str | None = None
     patient_column: str | None = None
     needs_labels: bool = True
-    """If not, labels that cannot be understood are dropped with a warning."""
+    """Whether the run needs labels. If not, ambiguous labels are dropped with a warning."""
     is_old: bool = False
-    """Whether a stored run of revision 1 or 2 needs the images that it began with."""
+    """Whether to read images as revisions 1 and 2 did, so that their stored runs can resume."""
     scratch: Path | None = None
-    """The folder for images that are too many for the memory; `None`: they are never written."""
+    """The folder for image arrays too large for memory; `None` keeps them all in memory."""
 
 
 RULES: Final[ContextVar[Rules]] = ContextVar("rules", default=Rules())  # noqa: B039 - immutable
 
 
 def threads(count: int | None) -> ThreadPoolExecutor:
-    """Returns a pool whose threads read by the caller's rules."""
+    """Returns a thread pool whose threads inherit the caller's `RULES`."""
     return ThreadPoolExecutor(count, initializer=RULES.set, initargs=(RULES.get(),))
 
 

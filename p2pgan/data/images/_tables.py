@@ -20,7 +20,7 @@ _LABEL: Final = re.compile(r"(class|label|category|diagnosis|dx|target|findingla
 _PATIENT: Final = re.compile(
     r"(patient(en)?|subject|participant|case|pat)(id|no|nr|number)?|pid|mrn"
 )
-"""Headers, in lower case and without spaces or signs."""
+"""Patterns for column headers, matched in lower case without spaces or punctuation."""
 
 _MISSING: Final = re.compile(r"|n/?a|nan|null|\?|#(n/a|nv|.*[!?])", re.IGNORECASE)
 _SUFFIX: Final = re.compile(r"\.(nii\.gz|[a-z][a-z0-9]{1,4})$")
@@ -30,9 +30,9 @@ def with_tables(tree: ImageTree, notes: list[str]) -> dict[tuple[str, ...], Imag
     """Returns the images that the tree's tables list, by path, with their classes and patients.
 
     Raises:
-        DataError: if a table cannot be read, names no image, or can be understood in two ways.
+        DataError: if a table cannot be read, names no image, or is ambiguous.
     """
-    found: dict[tuple[str, ...], ImageEntry] | None = None
+    entries: dict[tuple[str, ...], ImageEntry] | None = None
     for inside, content in _chosen(tree):
         at, folder = str(tree.root.joinpath(*inside)), inside[:-1]
         text = decode(content, at, DataError)
@@ -42,8 +42,8 @@ def with_tables(tree: ImageTree, notes: list[str]) -> dict[tuple[str, ...], Imag
         else:
             rows = table_of(text.split("\n"), at, DataError).rows
         files = [file for file in tree.files if file.inside[: len(folder)] == folder]
-        found = (found or {}) | _listed(rows, _Names(files), at, notes)
-    return found
+        entries = (entries or {}) | _listed(rows, _Names(files), at, notes)
+    return entries
 
 
 def _chosen(tree: ImageTree) -> Sequence[tuple[tuple[str, ...], bytes]]:
@@ -67,7 +67,7 @@ def _json_rows(text: str, at: str) -> list[Row] | None:
     try:
         pairs = json.loads(text)["labels"]
         if pairs is None:
-            raise DataError(message="it has no labels, and its folders are only storage", at=at)
+            raise DataError(message="it has no labels, and its folders are not classes", at=at)
         if isinstance(pairs, list):
             rows = [["file", "label"], *([str(name), str(label)] for name, label in pairs)]
             if all(isinstance(label, int | str) for _, label in pairs):
@@ -81,7 +81,7 @@ def _json_rows(text: str, at: str) -> list[Row] | None:
 
 
 class _Names:
-    """Finds images by what tables call them: with more or fewer folders, and with any suffix."""
+    """Finds the images that a table's cell names, even with other leading folders or suffixes."""
 
     def __init__(self, files: Sequence[ImageEntry]) -> None:
         self._ends: dict[str, list[ImageEntry]] = defaultdict(list)
@@ -92,7 +92,8 @@ class _Names:
 
     @staticmethod
     def _keys(path: str) -> list[list[str]]:
-        """Returns a path's ends, longest first: whole, without suffix, without leading zeros."""
+        """Returns a path's tails, longest first, as written, without suffix, and without zero
+        padding."""
         whole = plain(path).casefold().replace("\\", "/")
         stem = _SUFFIX.sub("", whole)
         forms = [form.split("/") for form in (whole, stem, _number(stem))]
@@ -135,34 +136,34 @@ def _listed(
                 notes.append(
                     f"warning: `{header[label]}`, the only other column, is taken as classes"
                 )
-    found: dict[tuple[str, ...], ImageEntry] = {}
+    entries: dict[tuple[str, ...], ImageEntry] = {}
     strangers = []
     for number, row in enumerate(rows):
         cell, line = columns[place][number], f"{at}: line {row.line}"
-        told = ["" if n is None else columns[n][number] for n in (label, patient)]
-        kind, who = ("" if _MISSING.fullmatch(one) else one for one in told)
+        cells = ["" if n is None else columns[n][number] for n in (label, patient)]
+        kind, who = ("" if _MISSING.fullmatch(one) else one for one in cells)
         kind, who = re.sub(r"^(-?[0-9]+)[.,]0+(E\+00)?$", r"\1", kind), _number(who.casefold())
         if len(files := names.find(cell)) > 1:
-            message = f"`{cell}` may be {names_text(('/'.join(f.stored) for f in files), 3)}"
+            message = f"`{cell}` matches {names_text(('/'.join(f.stored) for f in files), 3)}"
             raise DataError(message=message, at=line, hint="write the path with its suffix")
         if not files:
             strangers.append(cell)
             continue
         entry = replace(files[0], label=kind, patient=who)
-        if found.setdefault(entry.inside, entry) != entry:
+        if entries.setdefault(entry.inside, entry) != entry:
             message = f"`{cell}` has another class or patient in an earlier row"
             raise DataError(message=message, at=line, hint="keep one row for each image")
-    kinds = {file.label for file in found.values()}
+    kinds = {file.label for file in entries.values()}
     if odd := sorted(
         one for one in kinds if (same := _number(one.rstrip("."))) != one and same in kinds
     ):
-        notes.append(f"warning: the class `{odd[0]}` may be another one, spelled differently")
+        notes.append(f"warning: the class `{odd[0]}` may be a misspelling of another class")
     used = {"files": place, "classes": label, "patients": patient}
     taken = (f"no {k}" if n is None else f"{k} in `{header[n]}`" for k, n in used.items())
-    notes.append(f"`{Path(at).name}` lists {len(found):,} images: {', '.join(taken)}")
+    notes.append(f"`{Path(at).name}` lists {len(entries):,} images: {', '.join(taken)}")
     if strangers:
         notes.append(f"{len(strangers):,} of its rows name no image here, such as `{strangers[0]}`")
-    return found
+    return entries
 
 
 def _key(cell: str) -> str:
@@ -170,7 +171,7 @@ def _key(cell: str) -> str:
 
 
 def _header(rows: list[Row], width: int, at: str) -> tuple[list[str], list[Row]]:
-    """Returns the names of the columns and the rows below them; what is above them is a title."""
+    """Returns the column names and the data rows. Rows above the header are ignored."""
     given = {_key(name) for name in (RULES.get().label_column, RULES.get().patient_column) if name}
 
     def known(row: Row) -> int:
@@ -180,7 +181,11 @@ def _header(rows: list[Row], width: int, at: str) -> tuple[list[str], list[Row]]
 
     first = max(rows[:20], key=lambda row: (known(row), len(row.cells)), default=None)
     if first is None or width < 2:
-        raise DataError(expected="a column of files and one of classes", got="fewer", at=at)
+        raise DataError(
+            message="the table has fewer than two columns",
+            at=at,
+            hint="give it a column of files and one of classes",
+        )
     if not known(first):
         return [f"column {n + 1}" for n in range(width)], rows
     rows = [row for row in rows if row.line >= first.line and row.cells != first.cells]
@@ -192,7 +197,7 @@ def _header(rows: list[Row], width: int, at: str) -> tuple[list[str], list[Row]]
 
 
 def _file_column(header: list[str], columns: list[list[str]], names: _Names, at: str) -> int:
-    """Returns the column that names the most images; one whose header says so comes first."""
+    """Returns the column that names the most images, preferring one with a header like `file`."""
     ranks = []
     for name, cells in zip(header, columns, strict=False):
         count = sum(bool(names.find(cell)) for cell in {*cells})
@@ -202,7 +207,7 @@ def _file_column(header: list[str], columns: list[list[str]], names: _Names, at:
         raise DataError(message="no column holds the names of these images", at=at)
     meant = ([*map(names.find, columns[n])] for n in best)
     if len(best) > 1 and (first := next(meant)) and any(one != first for one in meant):
-        message = f"the files may be in {names_text(header[n] for n in best)}"
+        message = f"several columns name images: {names_text(header[n] for n in best)}"
         raise DataError(message=message, at=at, hint="call one of these columns `file`")
     return best[0]
 
@@ -212,11 +217,11 @@ def _column(
 ) -> int | None:
     """Returns the column that has the `given` name, or else a usual one."""
     keys = {n: _key(name) for n, name in header.items()}
-    found = [n for n in keys if (keys[n] == _key(given) if given else kind.fullmatch(keys[n]))]
-    if len(found) > 1:
-        message = f"each of the columns {names_text(header[n] for n in found)} may be meant"
+    matches = [n for n in keys if (keys[n] == _key(given) if given else kind.fullmatch(keys[n]))]
+    if len(matches) > 1:
+        message = f"several columns match: {names_text(header[n] for n in matches)}"
         raise DataError(message=message, at=at, hint=f"name one with `{key}`")
-    if given and not found:
+    if given and not matches:
         message = f"no column `{given}` has values; there are {names_text(header.values(), 20)}"
         raise DataError(message=message, at=at, hint=f"correct `{key}`")
-    return found[0] if found else None
+    return matches[0] if matches else None

@@ -51,12 +51,12 @@ class Member:
 
 
 def archive_stem(name: str) -> str:
-    """An archive's name without its suffix; empty for any other name."""
+    """Returns an archive's name without its suffix, or an empty string for any other name."""
     return next((name[: -len(end)] for end in SUFFIXES if name.lower().endswith(end)), "")
 
 
 def archive_of(path: Path) -> Path | None:
-    """The archive that a path names or leads into, as `scans.zip/train` does."""
+    """Returns the archive that a path names or leads into, as `scans.zip/train` does."""
     return next((p for p in (path, *path.parents) if archive_stem(p.name) and p.is_file()), None)
 
 
@@ -92,18 +92,18 @@ class Archive:
         self._files.close()
 
     def head(self, inside: Inside) -> bytes:
-        """The first `HEAD_BYTES` of a member; raises as `read`."""
+        """Returns the first `HEAD_BYTES` of a member. Raises the same errors as `read`."""
         return self.members[inside].head or self.read(inside, HEAD_BYTES)
 
     def read(self, inside: Inside, most_bytes: int = MEMBER_BYTES_MAX) -> bytes:
-        """The content of a member, up to `most_bytes`.
+        """Returns the content of a member, up to `most_bytes`.
 
         Raises:
             DataError: if it is damaged or not there.
         """
         with self._lock, self._reading(inside):
             if inside not in self.members:
-                raise ValueError("the file has left it")
+                raise ValueError("the file is no longer in it")
             member = self.members[inside]
             if not member.stamp[0]:
                 return b""
@@ -119,7 +119,8 @@ class Archive:
         return _content(self._unpacked, entry)
 
     def _decompressed(self) -> tarfile.TarFile:
-        """An uncompressed temporary copy: each backward seek would restart decompression."""
+        """Returns an uncompressed temporary copy, since each backward seek restarts
+        decompression."""
         with ExitStack() as files:
             copy = files.enter_context(tempfile.TemporaryFile())
             self._tar.fileobj.seek(0)
@@ -137,17 +138,17 @@ class Archive:
                 with suppress(UnicodeError):  # macOS writes UTF-8 without the flag
                     name = name.encode("cp437").decode()
             if entry.flag_bits & _ENCRYPTED:
-                raise self._refused("an archive without a password", f"`{name}` encrypted")
+                raise self._refused(f"`{name}` is protected by a password")
             # Python unpacks the other methods without a bound, or not at all.
             if entry.compress_type not in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED):
-                raise self._refused("zip's usual compression, Deflate", f"another for `{name}`")
+                raise self._refused(f"`{name}` uses a compression other than Deflate")
             self._count(name, entry.file_size)
             if stat.S_ISLNK(entry.external_attr >> 16):
                 self.links += 1
             elif not name.endswith("/"):
                 member = Member((entry.file_size, entry.CRC, 0), entry)
                 if self.members.setdefault(_inside(name), member).stamp != member.stamp:
-                    raise self._refused("a name of its own for each file", f"`{name}` twice")
+                    raise self._refused(f"the archive contains `{name}` twice")
 
     def _list_tar(self) -> None:
         for entry in self._tar:
@@ -171,15 +172,13 @@ class Archive:
 
     def _count(self, name: str, size_bytes: int) -> None:
         if size_bytes > MEMBER_BYTES_MAX:
-            expected = f"files of at most {MEMBER_BYTES_MAX:,} bytes in an archive"
-            raise self._refused(expected, f"`{name}` of {size_bytes:,}")
+            raise self._refused(f"`{name}` is larger than {MEMBER_BYTES_MAX:,} bytes")
         self._bytes += size_bytes
         if self._bytes > max(MEMBER_BYTES_MAX, GROWTH_MAX * self._stat.st_size):
-            expected = f"an archive that unpacks to at most {GROWTH_MAX} times its size"
-            raise self._refused(expected, f"{self._bytes:,} bytes or more")
+            raise self._refused(f"the archive unpacks to more than {GROWTH_MAX} times its size")
 
-    def _refused(self, expected: str, got: str) -> DataError:
-        return DataError(expected=expected, got=got, at=str(self.path), hint="unpack it first")
+    def _refused(self, message: str) -> DataError:
+        return DataError(message=message, at=str(self.path), hint="unpack it first")
 
     @contextmanager
     def _reading(self, inside: Inside) -> Iterator[None]:

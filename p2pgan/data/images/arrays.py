@@ -31,10 +31,10 @@ GROUPS: Final = ("group", "groups", "patient", "patients")
 """Recognized array names without their split; `""` matches a bare `train` or `test`."""
 
 CHANNELS: Final = (1, 3, 4)
-"""Grey, coloured, and coloured with transparency."""
+"""The accepted channel counts: grayscale, RGB and RGBA."""
 
 _AT_ONCE: Final = 1 << 24
-"""Values that are turned into bytes in one go."""
+"""The number of values that are converted to bytes at a time."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -69,10 +69,10 @@ class _Key:
 
 
 def read_arrays(path: Path) -> tuple[list[ArrayPart], Counter[str]]:
-    """The images of a file by split, and the names of ignored arrays.
+    """Returns the images of a file by split, and the names of ignored arrays.
 
     Raises:
-        DataError: if it cannot be read, holds no images, or can be understood in two ways.
+        DataError: if it cannot be read, holds no images, or is ambiguous.
     """
     arrays = arrays_of(path)
     if path.suffix.lower() == ".npy" or set(arrays) <= {"arr_0", "arr_1"}:
@@ -99,17 +99,17 @@ def read_arrays(path: Path) -> tuple[list[ArrayPart], Counter[str]]:
     classes = beside("", CLASSES)
     ordered = {name: channels_first(arrays[name], f"`{name}` in {path}") for name in images}
     ends = {name: ends_of(array, f"`{name}` in {path}") for name, array in ordered.items()}
-    found, notes = [], list[str]()
+    splits, notes = [], list[str]()
     for name, part in zip(images, parts, strict=True):
         labels, groups = beside(part, LABELS), beside(part, GROUPS)
         count = len(arrays[name])
-        # Parts with numbers of one type have one scale: a dark part stays darker.
+        # Splits with the same dtype share one scale, so that a darker split stays darker.
         alike = [ends[other] for other in images if arrays[other].dtype == arrays[name].dtype]
         lowest, highest = float(np.min(alike)), float(np.max(alike))
         named: Sequence[str] = ()
         with unless_unused(notes):
             named = label_names(arrays, labels, count, path, classes) if labels else ()
-        found.append(
+        splits.append(
             ArrayPart(
                 images=as_bytes(ordered[name], lowest, highest, f"`{name}` in {path}"),
                 labels=named,
@@ -117,36 +117,35 @@ def read_arrays(path: Path) -> tuple[list[ArrayPart], Counter[str]]:
                 is_test=part in TESTS if len(parts) > 1 else None,
             )
         )
-    bare = [name for name, part in zip(images, found, strict=True) if not part.labels]
+    bare = [name for name, part in zip(images, splits, strict=True) if not part.labels]
     with unless_unused(notes):
-        if 0 < len(bare) < len(found):
+        if 0 < len(bare) < len(splits):
             raise DataError(
-                expected="labels for all parts, or for none",
-                got=f"none for `{bare[0]}`",
+                message=f"`{bare[0]}` has no labels, but other splits do",
                 at=str(path),
-                hint="add them, or leave that part out",
+                hint="add its labels, or leave that split out",
             )
     if notes:
-        found = [replace(part, labels=(), notes=notes[:1]) for part in found]
-    return found, Counter({f"`{name}`": 1 for name in arrays if name not in used})
+        splits = [replace(part, labels=(), notes=notes[:1]) for part in splits]
+    return splits, Counter({f"`{name}`": 1 for name in arrays if name not in used})
 
 
 def arrays_of(path: Path) -> dict[str, npt.NDArray[Any]]:
-    """All arrays of a file by name, without unpickling."""
+    """Reads all arrays of a file by name, without unpickling."""
     try:
         if path.suffix.lower() == ".npy":
             if RULES.get().scratch:  # the images are copied there, so the file may change later
                 return {"images": np.asarray(np.lib.format.open_memmap(path, mode="c"))}
             with path.open("rb") as file:
                 return {"images": np.lib.format.read_array(file, allow_pickle=False)}
-        found = {}
+        arrays = {}
         with zipfile.ZipFile(path) as archive:
             for name in archive.namelist():
                 if name.endswith(".npy"):
                     with archive.open(name) as member:
                         array = np.lib.format.read_array(member, allow_pickle=False)
-                    found[name.removesuffix(".npy")] = array
-        return found
+                    arrays[name.removesuffix(".npy")] = array
+        return arrays
     except (
         OSError,
         MemoryError,
@@ -158,21 +157,21 @@ def arrays_of(path: Path) -> dict[str, npt.NDArray[Any]]:
     ) as error:
         reason = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
         raise DataError(
-            expected="a file of arrays that NumPy reads without running code",
-            got=reason.splitlines()[0] if reason else type(error).__name__,
+            message="cannot read the file as NumPy arrays without pickle: "
+            f"{reason.splitlines()[0] if reason else type(error).__name__}",
             at=str(path),
         ) from None
 
 
 def channels_first(array: npt.NDArray[Any], at: str) -> npt.NDArray[Any]:
-    """The images as `[M, C, H, W]`."""
+    """Returns the images as `[M, C, H, W]`."""
     shape = array.shape
     if array.ndim == 3 and shape[-1] not in CHANNELS:
         return array[:, None]
     if array.ndim == 4 and (shape[1] in CHANNELS) != (shape[3] in CHANNELS):
         return array if shape[1] in CHANNELS else array.transpose(0, 3, 1, 2)
     raise DataError(
-        expected="the shape (images, height, width), and 1, 3 or 4 channels before or behind the "
+        expected="the shape (images, height, width), and 1, 3 or 4 channels before or after the "
         "height and width, but not both",
         got=_times(array),
         at=at,
@@ -181,14 +180,14 @@ def channels_first(array: npt.NDArray[Any], at: str) -> npt.NDArray[Any]:
 
 
 def ends_of(array: npt.NDArray[Any], at: str) -> tuple[float, float]:
-    """The lowest and the highest value."""
+    """Returns the lowest and the highest value."""
     if array.dtype.kind not in "buif" or not array.size:
         raise DataError(expected="images of numbers", got=f"{_times(array)} {array.dtype}", at=at)
     return float(array.min()), float(array.max())
 
 
 def as_bytes(array: npt.NDArray[Any], lowest: float, highest: float, at: str) -> ImagesU8:
-    """Values of any usual range as `0 … 255`."""
+    """Rescales values from any common range to `0 … 255`."""
     offset, white = range_of(lowest, highest, is_float=array.dtype.kind == "f", at=at)
     if array.dtype == np.uint8 and (white == WHITES[0] or APART.get()):
         return np.ascontiguousarray(array)
@@ -205,7 +204,7 @@ def as_bytes(array: npt.NDArray[Any], lowest: float, highest: float, at: str) ->
 
 
 def range_of(lowest: float, highest: float, *, is_float: bool, at: str) -> tuple[float, float]:
-    """The offset to add to the values, and the white level after that."""
+    """Returns the offset to add to the values, and the white level after that."""
     if is_float and -1 <= lowest < 0 and highest <= 1:
         return 1, 2
     if lowest >= 0 and highest <= 1:
@@ -214,7 +213,7 @@ def range_of(lowest: float, highest: float, *, is_float: bool, at: str) -> tuple
         for white in WHITES:
             if highest <= white:
                 return 0, white
-    # Above 1 by little may be anything; a picture without any bright spot is rare.
+    # A maximum slightly above 1 is ambiguous, and 8-bit images rarely stay below 16.
     if lowest >= 0 and 16 <= highest <= 255:
         return 0, 255
     raise DataError(
@@ -231,7 +230,7 @@ def label_names(
     path: Path | str,
     classes: str | None = None,
 ) -> list[str]:
-    """The labels or groups in an array as text; numbers index `classes`, if given."""
+    """Returns the labels or groups in an array as text; numbers index `classes`, if given."""
     array = arrays[name]
     if array.ndim == 2 and array.shape[1] == 1:
         array = array[:, 0]
@@ -257,7 +256,7 @@ def label_names(
     ]
     if min(places, default=0) < 0 or max(places, default=0) >= len(listed):
         raise DataError(
-            expected=f"labels from 0 to {len(listed) - 1}, the places in `{classes}`",
+            expected=f"labels from 0 to {len(listed) - 1}, which index `{classes}`",
             got=f"{min(places)} to {max(places)}",
             at=f"`{name}` in {path}",
         )

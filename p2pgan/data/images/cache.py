@@ -1,4 +1,4 @@
-"""The owner-only store on this machine: resized images, and the paths of nodes' images.
+"""Keeps resized images, and the paths of nodes' images, in a store that only its owner can read.
 
 A cache file holds the images, then an entry per source file, then a digest of the entries. An image
 that fails its own digest is decoded again. Images removed from their folder leave the cache.
@@ -29,7 +29,7 @@ MAGIC: Final = b"p2pgan images 2\n"
 SUFFIX: Final = ".images"
 
 _TAIL: Final = 8 + 32 + len(MAGIC)
-"""Bytes behind the entries: their length, their SHA-256, and `MAGIC`."""
+"""The size of the trailer after the entries: their length, their SHA-256, and `MAGIC`."""
 
 
 class PageEntry(msgspec.Struct, frozen=True, array_like=True):
@@ -87,7 +87,7 @@ class Cache:
             self.file.close()
 
     def read(self, inside: tuple[str, ...], stamp: tuple[int, int, int]) -> FileEntry | None:
-        """The entry of a file, unless the file has changed."""
+        """Returns the entry of a file, unless the file has changed."""
         entry, _ = self.entries.get(inside, (None, 0))
         return entry if entry is not None and entry.stamp == stamp else None
 
@@ -107,7 +107,7 @@ def write_cache(path: Path, images: ImagesU8, entries: Sequence[FileEntry]) -> N
     """Replaces a cache atomically; `images` are in the order of `entries`.
 
     Raises:
-        DataError: if the disk refuses.
+        DataError: if the file cannot be written.
     """
     packed = msgspec.msgpack.encode(entries)
     with made_whole(path, DataError) as part, private(part) as file:
@@ -128,12 +128,12 @@ def forget_withdrawn(folder: Path, files: Mapping[tuple[str, ...], tuple[int, in
 
 
 def private(path: Path) -> IO[bytes]:
-    """A new file that only its owner can read, open for writing."""
+    """Creates a file that only its owner can read, and opens it for writing."""
     return os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb")
 
 
 def private_folder(store: Path, path: Path) -> Path:
-    """The owner-only subfolder of `store` for the images at `path`.
+    """Returns the owner-only subfolder of `store` for the images at `path`.
 
     Raises:
         DataError: if it cannot be made.
@@ -145,15 +145,14 @@ def private_folder(store: Path, path: Path) -> Path:
         (store / name).chmod(0o700)
     except OSError as error:
         raise DataError(
-            expected="a folder that can be written",
-            got=error.strerror or str(error),
+            message=f"cannot create the cache folder: {error.strerror or error}",
             at=str(store / name),
         ) from None
     return store / name
 
 
 def digest_of(image: np.ndarray) -> bytes:
-    """The digest of an image's pixels."""
+    """Returns the digest of an image's pixels."""
     return hashlib.sha256(np.ascontiguousarray(image).data).digest()[:DIGEST_BYTES]
 
 
@@ -173,24 +172,24 @@ def _entries(file: IO[bytes], image_bytes: int) -> dict[tuple[str, ...], tuple[F
     packed = file.read(length)
     if hashlib.sha256(packed).digest() != tail[8:40]:
         raise ValueError("damaged entries")
-    found, place = {}, 0
+    entries, place = {}, 0
     for entry in msgspec.msgpack.decode(packed, type=list[FileEntry]):
-        found[entry.inside] = (entry, place)
+        entries[entry.inside] = (entry, place)
         place += len(entry.pages)
     if image_bytes and place * image_bytes != size - _TAIL - length:
         raise ValueError("images of another size")
-    return found
+    return entries
 
 
 def shape_name(shape: tuple[int, int, int]) -> str:
-    """Name of the cache of images of a shape, as the present rules fit them."""
+    """Returns the cache's file name for images of this shape under the current rules."""
     assert math.prod(shape) > 0
     rules = RULES.get()
     return "x".join(map(str, shape)) + ("" if rules.is_old else f"-{rules.fit}") + SUFFIX
 
 
 def usual_store() -> Path:
-    """The default store, in the user's cache."""
+    """Returns the default store, in the user's cache."""
     return user_cache_path("p2pgan", appauthor=False) / "own"
 
 
@@ -198,7 +197,7 @@ def remember(run: Path, node: str, data: str) -> None:
     """Stores the path of a node's images for resuming; the run directory must not hold it.
 
     Raises:
-        DataError: if the disk refuses.
+        DataError: if the path cannot be stored.
     """
     note = _note(run, node)
     with suppress(OSError):  # `made_whole` says why
@@ -208,7 +207,7 @@ def remember(run: Path, node: str, data: str) -> None:
 
 
 def remembered(run: Path, node: str) -> str | None:
-    """The path that `remember` stored on this machine, if any."""
+    """Returns the path that `remember` stored on this machine, if any."""
     with suppress(OSError):
         return os.fsdecode(_note(run, node).read_bytes())
     return None

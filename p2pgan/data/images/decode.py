@@ -20,7 +20,7 @@ from p2pgan.data.images.archive import HEAD_BYTES
 from p2pgan.data.types import ImagesU8
 from p2pgan.errors import DataError
 
-# White levels of greyscale images with more than 8 bits.
+# White levels of grayscale images with more than 8 bits.
 #
 # Files do not record how many bits they use. Each image is scaled by the smallest common white
 # level that fits; `evened` then rescales a folder to one level, so that dark scans stay dark.
@@ -35,7 +35,8 @@ OVERSHOOT: Final = 0.1
 
 OUTLIER_SHARE: Final = 0.05
 OUTLIER_FACTOR: Final = 8
-"""That share of images (at least one) keeps its own white if it exceeds the rest by this factor."""
+"""Up to this share of images (at least one) keep their own white level, if it exceeds that of the
+others by this factor."""
 
 APART: Final[ContextVar[bool]] = ContextVar("apart", default=False)
 """Whether each image is read without regard to the others, as differential privacy needs."""
@@ -45,7 +46,7 @@ Flags = npt.NDArray[np.bool_]
 
 
 def white_of(lowest: float, highest: float, *, is_float: bool) -> int:
-    """The white level of an image with this value range.
+    """Returns the white level of an image with this value range.
 
     Raises:
         ValueError: if no level fits.
@@ -54,22 +55,22 @@ def white_of(lowest: float, highest: float, *, is_float: bool) -> int:
     white = next((white for white in whites if highest <= white * (1 + slack)), 0)
     if white and lowest >= -slack * max(1, highest):
         return white
-    raise ValueError(f"values from {lowest:g} to {highest:g}, where greys lie in 0 … 65535")
+    raise ValueError(f"values from {lowest:g} to {highest:g}, where gray values lie in 0 … 65535")
 
 
 def evened(pixels: ImagesU8, whites: Whites, negatives: Flags, floats: Flags) -> Whites:
-    """Brings greys of more than 8 bits to a common white, in place.
+    """Rescales grayscale images of more than 8 bits to a common white level, in place.
 
-    Floats and whole numbers have one each, and floats in 0 … 1 keep theirs unless they are the few
-    dark images among other floats.
+    Float images share one level, and integer images another. Floats in 0 … 1 keep their own level,
+    unless they are a few dark images among other floats.
 
     Args:
-        pixels: `[M, C, H, W]`, each by its own white.
-        whites: of each image; 0 for one of 8 bits.
+        pixels: `[M, C, H, W]`, each scaled by its own white level.
+        whites: the white level of each image; 0 for 8-bit images.
         negatives: which images have 0 for white.
-        floats: which had floats.
+        floats: which images were stored as floats.
     Returns:
-        The value that is 255 now in each image; 0 for one of 8 bits.
+        The source value that now maps to 255 in each image; 0 for 8-bit images.
     """
     common = whites.copy()
     units = floats & (whites == 1)
@@ -84,7 +85,7 @@ def evened(pixels: ImagesU8, whites: Whites, negatives: Flags, floats: Flags) ->
 
 
 def _common(whites: Whites) -> int:
-    """The highest white level, ignoring outliers and blank images."""
+    """Returns the highest white level, ignoring outliers and blank images."""
     ordered = np.sort(whites[whites > 1])
     if len(ordered) < 4:
         return int(whites.max())
@@ -100,34 +101,35 @@ SUFFIXES: Final = frozenset(
 )
 
 MODES: Final = {1: "L", 3: "RGB"}
-"""Pillow's names of grey and coloured images, by number of channels."""
+"""Pillow's names of gray and colored images, by number of channels."""
 
 DIGEST_BYTES: Final = 16
 
 _DEEP: Final = ("I;16", "I;16B", "I;16L", "I;16N", "I", "F")
-"""Pillow's modes of one grey value with more than 8 bits."""
+"""Pillow's grayscale modes with more than 8 bits."""
 
 _UNREADABLE: Final = (
     *(OSError, ValueError, SyntaxError, EOFError, Image.DecompressionBombError),
     *(TypeError, LookupError, RuntimeError, struct.error, ArithmeticError),
 )
-"""What Pillow raises for a damaged file; the second row for TIFF, AVIF and metadata."""
+"""The errors that Pillow raises for damaged files. The second row is for TIFF, AVIF and
+metadata."""
 
 _CT_OFFSET: Final = 2**15
-"""What is added to Hounsfield units to store them without a sign."""
+"""The offset that is added to Hounsfield units to store them unsigned."""
 
 _CROP_KEEPS: Final = 0.74
-"""The owner is told of a crop that keeps less of an image; a square keeps 0.75 of a 4:3 photo."""
+"""A crop that keeps less than this share is reported. A square keeps 0.75 of a 4:3 photo."""
 
 _PHOTOMETRIC: Final = 262
 _WHITE_IS_ZERO: Final = 0
-"""TIFF's tag for what a value means; Pillow minds it in images of 8 bits only."""
+"""TIFF's photometric tag, and its value for negatives. Pillow applies it only to 8-bit images."""
 
 _ORIENTATION: Final = 274
 
 _SUBFILE: Final = 254
 _NO_PAGE: Final = 0b101
-"""TIFF's tag for what a page is, and its bits for a smaller copy or a mask of another page."""
+"""TIFF's subfile tag, and its bits that mark a thumbnail or a mask."""
 
 
 @dataclass(frozen=True, eq=False, slots=True)
@@ -142,9 +144,9 @@ class Page:
     """Whether 0 is white in the file; `pixels` are not inverted yet."""
     is_float: bool = False
     notes: tuple[str, ...] = ()
-    """Keys of what its owner is told about it."""
+    """The keys of the notes that the user gets about this image."""
     patient: str = ""
-    """The digest of its patient's id, or `file` and the digest of its volume; empty: neither."""
+    """The digest of the patient's id, or `file` plus the volume's digest, or empty."""
 
 
 @dataclass(frozen=True, eq=False, slots=True)
@@ -157,15 +159,15 @@ class ImageFile:
 
 
 def read_image(path: Path, shape: tuple[int, int, int], content: bytes | None = None) -> ImageFile:
-    """Every image of a file, rotated by its EXIF tag, cropped and resized.
+    """Decodes every image of a file, rotates it by its EXIF tag, and crops and resizes it.
 
-    Each page of a TIFF file and each frame of a DICOM file is an image. Of an animation the first
-    picture is taken.
+    Each page of a TIFF file and each frame of a DICOM file is an image. An animation gives only its
+    first frame.
 
     Args:
         path: the file.
-        shape: `(C, H, W)` of what comes out, C 1 or 3. Of each image the largest part of these
-            proportions is taken, from its middle. What is transparent becomes white.
+        shape: `(C, H, W)` of the result, with C 1 or 3. Each image is center-cropped to these
+            proportions. Transparent pixels become white.
         content: its bytes, where `path` leads into an archive.
     Raises:
         dicom.PassedOverError: if it has nothing to train on.
@@ -180,15 +182,15 @@ def read_image(path: Path, shape: tuple[int, int, int], content: bytes | None = 
     except _UNREADABLE as error:
         got, hint = _reason(error), ""
     raise DataError(
-        expected="an image that can be read",
+        message=f"cannot read the image: {got}",
         got=got,
         at=str(path),
-        hint=hint or "remove it, or put a whole one in its place",
+        hint=f"{hint or 'remove it, or replace it with an intact copy'}",
     )
 
 
 def native_shape(path: Path, content: bytes | None = None) -> tuple[int, int, int] | None:
-    """`(C, H, W)` of a file's first image, or `None` if unreadable; grey in RGB has C = 1."""
+    """Returns `(C, H, W)` of a file's first image, or `None` if unreadable. Gray RGB has C = 1."""
     with (
         suppress(dicom.UnreadableError, dicom.PassedOverError, StopIteration, *_UNREADABLE),
         path.open("rb") if content is None else io.BytesIO(content) as file,
@@ -230,7 +232,7 @@ def _pages(path: Path, file: IO[bytes], shape: tuple[int, int, int], name: str) 
 
 
 def fit(image: Image.Image, shape: tuple[int, int, int]) -> ImagesU8:
-    """An 8-bit image composited on white, cropped or padded, and resized, `[C, H, W]`."""
+    """Composites an 8-bit image on white, crops or pads it, and resizes it to `[C, H, W]`."""
     return _byte_page(image, shape).pixels
 
 
@@ -252,7 +254,10 @@ def _byte_page(image: Image.Image, shape: tuple[int, int, int], aspect: float = 
 
 
 def _is_transparency(pixels_HW4: ImagesU8) -> bool:
-    """Whether the fourth channel is even or mostly opaque where it is set, or alone has a shape."""
+    """Returns whether the fourth channel looks like transparency.
+
+    It does if its nonzero values are uniform or mostly opaque, or if the color channels are blank.
+    """
     shown = pixels_HW4[..., 3][pixels_HW4[..., 3] > 0]
     if shown.size and (2 * (shown >= 250).sum() >= shown.size or not np.ptp(shown)):
         return True
@@ -292,7 +297,7 @@ def _frames(opened: Image.Image) -> Iterator[Image.Image]:
 
 def _page(frame: Image.Image, shape: tuple[int, int, int]) -> Page:
     channels, height, width = shape
-    # Of a JPEG file, no more pixels are decoded than resizing can use.
+    # Decode no more pixels of a JPEG file than resizing can use.
     frame.draft(MODES[channels], (2 * max(height, width),) * 2)
     is_negative = _tag(frame, _PHOTOMETRIC, 1) == _WHITE_IS_ZERO
     aspect = 1.0
@@ -301,7 +306,7 @@ def _page(frame: Image.Image, shape: tuple[int, int, int]) -> Page:
         aspect = across / down
         aspect **= -1 if frame.getexif().get(_ORIENTATION) in (5, 6, 7, 8) else 1
     frame.load()
-    # Pillow turns the image first, and may then fail to write odd tags back.
+    # Pillow rotates the image first, and may then fail to write unusual tags back.
     with suppress(*() if RULES.get().is_old else _UNREADABLE):
         ImageOps.exif_transpose(frame, in_place=True)
     if frame.mode not in _DEEP:
@@ -326,23 +331,25 @@ def _deep_page(
 
 
 def _is_offset_ct(values: npt.NDArray[Any]) -> bool:
-    """Whether there is air, and nearly all but a padding of 0 lies in the range of CT."""
+    """Returns whether the values look like CT plus `_CT_OFFSET`: some air, and 99 % in CT's
+    range."""
     units = values[values > 0] - _CT_OFFSET
     return bool(units.size and units.min() < -500 and (np.abs(units) < 3100).mean() > 0.99)
 
 
 def _tag(frame: Image.Image, number: int, default: int = 0) -> int:
-    """A number in a TIFF file's header."""
+    """Returns an integer tag of a TIFF file, or `default`."""
     value = getattr(frame, "tag_v2", {}).get(number, default)
     return value if isinstance(value, int) else default
 
 
 def _reason(error: Exception) -> str:
-    """A short reason; Pillow's messages repeat the path or expose internals."""
+    """Returns a short reason for an error. Pillow's messages repeat the path or expose
+    internals."""
     if isinstance(error, Image.DecompressionBombError):
-        return f"one of more than {2 * (Image.MAX_IMAGE_PIXELS or 0):,} pixels"
+        return f"an image of more than {2 * (Image.MAX_IMAGE_PIXELS or 0):,} pixels"
     if isinstance(error, OSError) and error.errno is not None:
         return error.strerror or str(error)
-    if isinstance(error, ValueError) and "greys" in str(error):
+    if isinstance(error, ValueError) and "gray values" in str(error):
         return str(error)
-    return "a damaged one"
+    return "a damaged file"

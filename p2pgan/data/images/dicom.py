@@ -30,7 +30,7 @@ INSTALL: Final = "`pip install 'p2pgan[dicom]'` reads DICOM"
 
 FRAMES_MAX: Final = 20_000
 FRAME_PIXELS_MAX: Final = 100_000_000
-"""A mammogram has up to 30 million."""
+"""The maximum number of pixels in a frame. A mammogram has up to 30 million."""
 
 _PIXELS: Final = ("PixelData", "FloatPixelData", "DoubleFloatPixelData")
 
@@ -80,25 +80,25 @@ class DicomFrame:
     """One image of a file."""
 
     values: Values
-    """`[H, W]` or `[H, W, 3]`: bytes as they are shown, or greys of more bits as stored."""
+    """`[H, W]` or `[H, W, 3]`: display-ready bytes, or stored gray values of more than 8 bits."""
     is_negative: bool = False
     """Whether a stored 0 is white."""
     aspect: float = 1
     """The height of a pixel over its width."""
     notes: tuple[str, ...] = ()
-    """Keys of what its owner is told about it."""
+    """The keys of the notes that the user gets about this image."""
     patient: str = ""
     """A digest of the patient's id."""
 
 
 @cache
 def is_installed() -> bool:
-    """Whether pydicom (the extra `dicom`) is installed."""
+    """Returns whether pydicom (the extra `dicom`) is installed."""
     return find_spec("pydicom") is not None
 
 
 def is_dicom(head: bytes) -> bool:
-    """Whether a file begins with DICOM's preamble or, as old ones do, with an early tag."""
+    """Returns whether a file begins with DICOM's preamble or, as old ones do, with an early tag."""
     is_tag = head[:2] in (b"\x02\0", b"\x08\0") and b"\0" <= head[2:3] <= b"\x16"
     has_type_or_length = head[4:6].isalpha() or (head[4:5] != b"\0" and head[5:8] == bytes(3))
     return head[128:132] == b"DICM" or (is_tag and head[3:4] == b"\0" and has_type_or_length)
@@ -106,14 +106,14 @@ def is_dicom(head: bytes) -> bool:
 
 @contextmanager
 def without_warnings() -> Iterator[None]:
-    """Silences pydicom; filters are the process's, so it is entered around all reading threads."""
+    """Silences pydicom and Pillow. Warning filters are global, so enter it around all threads."""
     with warnings.catch_warnings():
         warnings.filterwarnings("ignore", module="pydicom|PIL")
         yield
 
 
 def frames(file: IO[bytes]) -> Iterator[DicomFrame]:
-    """The images of a file, one at a time.
+    """Yields the images of a file, one at a time.
 
     Raises:
         PassedOverError: for a report, a mask, or an image that names its patient in its pixels.
@@ -155,13 +155,14 @@ def _check(tags: "Dataset") -> None:
     if tags.get("BurnedInAnnotation") == "YES":
         raise PassedOverError(".dcm whose pixels identify the patient (`BurnedInAnnotation`)")
     if tags.Rows * tags.Columns > FRAME_PIXELS_MAX:
-        raise UnreadableError(f"one of more than {FRAME_PIXELS_MAX:,} pixels", "")
+        raise UnreadableError(f"an image of more than {FRAME_PIXELS_MAX:,} pixels", "")
     if _frame_count(tags) > FRAMES_MAX:
-        raise UnreadableError(f"one of more than {FRAMES_MAX:,} frames", "")
+        raise UnreadableError(f"a file of more than {FRAMES_MAX:,} frames", "")
 
 
 def _about(tags: "Dataset") -> dict[str, Any]:
-    """Returns the notes and the patient of a file's frames, unless it is a saved screen."""
+    """Returns the notes and patient of a file. Raises `PassedOverError` for screenshots and
+    reports."""
     if RULES.get().is_old:
         return {}
     keywords = ("ImageType", "SeriesDescription", "SOPClassUID", "PatientID")
@@ -175,7 +176,7 @@ def _about(tags: "Dataset") -> dict[str, Any]:
 
 
 def _value(tags: "Dataset", keyword: str) -> Any:
-    """Returns a tag that an image can do without; `None` if it is missing or malformed."""
+    """Returns an optional tag, or `None` if it is missing or malformed."""
     with suppress(ValueError, TypeError):
         return tags.get(keyword)
     return None
@@ -191,7 +192,8 @@ def _aspect(tags: "Dataset", number: int) -> float:
 
 
 def _looked_up(values: Values, table: "Dataset") -> tuple[Values, int]:
-    """Applies a table, and returns its white too. Devices often declare a wrong width."""
+    """Applies a lookup table, and also returns its white level. Devices often declare wrong
+    bits."""
     count, first, bits = table.LUTDescriptor
     if isinstance(entries := table.LUTData, bytes):
         entries = np.frombuffer(entries, "u1" if len(entries) == (count or 2**16) else "<u2")
@@ -207,7 +209,7 @@ def _frame_count(tags: "Dataset") -> int:
 
 
 def _stored(tags: "Dataset") -> Iterator[Values]:
-    """The frames as the file has them, YBR as RGB."""
+    """Yields the frames as stored, with YBR converted to RGB."""
     from pydicom import uid
     from pydicom.pixels import get_decoder, pixel_array
 
@@ -256,7 +258,8 @@ def _frames(tags: "Dataset") -> Iterator[DicomFrame]:
 
 
 def _of_frame(tags: "Dataset", number: int, sequence: str) -> Any:
-    """The data set with a frame's tags: a functional group in enhanced files, else `tags`."""
+    """Returns the data set with a frame's tags: a functional group in enhanced files, else
+    `tags`."""
     own = tags.get("PerFrameFunctionalGroupsSequence") or ()
     shared = tags.get("SharedFunctionalGroupsSequence") or ()
     groups = (*own[number : number + 1], *shared)
@@ -299,7 +302,7 @@ def _windowed(values: Values, tags: "Dataset") -> Values | None:
 
 
 def _ends(tags: "Dataset") -> tuple[float, float]:
-    """Minimum and maximum over all frames, ignoring padding."""
+    """Returns the minimum and maximum over all frames, ignoring padding."""
     ends: list[float] = []
     for number, stored in enumerate(_stored(tags)):
         is_scanned = np.isfinite(stored)

@@ -36,28 +36,28 @@ PROGRESS_S: Final = 10.0
 """Interval between progress lines."""
 
 ARRAYS_AT_ONCE: Final = 100
-"""Images in memory that a thread resizes in one go."""
+"""The number of in-memory images that a thread resizes in one task."""
 
 CORES: Final = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()
 """Threads that read images: as many as there are cores for this process."""
 
 _FLAT: Final = 32
-"""Images whose greys span less are reported: they may be stored with an offset."""
+"""Images with a smaller range of values are reported: they may be stored with an offset."""
 
 _NOTES: Final = {
     "ct": "{} are read as CT, from -1024 (black) to 1023 Hounsfield units (white)",
     "transparent": "{} have a fourth channel that is read as transparency, which becomes white",
-    "fourth": "warning: {} have a fourth channel that is no transparency and is left out",
+    "fourth": "warning: {} have a fourth channel that is not transparency; it is ignored",
     "cropped": "warning: {} lose over a quarter to cropping; `--set site.fit=pad` keeps all",
     "mask": "warning: {} have at most four shades, as masks do",
     "capture": "warning: {} are secondary captures or screens, which may show a patient's name",
-    "localizer": "warning: {} are localizers, and no slices of a scan",
+    "localizer": "warning: {} are localizers, not slices of a scan",
     "volumes": "warning: {} are from files with several volumes, of which the first is read",
     "flat": "warning: {} have almost no contrast; if they are stored with an offset, subtract it",
 }
 
 _FILES_AT_ONCE: Final = 256
-"""Files that are handed to the threads at a time, which bounds the results that wait."""
+"""The number of files handed to the threads at a time, which bounds the pending results."""
 
 
 def silent(line: str) -> None:
@@ -83,7 +83,7 @@ class FittedImages:
     passed_over: Counter[str] = field(default_factory=Counter)
     """Files that turned out to have nothing to train on, by kind."""
     notes: Sequence[tuple[str, ...]] = ()
-    """For each image, the keys of what its owner is told about it."""
+    """For each image, the keys of the notes that the user gets about it."""
     patients: Sequence[str] = ()
     """For each image, the digest of the patient or volume that its file names, if any."""
 
@@ -97,7 +97,7 @@ class FittedImages:
                 f"`{'/'.join(self.files[self.whites.index(white)].stored)}`"
                 for white, count in counts[1:]
             )
-            lines.append(f"greys of more than 8 bits: {counts[0][0]:,} is white{others}")
+            lines.append(f"grayscale of more than 8 bits: {counts[0][0]:,} is white{others}")
         brightest = self.pixels.max(axis=(1, 2, 3))
         if (dark := int((brightest < DARK).sum())) == len(brightest):
             lines.append(f"the images are dark: nothing is brighter than {brightest.max()} of 255")
@@ -110,7 +110,7 @@ class FittedImages:
         spans = brightest - self.pixels.min(axis=(1, 2, 3))
         flat = (spans > 0) & (spans < _FLAT) & (brightest >= DARK)
         marked["flat"] = np.flatnonzero(flat).tolist()
-        if len(marked["mask"]) == len(brightest):  # drawings, and no masks beside scans
+        if len(marked["mask"]) == len(brightest):  # then they are drawings, not masks
             del marked["mask"]
         for key, places in marked.items():
             if places and not RULES.get().is_old:
@@ -154,7 +154,7 @@ def fitted(
                 else:
                     rows.add(file, decode(file))
         except BaseException:
-            if len(rows.entries) > len(kept.entries):  # the next start goes on from here
+            if len(rows.entries) > len(kept.entries):  # the next start resumes from here
                 _write(cache, rows, say)
             raise
         finally:
@@ -165,7 +165,7 @@ def fitted(
 
 
 def fitted_arrays(parts: Sequence[ArrayPart], shape: tuple[int, int, int]) -> FittedImages:
-    """As `fitted`, for images in memory."""
+    """Resizes images that are in memory, as `fitted` does for files."""
     pixels = room_for((sum(len(part.images) for part in parts), *shape))
     notes: list[tuple[str, ...]] = []
     files: list[ImageEntry] = []
@@ -235,7 +235,7 @@ class _Rows:
         return self._pixels[: len(self._files)]
 
     def room(self, images: int) -> ImagesU8:
-        """A writable view for the next images."""
+        """Returns a writable view for the next images."""
         first = len(self._files)
         if first + images > len(self._pixels):
             more = room_for((max(first + images, 2 * first), *self._pixels.shape[1:]))
@@ -287,14 +287,14 @@ def _decoded(
     """Decodes files in a thread pool, yielding in order and reporting progress."""
     Image.init()  # not by all threads at once
     pool = threads(CORES)
-    begun = told = time.monotonic()
+    begun = reported = time.monotonic()
     try:
         some = (files[n : n + _FILES_AT_ONCE] for n in range(0, len(files), _FILES_AT_ONCE))
         done = (each for part in some for each in pool.map(decode, part))
         for count, each in enumerate(done, start=1):
             yield each
-            if (now := time.monotonic()) - told >= PROGRESS_S:
-                told, left_s = now, (now - begun) / count * (len(files) - count)
+            if (now := time.monotonic()) - reported >= PROGRESS_S:
+                reported, left_s = now, (now - begun) / count * (len(files) - count)
                 left = f"{left_s / 60:.0f} min" if left_s > 90 else f"{left_s:.0f} s"
                 say(f"read {count:,} of {len(files):,} images, about {left} left")
     finally:
@@ -303,7 +303,7 @@ def _decoded(
 
 @contextmanager
 def _decoder(root: Path, shape: tuple[int, int, int]) -> Iterator[Callable[[ImageEntry], Decoded]]:
-    """A thread-safe decoder for the files of a folder or an archive."""
+    """Yields a thread-safe decoder for the files of a folder or an archive."""
     path = archive_of(root)
     with Archive(path) if path else nullcontext() as archive, dicom.without_warnings():
         yield partial(_decode, root, archive, shape)
@@ -315,19 +315,19 @@ def _decode(
     path = root.joinpath(*file.inside)
     try:
         if archive is None:
-            found = read_image(path, shape)
+            decoded = read_image(path, shape)
         else:
-            found = read_image(path, shape, archive.read(path.relative_to(archive.path).parts))
+            decoded = read_image(path, shape, archive.read(path.relative_to(archive.path).parts))
     except dicom.PassedOverError as kind:
         return str(kind)
     except DataError as error:  # without its traceback, which holds the file's content
         return error.changed()
-    images = np.stack([page.pixels for page in found.pages])
+    images = np.stack([page.pixels for page in decoded.pages])
     pages = tuple(
         PageEntry(digest_of(p.pixels), p.white, p.is_negative, p.is_float, p.notes, p.patient)
-        for p in found.pages
+        for p in decoded.pages
     )
-    return FileEntry(file.stored, file.stamp, found.digest, pages), images
+    return FileEntry(file.stored, file.stamp, decoded.digest, pages), images
 
 
 def _write(cache: Path | None, rows: _Rows, say: Say) -> None:
@@ -336,4 +336,4 @@ def _write(cache: Path | None, rows: _Rows, say: Say) -> None:
         try:
             write_cache(cache, rows.pixels, rows.entries)
         except DataError as error:
-            say(f"the images are read anew at the next start: {error}")
+            say(f"cannot cache the images, so the next start reads them again: {error}")

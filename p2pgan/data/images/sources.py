@@ -34,7 +34,7 @@ _ID: Final = re.compile(
     r"|.*[0-9]{4}[-_.0-9]*|[0-9]{3}[a-z_]{5}|(.*[-_])?0[0-9]{2}",
     re.IGNORECASE,
 )
-"""Folders such as `patient7`, `part_2`, `00003`, `2024-05-01` and a camera's `100CANON`."""
+"""Matches folder names such as `patient7`, `part_2`, `00003`, `2024-05-01` and `100CANON`."""
 
 
 @dataclass(frozen=True)
@@ -46,7 +46,7 @@ class Arrays:
 
 
 def images_at(path: Path) -> ImageTree | Arrays:
-    """The image files at a path, or its arrays.
+    """Returns the image files at a path, or its arrays.
 
     Raises:
         DataError: if it cannot be read.
@@ -66,17 +66,19 @@ def _described(tree: ImageTree, agreed: Sequence[str], notes: list[str]) -> Imag
     """Gives images their classes and patients from tables, or else their classes from subfolders.
 
     Raises:
-        DataError: if the run needs classes, and they can be understood in two ways.
+        DataError: if the run needs classes, and they are ambiguous.
     """
-    found = None
+    labeled = None
     with unless_unused(notes):
         if tree.files and (listed := with_tables(tree, notes)):
             tree = replace(tree, files=tuple(listed.get(file.inside, file) for file in tree.files))
-        found = (_of_tables if tree.names else classified)(tree, agreed)
-    if found and (bare := len(tree.files) - len(found.files)):
+        labeled = (_of_tables if tree.names else classified)(tree, agreed)
+    if labeled and (bare := len(tree.files) - len(labeled.files)):
         name = "/".join(next(file.stored for file in tree.files if not file.label))
         notes.append(f"warning: {bare:,} images, such as `{name}`, have no class and are left out")
-    return found or replace(tree, files=tuple(replace(f, label="") for f in _parted(tree, agreed)))
+    return labeled or replace(
+        tree, files=tuple(replace(f, label="") for f in _parted(tree, agreed))
+    )
 
 
 def _of_tables(tree: ImageTree, agreed: Sequence[str]) -> ImageTree:
@@ -89,14 +91,14 @@ def _of_tables(tree: ImageTree, agreed: Sequence[str]) -> ImageTree:
 
 
 def _are_ids(tree: ImageTree) -> bool:
-    """Whether the classes are subfolders that are named as patients, dates or storage are."""
+    """Returns whether the class subfolders are named like patients, dates or storage folders."""
     are_folders = all(file.label in map(plain, file.inside) for file in tree.files)
     names = tree.names
     return len(names) > 1 and are_folders and all(map(_ID.fullmatch, names))
 
 
 def _published_parts(name: str, place: Path) -> list[ArrayPart]:
-    """Images of MNIST or CIFAR-10; one part is enough."""
+    """Reads the splits of MNIST or CIFAR-10. One split is enough."""
     parts = []
     missing: list[MissingDataError] = []
     with files_at(place) as files:
@@ -117,10 +119,10 @@ def labelled(parts: Sequence[ArrayPart], agreed: Sequence[str], at: Path | str) 
     """Gives each class one spelling: that of `agreed`, if there are agreed names.
 
     Raises:
-        DataError: for a class that is not agreed, or two that differ in their writing alone.
+        DataError: for a class that is not agreed, or two that differ only in spelling.
     """
     if agreed and not all(part.labels for part in parts):
-        raise DataError(expected="an array `labels` with the classes", got="none", at=str(at))
+        raise DataError(message="the run uses classes, but there is no array `labels`", at=str(at))
     place = f"{at}, where an array `classes` may name the labels" if agreed else str(at)
     spelled = _spelled({label for part in parts for label in part.labels}, agreed, place)
     return [replace(part, labels=[spelled[label] for label in part.labels]) for part in parts]
@@ -136,20 +138,20 @@ def _spelled(labels: set[str], agreed: Sequence[str], at: str) -> dict[str, str]
 
 
 def kept_folder(store: Path | None, path: Path, say: Say) -> Path | None:
-    """The cache folder for these images; `None`, with a note, if it cannot be made."""
+    """Returns the cache folder for these images; `None`, with a note, if it cannot be made."""
     try:
         return None if store is None else private_folder(store, path)
     except DataError as error:
-        say(f"nothing is kept for the next start: {error}")
+        say(f"nothing is cached for the next start: {error}")
         return None
 
 
 LOOKED_AT: Final = 24
-"""Evenly spaced files that `survey` samples."""
+"""The number of evenly spaced files that `survey` samples."""
 
 
 class Survey(NamedTuple):
-    """What a first look at a set of images finds, without decoding all of them."""
+    """The typical shape and the class counts of some images, found without decoding them all."""
 
     shape: tuple[int, int, int]
     """The median `(C, H, W)`, in color if any image is."""
@@ -158,19 +160,19 @@ class Survey(NamedTuple):
 
 
 def survey(place: Path | Sequence[ArrayPart]) -> Survey | None:
-    """A first look at the images at a path or in memory; `None` if none is readable."""
+    """Surveys the images at a path or in memory. Returns `None` if none is readable."""
     with suppress(DataError):
-        found = images_at(place) if isinstance(place, Path) else Arrays(place)
+        source = images_at(place) if isinstance(place, Path) else Arrays(place)
         labels = Counter[str]()
-        if isinstance(found, Arrays):
-            shapes = [part.images.shape[1:] for part in found.parts]
-            labels.update(label for part in found.parts for label in part.labels)
+        if isinstance(source, Arrays):
+            shapes = [part.images.shape[1:] for part in source.parts]
+            labels.update(label for part in source.parts for label in part.labels)
         else:
-            shapes = _of_files(found)
+            shapes = _of_files(source)
             token = RULES.set(RULES.get()._replace(needs_labels=True))
             with suppress(DataError):  # reading the images reports it, unless `classes` settles it
-                if not _are_ids(found := _described(found, (), [])):
-                    labels.update(file.label for file in found.files if file.label)
+                if not _are_ids(source := _described(source, (), [])):
+                    labels.update(file.label for file in source.files if file.label)
             RULES.reset(token)
         if shapes:
             channels, heights, widths = zip(*shapes, strict=True)
@@ -180,8 +182,9 @@ def survey(place: Path | Sequence[ArrayPart]) -> Survey | None:
 
 
 def usual_shape(path: Path) -> tuple[int, int, int] | None:
-    """The median `(C, H, W)` at a path, in color if any image is; `None` if none is readable."""
-    return found.shape if (found := survey(path)) else None
+    """Returns the median `(C, H, W)` at a path, in color if any image is, or `None` if none is
+    readable."""
+    return surveyed.shape if (surveyed := survey(path)) else None
 
 
 def _of_files(tree: ImageTree) -> list[tuple[int, ...]]:

@@ -49,7 +49,8 @@ _MASK: Final = re.compile(
 )
 
 _KNOWN_MASKS: Final[dict[tuple[tuple[str, ...], tuple[int, int, int]], bool]] = {}
-"""What `_is_mask` has found by path and stamp, since one start lists a folder several times."""
+"""The cached results of `_is_mask` by path and stamp, since a start lists a folder several
+times."""
 
 ADVICE: Final = {
     "masks": "`--set site.keep_masks=true` trains on them",
@@ -57,7 +58,7 @@ ADVICE: Final = {
     ".csv": "`--labels FILE` reads classes and patients from a table",
     **dict.fromkeys(_nifti.SUFFIXES, _nifti.INSTALL),
     DICOM: dicom.INSTALL,
-    DISC: "the folders beside it are no classes unless `classes` names them",
+    DISC: "the folders beside it are not classes unless `classes` names them",
     ".heic": "libheif's `heif-convert` turns it into JPEG, which is read",
     **dict.fromkeys((*ARCHIVES, ".npy", ".npz"), "name the file itself to read it"),
 }
@@ -100,7 +101,7 @@ class ImageTree:
     passed_over: Counter[str] = field(default_factory=Counter)
     """Counts of skipped files, by suffix."""
     wrapping: tuple[str, ...] = ()
-    """Meaningless folders around all images, such as the one that was zipped."""
+    """Folders that enclose all images and carry no meaning, such as the one that was zipped."""
     is_disc: bool = False
     """Whether it has a `DISC`."""
     tables: tuple[tuple[tuple[str, ...], bytes], ...] = ()
@@ -158,7 +159,7 @@ class _Listing:
             self.others[DICOM] += 1
 
     def tree(self, root: Path, *, is_archive: bool) -> ImageTree:
-        """The listed images, without the previews and icons of a disc's viewer."""
+        """Returns the listed images, without the previews and icons of a disc's viewer."""
         scans = [file for file in self.files if _suffix(file.inside[-1]) not in SUFFIXES]
         discs = self.discs if self.others[DICOM] else {d for f in scans for d in self._discs_of(f)}
         files = []
@@ -180,7 +181,7 @@ class _Listing:
 
 
 def _is_mask(file: ImageEntry, read: Callable[[], bytes]) -> bool:
-    """Whether its path says so and its pixels agree, since `with_mask/` may hold faces."""
+    """Returns whether a file is a mask by both path and pixels; `with_mask/` may hold faces."""
     rules, key = RULES.get(), (file.inside, file.stamp)
     if rules.is_old or rules.keep_masks or not _MASK.search("/".join(file.inside)):
         return False
@@ -195,7 +196,7 @@ def _is_mask(file: ImageEntry, read: Callable[[], bytes]) -> bool:
 
 
 def images_below(root: Path) -> ImageTree:
-    """The images of a folder and all its subfolders, without classes.
+    """Returns the images of a folder and all its subfolders, without classes.
 
     Args:
         root: a folder, an archive, a folder in an archive, or a `DISC`.
@@ -218,17 +219,17 @@ def images_below(root: Path) -> ImageTree:
             hint="unpack it first" if is_packed else "name its folder",
         )
     else:
-        raise DataError(expected="a folder of images", got="no such folder", at=str(root))
+        raise DataError(message="no such folder", got="no such folder", at=str(root))
     return listing.tree(root, is_archive=archive == root)
 
 
 def is_hidden(name: str) -> bool:
-    """Whether a file or folder is the operating system's, and no part of the data."""
+    """Returns whether a file or folder is hidden or belongs to the operating system."""
     return name.startswith(".") or name in _SYSTEM
 
 
 def _common(paths: set[tuple[str, ...]]) -> tuple[str, ...]:
-    """The folders with which all paths begin."""
+    """Returns the folders with which all paths begin."""
     levels = zip(*paths, strict=False)
     return tuple(names[0] for names in takewhile(lambda names: len({*names}) == 1, levels))
 
@@ -240,7 +241,7 @@ def _suffix(name: str) -> str:
 
 
 def _collect_members(path: Path, folder: tuple[str, ...], listing: _Listing) -> None:
-    """Adds what a folder of an archive holds, in the order that it would have on the disk."""
+    """Lists a folder of an archive, in the same order as a folder on disk."""
     with Archive(path) as archive:
         below = [inside for inside in archive.members if inside[:-1][: len(folder)] == folder]
         if folder and not below:
@@ -259,14 +260,14 @@ def _collect_members(path: Path, folder: tuple[str, ...], listing: _Listing) -> 
 def _collect(
     folder: Path, inside: tuple[str, ...], listing: _Listing, above: frozenset[tuple[int, int]]
 ) -> None:
-    """Adds what a folder holds, then what its subfolders hold; links are followed, once."""
+    """Lists a folder's files, then its subfolders. Links are followed unless they form a cycle."""
     below = []
     try:
         own = folder.stat()
         if (own.st_dev, own.st_ino) in above:
             return
-        with os.scandir(folder) as found:
-            entries = sorted(found, key=lambda entry: entry.name)
+        with os.scandir(folder) as scan:
+            entries = sorted(scan, key=lambda entry: entry.name)
         if inside and {"run.toml", "overlay.json"} <= {entry.name for entry in entries}:
             listing.others["run directories"] += 1
             return
@@ -288,8 +289,7 @@ def _collect(
                 listing.others[f"link that leads nowhere, `{'/'.join((*inside, entry.name))}`"] += 1
     except OSError as error:
         raise DataError(
-            expected="a folder that can be read",
-            got=error.strerror or str(error),
+            message=f"cannot read the folder: {error.strerror or error}",
             at=str(error.filename or folder),
         ) from None
     above |= {(own.st_dev, own.st_ino)}
@@ -302,7 +302,8 @@ def _content(path: str) -> bytes:
 
 
 def _head(path: str) -> bytes:
-    """The beginning of a file; a locked one is an error only if its name says DICOM."""
+    """Returns the first bytes of a file. An unreadable file is an error only with a DICOM
+    suffix."""
     try:
         with open(path, "rb") as file:
             return file.read(HEAD_BYTES)
@@ -319,7 +320,7 @@ def classified(tree: ImageTree, agreed: Sequence[str] = ()) -> ImageTree:
     top-level subfolder. Top-level `train` and `val` or `test` are splits that contain the classes.
 
     Raises:
-        DataError: if the subfolders can be understood in two ways, or a class has no agreed name.
+        DataError: if the subfolders are ambiguous, or a class has no agreed name.
     """
     files = _parted(tree, agreed)
     if agreed:
@@ -331,9 +332,9 @@ def classified(tree: ImageTree, agreed: Sequence[str] = ()) -> ImageTree:
     beside = [file for file in files if not file.others]
     if tops and beside:
         raise DataError(
-            expected="images, or subfolders with the images of a class each",
-            got="both",
+            message="the folder has both images and class subfolders",
             at=f"{tree.root.joinpath(*beside[0].inside)}, beside `{min(tops)}`",
+            hint="move every image into the subfolder of its class",
         )
     if not tops:
         return replace(tree, files=tuple(files))
@@ -344,17 +345,17 @@ def classified(tree: ImageTree, agreed: Sequence[str] = ()) -> ImageTree:
 
 
 def plain(name: str) -> str:
-    """A name in NFC, since file systems differ in how they store accents."""
+    """Normalizes a name to NFC, since file systems differ in how they store accents."""
     return unicodedata.normalize("NFC", as_text(name))
 
 
 def as_text(name: str) -> str:
-    """A file's name as it can be stored and shown: bytes that are no UTF-8 are spelled out."""
+    """Returns a file name as valid text, with bytes that are not UTF-8 escaped."""
     return name.encode(errors="surrogateescape").decode(errors="backslashreplace")
 
 
 def loose(name: str) -> str:
-    """A name without case, accents, spaces, and inner hyphens or underscores.
+    """Returns a name without case, accents, spaces, and inner hyphens or underscores.
 
     Signs stay: `-1` is not `1`, nor `HER2+` `HER2-`, nor `1-10` `11-0`.
     """
@@ -364,7 +365,7 @@ def loose(name: str) -> str:
 
 
 def _parted(tree: ImageTree, agreed: Sequence[str]) -> list[ImageEntry]:
-    """Each file with its part, if the topmost folders are parts, and with its other subfolders."""
+    """Returns each file with its split, if the top folders are splits, and its other subfolders."""
     names = set(map(plain, agreed))
     depth = len(list(takewhile(lambda folder: plain(folder) not in names, tree.wrapping)))
     files = [replace(file, others=file.inside[depth:-1]) for file in tree.files]
@@ -377,10 +378,9 @@ def _parted(tree: ImageTree, agreed: Sequence[str]) -> list[ImageEntry]:
     if tops - training - tests:
         beside = min(tops - training - tests) or "images"
         raise DataError(
-            expected=f"the parts `{min(training)}` and `{min(tests)}` alone, or classes alone",
-            got=f"`{beside}` beside them",
+            message=f"found `{beside}` beside the splits `{min(training)}` and `{min(tests)}`",
             at=str(tree.root),
-            hint="if all are classes, name them: `classes = [...]`",
+            hint="move that into a split; if all are classes, name them: `classes = [...]`",
         )
     return [
         replace(file, is_test=file.others[0] in tests if tests else None, others=file.others[1:])
@@ -389,7 +389,7 @@ def _parted(tree: ImageTree, agreed: Sequence[str]) -> list[ImageEntry]:
 
 
 def _part_names(tops: set[str]) -> dict[str, str]:
-    """Each name without the words that all have: `train` for `train_set` beside `test_set`."""
+    """Strips the words that all names share: `train_set` beside `test_set` becomes `train`."""
     words = {top: re.findall(r"[^\W\d_]+|\d+", top.lower()) for top in tops}
     common = set.intersection(*map(set, words.values())) if len(tops) > 1 else set()
     return {top: " ".join(word for word in words[top] if word not in common) for top in tops}
@@ -404,8 +404,8 @@ def _check_one_folder(root: Path, tops: set[str], files: Sequence[ImageEntry]) -
         some = ", ".join(f"`{name}`" for name in sorted(below, key=natural)[:3])
         more = ", …" if len(below) > 3 else ""
         raise DataError(
-            expected="subfolders that are classes",
-            got=f"one, `{folder}`, with {some}{more} in it",
+            message=f"cannot tell which folders are classes: the only one, `{folder}`, contains "
+            f"{some}{more}",
             at=str(root),
             hint=f"if those are the classes, name the folder `{folder}`; if `{top}` is one, "
             f'say so: `classes = ["{top}"]`',
@@ -413,14 +413,13 @@ def _check_one_folder(root: Path, tops: set[str], files: Sequence[ImageEntry]) -
 
 
 def spellings(root: Path | str, tops: Sequence[str]) -> dict[str, str]:
-    """The class that each name stands for; two that differ in their writing alone are refused."""
+    """Returns the class of each name. Raises `DataError` if two names differ only in spelling."""
     first: dict[str, str] = {}
     for top in tops:
         other = first.setdefault(loose(top) or top, top)
         if plain(other) != plain(top):
             raise DataError(
-                expected="classes with names of their own",
-                got=f"`{other}` and `{top}`",
+                message=f"the classes `{other}` and `{top}` differ only in spelling",
                 at=str(root),
                 hint="if they are one class, give them one name",
             )
@@ -428,7 +427,7 @@ def spellings(root: Path | str, tops: Sequence[str]) -> dict[str, str]:
 
 
 def _named(root: Path, file: ImageEntry, names: dict[str, str]) -> ImageEntry:
-    """The file with its class, by the agreed name among its subfolders."""
+    """Returns the file with its class, by the agreed name among its subfolders."""
     labels = [plain(folder) for folder in file.others]
     known = [label for label in labels if label in names]
     if len(set(known)) == 1:
@@ -437,15 +436,14 @@ def _named(root: Path, file: ImageEntry, names: dict[str, str]) -> ImageEntry:
     listed = ", ".join(f"`{name}`" for name in names.values())
     if known:
         raise DataError(
-            expected="images of one class in a folder",
-            got=f"`{known[0]}` and `{known[1]}` in its path",
+            message=f"the path names two classes, `{known[0]}` and `{known[1]}`",
             at=str(root.joinpath(*file.inside[:-1])),
         )
     if not labels:
         raise DataError(
-            expected=f"images in subfolders that are named as the classes, {listed}",
-            got=f"`{file.inside[-1]}` beside them",
+            message=f"`{file.inside[-1]}` is not in a class folder",
             at=str(root),
+            hint=f"move it into one of {listed}",
         )
     meant = {loose(name): name for name in names.values()}
     depth = next((depth for depth, label in enumerate(labels) if loose(label) in meant), 0)
@@ -455,5 +453,7 @@ def _named(root: Path, file: ImageEntry, names: dict[str, str]) -> ImageEntry:
         expected=f"subfolders that are named as the classes, {listed}",
         got=f"`{labels[depth]}`",
         at=str(place),
-        hint=f"it means `{near}`? Rename it" if near else nearest(labels[0], names.values()),
+        hint=f"did you mean `{near}`? Rename the folder"
+        if near
+        else nearest(labels[0], names.values()),
     )

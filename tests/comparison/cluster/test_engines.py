@@ -8,7 +8,7 @@ from p2pgan.comparison.cluster.job import lock_of
 from p2pgan.comparison.cluster.options import Cluster
 from p2pgan.comparison.locks import try_lock
 from p2pgan.errors import ConfigError
-from tests.comparison.cluster.test_submissions import submitted
+from tests.comparison.cluster.given import submitted
 
 SLURM = Slurm(Cluster("slurm"))
 

@@ -10,14 +10,7 @@ from p2pgan.comparison.cluster import job
 from p2pgan.comparison.grid import Grid, plan
 from p2pgan.config.run import RunConfig
 from p2pgan.run.own_code.loading import admit
-
-PAIR = """
-from torch import nn
-
-def pair():
-    generator = nn.Sequential(nn.Linear(4, 64), nn.Tanh(), nn.Unflatten(1, (1, 8, 8)))
-    return generator, nn.Sequential(nn.Flatten(), nn.Linear(64, 1))
-"""
+from tests.comparison.cluster.given import PAIR
 
 
 @pytest.fixture
@@ -35,14 +28,14 @@ def order(tmp_path, monkeypatch):
 def test_code_that_was_edited_in_the_queue_is_not_trained(order, capsys):
     Path("nets.py").write_text(PAIR + "# another\n")
     assert job.main(str(order)) == 1
-    assert "as it was when the job was submitted" in capsys.readouterr().err
+    assert "has changed" in capsys.readouterr().err
     assert not Path("run").exists()
 
 
 def test_a_withdrawn_order_is_not_begun(order, capsys):
     order.unlink()
     assert job.main(str(order)) == 1
-    assert "still wanted" in capsys.readouterr().err
+    assert "job's order" in capsys.readouterr().err
 
 
 def test_a_local_job_stops_when_its_order_is_withdrawn(order, monkeypatch):

@@ -18,10 +18,10 @@ def test_options_are_spelled_as_sbatch_does():
     ("given", "said"),
     [
         (("dask", None, None), "an engine"),
-        ((None, 2, None), "no cluster - at --jobs"),
+        ((None, 2, None), "--cluster.* - at --jobs"),
         (("slurm", 0, None), "at least 1"),
         (("slurm", True, None), "at least 1"),
-        (("local", None, {"time": 5}), "expected `--cluster slurm`"),
+        (("local", None, {"time": 5}), "`--cluster slurm` - at --sbatch"),
         (("slurm", None, ["time=5"]), "options and their values"),
         (("slurm", None, {"time": "4h"}), "H:MM:SS"),
         (("slurm", None, {"time": 1.5}), "a number, or one line"),
@@ -29,7 +29,7 @@ def test_options_are_spelled_as_sbatch_does():
         (("slurm", None, {"comment": "a\nb"}), "one line"),
         (("slurm", None, {"p": "gpu"}), "a long option"),
         (("slurm", None, {"cpus": 4}), "engine.threads"),
-        (("slurm", None, {"out": "x"}), "got `output`"),
+        (("slurm", None, {"out": "x"}), "`output`"),
         (("slurm", None, {"mem": "1G", "--mem": "2G"}), "twice"),
     ],
 )

@@ -1,5 +1,6 @@
 """A comparison as jobs, from the user's side."""
 
+import re
 import signal
 from pathlib import Path
 
@@ -11,7 +12,7 @@ from typer.testing import CliRunner
 import p2pgan
 from p2pgan.cli.app import app
 from p2pgan.comparison.cluster import engines, spread
-from tests.comparison.cluster.test_job import PAIR
+from tests.comparison.cluster.given import PAIR
 from tests.library.given import pair, pixels
 
 BRIEF = {"iterations": 4, "exchange_every": 2, "score": {"samples": 20, "final_samples": 0}}
@@ -106,7 +107,7 @@ def test_ctrl_c_cancels_the_jobs_and_keeps_what_is_finished(slurm):
 def test_a_second_call_submits_nothing_twice(slurm):
     def meanwhile():
         slurm.write("queue", "7_0|RUNNING", "7_1|PENDING")
-        with pytest.raises(p2pgan.RecordError, match="in use"):
+        with pytest.raises(p2pgan.RecordError, match="another comparison"):
             compared()
 
     def one_fails():
@@ -157,12 +158,12 @@ def test_the_device_is_the_job_s_to_find(slurm, capsys, monkeypatch):
     slurm.steps = [lambda: slurm.train(0)]
     with pytest.warns(UserWarning, match="job 7 ended"):
         compared(seeds=1, device="cuda", sbatch={"gpus": 1})
-    assert "error: expected a CUDA device" in capsys.readouterr().err
+    assert re.search("^error: .*CUDA", capsys.readouterr().err, re.MULTILINE)
 
 
 def test_a_refusal_of_sbatch_is_told_once_and_leaves_no_jobs(slurm, capsys):
     slurm.write("sbatch.error", "sbatch: error: invalid partition")
-    with pytest.raises(p2pgan.P2PGanError, match="got `sbatch: error: invalid partition`"):
+    with pytest.raises(p2pgan.P2PGanError, match="`sbatch: error: invalid partition`"):
         compared()
     assert "partition" not in capsys.readouterr().err
     assert not list(Path("out/jobs").iterdir())
@@ -171,7 +172,7 @@ def test_a_refusal_of_sbatch_is_told_once_and_leaves_no_jobs(slurm, capsys):
 @pytest.mark.parametrize(
     ("more", "said"),
     [
-        ({"model": pair}, "an object of this process"),
+        ({"model": pair}, "at model"),
         ({"data": [pixels(seed=0), pixels(seed=1)]}, "this process's memory"),
         ({"out": None}, "a folder that all machines share"),
         ({"out": "out%j"}, "a path without"),

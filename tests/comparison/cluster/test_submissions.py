@@ -1,20 +1,11 @@
 """Records of submitted jobs."""
 
-from pathlib import Path
-
 import pytest
 
-from p2pgan.comparison.cluster.job import order_of
-from p2pgan.comparison.cluster.submissions import Submission, open_submissions
+from p2pgan.comparison.cluster.submissions import open_submissions
 from p2pgan.comparison.directory import ComparisonDirectory
-from p2pgan.comparison.grid import Grid, plan
-from p2pgan.config.run import RunConfig
 from p2pgan.errors import RecordError
-
-
-def submitted(folder, engine="slurm", runs="ab"):
-    order = order_of(plan(RunConfig(), Grid())[0], Path("run"), Path(), is_local=False)
-    return Submission.create(ComparisonDirectory(folder), engine, dict.fromkeys(runs, order))
+from tests.comparison.cluster.given import submitted
 
 
 def test_it_is_open_from_before_its_jobs_until_it_is_closed(tmp_path):
@@ -35,5 +26,5 @@ def test_it_is_open_from_before_its_jobs_until_it_is_closed(tmp_path):
 @pytest.mark.parametrize("text", ["", '{"engine": "slurm", "runs": ["a"], "id": "--me"}'])
 def test_a_damaged_record_is_not_taken_for_none(tmp_path, text):
     submitted(tmp_path).file.write_text(text)
-    with pytest.raises(RecordError, match="a record of submitted jobs"):
+    with pytest.raises(RecordError, match=r"at .*p2pgan-.*json"):
         open_submissions(ComparisonDirectory(tmp_path))

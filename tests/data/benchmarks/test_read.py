@@ -84,7 +84,7 @@ def test_an_archive_of_two_data_sets_is_ambiguous(write_mnist, tmp_path):
     for name in ("digits", "clothes"):
         shutil.move(write_mnist() / "mnist", tmp_path / "both" / name)
     path = shutil.make_archive(tmp_path / "both", "zip", tmp_path / "both")
-    with pytest.raises(DataError, match="one data set"):
+    with pytest.raises(DataError, match=r"`digits/.*`clothes/"):
         load(f"folder:{path}", tmp_path)
     assert len(load(f"folder:{path}/digits", tmp_path).images) == 30
 

@@ -115,9 +115,9 @@ def test_what_cannot_be_understood_names_the_arrays(tmp_path: Path) -> None:
 def test_nothing_in_a_file_is_run(tmp_path: Path) -> None:
     objects = np.array([LEVELS, None], dtype=object)
     np.save(tmp_path / "images.npy", objects, allow_pickle=True)
-    assert "without running code" in complaint(tmp_path / "images.npy")
+    assert "pickle" in complaint(tmp_path / "images.npy")
     np.savez(tmp_path / "images.npz", images=objects)
-    assert "without running code" in complaint(tmp_path / "images.npz")
+    assert "pickle" in complaint(tmp_path / "images.npz")
 
 
 @pytest.mark.parametrize("name", ["images.npz", "images.npy"])
@@ -141,7 +141,7 @@ def test_parts_have_one_white(tmp_path: Path) -> None:
 
 def test_a_part_without_labels_is_not_of_the_first_class(tmp_path: Path) -> None:
     path = write(tmp_path, x_train=LEVELS, y_train=[0, 1] * 3, x_test=LEVELS)
-    assert "none for `x_test`" in complaint(path)
+    assert "`x_test`" in complaint(path)
 
 
 def test_names_of_files_are_no_classes(tmp_path: Path) -> None:

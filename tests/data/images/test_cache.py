@@ -133,7 +133,7 @@ def test_a_full_disk_is_no_reason_to_stop(photos: Path, monkeypatch: pytest.Monk
     monkeypatch.setattr(fitting, "write_cache", full)
     lines: list[str] = []
     read_own(photos, ImageSpec(shape=(3, 8, 8)), store=photos.parent / "store", say=lines.append)
-    assert any("read anew at the next start" in line for line in lines)
+    assert any("cannot cache" in line for line in lines)
 
 
 def test_the_nodes_of_a_machine_decode_a_shared_folder_once(photos, decoded, monkeypatch):

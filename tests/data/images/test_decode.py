@@ -47,7 +47,7 @@ def test_values_that_are_no_greys_are_refused(tmp_path: Path, wrong: float) -> N
     values = ramp(1, np.float32)
     values[0, 0] = wrong
     Image.fromarray(values).save(tmp_path / "scan.tif")
-    with pytest.raises(DataError, match="where greys lie in 0 … 65535"):
+    with pytest.raises(DataError, match="0 … 65535"):
         read_image(tmp_path / "scan.tif", GREY)
 
 

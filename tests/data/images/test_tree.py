@@ -66,13 +66,13 @@ def test_a_class_that_differs_by_its_writing_is_told_which_is_meant(
 ) -> None:
     told = complaint(tmp_path, f"{name}/0.png", agreed=("covid", "normal"))
     assert f"got `{name}`" in told
-    assert "it means `covid`?" in told
+    assert "`covid`?" in told
 
 
 def test_a_class_that_nobody_has_named_is_an_error(tmp_path: Path) -> None:
     told = complaint(tmp_path, "covid/0.png", "unclear/p1/0.png", agreed=("covid", "normal"))
     assert f"at {tmp_path / 'unclear'}" in told
-    assert "images in subfolders" in complaint(tmp_path, "0.png", agreed=("covid",))
+    assert "`0.png`" in complaint(tmp_path, "0.png", agreed=("covid",))
 
 
 @pytest.mark.parametrize(

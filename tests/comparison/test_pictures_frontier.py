@@ -12,7 +12,7 @@ from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.comparison.panels import FigureInputs
 from p2pgan.comparison.pictures import best, frontier
 from p2pgan.comparison.read import read
-from tests.comparison.test_pictures import Add, summary
+from tests.comparison.summaries import Add, summary
 
 
 def test_the_best_are_those_that_nobody_beats_in_both() -> None:

@@ -1,0 +1,19 @@
+"""Writes overlay files for tests of commands."""
+
+import json
+from pathlib import Path
+
+
+def overlay_file(folder: Path, addresses: dict[str, str | None], name: str = "two.json") -> Path:
+    nodes = [{"id": n, **({"address": a} if a else {})} for n, a in addresses.items()]
+    first, second = addresses
+    tables = {
+        "directed": False,
+        "multigraph": False,
+        "graph": {"name": "two"},
+        "nodes": nodes,
+        "edges": [{"source": first, "target": second}],
+    }
+    path = folder / name
+    path.write_text(json.dumps(tables))
+    return path
