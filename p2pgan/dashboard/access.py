@@ -35,13 +35,13 @@ class Access:
 
     token: str = field(default_factory=_new_token)
     ports: list[int] = field(default_factory=list)
-    """Tried in this order where no port is asked for."""
+    """The ports to try, in order, if the user asks for none."""
     names: frozenset[str] = frozenset()
-    """Further host names; `*.example.org` stands for all below a domain."""
+    """Further allowed host names. `*.example.org` matches all subdomains."""
     prefix: str | None = None
     """Path below which a proxy shows the page."""
     file: Path | None = None
-    """Where token and ports are kept; `None`: nowhere."""
+    """The file that stores the token and ports; `None` to store nothing."""
     warn: Callable[[str], None] = lambda line: None
 
     def recall(self, *, renew: bool = False) -> None:
@@ -54,22 +54,22 @@ class Access:
         except (FileNotFoundError, NotADirectoryError):
             return
         except (OSError, ValueError, msgspec.DecodeError):
-            self.warn(f"{self.file} cannot be read: token and port are new")
+            self.warn(f"cannot read {self.file}; using a new token and port")
             return
         self.ports = kept.ports
         if not is_private:
-            self.warn(f"other users could read {self.file}: the token is new")
+            self.warn(f"other users could read {self.file}; using a new token")
         elif not renew:
             self.token = kept.token
 
     def keep(self, port: int | None) -> None:
-        """Writes the file, with the port that was found free; `None`: the user chose one."""
+        """Saves the token and the chosen free `port`, which is `None` if the user gave one."""
         if self.file is None:
             return
         if port is not None and port not in self.ports:
             self.ports = [*self.ports[: PORTS_MAX - 1], port]
         if port is not None and port != self.ports[0]:
-            self.warn(f"the usual port {self.ports[0]} is taken: this dashboard has {port}")
+            self.warn(f"the usual port {self.ports[0]} is taken; using port {port}")
         try:
             self.file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             descriptor, part = tempfile.mkstemp(dir=self.file.parent)  # private from the start
@@ -77,12 +77,12 @@ class Access:
                 written.write(msgspec.json.encode(_Kept(self.token, self.ports)))
             Path(part).replace(self.file)
         except OSError as error:
-            self.warn(f"{self.file}: {error.strerror}; links may not outlast a restart")
+            self.warn(f"cannot write {self.file}: {error.strerror}; links may break on restart")
 
 
 def _is_private(file: Path) -> bool:
-    found = file.stat()
-    return sys.platform == "win32" or (found.st_uid == os.getuid() and not found.st_mode & 0o077)
+    status = file.stat()
+    return sys.platform == "win32" or (status.st_uid == os.getuid() and not status.st_mode & 0o077)
 
 
 def host_names(given: Iterable[str]) -> frozenset[str]:
@@ -98,6 +98,6 @@ def host_names(given: Iterable[str]) -> frozenset[str]:
                 expected="a host name, without scheme, port or path",
                 got=f"`{name}`",
                 at="--allow-host",
-                hint="such as `gpu7.example.org` or `*.example.org`; addresses are always allowed",
+                hint="for example `gpu7.example.org` or `*.example.org`; IPs are always allowed",
             )
     return frozenset(names)

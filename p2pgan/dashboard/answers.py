@@ -11,7 +11,7 @@ from p2pgan.record.schema import encode
 
 
 class Json(Response):
-    """Numbers that are not finite become `null`."""
+    """A JSON response in which non-finite numbers become `null`."""
 
     media_type = "application/json"
 
@@ -20,7 +20,7 @@ class Json(Response):
 
 
 def number(request: Request, name: str) -> float | None:
-    """A finite number of the query; `None`: it is left out."""
+    """Returns the query parameter `name` as a finite number, or `None` if it is absent."""
     text = request.query_params.get(name)
     if text is None:
         return None

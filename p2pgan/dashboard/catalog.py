@@ -12,35 +12,35 @@ from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.record.rundir import Log, RunDirectory, open_log
 
 OPEN_MAX: Final = 6
-"""Most recently used runs that stay in memory."""
+"""The number of most recently used runs that stay in memory."""
 
 Stamp = tuple[tuple[int, int, int], ...]
 
 
 def stamp_of(*files: Path) -> Stamp:
-    """Time in nanoseconds, size and inode of the files that are there."""
-    found = []
+    """Returns the modification time (ns), size and inode of each file that exists."""
+    stamps = []
     for file in files:
         with suppress(OSError):
             status = file.stat()
-            found.append((status.st_mtime_ns, status.st_size, status.st_ino))
-    return tuple(found)
+            stamps.append((status.st_mtime_ns, status.st_size, status.st_ino))
+    return tuple(stamps)
 
 
 def edition_of(log: Log) -> Stamp:
-    """Changes when a run is removed, or made anew in the same place."""
+    """Returns a stamp that changes when a run is removed, or recreated in the same place."""
     return stamp_of(log.run_toml, log.overlay_json) if isinstance(log, RunDirectory) else ()
 
 
 class Catalog(Mapping[str, WatchedRun]):
-    """Runs by name, each opened when it is asked for.
+    """Maps names to runs, and opens each run on first access.
 
     A name is the path below the folder that was given, with `:` for `/`, so it does not
     depend on the other runs in that folder.
 
     Args:
         paths: runs, single logs, archives, comparisons, or folders of runs and comparisons.
-        opened: further runs.
+        opened: additional runs that are already open, by name.
     Raises:
         RecordError: if a path is none of these.
     """
@@ -79,7 +79,7 @@ class Catalog(Mapping[str, WatchedRun]):
         """Rescans the paths for added and removed runs.
 
         Raises:
-            RecordError: if a folder holds too much else.
+            RecordError: if a folder holds too many other entries to search.
         """
         logs, comparisons = {name: run.log for name, run in self._given.items()}, {}
         taken = {*logs, *self._names.values()}

@@ -64,8 +64,8 @@ class Guard:
                 headers.update(HEADERS)
                 headers.setdefault("Cache-Control", "no-store")
                 if self._is_token(given):
-                    # No `Path`: a browser takes that of the page, and sends the cookie to nothing
-                    # else behind the same proxy.
+                    # Without `Path`, a browser uses the page's path, and so sends the cookie to no
+                    # other service behind the same proxy.
                     value = f"{cookie}={self._token}; HttpOnly; SameSite=Strict"
                     headers.append("Set-Cookie", value)
             await send(message)
@@ -82,19 +82,20 @@ class Guard:
         if not self._is_ours(headers.get("host", "")):
             return _say(
                 421,
-                "expected an address of this machine, or `localhost`, as host (hint: start "
-                "`p2pgan dashboard` with `--allow-host` and the name in your browser, or behind a "
-                "proxy with `--url` and the whole address)",
+                "this host name is not allowed (hint: open `localhost` or an IP address, or start "
+                "`p2pgan dashboard` with `--allow-host NAME`, or behind a proxy with `--url` and "
+                "the whole address)",
             )
         if scope["path"] != OPEN and not self._is_token(token):
-            return _say(403, "expected the token: open the address that `p2pgan dashboard` printed")
+            return _say(403, "missing or wrong token: open the URL printed by `p2pgan dashboard`")
         return None
 
     def _is_token(self, given: str) -> bool:
         return hmac.compare_digest(given.encode(errors="replace"), self._token.encode())
 
     def _is_ours(self, host: str) -> bool:
-        """Whether the host is an allowed name, or an IP address, which cannot be rebound."""
+        """Returns whether the host is an allowed name, or an IP address, which cannot be
+        rebound."""
         name = host.rpartition("]")[0].removeprefix("[") or host.partition(":")[0]
         if any(fnmatchcase(name.lower().removesuffix("."), ours) for ours in self._names):
             return True
@@ -110,21 +111,21 @@ def _say(status: int, line: str, headers: dict[str, str] | None = None) -> Plain
 
 
 def prefix_of(path: str) -> str:
-    """A path without its last slash; raises `ConfigError` for anything else."""
+    """Validates and normalizes `--prefix`, without a final slash, or raises `ConfigError`."""
     parts = path.removesuffix("/").split("/")
     if parts[0] or {"", ".", ".."} & {*parts[1:]} or {*"?#\\"} & {*path}:
         raise ConfigError(
             expected="a path that begins with `/`",
             got=f"`{path}`",
             at="--prefix",
-            hint="such as `/node/gpu7/8765`; a whole address goes into `--url`",
+            hint="for example `/node/gpu7/8765`; pass a whole address with `--url`",
         )
     return quote(unquote("/".join(parts)), safe="/@")
 
 
 @dataclass(frozen=True)
 class Proxy:
-    """Where browsers find the page; neither `url` nor `path` ends in a slash."""
+    """The address at which a proxy shows the page. Neither `url` nor `path` ends in a slash."""
 
     url: str
     host: str
@@ -132,16 +133,16 @@ class Proxy:
 
     @classmethod
     def from_url(cls, url: str) -> "Proxy":
-        """Raises `ConfigError` for anything but an HTTP address without a query."""
+        """Parses an HTTP(S) URL without a query. Raises `ConfigError` for anything else."""
         with suppress(ValueError):
             parts = urlsplit(url)
             if parts.scheme in ("http", "https") and parts.hostname and not {*"?#"} & {*url}:
                 return cls(url.rstrip("/"), parts.hostname, unquote(parts.path).rstrip("/"))
         raise ConfigError(
-            expected="the address of the page in a browser",
+            expected="an http or https URL without a query",
             got=f"`{url}`",
             at="--url",
-            hint="such as `https://hub.example/proxy/8765/`",
+            hint="for example `https://hub.example/proxy/8765/`",
         )
 
     def before(self, app: ASGIApp) -> ASGIApp:

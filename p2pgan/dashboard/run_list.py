@@ -35,15 +35,15 @@ READING_S: Final = 0.3
 SCORES: Final = ("fid", "ms")
 
 Scores = dict[int, dict[str, float]]
-"""By iterations: `at_s` and the scores, as means over nodes."""
+"""Mean scores over nodes and their time `at_s`, by iterations."""
 
 
 class RunRow(msgspec.Struct, kw_only=True):
-    """One run. `None`: not known."""
+    """One row of the list of runs. `None` means unknown."""
 
     name: str
     state: str = "unread"
-    """A standing of the report, `diverged`, `unread` or `unreadable`."""
+    """A `RunStatus`, or `diverged`, `unread` or `unreadable`."""
     note: str = ""
     """Time left, nodes in trouble, or why it is unreadable."""
     begun_s: float = 0.0
@@ -150,7 +150,7 @@ class _Entry:
         row.note = " · ".join(f"{name}: {count}" for name, count in troubles.items() if count)
         ended = "stopped" if summary.interrupted else "finished"
         row.state = "diverged" if fid and fid.mean is None else ended
-        if summary.verdict is not None:  # else the log is read for it
+        if summary.verdict is not None:  # otherwise it comes from the log
             row.verdict, row.tone = summary.verdict.title, summary.verdict.tone
         self.has_summary, self.run = True, None
 
@@ -177,7 +177,7 @@ class Overview:
         self._entries: dict[str, _Entry] = {}
 
     def rows(self) -> list[RunRow]:
-        """All runs, the newest first. No log is read."""
+        """Returns all runs, the newest first. No log is read."""
         entries = []
         for name, log in self._catalog.logs.items():
             entry, edition = self._entries.get(name), edition_of(log)
@@ -190,7 +190,7 @@ class Overview:
         return [entry.row for entry in entries]
 
     def everything(self) -> dict[str, Any]:
-        """Runs and comparisons; `is_whole` once no log is left to read."""
+        """Returns all runs and comparisons. `is_whole` is true once all logs have been read."""
         rows = self.rows()
         is_whole = _read(
             entry
@@ -200,7 +200,7 @@ class Overview:
         return {"runs": rows, "comparisons": [*self._catalog.comparisons], "is_whole": is_whole}
 
     def comparison(self, name: str) -> dict[str, Any] | None:
-        """A comparison's medians over seeds, as in its tables; `None` for an unknown name.
+        """Returns a comparison's medians over seeds, as in its tables; `None` for an unknown name.
 
         Raises:
             P2PGanError: if its `compare.toml` cannot be read.
@@ -222,7 +222,7 @@ def _as(kind: type[T], tables: Mapping[str, Any], file: Path) -> T:
     try:
         return msgspec.convert(tables, kind)
     except msgspec.ValidationError as error:
-        raise RecordError(expected="what a run writes", got=str(error), at=str(file)) from None
+        raise RecordError(message=f"invalid run data: {error}", at=str(file)) from None
 
 
 def _written(log: Log) -> Stamp:
@@ -232,7 +232,7 @@ def _written(log: Log) -> Stamp:
 
 
 def _read(entries: Iterable[_Entry]) -> bool:
-    """Reads logs for a while, live ones first; whether all are read."""
+    """Reads logs for up to `READING_S`, live ones first. Returns whether all are read."""
     until_s = time.monotonic() + READING_S
     unread = sorted((e for e in entries if not e.is_read), key=lambda e: e.row.state != "running")
     for entry in unread:
@@ -243,7 +243,7 @@ def _read(entries: Iterable[_Entry]) -> bool:
 
 
 def _scores_of(timeline: Timeline) -> Scores:
-    """The history's curve, with the moment at which each of its points was complete."""
+    """Returns the history's curve, with the moment at which each of its points was complete."""
     rows = timeline.scores.between(0, timeline.count)[["scored", "record"]].tolist()
     at_s = {scored: timeline.at_s(record) for scored, record in reversed(rows)}
     return {
@@ -271,7 +271,7 @@ def _group(group: Group, begun: Mapping[str, _Entry], judged: str) -> dict[str, 
 
 
 def _over_seeds(runs: list[Scores]) -> dict[str, list[list[float]]]:
-    """Curves as of one run, with median and range of the seeds that have come so far."""
+    """Merges runs into one set of curves, with the median and range over the seeds so far."""
     curves: defaultdict[str, list[list[float]]] = defaultdict(list)
     at_s = 0.0
     for iterations in sorted({iterations for run in runs for iterations in run}):
@@ -279,6 +279,6 @@ def _over_seeds(runs: list[Scores]) -> dict[str, list[list[float]]]:
         at_s = max(at_s + 1e-3, statistics.median(point["at_s"] for point in points))
         curves["scored"].append([at_s, iterations])
         for score in SCORES:
-            if found := median_of(point.get(score) for point in points):
-                curves[score].append([at_s, found.median, found.min, found.max])
+            if values := median_of(point.get(score) for point in points):
+                curves[score].append([at_s, values.median, values.min, values.max])
     return curves

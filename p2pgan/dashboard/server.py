@@ -54,7 +54,7 @@ DIGITS_MAX: Final = 16
 
 
 class Dashboard:
-    """The routes for some runs, by name; event streams end once `is_stopping()`."""
+    """Serves the routes of some named runs. Event streams end once `is_stopping()` is true."""
 
     def __init__(
         self, runs: Mapping[str, WatchedRun], is_stopping: Callable[[], bool] = lambda: False
@@ -65,7 +65,7 @@ class Dashboard:
         self._searching = asyncio.Lock()
 
     def app(self, token: str, names: frozenset[str] = frozenset()) -> Guard:
-        """The ASGI application behind its `Guard`."""
+        """Returns the ASGI application behind its `Guard`."""
         run = "/api/runs/{run}"
         node = run + "/nodes/{node}"
         routes = [
@@ -113,10 +113,12 @@ class Dashboard:
         return Json(await self._searched(self._overview.everything))
 
     async def _comparison(self, request: Request) -> Response:
-        told = await self._searched(partial(self._overview.comparison, request.path_params["name"]))
-        if told is None:
-            raise HTTPException(404, "expected a comparison of `/api/overview`")
-        return Json(told)
+        comparison = await self._searched(
+            partial(self._overview.comparison, request.path_params["name"])
+        )
+        if comparison is None:
+            raise HTTPException(404, "no such comparison; `/api/overview` lists them")
+        return Json(comparison)
 
     async def _searched(self, then: Callable[[], T]) -> T:
         """Rescans the folders and calls `then`, in a thread: network file systems are slow."""
@@ -146,20 +148,20 @@ class Dashboard:
         run = await self._run(request)
         about = node_of(run, request.path_params["node"], number(request, "at_s"))
         if about is None:
-            raise HTTPException(404, "expected a node of the run")
+            raise HTTPException(404, "the run has no such node")
         return Json(about)
 
     async def _thumbnail(self, request: Request) -> Response:
         log = self._runs.logs.get(request.path_params["run"])
         if log is None or (picture := thumbnail_of(log)) is None:
-            raise HTTPException(404, "expected a run that has saved samples")
+            raise HTTPException(404, "no such run, or it has saved no samples")
         return FileResponse(picture, media_type="image/png")
 
     async def _samples(self, request: Request) -> Response:
         run, node = await self._run(request), request.path_params["node"]
         picture = run.picture(node, request.path_params["iterations"])
         if picture is None:
-            raise HTTPException(404, "expected a picture that the node has saved")
+            raise HTTPException(404, "the node has saved no such picture")
         return FileResponse(picture, media_type="image/png")
 
     async def _events(self, request: Request) -> Response:
@@ -176,13 +178,13 @@ class Dashboard:
             record = int(last)
         player = Playback(run, record, speed, time.monotonic())
         if last and player.is_over:
-            return Response(status_code=204)  # browsers ask no more after it
+            return Response(status_code=204)  # tells browsers to stop reconnecting
         unbuffered = {"X-Accel-Buffering": "no"}  # nginx would hold frames back
         return StreamingResponse(self._stream(run, player), 200, unbuffered, "text/event-stream")
 
     async def _stream(self, run: WatchedRun, player: Playback) -> AsyncIterator[bytes]:
         yield b"retry: 1000\n\n"
-        said_s, edition = time.monotonic(), edition_of(run.log)
+        sent_s, edition = time.monotonic(), edition_of(run.log)
         while not self._is_stopping():
             if edition != edition_of(run.log):
                 yield _event("replaced", 0, {})
@@ -190,29 +192,29 @@ class Dashboard:
             try:
                 await self._look(run)
             except P2PGanError:
-                yield _event("replaced", 0, {})  # the page asks anew, and is told what is wrong
+                yield _event("replaced", 0, {})  # the page reloads and then sees the error
                 return
             now_s = time.monotonic()
             frame = player.frame(now_s)
             if frame is not None:
                 yield _event("frame", player.record, frame)
-                said_s = now_s
+                sent_s = now_s
             elif player.is_over:
                 yield _event("end", player.record, {"end_s": run.timeline.end_s})
                 return
-            elif now_s - said_s > AWAKE_S:
+            elif now_s - sent_s > AWAKE_S:
                 yield b": .\n\n"
-                said_s = now_s
+                sent_s = now_s
             await asyncio.sleep(FRAME_S)
 
     async def _run(self, request: Request) -> WatchedRun:
-        """The run that is asked for, read up to now."""
+        """Returns the requested run, after reading its new records."""
         name = request.path_params["run"]
         if name not in self._runs.logs:
             await self._searched(lambda: None)
         run = self._runs.get(name)
         if run is None:
-            raise HTTPException(404, "expected a run of `/api/runs`")
+            raise HTTPException(404, "no such run; `/api/runs` lists them")
         await self._look(run)
         return run
 
@@ -235,7 +237,7 @@ async def _broken(_: Request, error: Exception) -> Response:
 # Listening and serving
 
 READERS_MAX = 400
-"""Most concurrent connections. An HTTP/2 proxy opens one for each file of the page."""
+"""The most concurrent connections. An HTTP/2 proxy opens one for each file of the page."""
 
 
 def serve(
@@ -249,14 +251,14 @@ def serve(
     """Serves the dashboard until interrupted.
 
     Args:
-        paths: as of `Catalog`.
+        paths: runs, single logs, archives, comparisons, or folders of them.
         host: address or name of this machine to listen on.
-        port: 0: the first of `access` that is free, or else any.
-        ready: is told the URL, once it can be opened.
-        url: at which a proxy shows the page, if one does.
-        access: token, ports, names and prefix; `None`: a token for this time only.
+        port: the port; 0 picks the first free one of `access.ports`, or else any.
+        ready: a callback that gets the URL once it can be opened.
+        url: the address at which a proxy shows the page, if there is one.
+        access: token, ports, host names and prefix; `None` creates a temporary token.
     Raises:
-        ConfigError: if that is no URL.
+        ConfigError: if `url` or the prefix is invalid.
         RecordError: if there is no such run.
         TransportError: if the address cannot be bound.
     """
@@ -265,7 +267,7 @@ def serve(
     prefix = prefix_of(access.prefix or "/")
     runs = Catalog(paths)
     if not runs and not runs.comparisons:
-        access.warn("there is no run yet; the page shows runs as they begin")
+        access.warn("there is no run yet; the page will show runs as they start")
     listening = listen(host, port) if port else _listen_again(host, access.ports)
     access.keep(None if port else listening.getsockname()[1])
     page = f"http://{_place(host, listening)}"
@@ -294,7 +296,7 @@ def serve(
 
 
 def watched(paths: Iterable[Path]) -> dict[str, WatchedRun]:
-    """The runs at some paths, by unique name."""
+    """Returns the runs at some paths, by unique name."""
     paths = list(paths)
     for path in paths:
         if not path.is_file():
@@ -303,7 +305,7 @@ def watched(paths: Iterable[Path]) -> dict[str, WatchedRun]:
 
 
 def _own_names(host: str) -> frozenset[str]:
-    """The full name is looked up only where other machines can call: it may take seconds."""
+    """Returns this machine's names. The slow FQDN lookup is skipped for a loopback `host`."""
     name = socket.gethostname()
     short = name.partition(".")[0]
     full = name if is_loopback(host) else socket.getfqdn()
@@ -318,16 +320,16 @@ def _listen_again(host: str, ports: Iterable[int]) -> socket.socket:
 
 
 def listen(host: str, port: int) -> socket.socket:
-    """The server's socket; raises `TransportError` if the address cannot be bound."""
+    """Returns the server's socket; raises `TransportError` if the address cannot be bound."""
     try:
         kind, _, _, _, place = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
         listening = socket.create_server(place[:2], family=kind)
     except OSError as error:
         raise TransportError(
-            expected="an address of this machine that is free",
+            message=f"cannot listen on this address: {error.strerror or error}",
             got=error.strerror or str(error),
             at=f"`{host}`, port {port}",
-            hint="choose another with `--port`, or leave it out",
+            hint="choose another port with `--port`, or leave it out",
         ) from None
     # Connections inherit this, and asyncio does not set it on such a socket. Without it, the body
     # of each small answer waits 40 ms for the acknowledgement of its headers.
@@ -336,14 +338,14 @@ def listen(host: str, port: int) -> socket.socket:
 
 
 def is_loopback(host: str) -> bool:
-    """Whether only this machine reaches what listens there."""
+    """Returns whether `host` is reachable from this machine only."""
     with suppress(ValueError):
         return ipaddress.ip_address(host).is_loopback
     return host.lower() == "localhost"
 
 
 def _place(host: str, listening: socket.socket) -> str:
-    """Host and port for a URL; a wildcard address becomes the host name."""
+    """Returns the host and port for a URL. A wildcard address becomes the host name."""
     address, port = listening.getsockname()[:2]
     if ipaddress.ip_address(address).is_unspecified:
         host = socket.gethostname()

@@ -1,4 +1,4 @@
-"""What readers of a log need to know about its algorithm, without loading PyTorch."""
+"""Describes each algorithm for readers of a log, without loading PyTorch."""
 
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
@@ -11,12 +11,12 @@ APART: Final[Sequence[tuple[Net, ...]]] = [("G",), ("D",)]
 
 
 class LogTraits(NamedTuple):
-    """How an algorithm shows in a log; the defaults are gossip's."""
+    """The traits of an algorithm that matter for reading its log. The defaults are gossip's."""
 
     groups: Sequence[tuple[Net, ...]] = (NETS,)
     """The networks that are mixed together."""
     unmixed: str = ""
-    """If it mixes no networks, a clause on what it does instead."""
+    """For an algorithm that mixes no networks, a clause that says what it does instead."""
     has_coordinator: bool = False
     workers_generate: bool = True
 
@@ -47,10 +47,10 @@ LOG_TRAITS: Final[Mapping[str, LogTraits]] = {
 
 
 def traits_of(algorithm: object) -> LogTraits:
-    """The traits for a name from a log, which may be any value."""
+    """Returns the traits for a name from a log, which may be any value."""
     return LOG_TRAITS.get(str(algorithm), LogTraits())
 
 
 def as_used(overlay: Overlay, algorithm: object) -> Overlay:
-    """The overlay that an algorithm talks over: with a coordinator, always a star."""
+    """Returns the overlay that an algorithm really uses: always a star if it has a coordinator."""
     return star_around(overlay.nodes) if traits_of(algorithm).has_coordinator else overlay

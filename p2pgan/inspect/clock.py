@@ -1,4 +1,4 @@
-"""The time of a record as a view shows it."""
+"""Formats the time of a record for display."""
 
 from datetime import UTC, datetime, time
 
@@ -22,18 +22,18 @@ class RecordClock:
             self.is_virtual |= record.body.time == "virtual"
 
     def since_s(self, record: Record) -> float:
-        """Seconds since the run began."""
+        """Returns the seconds from the start of the run to `record`."""
         if self.is_virtual:
             return record.time_s
         return (record.wall - self._first).total_seconds() if self._first else 0.0
 
     def on_first_day(self, of_day: time) -> datetime:
-        """A time of day (UTC), on the day on which the run began."""
+        """Returns a time of day (UTC), on the day on which the run began."""
         assert self._first is not None, "it has seen no record yet"
         return datetime.combine(self._first.astimezone(UTC).date(), of_day, UTC)
 
     def text(self, record: Record) -> str:
-        """A record's time, at least twelve characters wide."""
+        """Returns a record's time, at least twelve characters wide."""
         if self.is_virtual:
             return f"{record.time_s:>10.3f} s"
         return record.wall.astimezone(UTC).strftime("%H:%M:%S.%f")[:-3]

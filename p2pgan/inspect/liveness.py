@@ -1,4 +1,4 @@
-"""Node liveness, from a node's own records and those of its peers.
+"""Tracks which nodes are alive, from their own records and those of their peers.
 
 A killed node writes nothing more, so only its peers report it. A node that is cut off keeps
 writing: it is suspect, not dead.
@@ -41,15 +41,15 @@ class Liveness:
         self._own: defaultdict[str, Status] = defaultdict(lambda: "waiting")
         """Status by the node's own records or, until it has any, by its peers'."""
         self.doubts: dict[str, dict[str, Status]] = {}
-        """By node, the peers that hold it `suspect` or `dead`. Every record of such a node
-        counts."""
+        """For each node, the peers that consider it `suspect` or `dead`. Any record by such a node
+        is a sign of life."""
         self._writes_on: set[str] = set()
         """Doubted nodes that have written since."""
         self._speaks: set[str] = set()
         """Nodes whose own records say whether they are there."""
 
     def status(self, node: str) -> Status:
-        """The node's current status."""
+        """Returns the node's current status."""
         own, doubts = self._own[node], self.doubts.get(node)
         if own in ("stopped", "dead") or not doubts:
             return own
@@ -57,16 +57,16 @@ class Liveness:
         return "dead" if is_dead else "suspect"
 
     def own_status(self, node: str) -> Status | None:
-        """The status by the node's own records; `None` without any."""
+        """Returns the status by the node's own records; `None` without any."""
         return self._own[node] if node in self._speaks else None
 
     def add(self, record: Record) -> Iterable[str]:
         """Applies a record and returns the nodes whose status may have changed."""
         node, body = record.node, record.body
-        told: tuple[str, ...] = ()
+        changed: tuple[str, ...] = ()
         if node in self.doubts:
             self._write_on(node)
-            told = (node,)
+            changed = (node,)
         match body:
             case NodeStarted():
                 self.doubts.pop(node, None)
@@ -92,7 +92,7 @@ class Liveness:
                 return self._trust(node, body.peer)
             case PeerDegraded() if self._own[body.peer] in ("up", "degraded"):
                 return self._is(body.peer, "degraded" if body.is_degraded else "up")
-        return told
+        return changed
 
     def _is(self, node: str, status: Status) -> Iterable[str]:
         self._own[node] = status

@@ -1,7 +1,7 @@
 """Score curves, sample grids and forgetting maps, and the plotting helpers they share.
 
-Drawn with matplotlib's objects, without pyplot, so that nothing is shared between pictures and no
-display is needed. K samples, C channels, H and W pixels.
+Figures are drawn without pyplot, so they share no state and need no display. Shape letters: K
+samples, C channels, H and W pixels.
 """
 
 import io
@@ -43,33 +43,33 @@ if TYPE_CHECKING:
     from matplotlib.lines import Line2D
 
 Pixels = npt.NDArray[np.float64]
-"""Grey values or colours in [0, 1], shape [H, W, 3]."""
+"""Gray values or colors in [0, 1], shape [H, W, 3]."""
 
 COLORS = ("#0072B2", "#D55E00", "#009E73", "#CC79A7", "#E69F00", "#56B4E9", "#000000")
-"""Okabe and Ito's palette, told apart with any color vision; their yellow is too pale for lines."""
+"""Okabe and Ito's colorblind-safe palette, without its yellow, which is too pale for lines."""
 
 DPI = 100
 CHART_INCHES = 1.5
 """Height of a panel with curves."""
 BETTER = {"FID": "FID (lower is better)", "MS": "MS (higher is better)"}
-"""Scores as an axis names them."""
+"""The axis label of each score."""
 NOTHING = "nothing recorded"
 """The text of an empty panel."""
 HEADROOM = 1.06
 """Top of an axis, relative to the greatest value."""
 PICTURED_NODES = 10
-"""Most nodes in the forgetting map."""
+"""The most nodes shown in the forgetting map."""
 _GAP_PX = 4
 """Gap between the images of a grid."""
 _IMAGE_PX = 48
 """Images are enlarged by a whole factor to about this size."""
 _SHEET_MAX = 1024
-"""Most images of a saved sheet that is enlarged."""
+"""The most images that a saved sheet may have and still be enlarged."""
 
 
 @styled()
 def score_curves(curves: Mapping[str, Curves], path: Path, title: str = "") -> None:
-    """Draw FID, MS and consensus distance against iterations, as PNG.
+    """Writes a PNG of FID, MS and consensus distance against iterations.
 
     A line is the mean over nodes, the band around it reaches from the least to the greatest.
 
@@ -88,24 +88,24 @@ def score_curves(curves: Mapping[str, Curves], path: Path, title: str = "") -> N
 def draw_curves(
     figure: "Figure | SubFigure", curves: Mapping[str, Curves], title: str, *, has_ms: bool = True
 ) -> None:
-    """Fills a figure with the panels of `score_curves`; `has_ms`: whether MS gets one."""
+    """Fills a figure with the panels of `score_curves`. MS gets a panel only if `has_ms`."""
     names = _panels(curves.values(), has_ms)
     for name, axes in zip(names, figure.subplots(1, len(names), squeeze=False).flat, strict=True):
         _panel(axes, name, curves.values(), by_time=False)
     if len(curves) > 1:
         keys = [stroke(COLORS[i % len(COLORS)], **marker(i)) for i in range(len(curves))]
         figure.legend(keys, list(curves), loc="outside lower center", ncols=7)
-    told = _caption(curves.values())
-    figure.suptitle(f"{title}: {told}" if title else told, fontsize=9, x=0.01, ha="left")
+    caption = _caption(curves.values())
+    figure.suptitle(f"{title}: {caption}" if title else caption, fontsize=9, x=0.01, ha="left")
 
 
 @styled()
 def scores_figure(
     curves: Curves, *, has_ms: bool = True, by_time: bool = False, real_fid: float | None = None
 ) -> "Figure":
-    """The curves of one run in a column, against iterations or virtual time.
+    """Returns a figure with one run's curves in a column, against iterations or virtual time.
 
-    `real_fid`, that of real images, is a dotted line.
+    The FID of real images, `real_fid`, is drawn as a dotted line.
     """
     names = _panels([curves], has_ms)
     figure = new_figure(CHART_INCHES * len(names) + 0.3, caption=_caption([curves]))
@@ -167,7 +167,7 @@ def _panel(
 
 
 def _mark_divergence(axes: "Axes", x: float | None) -> dict[str, "Line2D"]:
-    """Marks the divergence and gives its key; the curve alone would suggest a healthy run."""
+    """Marks where the run diverged, which its curve would hide, and returns the legend entry."""
     if x is None:
         return {}
     line = axes.axvline(x, color=INK, linestyle="-.")
@@ -177,7 +177,7 @@ def _mark_divergence(axes: "Axes", x: float | None) -> dict[str, "Line2D"]:
 
 @styled()
 def samples_figure(images_by_label: Mapping[str, npt.NDArray[Any]], caption: str) -> "Figure":
-    """A row of images `[K, C, H, W]` below each label, a column wide."""
+    """Returns a figure one column wide, with a row of images `[K, C, H, W]` below each label."""
     columns = max(map(len, images_by_label.values()))
     rows = [(label, tiles(images, columns)) for label, images in images_by_label.items()]
     figure = new_figure(sheets_inches(rows, 1), caption=caption)
@@ -201,13 +201,13 @@ def draw_recognition(recognitions: Recognitions, path: Path, title: str = "") ->
 
 @styled()
 def recognition_figure(recognitions: Recognitions) -> "Figure":
-    """The figure of `draw_recognition`."""
+    """Returns the figure of `draw_recognition`."""
     looks = recognitions.looks
     shown = list(recognitions.last)[:PICTURED_NODES]
     classes = max(len(known) for look in looks.values() for known in look.values())
     columns = min(2 if len(shown) == 4 else 3, len(shown))
     lines = -(-len(shown) // columns)
-    figure = new_figure(1.05 * lines + 0.7, caption="What discriminators know of each class")
+    figure = new_figure(1.05 * lines + 0.7, caption="Recognition of each class by discriminators")
     all_axes = [figure.add_subplot(lines, columns, place + 1) for place in range(len(shown))]
     for node, axes in zip(shown, all_axes, strict=True):
         known_CT = np.full((classes, len(looks)), np.nan)
@@ -234,7 +234,7 @@ def recognition_figure(recognitions: Recognitions) -> "Figure":
 
 
 def sheets_inches(sheets: Sequence[tuple[str, Pixels]], columns: int) -> float:
-    """The height that `draw_sheets` needs."""
+    """Returns the height that `draw_sheets` needs."""
     shape: float = max(pixels.shape[0] / pixels.shape[1] for _, pixels in sheets)
     return math.ceil(len(sheets) / columns) * (min(shape, 4) * COLUMN_INCHES / columns + 0.15)
 
@@ -242,7 +242,7 @@ def sheets_inches(sheets: Sequence[tuple[str, Pixels]], columns: int) -> float:
 def draw_sheets(
     figure: "Figure | SubFigure", sheets: Sequence[tuple[str, Pixels]], columns: int
 ) -> None:
-    """Fills a figure with labelled pictures. Vector files hold their pixels unchanged."""
+    """Fills a figure with labeled pictures. Vector files hold their pixels unchanged."""
     axes = figure.add_axes((0, 0, 1, 1))
     step_x, step_y = COLUMN_INCHES / columns, sheets_inches(sheets, columns)
     step_y /= math.ceil(len(sheets) / columns)
@@ -259,7 +259,7 @@ def draw_sheets(
 def sample_grid(
     images_by_node: Mapping[str, npt.NDArray[Any]], path: Path, title: str = ""
 ) -> None:
-    """As `image_rows`, with the nodes in natural order.
+    """Writes a PNG with one row of images per node, in natural order (see `image_rows`).
 
     Raises:
         RecordError: if the file cannot be written.
@@ -271,7 +271,7 @@ def sample_grid(
 def image_rows(
     images_by_label: Mapping[str, npt.NDArray[Any]], path: Path, title: str = ""
 ) -> None:
-    """Writes a PNG with a labelled row of images `[K, C, H, W]` in [-1, 1] for each entry.
+    """Writes a PNG with a labeled row of images `[K, C, H, W]` in [-1, 1] for each entry.
 
     Raises:
         RecordError: if the file cannot be written.
@@ -280,7 +280,7 @@ def image_rows(
 
 
 def rows_figure(images_by_label: Mapping[str, npt.NDArray[Any]], title: str) -> "Figure":
-    """The figure of `image_rows`; rows may differ in length."""
+    """Returns the figure of `image_rows`; rows may differ in length."""
     from matplotlib.figure import Figure
 
     labels, columns = list(images_by_label), max(map(len, images_by_label.values()))
@@ -319,14 +319,14 @@ def image_grid(images_KCHW: npt.NDArray[Any], path: Path) -> None:
 def file_inside(folder: Path, path: Path) -> Path | None:
     """Resolves an untrusted path from a log; `None` unless it is a readable file in `folder`."""
     with suppress(OSError, RuntimeError, ValueError):  # too long, a loop of links, a null byte
-        found = path.resolve()
-        if found.is_relative_to(folder.resolve()) and found.is_file():
-            return found if os.access(found, os.R_OK) else None
+        resolved = path.resolve()
+        if resolved.is_relative_to(folder.resolve()) and resolved.is_file():
+            return resolved if os.access(resolved, os.R_OK) else None
     return None
 
 
 def smoothed_sheet(file: bytes, count: int, columns: int) -> bytes:
-    """A node's PNG file of small samples as `tiles` draws them; any other file as it is."""
+    """Enlarges a PNG sheet of small samples with `tiles`. Other files are returned unchanged."""
     from matplotlib.image import imread
 
     if not 0 < columns <= count <= _SHEET_MAX:
@@ -339,7 +339,7 @@ def smoothed_sheet(file: bytes, count: int, columns: int) -> bytes:
         pixels = np.atleast_3d(imread(io.BytesIO(file)))
         channels = 3 if pixels.shape[2] >= 3 else 1
         grid = pixels[..., :channels].reshape(rows, height, columns, width, channels)
-    except (OSError, SyntaxError, ValueError):  # Pillow's for a damaged file; no such grid
+    except (OSError, SyntaxError, ValueError):  # a damaged file, or not this grid
         return file
     images_KCHW = grid.transpose(0, 2, 4, 1, 3).reshape(-1, channels, height, width)
     return _grid_png(2 * images_KCHW[:count] - 1, columns)
@@ -376,9 +376,9 @@ def tiles(images_KCHW: npt.NDArray[Any], columns: int) -> Pixels:
 
 
 def _enlargement(side: int, scale: int) -> npt.NDArray[np.float64]:
-    """Bicubic interpolation along one side as a matrix `(side * scale, side)` (Keys 1981)."""
-    centres = (np.arange(side * scale) + 0.5) / scale - 0.5
-    x = np.abs(centres[:, None] - np.arange(side)).clip(max=2)
+    """Returns bicubic interpolation of one side as a matrix `(side * scale, side)` (Keys 1981)."""
+    centers = (np.arange(side * scale) + 0.5) / scale - 0.5
+    x = np.abs(centers[:, None] - np.arange(side)).clip(max=2)
     weights = np.where(x < 1, (1.5 * x - 2.5) * x**2 + 1, ((2.5 - 0.5 * x) * x - 4) * x + 2)
     return np.asarray(weights / weights.sum(1, keepdims=True))
 
@@ -390,7 +390,7 @@ def draw_line(
     style: str = "-",
     color: str = "",
 ) -> None:
-    """A line through `(x, y)`, with a band for `(x, y, least, greatest)`, where all are numbers."""
+    """Draws a line through the finite rows `(x, y)`, with a band if they are `(x, y, min, max)`."""
     rows = [row for row in np.array(points, dtype=float) if np.isfinite(row).all()]
     if not rows:
         return
@@ -402,23 +402,23 @@ def draw_line(
 
 
 def marks(points: int) -> dict[str, Any]:
-    """The markers of a line that is alone."""
+    """Returns the marker style for a chart's only line."""
     return marker(0, points)
 
 
 def key_columns(names: Sequence[str]) -> int:
-    """How many entries of a key fit side by side above a panel."""
+    """Returns how many legend entries fit side by side above a panel."""
     return max(1, 58 // (9 + max(map(len, names), default=0)))
 
 
 def key_above(axes: "Axes", lines: Sequence["Line2D"], names: Sequence[str]) -> None:
-    """A key where it covers no curve."""
+    """Draws a legend above the axes, where it covers no curve."""
     place: dict[str, Any] = {"loc": "lower right", "bbox_to_anchor": (1, 1), "borderaxespad": 0}
     axes.legend(lines, names, ncols=key_columns(names), borderpad=0.1, handlelength=2.6, **place)
 
 
 def stroke(color: str, style: str = "-", **look: Any) -> "Line2D":
-    """A legend handle."""
+    """Returns a legend handle."""
     from matplotlib.lines import Line2D
 
     return Line2D([], [], color=color, **{"linestyle": style, **look})
@@ -433,10 +433,10 @@ def finish(
     log: bool = False,
     empty: str = NOTHING,
 ) -> None:
-    """Heading, names of the axes, grid and limits, in the style of all our figures.
+    """Sets a panel's title, axis labels, grid and limits in the common style.
 
-    Where nothing is drawn, it says `empty`. A linear y-axis has its limits from `from_zero`, once
-    all that shares it is drawn.
+    A panel without lines shows the text `empty`. For a linear y-axis, call `from_zero` after
+    drawing all panels that share it.
     """
     axes.set_title(title, loc="left")
     axes.set(xlabel=x, ylabel=BETTER.get(y, y))
@@ -445,7 +445,7 @@ def finish(
     axes.set_axisbelow(True)
     if not axes.lines:
         axes.text(0.5, 0.5, empty, transform=axes.transAxes, ha="center")
-        axes.xaxis.set_visible(False)  # not its ticks, which belong to all that share it
+        axes.xaxis.set_visible(False)  # keep its ticks, which other panels may share
         axes.tick_params(left=False, labelleft=False)
         axes.grid(False)
         return
@@ -463,7 +463,7 @@ def from_zero(sharing: Sequence["Axes"]) -> None:
 
 
 def logarithmic(axes: "Axes", which: Literal["x", "y"] = "y") -> None:
-    """A logarithmic axis with plain numbers, also where it spans less than a decade."""
+    """Makes an axis logarithmic, with plain tick labels even if it spans less than a decade."""
     from matplotlib.ticker import FuncFormatter, LogLocator, MaxNLocator, NullLocator
 
     axes.set(**{f"{which}scale": "log"})
@@ -477,7 +477,7 @@ def logarithmic(axes: "Axes", which: Literal["x", "y"] = "y") -> None:
 
 
 def whole_numbers(axes: "Axes") -> None:
-    """Ticks of the x-axis at whole numbers only."""
+    """Restricts the ticks of the x-axis to whole numbers."""
     from matplotlib.ticker import MaxNLocator
 
     axes.xaxis.set_major_locator(MaxNLocator(6, integer=True, steps=[1, 2, 5, 10]))
@@ -499,7 +499,7 @@ def save(figure: "Figure", path: Path) -> None:
 
 
 def png(figure: "Figure") -> bytes:
-    """The figure as a PNG file."""
+    """Returns the figure as a PNG file."""
     file = io.BytesIO()
     without_mathtext(figure)
     figure.savefig(file, format="png")

@@ -1,4 +1,4 @@
-"""The time that a run has left, as the dashboard, the report and the terminal show them."""
+"""Estimates and formats a run's remaining time, for the dashboard, report and terminal."""
 
 import math
 
@@ -6,12 +6,12 @@ from p2pgan.text.wording import duration_text
 
 
 def time_left_s(done: float, total: float, spent_s: float) -> float | None:
-    """Seconds until `total` at the pace at which `done` was reached; `None`: nothing is done."""
+    """Returns the seconds until `total` at the pace so far, or `None` if nothing is done yet."""
     return max(total - done, 0) * spent_s / done if done > 0 else None
 
 
 def left_text(left_s: float) -> str:
-    """An estimate without false precision: `8 s`, `12 min`, `2 h 5 min`."""
+    """Formats an estimate without false precision: `8 s`, `12 min`, `2 h 5 min`."""
     if left_s < 100:
         return f"{math.ceil(left_s)} s"
     return f"{left_s / 60:.0f} min" if left_s < 3600 else duration_text(left_s)

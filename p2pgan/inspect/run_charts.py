@@ -14,7 +14,7 @@ class CurveChart(NamedTuple):
 
     title: str
     hint: str
-    """How to read it."""
+    """A caption that says how to read the chart."""
     lines: list[Line]
     log: bool = False
 
@@ -34,7 +34,10 @@ def curve_charts(curves: Curves, *, by_time: bool) -> list[CurveChart]:
         line_of(name, [(x(point), getattr(point, net)) for point in curves.consensus], series)
         for series, (net, name) in enumerate(networks_of(curves.scorer).items(), 1)
     ]
-    return [*charts, CurveChart("Consensus distance", "0: all are equal", distances)]
+    return [
+        *charts,
+        CurveChart("Consensus distance", "0 means that all nodes are equal", distances),
+    ]
 
 
 def line_of(name: str, rows: Iterable[tuple[float | None, ...]], series: int = 1) -> Line:

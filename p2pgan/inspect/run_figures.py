@@ -27,10 +27,10 @@ def draw_run(
     algorithm: str,
     images: Mapping[str, npt.NDArray[Any]],
 ) -> list[Path]:
-    """Draws the `images` of some nodes, the overlay and what the log has to show; the PNG files.
+    """Draws the sample `images`, the overlay and the log's curves. Returns the PNG files.
 
     Raises:
-        RecordError: if the disk refuses.
+        RecordError: if a file cannot be written.
     """
     figures, recognitions = {}, Recognitions()
     summary = summarise(directory, recognitions)

@@ -65,7 +65,7 @@ class ConsensusPoint(msgspec.Struct, frozen=True, kw_only=True):
     iterations: int | None
     """Iterations per node, if the log has them."""
     time_s: float | None = None
-    """As in `ScorePoint`."""
+    """Virtual seconds, if the run is in virtual time."""
     g: float | None
     d: float | None
 
@@ -76,7 +76,7 @@ class Curves(msgspec.Struct, frozen=True, kw_only=True):
     scores: list[ScorePoint]
     consensus: list[ConsensusPoint]
     scorer: str = ""
-    """It decides what the scores are called."""
+    """The scorer's name, which determines the names of the scores."""
 
 
 class NodeSummary(msgspec.Struct, kw_only=True):
@@ -90,7 +90,7 @@ class NodeSummary(msgspec.Struct, kw_only=True):
     busy_s: float = 0.0
     """Seconds of training, exchanging and mixing."""
     is_scored: bool = False
-    """Whether its generator has scores; they are `None` also where it has diverged."""
+    """Whether its generator was scored. A diverged generator is scored but has `None` scores."""
     fid: float | None = None
     ms: float | None = None
     of_all: OfAll | None = None
@@ -101,7 +101,7 @@ class NodeSummary(msgspec.Struct, kw_only=True):
 
     @property
     def ending(self) -> str:
-        """`stopped` in words."""
+        """The stop reason in words."""
         return {None: "no end on record", "crash": "died"}.get(self.stopped, self.stopped or "")
 
     @property
@@ -119,7 +119,7 @@ class PeerEvent(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class StudySite(msgspec.Struct, frozen=True):
-    """What a site last knew of its study."""
+    """A study's status, as one of its sites last saw it."""
 
     site: str
     fingerprint: str
@@ -132,12 +132,12 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
 
     run: str
     settings: dict[str, Any]
-    """Algorithm, data set, partition and seed, where the log or `run.toml` says them."""
+    """Algorithm, data set, partition and seed, if the log or `run.toml` has them."""
     nodes: list[NodeSummary]
     rounds: int
     """The coordinator's rounds if it has a log, else the maximum over nodes."""
     iterations: int
-    """Counted like `rounds`."""
+    """The coordinator's iterations if it has a log, else the maximum over nodes."""
     wall_s: float
     """Seconds from the first record to the last."""
     virtual_s: float | None = None
@@ -157,26 +157,26 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
     """Duplicates refused."""
     bytes_sent: int
     unrecorded: dict[str, Tally]
-    """Batches and feedback of MD-GAN, which have no records one by one, by kind."""
+    """Counts by kind of the messages without individual records, such as MD-GAN's batches."""
     on_way: list[OpenVector]
-    """Vectors on their way when one of their ends died, or at this moment if both still run."""
+    """Vectors that were in flight when either end died, or still are if both are running."""
     held: list[OpenVector]
-    """Vectors that were to be mixed when their receiver died, or are at this moment."""
+    """Vectors that were waiting to be mixed when their receiver died, or still are."""
     elsewhere: list[OpenVector]
-    """Vectors that went to nodes whose logs are not here."""
+    """Vectors sent to nodes whose logs are missing."""
     unaccounted: list[OpenVector]
     """Vectors without an outcome although no node died, which indicates a bug."""
     peers_lost: list[PeerEvent]
     peers_refused: list[PeerEvent]
     troubled: list[NodeTroubles]
-    """Nodes that died, were started again, suspected, missed, or could not save."""
+    """Nodes that died, restarted, were suspected or lost by peers, or could not save."""
     faults: int
     scorer: str = ""
     """The scorer's name; empty if the log has none."""
     scores: dict[str, dict[str, float]]
     """`score_statistics` of each node's last scores."""
     quality: dict[str, Any] | None
-    """`quality_statistics` of each node's last one; `None`: none is on record."""
+    """`quality_statistics` of each node's last `quality` record; `None` without any."""
     recognition: dict[str, list[float | None]]
     """Each discriminator's final recognition of each class; empty if not measured."""
     curves: Curves
@@ -184,7 +184,7 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
     too_large: int = 0
     """Vectors that the norm gate has refused, MD-GAN's feedback among them."""
     hostile: list[str] = []
-    """Attackers, whose scores count in no mean."""
+    """The attackers, whose scores are left out of all means."""
     verdict: RunVerdict = RunVerdict()
     study: StudySite | None = None
 
@@ -212,13 +212,13 @@ class Reader(Protocol):
 
 
 def summarise(log: Log, *others: Reader, vectors: VectorTally | None = None) -> RunSummary:
-    """Summarises a run or a single log in one pass.
+    """Summarizes a run or a single log in one pass.
 
     `others` receive every record too. Pass `vectors` to keep the detailed counts.
 
     Raises:
         RecordError: if the log cannot be read.
-        ConfigError: if the log does not say the configuration, and `run.toml` cannot be read.
+        ConfigError: if the log does not hold the configuration, and `run.toml` cannot be read.
     """
     return read_summary(log, *others, vectors=vectors)[0]
 
@@ -226,7 +226,7 @@ def summarise(log: Log, *others: Reader, vectors: VectorTally | None = None) -> 
 def read_summary(
     log: Log, *others: Reader, vectors: VectorTally | None = None
 ) -> tuple[RunSummary, RunHistory]:
-    """As `summarise`, with the history that the summary rests on."""
+    """Returns the summary of `summarise`, and the history that it is based on."""
     collected = _Collected(vectors or VectorTally())
     for records in filter(None, map(list, skimmed_gulps(log))):
         collected.add(records)
@@ -236,16 +236,16 @@ def read_summary(
     if not collected.config and isinstance(log, RunDirectory):
         collected.config = log.read_run_toml()
     result = result_of(log)
-    found = collected.summary(result)
+    summary = collected.summary(result)
     # The warnings at the end hold unless the run has advanced since.
-    lines = result.get("warnings") if result.get("iterations") == found.iterations else None
+    lines = result.get("warnings") if result.get("iterations") == summary.iterations else None
     lines = [printable(str(line)) for line in lines] if isinstance(lines, list) else []
-    found.warnings.extend(line for line in lines if line not in found.warnings)
+    summary.warnings.extend(line for line in lines if line not in summary.warnings)
     with suppress(OSError, ValueError):
         if isinstance(log, RunDirectory):
             site = msgspec.json.decode(log.study_status.read_bytes(), type=StudySite)
-            found = msgspec.structs.replace(found, study=site)
-    return found, collected.history
+            summary = msgspec.structs.replace(summary, study=site)
+    return summary, collected.history
 
 
 def result_of(log: Log) -> dict[str, Any]:
@@ -257,7 +257,7 @@ def result_of(log: Log) -> dict[str, Any]:
 
 
 def unaccounted(log: Log) -> list[OpenVector]:
-    """The vectors without an outcome, except those lost with a dead process.
+    """Returns the vectors without an outcome, except those lost with a dead process.
 
     Raises:
         RecordError: if the log cannot be read.
@@ -266,7 +266,7 @@ def unaccounted(log: Log) -> list[OpenVector]:
 
 
 def gate_warnings(refused: int) -> list[str]:
-    """A warning if the norm gate refused vectors."""
+    """Returns a warning if the norm gate refused vectors."""
     if refused <= 0:
         return []
     count = count_text(refused, "vector")
@@ -299,14 +299,14 @@ class _Collected:
         self._last: datetime | None = None
 
     def add(self, records: Sequence[Record]) -> None:
-        """Takes the next records, in the order of the log."""
+        """Consumes the next batch of records, in log order."""
         self._records += len(records)
         walls = [record.wall for record in records]
         if self._first is None or self._last is None:
             self._run, self._first, self._last = records[0].run, walls[0], walls[0]
         self._first, self._last = min(self._first, *walls), max(self._last, *walls)
         self._tally.add_all(records)
-        others = [record for record in records if record.kind not in VECTORS]  # the fewer by far
+        others = [record for record in records if record.kind not in VECTORS]  # a small minority
         for record in others:
             self._add(record)
         self._troubles.saw(records)
@@ -324,7 +324,7 @@ class _Collected:
             case Traffic():
                 count_sent(self._kinds, body)
             case Scores() if body.after is not None:
-                self._scores_after[node] = body  # of no place on the curve of the training
+                self._scores_after[node] = body  # not part of the training curve
             case RunStarted():
                 self.config = self.config or body.config
             case NodeStarted():
@@ -354,7 +354,7 @@ class _Collected:
                 self._faults += 1
 
     def summary(self, result: Mapping[str, Any]) -> RunSummary:
-        """`result` is `summary.json`, or empty."""
+        """Builds the summary. `result` is the content of `summary.json`, or empty."""
         history, gone = self.history, self.history.gone
         history.settings = self.config
         silent_s = (datetime.now(UTC) - self._last).total_seconds() if self._last else 0
@@ -367,7 +367,7 @@ class _Collected:
                 node.stopped = "crash"
         edges = self._tally.edges()
         loose = self._tally.loose()
-        # A worker of FL-GAN counts rounds that were made without it, too.
+        # An FL-GAN worker also counts the rounds that it missed.
         hub = [n for n in nodes if n.node == COORDINATOR and (n.rounds or n.stopped is not None)]
         return RunSummary(
             run=self._run,
@@ -450,7 +450,7 @@ class _Collected:
     def _warnings(
         self, nodes: list[NodeSummary], last: Mapping[str, Score], loose: OpenVectors
     ) -> Iterable[str]:
-        """One line per kind of trouble, worst first."""
+        """Yields one line per kind of trouble, worst first."""
         yield from self._warnings_of_vectors(loose)
         yield from self._troubles.warnings()
         yield from self._warnings_of_scores(last)
@@ -462,9 +462,9 @@ class _Collected:
                 node.traffic for node in nodes if node.node in writers and node.stopped != "crash"
             ]
             if deaf := [of.node for of in listening if not of.received]:
-                yield f"reached by no vector of others: {names_text(deaf)}"
+                yield f"nodes that received no vectors: {names_text(deaf)}"
             if mute := [of.node for of in listening if of.received and not of.sent]:
-                yield f"sent no vector to others: {names_text(mute)}"
+                yield f"nodes that sent no vectors: {names_text(mute)}"
         yield from self._warnings_of_the_last_step(nodes)
 
     def _warnings_of_scores(self, last: Mapping[str, Score]) -> Iterable[str]:
@@ -472,32 +472,32 @@ class _Collected:
             yield f"nodes that diverged (no finite score): {names_text(diverged)}"
         dead = self._troubles.gone | self._troubles.crashed
         if unscored := self.history.curve.last().keys() - last.keys() - dead:
-            yield f"not scored since a restart, and in no mean: {names_text(unscored)}"
+            yield f"not scored since a restart, so not in the mean: {names_text(unscored)}"
 
     def _warnings_of_vectors(self, loose: OpenVectors) -> Iterable[str]:
-        """Warnings where the vector counts do not balance."""
-        for found, what in (
-            (loose.unaccounted, "without an end, though nobody has died"),
-            (loose.unsent, "unknown to the log of their sender"),
+        """Yields warnings about vector counts that do not balance."""
+        for vectors, what in (
+            (loose.unaccounted, "no outcome was logged, although no node died"),
+            (loose.unsent, "missing from the sender's log"),
         ):
-            if found:
-                one = found[0]
+            if vectors:
+                one = vectors[0]
                 yield (
-                    f"{what}: {count_text(len(found), 'vector')}, the first `{one.exchange}` "
+                    f"{what}: {count_text(len(vectors), 'vector')}, the first `{one.exchange}` "
                     f"from `{one.sender}` to `{one.receiver}` in round {one.round}"
                 )
         if not loose.unsent and (wrong := self._tally.unbalanced()):
             names = names_text({f"{edge.sender}→{edge.receiver}" for edge in wrong})
-            yield f"sent is not received and dropped, by the logs: {names}"
+            yield f"the counts of sent, received and dropped vectors do not add up: {names}"
         if loose.elsewhere:
             receivers = {one.receiver for one in loose.elsewhere}
             count = count_text(len(loose.elsewhere), "vector")
-            yield f"sent to nodes whose logs are not here: {count} to {names_text(receivers)}"
+            yield f"sent to nodes whose logs are missing: {count} to {names_text(receivers)}"
         for (kind, reason), times in self._tally.refused.items():
             yield f"{kind} refused {count_text(times, 'time')}: {printable(reason)}"
 
     def _warnings_of_the_last_step(self, nodes: list[NodeSummary]) -> Iterable[str]:
-        """Warnings about nodes that missed the last step, took it alone, or disagree."""
+        """Yields warnings about nodes that missed the last step, took it alone, or disagree."""
         absent, alone = [], []
         for node in nodes:
             scores = self._scores_after.get(node.node)
@@ -511,7 +511,7 @@ class _Collected:
             yield f"found nobody to take the last step with: {names_text(alone)}"
         holders = Counter(self._origins.values())
         if len(holders) > 1:
-            told = ", ".join(
-                f"{count} that of `{origin}`" for origin, count in holders.most_common()
+            counts = ", ".join(
+                f"{count} with the pair of `{origin}`" for origin, count in holders.most_common()
             )
-            yield f"after the last step not all nodes hold the same pair: {told}"
+            yield f"after the last step not all nodes hold the same pair: {counts}"

@@ -37,7 +37,7 @@ FAILURES: Final = frozenset({"failed", "refused"})
 
 
 _ORDINARY: Final = VECTORS | {kind_of(body) for body in (RoundFinished, Traffic, Scores, Evaluated)}
-"""Kinds that come often, and tell of no trouble."""
+"""Frequent kinds of record that never report an incident."""
 
 
 class NodeTroubles(msgspec.Struct, kw_only=True):
@@ -49,7 +49,7 @@ class NodeTroubles(msgspec.Struct, kw_only=True):
     is_gone: bool = False
     """Whether it died and has not come back."""
     restarts: int = 0
-    """Times that it was started again, after a death or not."""
+    """Times that it restarted, whether or not it had died."""
     suspected_by: list[str] = []
     """Peers that suspected it of being dead."""
     recovered: int = 0
@@ -57,7 +57,7 @@ class NodeTroubles(msgspec.Struct, kw_only=True):
     lost_by: list[str] = []
     """Peers that lost it to a broken connection or a timeout."""
     degraded: int = 0
-    """Times that its work showed no sign of life."""
+    """Times that its training hung."""
     unsaved: int = 0
     """Times that it could not save."""
 
@@ -132,24 +132,24 @@ class Troubles:
         return self.history.gone
 
     def nodes(self) -> list[NodeTroubles]:
-        """The nodes with incidents, in natural order."""
-        found = dict(self._nodes)
+        """Returns the nodes with incidents, in natural order."""
+        troubles = dict(self._nodes)
         gone = self.gone
         for node in gone | self._suspected.keys() | self._missed.keys():
-            found.setdefault(node, NodeTroubles(node=node))
+            troubles.setdefault(node, NodeTroubles(node=node))
         return [
             msgspec.structs.replace(
-                found[node],
-                deaths=found[node].deaths + (node in gone),
+                troubles[node],
+                deaths=troubles[node].deaths + (node in gone),
                 is_gone=node in gone,
                 suspected_by=sorted(self._suspected.get(node, ()), key=natural),
                 lost_by=sorted(self._missed.get(node, ()), key=natural),
             )
-            for node in sorted(found, key=natural)
+            for node in sorted(troubles, key=natural)
         ]
 
     def warnings(self) -> Iterator[str]:
-        """One line per kind of incident, worst first."""
+        """Yields one line per kind of incident, worst first."""
         nodes = self.nodes()
         yield from dict.fromkeys(printable(one) for lines in self._lacks.values() for one in lines)
         if gone := [one.node for one in nodes if one.is_gone]:
@@ -162,23 +162,23 @@ class Troubles:
             failed = [node for node, why in self.history.ends.items() if why == reason]
             yield f"stopped, {printable(reason)}: {names_text(failed)}"
         if self._anew:
-            yield f"found no checkpoint to go on from, and began anew: {names_text(self._anew)}"
+            yield f"found no checkpoint to resume from, and started over: {names_text(self._anew)}"
         if degraded := [one.node for one in nodes if one.degraded]:
             yield f"got stuck in training: {names_text(degraded)}"
         if unsaved := {one.node: one.unsaved for one in nodes if one.unsaved}:
             times = count_text(sum(unsaved.values()), "time")
             yield f"could not save, {times}: {names_text(unsaved)}"
         if self._unwritten:
-            left_out = count_text(self._unwritten.total(), "lesser record")
-            yield f"left out {left_out} while their disk hung: {names_text(self._unwritten)}"
+            left_out = count_text(self._unwritten.total(), "minor record")
+            yield f"did not log {left_out} because of a slow disk: {names_text(self._unwritten)}"
         for why, count in self._sums.items():
-            yield f"{count_text(count, 'masked round')} without a sum: {printable(why)}"
+            yield f"the secure sum failed in {count_text(count, 'round')}: {printable(why)}"
         if self._clipped:
             yield f"{count_text(self._clipped, 'update')} clipped to `fl.secure_limit`"
         yield from self._warnings_of_refusals()
 
     def _warnings_of_refusals(self) -> Iterator[str]:
-        """A line for each reason."""
+        """Yields a line for each reason."""
         lasting = {key: by for key, by in self._refused.items() if by}
         for reason in sorted({reason for _, reason in lasting}):
             by = set[str]().union(*(who for (_, why), who in lasting.items() if why == reason))

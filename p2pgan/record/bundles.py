@@ -1,4 +1,4 @@
-"""Opens a run that is one file: an archive, or the concatenated logs of its daemons.
+"""Opens a run that comes as one file: an archive, or the concatenated logs of its daemons.
 
 Each is read from a temporary copy that lasts as long as the process.
 """
@@ -24,19 +24,19 @@ UNPACKED_BYTES_MAX: Final = 4 * 1024**3
 MEMBERS_MAX: Final = 200_000
 
 _INSPECTED: Final = re.compile(r"run\.toml|(overlay|summary)\.json|[^.].*\.(jsonl(\.\w+)?|png)")
-"""The files that are unpacked: neither keys nor networks."""
+"""The names of the files that are unpacked. Keys and networks stay in the archive."""
 
 _Member = tuple[str, int, Callable[[], Any]]
-"""Name, size in bytes, and what opens it."""
+"""An archive member: its name, its size in bytes, and a function that opens it."""
 
 
 def is_archive(path: Path) -> bool:
-    """Whether the name is that of a zip or tar file."""
+    """Returns whether the name is that of a zip or tar file."""
     return re.search(r"\.(zip|tgz|tar(\.(gz|bz2|xz))?)$", path.name.lower()) is not None
 
 
 def unpacked(archive: Path) -> Path:
-    """The run directory in an archive, or else its only log.
+    """Unpacks an archive and returns its run directory, or its only log if it has none.
 
     Raises:
         RecordError: if it is broken or too large, or holds no run or several.
@@ -60,21 +60,19 @@ def unpacked(archive: Path) -> Path:
                 )
     except (OSError, EOFError, tarfile.TarError, *BROKEN) as error:
         got = str(error).partition(":\n")[0]
-        raise RecordError(
-            expected="an archive that can be read", got=got, at=str(archive)
-        ) from None
+        raise RecordError(message=f"cannot read the archive: {got}", at=str(archive)) from None
     runs = {path.parent for path in folder.rglob("run.toml")}
-    found = sorted(
+    candidates = sorted(
         [run for run in runs if runs.isdisjoint(run.parents)] or folder.rglob("*.jsonl*")
     )
-    if len(found) != 1:
+    if len(candidates) != 1:
         raise RecordError(
             expected="one run directory or one log in the archive",
-            got=", ".join(f"`{path.relative_to(folder)}`" for path in found[:5]) or "none",
+            got=", ".join(f"`{path.relative_to(folder)}`" for path in candidates[:5]) or "none",
             at=str(archive),
-            hint="unpack it, and name one",
+            hint="unpack the archive and pass the path of one run",
         )
-    return found[0]
+    return candidates[0]
 
 
 def _unpack(members: Iterable[_Member], folder: Path) -> None:
@@ -83,13 +81,14 @@ def _unpack(members: Iterable[_Member], folder: Path) -> None:
         total_bytes += size_bytes
         if total_bytes > UNPACKED_BYTES_MAX or count > MEMBERS_MAX:
             raise OSError(
-                f"more than {UNPACKED_BYTES_MAX} bytes or {MEMBERS_MAX} files: unpack it first"
+                f"it holds more than {UNPACKED_BYTES_MAX} bytes or {MEMBERS_MAX} files; "
+                "unpack it first"
             )
         inside = PurePosixPath(name.replace("\\", "/").lstrip("/"))
         if _INSPECTED.fullmatch(inside.name):
             path = folder.joinpath(*inside.parts)
             if ".." in inside.parts or not path.is_relative_to(folder):
-                raise OSError(f"`{name}`, which leads out of it")
+                raise OSError(f"the path `{name}` points outside the archive")
             wanted.append((path, opened))
     for path, opened in wanted:
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -98,7 +97,7 @@ def _unpack(members: Iterable[_Member], folder: Path) -> None:
 
 
 def in_order(log: Path) -> Path:
-    """The log itself; or, if those of several daemons were joined in it, a copy merged by time.
+    """Returns `log`, or a copy sorted by time if it concatenates the logs of several daemons.
 
     Raises:
         RecordError: if it cannot be read, or there is no room for the copy.
@@ -116,13 +115,16 @@ def in_order(log: Path) -> Path:
                 _append(files.setdefault(node, folder / str(len(files))), records)
         _append(folder / "events.jsonl", reader.skimmed(files.values()))
     except OSError as error:
-        expected = "room for a copy among the temporary files"
-        raise RecordError(expected=expected, got=str(error), at=str(log)) from None
+        raise RecordError(
+            message=f"cannot write a sorted temporary copy of the log: {error}",
+            at=str(log),
+            hint="free some disk space, or set `TMPDIR` to another folder",
+        ) from None
     return folder / "events.jsonl"
 
 
 def _is_joined(log: Path) -> bool:
-    """Whether several nodes have a `run_started` in it; a simulator's has no node."""
+    """Returns whether several nodes wrote `run_started`. A simulator writes it without a node."""
     nodes = set()
     for record in reader.skimmed([log]):
         if not record.node:

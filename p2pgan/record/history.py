@@ -1,4 +1,4 @@
-"""The one reading of a log: which nodes count, whether the run has finished, and its verdict."""
+"""Derives from a log which nodes count, whether the run has finished, and its verdict."""
 
 import math
 from bisect import bisect_right
@@ -19,7 +19,7 @@ from p2pgan.text.wording import figure_text, natural
 from p2pgan.types import COORDINATOR
 
 _SERIES_MAX: Final = 100
-"""Scores kept of each node for the trend; beyond it, every other one is dropped."""
+"""The most scores kept per node for the trend. Above it, every second score is dropped."""
 
 
 class RunHistory:
@@ -31,11 +31,11 @@ class RunHistory:
         self.is_virtual = False
         self.hostile: set[str] = set()
         self.crashed: set[str] = set()
-        """Nodes that the simulator has let crash, and not brought back."""
+        """Nodes that the simulator has crashed and not restarted."""
         self.diverged: set[str] = set()
         """Nodes whose latest score or losses are not finite."""
         self.ends: dict[str, str] = {}
-        """Why each node that has started has stopped; empty while it has not."""
+        """The stop reason of each started node; empty until the node stops."""
         self.seen: dict[str, datetime] = {}
         """When each node wrote its last record."""
         self.stopped_s = 0.0
@@ -50,16 +50,16 @@ class RunHistory:
 
     @classmethod
     def of(cls, log: Log) -> "RunHistory":
-        """Reads a whole log, or raises a `RecordError`."""
+        """Reads a whole log. Raises `RecordError` if it is unreadable."""
         history = cls()
         for record in skimmed(log):
             history.add(record)
         return history
 
     def add(self, record: Record) -> None:
-        """Takes the next record."""
+        """Updates the history with the next record."""
         node, kind = record.node, record.kind
-        if kind != "fault_injected":  # which the simulator writes in the node's name
+        if kind != "fault_injected":  # the simulator writes these in the node's name
             self.seen[node] = record.wall
         if kind in VECTORS or kind == "traffic":
             return
@@ -111,7 +111,7 @@ class RunHistory:
         return {node for node in self.crashed | silent if self.ends.get(node) == ""}
 
     def counted(self) -> dict[str, Scores]:
-        """Returns the scores that a mean over nodes is taken of, in natural order.
+        """Returns the scores that enter the mean over nodes, in natural order of node ids.
 
         Attackers never count, and a node that died counts with the scores of its checkpoint.
         """
@@ -119,7 +119,7 @@ class RunHistory:
         return {node: last[node] for node in sorted(last.keys() - self.hostile, key=natural)}
 
     def points(self) -> list[ScorePoint]:
-        """Returns the curve of the scores that count, without those after a last step."""
+        """Returns the score curve, without attackers and without scores after a last step."""
         if not self.is_virtual:
             return list(self.curve.points().values())
         is_of_all = self.curve.last().keys() == {COORDINATOR}
@@ -127,7 +127,8 @@ class RunHistory:
         return self.curve.points_at(looks, [*map(Score.of, self.counted().values())])
 
     def standing(self, *, is_live: bool) -> RunStatus:
-        """Returns whether the run has ended, and how; `is_live`: its log may still grow."""
+        """Returns whether and how the run has ended. `is_live` means that its log may still
+        grow."""
         ends = {end for node, end in self.ends.items() if end != "crash"} - {""}
         is_open = not ends or len(self.gone) < sum(not end for end in self.ends.values())
         if not self.seen:
@@ -153,7 +154,8 @@ class RunHistory:
         }
 
     def verdict(self, *, is_live: bool = False, real_fid: float | None = None) -> RunVerdict:
-        """Judges the run so far. `real_fid` is for old logs, which lack that of real images."""
+        """Judges the run so far. `real_fid` is used for old logs that lack the FID of real
+        images."""
         standing, last = self.standing(is_live=is_live), self.counted()
         logged = (start.real_fid for start in self.starts if start.real_fid is not None)
         real_fid = mean_fid(fid for fid in logged if math.isfinite(fid)) or real_fid or None
@@ -162,7 +164,9 @@ class RunHistory:
         course = [*fids, math.nan] if has_diverged else fids
         floor = real_fid and real_fid * verdict.LEEWAY.get(scorer_of(self.settings), 1)
         trend, tone = verdict.judged(course, floor, is_over=standing != "running")
-        if trend == "failed" and standing != "finished":  # the rest might have sufficed
+        if (
+            trend == "failed" and standing != "finished"
+        ):  # the remaining iterations might have helped
             trend, tone = "far", "warn"
         has_sound = bool(sound) and COORDINATOR not in last
         title = verdict.trend_text(trend, is_over=standing != "running", has_sound=has_sound)
@@ -218,7 +222,7 @@ class RunHistory:
 
 
 def figure_in(tables: object, *keys: str) -> float:
-    """The positive number at `keys` in untrusted nested tables; else 0."""
+    """Returns the positive number at `keys` in untrusted nested tables, or 0 if there is none."""
     for key in keys:
         tables = tables.get(key) if isinstance(tables, Mapping) else None
     return tables if isinstance(tables, int | float) and 0 < tables <= 2**31 - 1 else 0

@@ -1,4 +1,4 @@
-"""Merges several logs by wall time, but puts no receipt of a vector before its sending.
+"""Merges several logs by wall time, but never puts the receipt of a vector before its sending.
 
 Clocks differ, so a vector may seem to arrive before it was sent. The receiver's log is then held
 back until the sending appears. If that line is lost, the sender's next one releases it, since
@@ -30,7 +30,7 @@ Gulps = Iterator[Iterable[Record]]
 """A log in batches of some hundred records."""
 
 REMEMBERED: Final = 100_000
-"""The limit of remembered ids; beyond it, the sender's latest counter decides."""
+"""The most exchange ids to remember. Beyond it, the sender's latest counter decides."""
 
 _SENT: Final = kind_of(VectorSent)
 _STARTED: Final = kind_of(NodeStarted)
@@ -43,14 +43,14 @@ _NEVER: Final = datetime.max.replace(tzinfo=UTC)
 _wall: Final = attrgetter("wall")
 
 AHEAD: Final = 256
-"""Records of each log that are read ahead at least."""
+"""The minimum number of records to read ahead in each log."""
 
 _DIGITS_MAX: Final = 20
 """The longest counter that is parsed; ids come from other nodes."""
 
 
 def in_time(record: Record) -> tuple[datetime, str, int]:
-    """Sort key: wall time, then node, then `seq`."""
+    """Returns the sort key of a record: wall time, then node, then `seq`."""
     return record.wall, record.node, record.seq
 
 
@@ -108,7 +108,7 @@ class LogMerger:
         self._sent: set[str] = set()
         """Exchanges sent and not yet received."""
         self._latest: dict[str, str] = {}
-        """The latest exchange that each node has sent, of its present process."""
+        """The id of the latest exchange that each node's current process has sent."""
         self._ended: set[str] = set()
         """Processes that have ended."""
         self._held: dict[str, list[Record]] = {}
@@ -121,7 +121,7 @@ class LogMerger:
         for path, new in logs.items():
             log = self._logs.setdefault(path, _Log(iter(())))
             log.gulps, log.is_over = chain(log.gulps, new), False
-        overdue = list(self._awaited)  # since the last look
+        overdue = list(self._awaited)  # waiting since the last poll
         while True:
             ready = self._ready()
             if vain := [one for one in self._awaited if self._is_in_vain(one)]:
@@ -142,7 +142,7 @@ class LogMerger:
                 return
 
     def _ready(self) -> list[_Log]:
-        """The logs that have records and are not held back, sorted by node."""
+        """Returns the logs that have records and are not held back, sorted by node."""
         ready = []
         for log in self._logs.values():
             if log.node in self._held:
@@ -170,7 +170,7 @@ class LogMerger:
         return self._sifted(batch)
 
     def _sifted(self, batch: list[Record]) -> list[Record]:
-        told: list[Record] = []
+        released: list[Record] = []
         left = [iter(batch)]
         while left:
             for record in left[-1]:
@@ -181,16 +181,17 @@ class LogMerger:
                 if record.kind in _TELLING and not self._note(record):
                     self._held[record.node], self._awaited[body.exchange] = [record], record.node
                     continue
-                told.append(record)
+                released.append(record)
                 if record.kind == _SENT and body.exchange in self._awaited:
                     left.append(iter(self._held.pop(self._awaited.pop(body.exchange))))
                     break
             else:
                 left.pop()
-        return told
+        return released
 
     def _note(self, record: Record) -> bool:
-        """Notes a record of `_TELLING`. Returns `False` for an early receipt."""
+        """Tracks a record that affects the order. Returns `False` for a receipt that is too
+        early."""
         kind, body = record.kind, cast("Any", record.body)
         if kind == _SENT:
             self._latest[record.node] = body.exchange
@@ -206,7 +207,7 @@ class LogMerger:
         return True
 
     def _is_early(self, receipt: Record) -> bool:
-        """Whether a vector has not been sent yet, and still may be."""
+        """Returns whether the received vector has not been sent yet, but still may be."""
         body: Any = receipt.body
         process, number = _parts(body.exchange)
         if number < 0 or body.purpose in UNRECORDED or process in self._ended:
@@ -220,15 +221,15 @@ class LogMerger:
 
     def _let_go(self, exchanges: list[str]) -> list[Record]:
         """Releases the records that wait for sendings which will not appear."""
-        told = []
+        released = []
         for exchange in exchanges:
             if exchange in self._awaited:
                 self._sent.add(exchange)
-                told += self._sifted(self._held.pop(self._awaited.pop(exchange)))
-        return told
+                released += self._sifted(self._held.pop(self._awaited.pop(exchange)))
+        return released
 
     def _waiting(self, exchange: str) -> Record:
-        """The receipt of an exchange that was not sent yet."""
+        """Returns the held-back receipt of an exchange whose sending has not appeared yet."""
         return self._held[self._awaited[exchange]][0]
 
     def _is_in_vain(self, exchange: str) -> bool:
@@ -236,6 +237,6 @@ class LogMerger:
 
 
 def _parts(exchange: str) -> tuple[str, int]:
-    """Splits an exchange id into boot and counter; -1 if it has no counter."""
+    """Splits an exchange id into boot id and counter. The counter is -1 if it is missing."""
     process, _, number = exchange.rpartition(".")
     return process, int(number) if number.isdecimal() and len(number) < _DIGITS_MAX else -1

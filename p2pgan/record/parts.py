@@ -24,17 +24,18 @@ from p2pgan.text.decoding import unicode_encoding
 from p2pgan.text.notes import note
 
 SUFFIXES: Final = (".gz", ".bz2", ".xz", ".zip")
-"""What a compressor appends to the name of a file. Its content says how it is read."""
+"""The suffixes of compressed files. A file's content, not its suffix, decides the format."""
 
 HEAD_BYTES: Final = 65_536
-"""The bytes that decide a file's format: more than its first line."""
+"""The number of leading bytes used to detect a file's format; longer than a first line."""
 
 BROKEN: Final = (zlib.error, lzma.LZMAError, zipfile.BadZipFile, UnicodeError, RuntimeError)
-"""What decompressors raise beside `OSError`; the last for a password or an unknown method."""
+"""Errors that decompressors raise besides `OSError`. `RuntimeError` means a password or an unknown
+compression method."""
 
 
 def members_of(archive: zipfile.ZipFile) -> list[zipfile.ZipInfo]:
-    """The files of an archive, without those that macOS adds."""
+    """Returns the files of an archive, without those that macOS adds."""
     return [
         one
         for one in archive.infolist()
@@ -46,13 +47,13 @@ def _only_member(file: Any) -> Any:
     archive = zipfile.ZipFile(file)
     members = members_of(archive)
     if len(members) != 1:
-        raise OSError(f"a zip archive of {len(members)} files in the place of one log")
+        raise OSError(f"the zip archive holds {len(members)} files instead of one log")
     return archive.open(members[0])
 
 
 def _unsupported(file: Any) -> Any:
     del file
-    raise OSError("a file of zstd, 7-Zip or RAR, which has to be unpacked first")
+    raise OSError("zstd, 7-Zip and RAR files must be unpacked first")
 
 
 _OPENERS: Final[dict[bytes, Any]] = {
@@ -65,16 +66,16 @@ _OPENERS: Final[dict[bytes, Any]] = {
 
 
 def is_plain(head: bytes) -> bool:
-    """Whether a file with this head can be read and appended to without conversion."""
+    """Returns whether a file with this head can be read and appended to without conversion."""
     is_utf8 = unicode_encoding(head) == "utf-8"
     return is_utf8 and not head.startswith(tuple(_OPENERS)) and b"}\r{" not in head
 
 
 def blocks_of(path: Path, size: int) -> Iterator[bytes]:
-    """The content in UTF-8, about `size` bytes at a time. The file is not held open in between.
+    """Yields a file's content as UTF-8, about `size` bytes at a time, closing it between reads.
 
     Raises:
-        OSError: if it cannot be read or is broken. One that ends early is read so far, with a note.
+        OSError: if the file is unreadable or corrupt. A truncated one only causes a note.
     """
     try:
         file: Any = io.BufferedReader(_Reopened(path))
@@ -86,7 +87,7 @@ def blocks_of(path: Path, size: int) -> Iterator[bytes]:
         if is_plain(head) and not isinstance(file, io.BufferedReader):
             yield from iter(lambda: file.read1(size), b"")
         else:
-            # Block by block, so that a file that is cut short loses its last line alone.
+            # Decode block by block, so that a truncated file loses only its last line.
             decoder = codecs.getincrementaldecoder(unicode_encoding(head))()
             text = io.IncrementalNewlineDecoder(decoder, translate=True)
             while block := file.read1(size):
@@ -124,43 +125,43 @@ class _Reopened(io.RawIOBase):
 PACKED: Final = ".gz"
 
 CHUNK_BYTES: Final = 65_536
-"""Read at once: some hundred records."""
+"""The size of one read, which holds a few hundred records."""
 
 PACKED_CHUNK_BYTES: Final = 65_536
 """Decompressed bytes read at once."""
 
 LINE_BYTES_MAX: Final = 64 * 1024 * 1024
-"""No record is nearly as long; a small compressed file can hold a line of any length."""
+"""The longest accepted line. It guards against small compressed files with huge lines."""
 
 SEAM: Final = re.compile(rb'(?<=\})\s*(?=\{"\w)')
-"""Where a file without a last line end was joined with the next."""
+"""Matches the boundary between two records that were concatenated without a newline."""
 
 GZIP: Final = 16 + zlib.MAX_WBITS
-"""Asks zlib for the format of gzip."""
+"""The `wbits` value that makes zlib write the gzip format."""
 
 
 def old_part(log: Path, number: int) -> Path:
-    """The path of a rotated part before compression."""
+    """Returns the path of a rotated part before compression."""
     return log.with_name(f"{log.stem}.{number:04}{log.suffix}")
 
 
 def packed(part: Path) -> Path:
-    """The path of a rotated part after compression."""
+    """Returns the path of a rotated part after compression."""
     return part.with_name(part.name + PACKED)
 
 
 def old_parts(log: Path) -> dict[int, Path]:
-    """Old parts of a log by number, the oldest first; of one that is there twice, the plain file.
+    """Returns a log's rotated parts by number, oldest first, preferring uncompressed copies.
 
     Raises:
-        OSError: if the folder cannot be read; one that is missing has none.
+        OSError: if the folder exists but cannot be read.
     """
     try:
         names = os.listdir(log.parent)
     except (FileNotFoundError, NotADirectoryError):
         return {}
     begin, end = log.stem + ".", log.suffix
-    found: dict[int, Path] = {}
+    parts: dict[int, Path] = {}
     for name in sorted(names, key=len, reverse=True):  # compressed ones first
         if name.startswith(begin) and name.endswith((end, *(end + one for one in SUFFIXES))):
             number = name[len(begin) :].partition(".")[0]
@@ -170,19 +171,19 @@ def old_parts(log: Path) -> dict[int, Path]:
                 and re.fullmatch("[0-9]{4,}", number)
                 and (path := log.with_name(name)).is_file()
             ):
-                found[int(number)] = path
-    return dict(sorted(found.items())) if found else found
+                parts[int(number)] = path
+    return dict(sorted(parts.items())) if parts else parts
 
 
 def latest_part(log: Path) -> Path:
-    """The current part, or its compressed copy if only that exists."""
+    """Returns the current part, or its compressed copy if only that exists."""
     if log.exists():
         return log
     return next(filter(Path.exists, (log.with_name(log.name + one) for one in SUFFIXES)), log)
 
 
 def is_there(log: Path) -> bool:
-    """Whether any part exists; a writer may have died right after a rotation."""
+    """Returns whether any part exists; a writer may have died right after a rotation."""
     return latest_part(log).exists() or bool(old_parts(log))
 
 
@@ -218,10 +219,10 @@ class Lines:
         """Uncompressed bytes returned from the current part."""
 
     def take(self) -> LineBlock | None:
-        """Some more lines; `None`: there are no more for now.
+        """Returns the next block of lines, or `None` if there is none yet.
 
-        A last line that was cut short is left out, as long as it is. One that lacks only its line
-        end is given without it.
+        A truncated last line is skipped until it is complete. A last line that lacks only its
+        newline is returned.
 
         Raises:
             OSError: if a part cannot be read, or a compressed one is broken.
@@ -235,9 +236,9 @@ class Lines:
                     return None
                 continue  # it was moved or compressed meanwhile
             if number is None and self._next_part()[0] is not None:
-                continue  # it was moved meanwhile, and this may have been the one after it
+                continue  # it was rotated meanwhile, so we may have read the next part
             if lines:
-                if codecs.BOM_UTF8 in lines:  # as many spaces, so that offsets hold
+                if codecs.BOM_UTF8 in lines:  # replace it with three spaces to keep the offsets
                     lines = re.sub(rb'\xef\xbb\xbf(?=\{"\w|\r?\n)', b"   ", lines)
                 chunk = LineBlock(lines, path, self._lines + 1, lines.count(b"\n"))
                 self._lines += chunk.number
@@ -248,7 +249,7 @@ class Lines:
             self._done, self._unpacked, self._lines, self.offset = number, None, 0, 0
 
     def _next_part(self) -> tuple[int | None, Path]:
-        """Number and place of the part that is being read; `None`: it is the log itself."""
+        """Returns the number and path of the part being read. The current part has no number."""
         later = ((n, path) for n, path in old_parts(self.log).items() if n > self._done)
         return next(later, (None, latest_part(self.log)))
 
@@ -262,12 +263,12 @@ class Lines:
         try:
             return next(self._unpacked, b"")
         except OSError:
-            self._unpacked = None  # the next look begins anew, and does not take this for the end
+            self._unpacked = None  # so that the next read restarts instead of seeing the end
             raise
 
 
 def _whole(blocks: Iterator[bytes], told: int = 0) -> Iterator[bytes]:
-    """Whole lines, after `told` bytes; at the end also whole JSON without a line end."""
+    """Yields whole lines after the first `told` bytes, then any complete JSON without a newline."""
     rest = bytearray()
     for block in blocks:
         lines, end, begun = block[told:].rpartition(b"\n")
@@ -284,7 +285,7 @@ def _whole(blocks: Iterator[bytes], told: int = 0) -> Iterator[bytes]:
 
 
 def _is_complete(line: bytearray) -> bool:
-    """No beginning of a JSON object is one itself."""
+    """Returns whether `line` is complete JSON. A truncated JSON object never parses."""
     try:
         msgspec.json.decode(line.decode("utf-8-sig", "replace").rstrip("\x1a"), type=dict | list)
     except (msgspec.DecodeError, RecursionError):

@@ -42,35 +42,35 @@ _BLANK: Final = b" \t\r\n\x1a"
 
 
 def read(path: Path) -> Iterator[Record]:
-    """The records of one log with all its parts, in the order in which they were written.
+    """Returns the records of one log with all its parts, in the order in which they were written.
 
     A last line that was cut short (the writer was killed, the disk was full) is left out.
 
     Raises:
-        RecordError: while iterating, if there is no such log, it cannot be read, or a line in it is
-            not a record of a version that we know, or is of another run than those before it.
+        RecordError: while iterating, if the log is missing or unreadable, or if a line is not a
+            record, has an unknown schema version, or belongs to another run.
     """
     return merged([path])
 
 
 def merged(paths: Iterable[Path]) -> Iterator[Record]:
-    """The records of several logs, in the order of `LogMerger`.
+    """Returns the records of several logs, in the order of `LogMerger`.
 
-    Each node keeps its own order, even where its wall clock was set back on the way.
+    Each node keeps its own order, even if its wall clock was set back during the run.
 
     Raises:
-        RecordError: as `read`.
+        RecordError: in the same cases as `read`.
     """
     return chain.from_iterable(_merged(paths, _apart))
 
 
 def skimmed(paths: Iterable[Path]) -> Iterator[Record]:
-    """As `merged`, in less time: each record is an object of one of `schema.LINES`."""
+    """Returns the records of `merged` faster, by decoding each into a class of `schema.LINES`."""
     return chain.from_iterable(skimmed_gulps(paths))
 
 
 def skimmed_gulps(paths: Iterable[Path]) -> Gulps:
-    """As `skimmed`, in batches that fit the processor's cache."""
+    """Yields the records of `skimmed` in batches that fit the processor's cache."""
     for gulp in _merged(paths, _in_one):
         records = list(gulp)
         for begin in range(0, len(records), GULP):
@@ -78,7 +78,7 @@ def skimmed_gulps(paths: Iterable[Path]) -> Gulps:
 
 
 def skimmed_on(lines: Lines) -> Gulps:
-    """As `skimmed_gulps`, for one log from the position of `lines`. A missing log is empty."""
+    """Returns batches of records from the position of `lines` on. A missing log is empty."""
     return _gulps(lines, _in_one)
 
 
@@ -101,15 +101,15 @@ class Follower:
             pass
 
     def poll(self) -> list[Record]:
-        """The records whose lines were completed since the last call.
+        """Returns the records whose lines were completed since the last call.
 
         Raises:
-            RecordError: as `read`, but for a missing file.
+            RecordError: in the same cases as `read`, except that a missing file is no error.
         """
         return list(chain.from_iterable(self.gulps()))
 
     def gulps(self) -> Gulps:
-        """As `poll`, in batches."""
+        """Returns the records of `poll` in batches."""
         return _gulps(self._lines, _apart, self._run)
 
 
@@ -122,19 +122,19 @@ class _OneRun:
         self._seq: dict[str, int] = {}
 
     def check(self, records: Iterable[Record], path: Path, first: int) -> None:
-        """Takes the records of the lines from number `first` on."""
+        """Checks `records`, the first of which is on line `first` of `path`."""
         latest = self._seq
         for number, record in enumerate(records, first):
             if record.run != self._name:
                 self._check_name(record.run, f"{path}: line {number}")
             step = record.seq - latest.get(record.node, -1)
             if step == 0:
-                note("two records of a node have the same `seq`, and both count", str(path))
+                note("two records of a node have the same `seq`, but both are used", str(path))
             elif step < 0 and record.node in latest:
                 raise RecordError(
-                    expected="the records of one run, each once and in order",
-                    got=f"`seq` {record.seq} after {latest[record.node]}: a second run "
-                    f"`{record.run}`, or a part out of its place",
+                    message=f"records are out of order (`seq` {record.seq} after "
+                    f"{latest[record.node]}): the log holds a second run `{record.run}`, "
+                    "or its parts were joined in the wrong order",
                     at=f"{path}: line {number}",
                     hint="split the file before this line",
                 )
@@ -143,8 +143,7 @@ class _OneRun:
     def _check_name(self, name: str, at: str) -> None:
         if self._name is not None and normalize("NFC", name) != normalize("NFC", self._name):
             raise RecordError(
-                expected="the records of one run",
-                got=f"run `{name}` after run `{self._name}`",
+                message=f"the log holds two runs: `{name}` follows `{self._name}`",
                 at=at,
                 hint="split the file before this line; `p2pgan logs diff` compares two runs",
             )
@@ -169,7 +168,7 @@ def _present(path: Path, decode: Decode, run: _OneRun) -> Gulps:
 def _gulps(lines: Lines, decode: Decode, run: _OneRun | None = None) -> Gulps:
     try:
         while (chunk := lines.take()) is not None:
-            if chunk.lines.strip(_BLANK):  # an empty gulp is the end of a log
+            if chunk.lines.strip(_BLANK):  # an empty batch would signal the end of the log
                 yield _decoded(chunk, decode, run)
     except OSError as error:
         raise _unreadable(lines.log, error.strerror or str(error)) from None
@@ -177,15 +176,15 @@ def _gulps(lines: Lines, decode: Decode, run: _OneRun | None = None) -> Gulps:
 
 def _unreadable(path: Path, what: str) -> RecordError:
     return RecordError(
-        expected="a log that can be read",
+        message=f"cannot read the log: {what}",
         got=what,
         at=str(path),
-        hint="name a run directory or its `events.jsonl`",
+        hint="pass a run directory or its `events.jsonl`",
     )
 
 
 def _decoded(chunk: LineBlock, decode: Decode, run: _OneRun | None) -> Iterable[Record]:
-    """All lines at once, if nothing is wrong or unknown; else line by line."""
+    """Decodes all lines at once, or line by line if any of them is invalid or unknown."""
     try:
         records = decode(chunk.lines)
     except (msgspec.DecodeError, UnicodeDecodeError):
@@ -208,7 +207,7 @@ def _line_by_line(chunk: LineBlock, run: _OneRun | None) -> Iterator[Record]:
 
 
 def _in_utf8(line: bytes, path: Path) -> bytes:
-    """Recodes a line saved in Windows-1252. Other bytes pass, and then fail as a record."""
+    """Converts a Windows-1252 line to UTF-8. Other encodings are left to fail when parsed."""
     try:
         return line if line.isascii() else decoding.decode(line, str(path), RecordError).encode()
     except RecordError:
@@ -254,7 +253,7 @@ def _is_known(schema: str) -> bool:
 
 
 def _refusal(line: bytes, at: str, what: str) -> RecordError:
-    """The error of a line: another major version if it says so, else a broken line."""
+    """Returns the error for a line that has another major schema version or is malformed."""
     try:
         schema = _decode_version(line).schema
     except (msgspec.DecodeError, UnicodeDecodeError):
@@ -269,7 +268,7 @@ def _refusal(line: bytes, at: str, what: str) -> RecordError:
     is_reshaped = line.strip() == b"{" or line.lstrip().startswith(b"[")
     what, _, place = what.partition(" - at ")
     return RecordError(
-        expected="a record, one JSON object a line",
+        expected="one JSON record per line",
         got=what if what.startswith("JSON") else what[:1].lower() + what[1:],
         at=f"{at}, {place}" if place else at,
         hint="`jq -c '[.] | flatten[]' FILE` puts each record on a line" if is_reshaped else "",

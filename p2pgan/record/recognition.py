@@ -1,4 +1,4 @@
-"""How well discriminators recognize each class, and which classes they have forgotten."""
+"""Measures how well discriminators recognize each class, and which they have forgotten."""
 
 import math
 import statistics
@@ -9,8 +9,8 @@ from p2pgan.record.schema import CheckpointRestored, NodeStarted, Recognition, R
 from p2pgan.text.wording import natural
 
 FORGOTTEN: Final = 0.25
-"""Below it a class is forgotten: three times of four, a real image of it looks less real to the
-discriminator than a generated one. About 0.5 is what a good generator leads to."""
+"""The recognition below which a class counts as forgotten: in three of four comparisons, the
+discriminator prefers a generated image to a real one. A good generator gives about 0.5."""
 
 Classes = Sequence[float | None]
 """Recognition per class in [0, 1]; missing without images, or after divergence."""
@@ -61,9 +61,10 @@ class Recognitions:
 
 
 def recognition_statistics(rows: Mapping[str, Classes]) -> dict[str, Any] | None:
-    """`recognition` of `summary.json`; `None` without rows, all NaN after a divergence.
+    """Returns `recognition` of `summary.json`: `None` without rows, all NaN after a divergence.
 
-    Mean, minimum and forgotten share over all (node, class) pairs, and the mean of each class.
+    It holds the mean, minimum and forgotten share over all (node, class) pairs, and the mean of
+    each class.
     """
     if not rows:
         return None
@@ -71,11 +72,11 @@ def recognition_statistics(rows: Mapping[str, Classes]) -> dict[str, Any] | None
     if any(all(map(math.isnan, classes)) for classes in known.values()):
         nothing = [math.nan] * max(map(len, known.values()))
         return {"mean": math.nan, "least": math.nan, "forgotten": math.nan, "classes": nothing}
-    found = [value for classes in known.values() for value in classes if not math.isnan(value)]
+    values = [value for classes in known.values() for value in classes if not math.isnan(value)]
     return {
-        "mean": statistics.fmean(found),
-        "least": min(found),
-        "forgotten": sum(value < FORGOTTEN for value in found) / len(found),
+        "mean": statistics.fmean(values),
+        "least": min(values),
+        "forgotten": sum(value < FORGOTTEN for value in values) / len(values),
         "classes": [statistics.fmean(of_class) for of_class in zip(*known.values(), strict=True)],
     }
 

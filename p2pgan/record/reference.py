@@ -1,4 +1,4 @@
-"""The reference page of the log, written from the schema's own words."""
+"""Generates the reference page of the log from the docstrings of the schema."""
 
 import ast
 import inspect
@@ -23,7 +23,7 @@ This page is generated from `p2pgan/record/schema.py` by `python -m p2pgan.recor
 
 
 def records_page() -> str:
-    """The page `docs/reference/records.md`: the envelope, a table per kind, what lies in them."""
+    """Returns `docs/reference/records.md`, with tables of the envelope, kinds and nested types."""
     classes = {node.name: node for node in _tree().body if isinstance(node, ast.ClassDef)}
     parts = ["## Every record\n\n" + _section(classes, "Envelope")]
     parts += [
@@ -48,7 +48,7 @@ def _section(classes: dict[str, ast.ClassDef], name: str) -> str:
 
 
 def _fields(classes: dict[str, ast.ClassDef], name: str) -> Iterator[tuple[str, str, str]]:
-    """Name, type and description of each field, those of the base first."""
+    """Yields the name, type and description of each field, inherited fields first."""
     node = classes[name]
     for base in node.bases:
         if isinstance(base, ast.Name) and base.id in classes:
@@ -61,7 +61,7 @@ def _fields(classes: dict[str, ast.ClassDef], name: str) -> Iterator[tuple[str, 
 
 
 def _type(annotation: ast.expr) -> str:
-    """The annotation in a reader's words; `| None` says that the field may be left out."""
+    """Formats an annotation for the reference page, showing `| None` as "optional"."""
     text = ast.unparse(annotation)
     if text.startswith("Annotated[datetime"):
         return "time"

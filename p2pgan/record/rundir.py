@@ -5,14 +5,14 @@ RUN/overlay.json                        networkx node-link JSON
 RUN/events.jsonl                        the simulator's log
 RUN/nodes/<id>/events.jsonl             a daemon's log; old parts lie beside it (`parts.py`)
 RUN/nodes/<id>/checkpoint.safetensors   saved networks
-RUN/nodes/<id>/best.safetensors         those with the lowest FID so far
-RUN/nodes/<id>/personal.safetensors     those of `p2pgan personalise`
-RUN/nodes/<id>/samples/<iterations>.png generated images on the way
-RUN/nodes/<id>/machine.tape             what a daemon's machine was told and answered, if asked for
+RUN/nodes/<id>/best.safetensors         the networks with the lowest FID so far
+RUN/nodes/<id>/personal.safetensors     the networks made by `p2pgan personalise`
+RUN/nodes/<id>/samples/<iterations>.png images generated during training
+RUN/nodes/<id>/machine.tape             inputs and outputs of a daemon's state machine (optional)
 RUN/keys/                               key pairs that were made for the run (`daemon/keys.py`)
-RUN/start.safetensors                   the networks that it began with, if it was given any
-RUN/state.zip                           what a simulation in lockstep resumes from
-RUN/summary.json                        the result, what `--json` prints
+RUN/start.safetensors                   the initial networks, if any were given
+RUN/state.zip                           the state from which a lockstep simulation resumes
+RUN/summary.json                        the result, as `--json` prints it
 RUN/pictures/                           samples and curves
 """
 
@@ -38,7 +38,7 @@ _ID_BYTES_MAX = 128
 
 
 class RunDirectory:
-    """One run directory. `create` makes a new one, `open` takes one that is there."""
+    """The paths of one run directory. `create` makes a new one, and `open` an existing one."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -48,21 +48,20 @@ class RunDirectory:
 
     @classmethod
     def create(cls, path: Path | None, *, name: str, base: Path = Path("runs")) -> Self:
-        """A new run directory.
+        """Creates a run directory.
 
         Args:
-            path: where; `None`: `base/name`, or `base/name-2` and so on where that is taken.
+            path: the directory; `None` picks the first free one of `base/name`, `base/name-2`, ...
             name: name of the run, when `path` is `None`.
             base: folder of runs, when `path` is `None`.
         Raises:
-            RecordError: if `path` is a file or a directory with something in it, or nothing can be
-                made there.
+            RecordError: if `path` is a file or a non-empty directory, or cannot be created.
         """
         try:
             return cls(_make_free(base, name) if path is None else _make_empty(path))
         except OSError as error:
             raise RecordError(
-                expected="a folder in which a run directory can be made",
+                message=f"cannot create the run directory: {error.strerror or error}",
                 got=error.strerror or str(error),
                 at=str(base / name if path is None else path),
                 hint="choose another place with `--out`",
@@ -70,7 +69,7 @@ class RunDirectory:
 
     @classmethod
     def open(cls, path: Path) -> Self:
-        """An existing run directory.
+        """Opens an existing run directory.
 
         Raises:
             RecordError: if it has no `run.toml`.
@@ -79,12 +78,14 @@ class RunDirectory:
             is_packed = (path.is_file() and optional.bundles.is_archive(path)) or (
                 path / "run.toml.gz"
             ).is_file()
-            other = "a file" if path.is_file() else "no such folder"
+            other = "this is a file" if path.is_file() else "no such folder"
             raise RecordError(
-                expected="a run directory, with a `run.toml`",
-                got="a folder without it" if path.is_dir() else other,
+                message="not a run directory: "
+                + ("the folder has no `run.toml`" if path.is_dir() else other),
                 at=str(path),
-                hint="it is compressed: unpack it first" if is_packed else "",
+                hint="it is compressed: unpack it first"
+                if is_packed
+                else "`p2pgan runs` lists your runs",
             )
         return cls(path)
 
@@ -110,17 +111,17 @@ class RunDirectory:
 
     @property
     def study_status(self) -> Path:
-        """What a site of a study last knew of it."""
+        """The file with the study's status, as this site last saw it."""
         return self.path / "study" / "status.json"
 
     @property
     def summary(self) -> Path:
-        """The result."""
+        """The file with the run's result."""
         return self.path / "summary.json"
 
     @property
     def state(self) -> Path:
-        """What a simulation in lockstep resumes from."""
+        """The file from which a lockstep simulation resumes."""
         return self.path / "state.zip"
 
     @property
@@ -134,20 +135,20 @@ class RunDirectory:
         return self.path / "pictures"
 
     def node_events(self, node: str) -> Path:
-        """A daemon's log."""
+        """Returns the path of a daemon's log."""
         return self._node(node) / "events.jsonl"
 
     def checkpoint(self, node: str) -> Path:
-        """A node's saved networks."""
+        """Returns the path of a node's saved networks."""
         return self._node(node) / "checkpoint.safetensors"
 
     def event_files(self) -> list[Path]:
-        """The logs that are there, the simulator's first, then the daemons' by name."""
+        """Returns the existing logs: the simulator's first, then the daemons' sorted by node id."""
         nodes = sorted(folder / "events.jsonl" for folder in self.path.glob("nodes/*"))
         return [log for log in (self.events, *nodes) if is_there(log)]
 
     def read_run_toml(self) -> dict[str, Any]:
-        """The resolved configuration.
+        """Returns the resolved configuration.
 
         Raises:
             ConfigError: if the file cannot be read or is not TOML.
@@ -155,7 +156,7 @@ class RunDirectory:
         return read_tables(self.run_toml)
 
     def made_by(self) -> dict[str, str]:
-        """The commit and the package versions that made the run; empty if not recorded.
+        """Returns the commit and the package versions that made the run; empty if not recorded.
 
         Raises:
             ConfigError: if `run.toml` cannot be read or is not TOML.
@@ -164,7 +165,7 @@ class RunDirectory:
         return {"commit": about.get("commit", ""), **about.get("versions", {})} if about else {}
 
     def write_summary(self, summary: Mapping[str, Any]) -> None:
-        """Write the result, all of it or nothing; numbers that are not finite become `null`.
+        """Writes `summary.json` atomically. Non-finite numbers become `null`.
 
         Raises:
             RecordError: if it cannot be written.
@@ -172,19 +173,19 @@ class RunDirectory:
         write_text_atomic(self.summary, to_json(worded(dict(summary))))
 
     def read_summary(self) -> dict[str, Any]:
-        """The result.
+        """Reads `summary.json`.
 
         Raises:
-            RecordError: if it is missing or no JSON object.
+            RecordError: if it is missing or not a JSON object.
         """
         try:
             text = decode(self.summary.read_bytes(), str(self.summary), RecordError)
             return dict(worded(msgspec.json.decode(text, type=dict[str, Any]), back=True))
         except OSError as error:
             raise RecordError(
-                expected="the summary of a finished run",
-                got=error.strerror or str(error),
+                message=f"cannot read the run's summary: {error.strerror or error}",
                 at=str(self.summary),
+                hint="a run writes its summary when it ends",
             ) from None
         except msgspec.DecodeError as error:
             raise RecordError(
@@ -197,11 +198,11 @@ class RunDirectory:
 
 
 Log = RunDirectory | Path
-"""What inspection reads: a run directory, or a single `events.jsonl`."""
+"""The input of inspection commands: a run directory, or a single `events.jsonl`."""
 
 
 def open_log(path: Path) -> Log:
-    """The run directory or the single log at a path, or in an archive there.
+    """Opens the run directory or single log at `path`, which may be an archive.
 
     Raises:
         RecordError: if there is neither.
@@ -212,12 +213,12 @@ def open_log(path: Path) -> Log:
 
 
 def event_files(log: Log) -> list[Path]:
-    """The logs of a run, or the single one."""
+    """Returns the log files of a run directory, or the single log as a list."""
     return log.event_files() if isinstance(log, RunDirectory) else [log]
 
 
 def records_of(log: Log) -> Iterator[Record]:
-    """All records, in the order of `merged`.
+    """Returns all records, in the order of `merged`.
 
     Raises:
         RecordError: if there is no log, or it cannot be read.
@@ -226,12 +227,12 @@ def records_of(log: Log) -> Iterator[Record]:
 
 
 def skimmed(log: Log) -> Iterator[Record]:
-    """As `records_of`, but faster: each record is an object of one of `schema.LINES`."""
+    """Returns the records of `records_of` faster, as objects of `schema.LINES`."""
     return reader.skimmed(_present(log))
 
 
 def skimmed_gulps(log: Log) -> Gulps:
-    """As `skimmed`, in batches."""
+    """Returns the records of `skimmed` in batches."""
     return reader.skimmed_gulps(_present(log))
 
 
@@ -239,24 +240,23 @@ def _present(log: Log) -> list[Path]:
     files = event_files(log)
     if not files:
         raise RecordError(
-            expected="`events.jsonl` or `nodes/<id>/events.jsonl` in the run directory",
-            got="neither",
+            message="the run has no log: neither `events.jsonl` nor `nodes/<id>/events.jsonl`",
             at=str(log),
         )
     return files
 
 
 def to_json(value: Any) -> str:
-    """Indented JSON with a newline at its end; numbers that are not finite become `null`."""
+    """Returns indented JSON with a final newline. Non-finite numbers become `null`."""
     return msgspec.json.format(encode(value), indent=2).decode() + "\n"
 
 
 def check_node_id(node: str, *, at: str) -> None:
-    """Refuse an id that cannot be the name of a folder.
+    """Checks that a node id is a valid folder name.
 
     Raises:
         RecordError: if it is empty, too long, `.` or `..`, or holds a slash, a backslash, a NUL
-            or something that is no UTF-8.
+            or invalid UTF-8.
     """
     try:
         size_bytes = len(node.encode())
@@ -264,7 +264,7 @@ def check_node_id(node: str, *, at: str) -> None:
         size_bytes = 0
     if not 0 < size_bytes <= _ID_BYTES_MAX or node in {".", ".."} or set(node) & set("/\\\0"):
         raise RecordError(
-            expected=f"1 to {_ID_BYTES_MAX} bytes that can name a folder, without `/` and `\\`",
+            expected=f"a valid folder name of 1 to {_ID_BYTES_MAX} bytes, without `/` and `\\`",
             got=f"`{ascii(node[:40])[1:-1]}`",
             at=at,
             hint="rename the node in the overlay file",
@@ -282,11 +282,11 @@ def write_text_atomic(path: Path, text: str) -> None:
 
 def _make_empty(path: Path) -> Path:
     if path.exists() and (not path.is_dir() or any(path.iterdir())):
+        problem = "the folder is not empty" if path.is_dir() else "the path is a file"
         raise RecordError(
-            expected="a new or empty folder for the run",
-            got="one with something in it" if path.is_dir() else "a file",
+            message=f"cannot start a new run here: {problem}",
             at=str(path),
-            hint="choose another place with `--out`",
+            hint="choose another folder with `--out`; to continue a run, use `--resume RUN`",
         )
     path.mkdir(parents=True, exist_ok=True)
     return path

@@ -1,4 +1,4 @@
-"""What a line of the log holds: the fields that every record has, and the body of each kind.
+"""The schema of the log: the fields that every record has, and the body of each kind.
 
 One JSON object a line, one schema for daemons and simulator. A body holds its own fields only; the
 writer adds the envelope. A field of value `None` does not apply and is left out of the line; a
@@ -16,28 +16,28 @@ import msgspec
 from p2pgan.types import Net
 
 SCHEMA = "1.0"
-"""Version of the log. Readers pass over fields and kinds that they do not know."""
+"""The version of the log format. Readers skip fields and kinds that they do not know."""
 
 
 class Envelope(msgspec.Struct, frozen=True, kw_only=True):
-    """What every record has."""
+    """The fields that every record has."""
 
     schema: str
     """Version of the log, major.minor. A reader refuses a major version it does not know."""
     kind: str
-    """What happened: one of the kinds below."""
+    """The kind of event: one of those below."""
     run: str
     """Name of the run, the same in the logs of all its nodes."""
     node: str
-    """Id of the node that saw it happen; empty for the run as a whole."""
+    """Id of the node that recorded the event; empty for the run as a whole."""
     seq: int
-    """Number of the record among those of its node in its file, from 0; a gap means lost ones."""
+    """Position among this node's records in the file, from 0. A gap means lost records."""
     wall: Annotated[datetime, msgspec.Meta(tz=True)]
     """Wall-clock time, UTC, ISO 8601."""
     time_s: float
     """Seconds on the run's own clock: monotonic in daemons, virtual in the simulator."""
     clock: int
-    """Lamport clock of the node; 0 where nothing keeps one."""
+    """Lamport clock of the node; 0 if the node keeps none."""
 
 
 def _kind_of(class_name: str) -> str:
@@ -51,14 +51,14 @@ class Body(
 
 
 class Shard(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The training images of a node, as far as it tells."""
+    """A node's training images, as far as the node discloses them."""
 
     images: int | None = None
-    """How many. Of private images, the power of two that peers hear, if they hear one."""
+    """Number of images. A private shard gives only the power of two that peers are told, if any."""
     classes: list[int] | None = None
-    """How many of each class; left out where there are no classes, or they are private."""
+    """Number of images per class; left out if there are no classes or they are private."""
     is_private: bool | None = None
-    """Whether the node keeps its numbers to itself (`site.share_classes`)."""
+    """Whether the node keeps its exact counts private (`site.share_classes`)."""
 
 
 class RunStarted(Body, frozen=True, kw_only=True):
@@ -71,46 +71,46 @@ class RunStarted(Body, frozen=True, kw_only=True):
     commit: str | None = None
     """Commit of the source tree, where there is one."""
     time: Literal["virtual"] | None = None
-    """What `time_s` counts, where it is not real time, and nodes do not step together."""
+    """Set to `virtual` if `time_s` counts virtual time, in which nodes run at their own pace."""
     is_anew: bool | None = None
-    """Whether a node was to go on in this log, and has found no checkpoint to go on from."""
+    """Whether a node was asked to resume but found no checkpoint, and so started over."""
     shards: dict[str, Shard] | None = None
-    """By node: all of a simulation, or a daemon's own."""
+    """Shards by node id: every node's in a simulation, or only its own for a daemon."""
     class_names: list[str] | None = None
-    """Of the `classes` of the shards, in their order."""
+    """Class names, in the order of each shard's `classes`."""
     real_fid: float | None = None
-    """FID of real training images in place of generated ones: what a perfect generator gets."""
+    """FID of real training images, which is the score that a perfect generator would get."""
 
 
 class NodeStarted(Body, frozen=True, kw_only=True):
-    """A node is up."""
+    """A node started."""
 
     pid: int | None = None
     """Process id (daemons)."""
     address: str | None = None
-    """Where its peers reach it (daemons)."""
+    """Address at which peers reach the node (daemons)."""
     control: str | None = None
-    """Where `p2pgan node status` reaches it (daemons)."""
+    """Control address that `p2pgan node status` uses (daemons)."""
 
 
 class NodeStopped(Body, frozen=True, kw_only=True):
-    """A node ended in good order. A log without it belongs to a node that runs, or was killed."""
+    """A node stopped cleanly. Without this record, the node is still running or was killed."""
 
     reason: str
-    """Why: `finished`, `interrupted`, …"""
+    """Reason for stopping: `finished`, `interrupted`, …"""
     iterations: int
     """Iterations that it trained."""
     rounds: int
     """Rounds that it finished."""
     warnings: list[str] | None = None
-    """What its result lacks, such as the images of a site that was absent."""
+    """Warnings about the result, for example that an absent site's images are missing."""
 
 
 class NodeDegraded(Body, frozen=True, kw_only=True):
-    """A node's work shows no sign of life, or shows one again; the node answers all the same."""
+    """A node's training hangs, or has recovered. The node still answers its peers."""
 
     is_degraded: bool
-    """Whether it hangs from here on."""
+    """Whether the training hangs from now on."""
 
 
 class PeerJoined(Body, frozen=True, kw_only=True):
@@ -124,20 +124,19 @@ Way = Literal["direct", "reverse", "relayed", "none"]
 
 
 class LinkChanged(Body, frozen=True, kw_only=True):
-    """The link between two daemons lacks a way, or takes other ways than before. A link of which
-    there is no such record is direct both ways."""
+    """The route between two daemons changed, or one direction has none. A link without such a
+    record is direct in both directions."""
 
     peer: str
     """Id of the peer."""
     outward: Way
-    """How our messages get there: over our own connection, over the peer's, through a relay, or not
-    at all."""
+    """Route of our messages to the peer: our connection, the peer's, a relay, or none."""
     inward: Way
-    """How the peer's get here: over its connection, over ours, through a relay, or not at all."""
+    """Route of the peer's messages to us: its connection, ours, a relay, or none."""
     relay: str | None = None
     """Id of the relay."""
     reason: str | None = None
-    """Why a way is not direct, with the address that was called."""
+    """Reason why a direction is not direct, with the address that was tried."""
 
 
 class PeerSuspected(Body, frozen=True, kw_only=True):
@@ -146,34 +145,34 @@ class PeerSuspected(Body, frozen=True, kw_only=True):
     peer: str
     """Id of the peer."""
     by: str | None = None
-    """Who said so first: the node of this record, or whom it heard it from."""
+    """Id of the node that first suspected the peer: this node, or the one that reported it."""
 
 
 class PeerRecovered(Body, frozen=True, kw_only=True):
-    """A peer that was suspected, or taken for dead, is there after all, or again."""
+    """A peer that was suspected or considered dead is alive."""
 
     peer: str
     """Id of the peer."""
     state: Literal["suspect", "dead"]
-    """What it was taken for."""
+    """The state that the peer was believed to be in."""
 
 
 class PeerDegraded(Body, frozen=True, kw_only=True):
-    """A peer answers, but does not get on with its training; or does so again."""
+    """A peer still answers but its training hangs, or its training has recovered."""
 
     peer: str
     """Id of the peer."""
     is_degraded: bool
-    """What it says of itself from now on."""
+    """Whether the peer reports that its training hangs."""
 
 
 class PeerLost(Body, frozen=True, kw_only=True):
-    """A peer is no longer counted as there."""
+    """A peer is no longer considered present."""
 
     peer: str
     """Id of the peer."""
     reason: str
-    """Why: `left`, `silent`, …"""
+    """Reason for the loss: `left`, `silent`, …"""
 
 
 class PeerRefused(Body, frozen=True, kw_only=True):
@@ -182,49 +181,49 @@ class PeerRefused(Body, frozen=True, kw_only=True):
     peer: str
     """Id that the other side gave."""
     reason: str
-    """What did not agree."""
+    """The mismatch that made the handshake fail."""
     by: Literal["us", "them"]
     """Who refused: the node of this record (`us`) or the peer (`them`)."""
     detail: str | None = None
-    """Where users' own networks or the views differ, in the words of the node that refused."""
+    """The refusing node's description of how custom networks or views differ."""
 
 
 class OverlayChanged(Body, frozen=True, kw_only=True):
-    """The overlay as it is from here on; `overlay.json` holds the first one in full."""
+    """The overlay changed. `overlay.json` holds the initial overlay in full."""
 
     nodes: int
     """Number of nodes."""
     edges: int
     """Number of edges."""
     spectral_gap: float | None = None
-    """Of its Metropolis–Hastings matrix; larger mixes faster."""
+    """Spectral gap of the overlay's Metropolis–Hastings matrix; a larger gap mixes faster."""
 
 
 UNRECORDED: Final = ("batches", "feedback", "relay", "shares", "sums")
-"""Purposes of vectors that are counted in `traffic`, but not recorded one by one; only that one was
-refused is."""
+"""Purposes of vectors that are only counted in `traffic` records. Such a vector gets a record of
+its own only if it is refused."""
 
 
 class _Vector(Body, frozen=True, kw_only=True):
     """The fields that all records of a vector share."""
 
     peer: str
-    """The other end: the receiver for its sender, the sender for its receiver."""
+    """Id of the other node: the receiver in the sender's log, the sender in the receiver's."""
     round: int
     """Round in which the sender sent it."""
     nets: list[Net]
     """Networks that it carries."""
     exchange: str
-    """Id of this vector on its way, the same at both ends and unique in the run."""
+    """Id of this transfer, the same at both ends and unique in the run."""
     purpose: str | None = None
-    """What it is for, where it is not for gossip: `mass`, `pair`, `answer`, `model`, `update`,
+    """Purpose of a vector that is not plain gossip: `mass`, `pair`, `answer`, `model`, `update`,
     `move`, …"""
     origin: str | None = None
-    """Of a network that changes places: the node that it began at, and which start of it."""
+    """Identity of a network that moves between nodes: its first node, and that node's boot."""
     staleness_rounds: int | None = None
-    """Receiver's round less `round`; negative if the sender is ahead."""
+    """Receiver's round minus `round`; negative if the sender is ahead."""
     weight: float | None = None
-    """Share of the vector in what the receiver mixes, in [0, 1]."""
+    """Weight of the vector in the receiver's mix, in [0, 1]."""
 
 
 VectorBody = _Vector
@@ -246,22 +245,22 @@ class VectorReceived(_Vector, frozen=True, kw_only=True):
 
 
 class VectorMixed(_Vector, frozen=True, kw_only=True):
-    """A received vector went into the node's own networks."""
+    """A received vector was mixed into the node's own networks."""
 
     bytes: int | None = None
     """Size of the vector as sent, headers not counted."""
     base: str | None = None
-    """Exchange id of the node's own vector that it was compared with, where the difference of the
-    two, times `weight`, was added (`ad-psgd`); left out where it went into a mean."""
+    """For `ad-psgd`, the exchange id of the node's own vector: the difference between the two
+    vectors, times `weight`, was added. Left out if the vector was averaged in."""
 
 
 class VectorReturned(_Vector, frozen=True, kw_only=True):
-    """A vector that its receiver refused went back into the networks of its sender, as they were
-    when it was sent (`push-sum`, which loses nothing); `peer` is who refused it."""
+    """The sender mixed a refused vector back into its own networks, so that `push-sum` loses no
+    mass. `peer` is the node that refused it."""
 
 
 class VectorJudged(_Vector, frozen=True, kw_only=True):
-    """A received pair was scored on the node's own shard, which is its vote (`final = "agree"`)."""
+    """The node voted on a received pair by scoring it on its own shard (`final = "agree"`)."""
 
     score: float
     """FID against images of the shard; 1e9 for a pair that has diverged."""
@@ -270,7 +269,7 @@ class VectorJudged(_Vector, frozen=True, kw_only=True):
 
 
 class VectorDropped(_Vector, frozen=True, kw_only=True):
-    """A vector was given up, by its sender on the way or by its receiver."""
+    """A vector was discarded, by its sender during the transfer or by its receiver."""
 
     reason: str
     """Why it was not used."""
@@ -279,32 +278,32 @@ class VectorDropped(_Vector, frozen=True, kw_only=True):
 
 
 class Tally(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Messages of one kind, counted."""
+    """The count and size of the messages of one kind."""
 
     messages: int
-    """Whole ones: a vector in many chunks is one."""
+    """Number of messages. A vector sent in many chunks counts once."""
     payload_bytes: int
-    """Of their vectors, images or feedback, headers not counted."""
+    """Bytes of vectors, images or feedback, without headers."""
     bytes: int | None = None
-    """Of all frames that ZeroMQ was given or gave, headers included and routes left out, which do
-    not travel; left out where nothing was sent over a network."""
+    """Bytes of all ZeroMQ frames, with headers but without routing frames, which are not
+    transmitted. Left out if nothing crossed a network."""
 
 
 class Traffic(Body, frozen=True, kw_only=True):
-    """What a node has sent and received since its last such record, or its start."""
+    """The messages that a node sent and received since its previous `traffic` record or start."""
 
     round: int
     """Rounds finished."""
     sent: dict[str, Tally]
-    """By kind of message: what a vector is for (`mix`, `mass`, `pair`, `answer`, `judge`, `adopt`,
-    `average`, `model`, `update`, `masked`, `relay`, `shares`, `batches`, `feedback`, `move`), or
-    the name of a message without one (`hello`, …)."""
+    """Sent messages by kind. The kind is a vector's purpose (`mix`, `mass`, `pair`, `answer`,
+    `judge`, `adopt`, `average`, `model`, `update`, `masked`, `relay`, `shares`, `batches`,
+    `feedback`, `move`), or the name of a message without a vector (`hello`, …)."""
     received: dict[str, Tally]
-    """By kind of message, as `sent`."""
+    """Received messages, by the same kinds as `sent`."""
 
 
 class RoundFinished(Body, frozen=True, kw_only=True):
-    """A node trained, exchanged and mixed once more."""
+    """A node finished a round of training, exchanging and mixing."""
 
     round: int
     """Number of the round, from 1."""
@@ -326,17 +325,17 @@ class UpdateClipped(Body, frozen=True, kw_only=True):
     round: int
     """Number of the round, from 1."""
     values: int
-    """How many."""
+    """Number of clipped values."""
 
 
 class SumFailed(Body, frozen=True, kw_only=True):
-    """A round of masked updates has no sum (`fl.secure`): its coordinator plays it again. Or a
-    worker says nothing more in it, since it was asked for something that it must not tell."""
+    """A round of secure aggregation (`fl.secure`) failed. Either the coordinator has no sum and
+    repeats the round, or a worker quit the round because it was asked to reveal a secret."""
 
     round: int
     """Number of the round, from 1."""
     reason: str
-    """What was expected, and what came."""
+    """Description of the failure."""
 
 
 class Agreed(Body, frozen=True, kw_only=True):
@@ -347,7 +346,7 @@ class Agreed(Body, frozen=True, kw_only=True):
     votes: int
     """Votes for it that the node knows of."""
     merit: float | None = None
-    """What an average judge would give it, by all votes; lower is better."""
+    """The pair's estimated score by an average judge, from all votes; lower is better."""
 
 
 class Scores(Body, frozen=True, kw_only=True):
@@ -363,19 +362,19 @@ class Scores(Body, frozen=True, kw_only=True):
     ms: float | None = None
     """The Inception score by the data set's own scorer; higher is better."""
     samples: int
-    """Generated images (FID depends on it: compare equal numbers only), or test examples."""
+    """Number of generated images or test examples. FIDs are comparable only at equal numbers."""
     after: Literal["agree", "average"] | None = None
-    """The last step that lies between these scores and the training."""
+    """The last step (`final`) that was applied after training and before this score."""
     epsilon: float | None = None
-    """ε that the training has cost an image of the node's shard so far, at `privacy.delta`; a
-    coordinator's: one of the smallest shard. Left out without differential privacy."""
+    """Privacy cost ε so far for an image of the node's shard, at `privacy.delta`. A coordinator
+    reports that of the smallest shard. Left out without differential privacy."""
     fid_all: float | None = None
-    """As `fid`, against the test images of all nodes that share statistics of them; left out where
-    those are not known."""
+    """FID against the pooled test images of all nodes that share statistics; left out if those
+    statistics are unknown."""
     nodes_all: int | None = None
-    """How many nodes that rests on."""
+    """Number of nodes whose test images `fid_all` uses."""
     images_all: int | None = None
-    """How many test images."""
+    """Number of test images that `fid_all` uses."""
     metrics: dict[str, float | None] | None = None
     """The metrics of a user's `Task`, by name."""
 
@@ -386,15 +385,15 @@ class Evaluated(Scores, frozen=True, kw_only=True):
     fid: float | None = msgspec.field(default=None, name="loss")
     """The mean loss; lower is better."""
     ms: float | None = msgspec.field(default=None, name="accuracy")
-    """Of a classifier: the share of examples whose class it finds."""
+    """Share of examples classified correctly (classifiers only)."""
 
 
 class StatisticsShared(Body, frozen=True, kw_only=True):
-    """Statistics of several nodes' test images have been added up: from now on scores are held
-    against all of them (`fid_all`)."""
+    """The statistics of several nodes' test images were pooled. Later scores include `fid_all`,
+    which is measured against them."""
 
     nodes: int
-    """Whose images they are."""
+    """Number of nodes that contributed statistics."""
 
 
 class Quality(Body, frozen=True, kw_only=True):
@@ -405,13 +404,13 @@ class Quality(Body, frozen=True, kw_only=True):
     iterations: int
     """Iterations of the node so far."""
     samples: int
-    """Generated images of FID, MS and the classes."""
+    """Number of generated images used for FID, MS and the class metrics."""
     fid: float | None = None
-    """As in `scores`, on `samples` images."""
+    """FID as in `scores`, measured on `samples` images."""
     ms: float | None = None
-    """As in `scores`, on `samples` images."""
+    """MS as in `scores`, measured on `samples` images."""
     compared: int
-    """Images of each side in precision and recall."""
+    """Number of real images, and of generated ones, used for precision and recall."""
     precision: float | None = None
     """Share of generated images that look like test images, in [0, 1]."""
     recall: float | None = None
@@ -422,45 +421,45 @@ class Quality(Body, frozen=True, kw_only=True):
     """KL divergence of the histogram from the shares of the training labels, in nats; 0 if every
     class has its share."""
     sure: float | None = None
-    """Share of generated images whose likeliest class has 90 % or more, by the scorer."""
+    """Share of generated images that the scorer classifies with at least 90 % confidence."""
     nearest: float | None = None
     """Mean Euclidean distance to the nearest training image, over the pixels in [-1, 1]."""
     nearest_samples: int
-    """Generated images of `nearest`."""
+    """Number of generated images used for `nearest`."""
     histogram: list[float | None]
     """Share of the generated images in each class, by the scorer."""
 
 
 class Recognition(Body, frozen=True, kw_only=True):
-    """What the node's discriminator knows of each class, when the generator was scored
+    """The node's discriminator was tested on each class, when the generator was scored
     (`score.discriminators`)."""
 
     iterations: int
     """Iterations of the node so far."""
     samples: int
-    """Real test images, of all classes together, and as many generated ones."""
+    """Number of real test images over all classes. As many images are generated."""
     classes: list[float | None]
-    """For each class, how often a real test image of it looks more real than one that the node's
-    generator makes, in [0, 1]: near 0 the class is forgotten. `null`: none is there."""
+    """For each class, how often the discriminator rates a real test image above a generated one, in
+    [0, 1]. Near 0, the class is forgotten; `null` means that it has no test images."""
 
 
 class Consensus(Body, frozen=True, kw_only=True):
-    """How far the nodes' networks are from their mean: `sqrt(1/n Σ ‖x_i - x̄‖²)`."""
+    """The distance of the nodes' networks from their mean: `sqrt(1/n Σ ‖x_i - x̄‖²)`."""
 
     round: int
     """Rounds finished."""
     iterations: int | None = None
     """Iterations of each node so far, where they agree."""
     g: float | None = None
-    """Of the generators."""
+    """Consensus distance of the generators."""
     d: float | None = None
-    """Of the discriminators."""
+    """Consensus distance of the discriminators."""
     distances: dict[str, float] | None = None
-    """How far the generator of each node is from their mean: `‖x_i - x̄‖`."""
+    """Distance of each node's generator from the mean generator: `‖x_i - x̄‖`."""
 
 
 class SamplesSaved(Body, frozen=True, kw_only=True):
-    """Images that the node's generator makes of noise that stays the same were saved."""
+    """The node saved sample images, generated from fixed noise."""
 
     path: str
     """PNG file, relative to the run directory: images side by side, without gaps."""
@@ -482,38 +481,38 @@ class CheckpointSaved(Body, frozen=True, kw_only=True):
 
 
 class CheckpointFailed(Body, frozen=True, kw_only=True):
-    """The node could not save, and goes on, or at its end tries again; what it saved before is
-    still there."""
+    """The node could not save a checkpoint. It continues, or retries if the run is over; its
+    previous checkpoint is intact."""
 
     reason: str
-    """What the disk said."""
+    """The disk's error message."""
 
 
 class CheckpointRestored(Body, frozen=True, kw_only=True):
-    """The node goes on from what it has saved."""
+    """The node resumed from a checkpoint."""
 
     path: str
-    """File that they were read from."""
+    """Path of the checkpoint."""
     iterations: int
     """Iterations that the node had trained when they were saved."""
 
 
 class RecordsDropped(Body, frozen=True, kw_only=True):
-    """The disk was so slow that lesser records were left out."""
+    """The disk was so slow that low-priority records were dropped."""
 
     kinds: dict[str, int]
-    """How many of each kind, since the last such record."""
+    """Number of dropped records by kind, since the previous such record."""
 
 
 class FaultInjected(Body, frozen=True, kw_only=True):
     """The simulator or a test broke something on purpose."""
 
     fault: str
-    """What was broken: `crash`, `delay`, `partition`, …"""
+    """Type of fault: `crash`, `delay`, `partition`, …"""
     peer: str | None = None
     """The other end, where the fault is on an edge."""
     detail: str | None = None
-    """How, in words."""
+    """Description of the fault."""
 
 
 class Unknown(msgspec.Struct, frozen=True, kw_only=True):
@@ -564,7 +563,7 @@ AnyBody = (
 
 
 def kind_of(body: type[Body]) -> str:
-    """The `kind` that a class of bodies is written under."""
+    """Returns the `kind` that a class of bodies is written under."""
     tag = body.__struct_config__.tag
     assert isinstance(tag, str)
     return tag
@@ -577,7 +576,7 @@ KINDS: dict[str, type[Body]] = {kind_of(body): body for body in AnyBody.__args__
 VECTORS: Final = frozenset(
     kind_of(body) for body in (VectorSent, VectorReceived, VectorMixed, VectorJudged, VectorDropped)
 )
-"""Kinds that tell of a vector on its way."""
+"""The kinds of record that describe the transfer of a vector."""
 
 LESSER: Final = frozenset(
     kind_of(body)
@@ -596,7 +595,7 @@ class Record(Envelope, frozen=True, kw_only=True):
     body: AnyBody | Unknown
 
     def to_dict(self) -> dict[str, Any]:
-        """The line as plain values, fields that do not apply left out."""
+        """Returns the line as plain values, fields that do not apply left out."""
         if isinstance(self.body, Unknown):
             return dict(self.body.raw)
         fields: dict[str, Any] = msgspec.to_builtins(self)

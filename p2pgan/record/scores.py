@@ -1,4 +1,4 @@
-"""Scores over nodes: their curve, in bounded memory, and the latest valid ones."""
+"""Aggregates scores over nodes: their curve, in bounded memory, and the latest valid ones."""
 
 import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -33,9 +33,9 @@ class LatestScores:
 
     def __init__(self) -> None:
         self.current: dict[str, Scores] = {}
-        """The latest scores of each node, but for those of training that was lost."""
+        """The latest scores of each node, except scores of training that a crash has lost."""
         self._last: dict[str, Scores] = {}
-        """As `current`, also of nodes that have crashed."""
+        """The same as `current`, but including crashed nodes."""
         self._saved: dict[str, list[Scores]] = {}
         """The latest scores at each of the two checkpoints that a node keeps, the newest first."""
         self._saved_iterations: dict[str, int] = {}
@@ -64,20 +64,20 @@ class LatestScores:
                 self.current.pop(node, None)
 
     def without(self, dead: Collection[str]) -> dict[str, Scores]:
-        """`current` with the `dead` nodes set back to their checkpoints.
+        """Returns `current` with the scores of `dead` nodes reset to those of their checkpoints.
 
-        A node that died diverged stays so: a mean of the others would flatter the run.
+        A node that had diverged stays diverged, since a mean of the others would flatter the run.
         """
-        found = {
+        valid = {
             node: self._up_to(node, self._saved_iterations.get(node, -1))
             if node in dead and last.fid is not None
             else last
             for node, last in self.current.items()
         }
-        return {node: scores for node, scores in found.items() if scores is not None}
+        return {node: scores for node, scores in valid.items() if scores is not None}
 
     def of_checkpoint(self, node: str) -> Scores | None:
-        """A node's latest scores that are no newer than its checkpoint."""
+        """Returns a node's latest scores that are no newer than its checkpoint."""
         return self._up_to(node, self._saved_iterations.get(node, math.inf))
 
     def _up_to(self, node: str, iterations: float) -> Scores | None:
@@ -95,7 +95,7 @@ class LatestScores:
 
 
 HELD_MAX: Final = 100_000
-"""Scores kept individually, since a restarted node may replace them; older ones are aggregated."""
+"""The most scores kept individually, so that a restarted node can replace them."""
 
 
 class Spread(msgspec.Struct, frozen=True, kw_only=True):
@@ -113,7 +113,7 @@ class ScorePoint(msgspec.Struct, frozen=True, kw_only=True):
     at the same moment."""
 
     iterations: int
-    """In virtual time, the most that one of the nodes had made."""
+    """The nodes' iterations; in virtual time, the maximum over nodes."""
     time_s: float | None = None
     """Virtual seconds, if nodes go at their own pace."""
     nodes: int
@@ -123,7 +123,7 @@ class ScorePoint(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class OfAll(NamedTuple):
-    """A node's FID against the test images of all nodes that share statistics of them."""
+    """A node's FID against the pooled test images of all nodes that share statistics."""
 
     fid: float | None
     nodes: int
@@ -149,7 +149,7 @@ class Score(msgspec.Struct, frozen=True, gc=False):
 
 
 def spread(values: Sequence[float | None]) -> Spread:
-    """Mean, standard deviation and extremes of one or more numbers."""
+    """Returns the mean, standard deviation and extremes of one or more numbers."""
     assert values
     numbers = [value for value in values if value is not None and math.isfinite(value)]
     if len(numbers) < len(values):
@@ -167,7 +167,7 @@ class ScoreCurve:
         """Individual scores by iterations or virtual time."""
         self._count = 0
         self._points: dict[float, ScorePoint] = {}
-        """Points whose individual scores were released."""
+        """Aggregated points, whose individual scores are no longer kept."""
         self._last: dict[str, tuple[float, Score]] = {}
 
     def add(self, when: float, node: str, body: Scores) -> None:
@@ -187,7 +187,7 @@ class ScoreCurve:
             self._points[first] = _point(together.values())
 
     def last(self) -> dict[str, Score]:
-        """The latest score of each node."""
+        """Returns the latest score of each node."""
         return {node: score for node, (_, score) in self._last.items()}
 
     def points(self) -> dict[float, ScorePoint]:
@@ -195,7 +195,7 @@ class ScoreCurve:
         return dict(sorted((self._points | held).items()))
 
     def points_at(self, looks: Collection[float], last: Collection[Score]) -> list[ScorePoint]:
-        """The curve in virtual time: the `looks` at which all nodes were scored, and the end.
+        """Returns the curve in virtual time, at the moments in `looks` and at the end.
 
         Nodes finish at different times; their `last` scores form one final point.
         """
@@ -229,12 +229,12 @@ QUALITY_FIGURES = ("fid", "ms", "precision", "recall", "classes", "class_kl", "n
 def score_statistics(
     scores: Iterable[tuple[float | None, float | None]], samples: int, of_all: Sequence[OfAll] = ()
 ) -> dict[str, dict[str, float]]:
-    """`scores` of `summary.json`: the spread of FID and MS over nodes; empty without nodes.
+    """Returns `scores` of `summary.json`: the spread of FID and MS over nodes, or `{}`.
 
     Args:
         scores: FID and MS of each node; `None` counts as not finite.
-        samples: generated images of each score.
-        of_all: of the nodes that know the shared test statistics; with them there is `fid_all`.
+        samples: the number of generated images behind each score.
+        of_all: scores against the pooled test images. If given, the result has `fid_all`.
     """
     pairs = list(scores)
     if not pairs:
@@ -242,19 +242,18 @@ def score_statistics(
     columns = {"fid": [fid for fid, _ in pairs], "ms": [ms for _, ms in pairs]}
     if of_all:
         columns["fid_all"] = [score.fid for score in of_all]
-    found = {
+    spreads = {
         name: {**msgspec.structs.asdict(spread(values)), "samples": samples}
         for name, values in columns.items()
     }
     if of_all:
         whose = min(of_all, key=attrgetter("nodes"))
-        found["fid_all"] |= {"nodes": whose.nodes, "images": whose.images}
-    return found
+        spreads["fid_all"] |= {"nodes": whose.nodes, "images": whose.images}
+    return spreads
 
 
 def quality_statistics(rows: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
-    """`quality` of `summary.json` without `real`, from each node's record on equally many
-    images."""
+    """Returns `quality` of `summary.json`, without `real`. All rows use equally many images."""
     first = next(iter(rows.values()))
     shares = [list(row["histogram"]) for row in rows.values()]
     return {

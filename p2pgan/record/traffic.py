@@ -1,6 +1,6 @@
 """Messages and bytes by kind, measured from the log and compared with predictions.
 
-A node's `traffic` records count if it has any, else its sent vectors. Predictions come from
+A node's `traffic` records are used if it has any, else its sent vectors. Predictions come from
 `p2pgan.run.traffic_formulas`, since they need model sizes.
 """
 
@@ -49,18 +49,18 @@ DIRECTIONS: dict[str, Direction] = {
     "gift": "node to node",
     "sums": "node to node",
 }
-"""Which way each kind of vector goes, those of a round first. All other kinds are the protocol's
-own messages, which go any way and carry nothing."""
+"""The direction of each kind of vector, with the kinds of a training round first. All other kinds
+are control messages, which go in any direction and have no payload."""
 
 COUNTED: Final = tuple(kind for kind in UNRECORDED if COORDINATOR in DIRECTIONS[kind])
-"""Kinds between a coordinator and its workers that only `traffic` records tell of."""
+"""Kinds of message between a coordinator and its workers that only `traffic` records show."""
 
 
 def counted_in(body: TrafficBody) -> Iterator[tuple[str, bool, Tally]]:
-    """A node's messages of the kinds in `COUNTED`: kind, whether it sent them, and how many.
+    """Yields (kind, is_sent, tally) for a node's messages of the kinds in `COUNTED`.
 
-    The record names no peer. A worker has only one for these kinds, so the workers' records say
-    what went over each edge of the star.
+    The record names no peer. A worker sends these kinds only to its coordinator, so the workers'
+    records give the traffic on each edge of the star.
     """
     for is_sent, tallies in ((True, body.sent), (False, body.received)):
         for kind in COUNTED:
@@ -90,20 +90,20 @@ class TrafficRow(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def ratio(self) -> float | None:
-        """Measured over predicted payload; `None`: nothing is predicted."""
+        """The measured payload divided by the predicted one, or `None` without a prediction."""
         if self.predicted is None or not self.predicted.payload_bytes:
             return None
         return self.payload_bytes / self.predicted.payload_bytes
 
     @property
     def overhead(self) -> float | None:
-        """Bytes of headers over those of payload; `None`: there is no payload, or no network."""
+        """The header bytes divided by the payload bytes, or `None` without payload or network."""
         if self.bytes is None or not self.payload_bytes:
             return None
         return (self.bytes - self.payload_bytes) / self.payload_bytes
 
     def to_dict(self) -> dict[str, Any]:
-        """Plain values, for JSON."""
+        """Returns the row as plain values for JSON."""
         fields: dict[str, Any] = msgspec.to_builtins(self)
         return {**fields, "ratio": self.ratio, "overhead": self.overhead}
 
@@ -146,7 +146,8 @@ class MeasuredTraffic:
 
     @property
     def kinds(self) -> dict[str, Tally]:
-        """What all nodes sent, by kind: vectors first, in the order of `DIRECTIONS`."""
+        """The messages that all nodes sent, by kind: vectors first, in the order of
+        `DIRECTIONS`."""
         total: dict[str, Tally] = {}
         for node in {**self._vectors, **self._told}:
             counts = self._vectors.get(node, {}) | self._told.get(node, {})
@@ -167,7 +168,7 @@ class MeasuredTraffic:
 
     @property
     def is_networked(self) -> bool:
-        """Whether the run's nodes were daemons, as far as their traffic tells."""
+        """Whether the traffic crossed a network, which means that the nodes were daemons."""
         return any(t.bytes is not None for told in self._told.values() for t in told.values())
 
     @property
@@ -192,11 +193,11 @@ class MeasuredTraffic:
 
 
 def measure(log: Log) -> MeasuredTraffic:
-    """The traffic of a run; a single log covers only its own nodes.
+    """Returns the traffic of a run; a single log covers only its own nodes.
 
     Raises:
         RecordError: if the log cannot be read.
-        ConfigError: if the log does not say the configuration, and `run.toml` cannot be read.
+        ConfigError: if the log does not hold the configuration, and `run.toml` cannot be read.
     """
     measured = MeasuredTraffic()
     for record in records_of(log):
@@ -218,10 +219,10 @@ def count_vector(counts: dict[str, Tally], sender: str, body: VectorSent) -> Non
 
 
 def directions_of(kinds: Iterable[str]) -> dict[str, Direction]:
-    """The direction of each kind, given all kinds that a run sent.
+    """Returns the direction of each kind, given all kinds that a run sent.
 
-    Nodes that mix have no coordinator: it is a neighbor that judges batches for them, and answers
-    with feedback (`gossip-feedback`).
+    A run that mixes has no coordinator. Its batches and feedback go between neighbors
+    (`gossip-feedback`).
     """
     directions = {kind: DIRECTIONS.get(kind, "any") for kind in kinds}
     if "mix" in directions:
@@ -230,7 +231,7 @@ def directions_of(kinds: Iterable[str]) -> dict[str, Direction]:
 
 
 def compared(kinds: Mapping[str, Tally], predicted: Mapping[str, Prediction]) -> list[TrafficRow]:
-    """A row for each kind sent or predicted, in the order of `MeasuredTraffic.kinds`."""
+    """Returns a row for each kind sent or predicted, in the order of `MeasuredTraffic.kinds`."""
     nothing = Tally(messages=0, payload_bytes=0)
     missing = {kind: nothing for kind in predicted if kind not in kinds}
     directions = directions_of((*missing, *kinds))
@@ -257,7 +258,7 @@ def kinds_table(kinds: Mapping[str, Tally]) -> dict[str, dict[str, Any]]:
 
 
 def vectors_of(kinds: Mapping[str, Tally]) -> Tally:
-    """The total of all kinds with a payload."""
+    """Returns the total of all kinds with a payload."""
     total = {"": Tally(messages=0, payload_bytes=0, bytes=0)}
     for kind in kinds.keys() & DIRECTIONS.keys():
         _count(total, "", kinds[kind])
@@ -265,7 +266,7 @@ def vectors_of(kinds: Mapping[str, Tally]) -> Tally:
 
 
 def _kind_of(sender: str, body: VectorSent) -> str:
-    """A vector's purpose; records without one come from gossip or FL-GAN rounds."""
+    """Returns a vector's purpose; records without one come from gossip or FL-GAN rounds."""
     if body.purpose is not None:
         return body.purpose
     if sender == COORDINATOR:
@@ -290,7 +291,7 @@ def _count(counts: dict[str, Tally], kind: str, tally: Tally) -> None:
 def traffic(
     messages: int, bytes_total: int, nodes: int, kinds: Mapping[str, Tally]
 ) -> dict[str, Any]:
-    """`traffic` of `summary.json`: vectors sent, their bytes, and the mean of bytes over nodes."""
+    """Returns `traffic` of `summary.json`: vectors sent, their bytes, and mean bytes per node."""
     return {
         "messages": messages,
         "bytes_total": bytes_total,

@@ -20,19 +20,19 @@ Trend = Literal["unknown", "learning", "plateau", "far", "failed", "flat", "wors
 
 
 NOISE: Final = 0.1
-"""Share of an FID by which another must differ to count as lower or higher."""
+"""The relative difference below which two FIDs count as equal."""
 
 
 NEAR_REAL: Final = 3
-"""A level FID within this factor of that of real images has fallen before the first score."""
+"""A flat FID within this factor of the real images' FID converged before the first score."""
 
 
 FAR_FROM_REAL: Final = 5
-"""A level FID beyond this factor of that of real images is no success; good runs end near 2."""
+"""A flat FID above this factor of the real images' FID is a poor result. Good runs end near 2."""
 
 
 STEPS: Final = 10
-"""Segments of the run whose mean FIDs give its trend."""
+"""The number of segments of a run whose mean FIDs give its trend."""
 
 
 VERDICTS: Final[Mapping[Trend, tuple[str, str]]] = {
@@ -51,7 +51,7 @@ _FAILED: Final = 10
 """A run that ends beyond this factor of the FID of real images has failed, whatever its trend."""
 
 LEEWAY: Final = {"dinov2": 3, "resnet18": 3}
-"""Pretrained features tell fine faults from none, so the same images are so many times further."""
+"""Factors by which the thresholds grow for pretrained scorers, which punish small flaws more."""
 
 _TONES: Final = {
     "learning": "good",
@@ -79,7 +79,7 @@ class Ranked(msgspec.Struct, frozen=True):
 
 
 class RunVerdict(msgspec.Struct, frozen=True, kw_only=True):
-    """What every view says of a run. Only `RunHistory.verdict` decides it."""
+    """The verdict that every view shows for a run. Only `RunHistory.verdict` computes it."""
 
     standing: RunStatus = "empty"
     trend: Trend = "unknown"
@@ -97,7 +97,7 @@ class RunVerdict(msgspec.Struct, frozen=True, kw_only=True):
     real_fid: float | None = None
     best: Ranked | None = None
     worst: Ranked | None = None
-    """Both by their scores after about equally many iterations."""
+    """The worst node. Nodes are ranked by their scores after about equally many iterations."""
 
     def __str__(self) -> str:
         detail = f" ({self.detail})" if self.detail else ""
@@ -125,13 +125,13 @@ def trend(fids: Sequence[float], real_fid: float | None = None) -> Trend:
 
 
 def trend_text(tendency: Trend, *, is_over: bool, has_sound: bool) -> str:
-    """A trend in words; `has_sound`: some generator has a finite score."""
+    """Returns a trend in words. `has_sound` means that some generator has a finite score."""
     is_partly = tendency == "diverged" and has_sound
     return "Partly diverged" if is_partly else VERDICTS[tendency][is_over]
 
 
 def in_steps(curve: Sequence[tuple[int, float]]) -> list[float]:
-    """Of `(iterations, FID)`: the first FID, the mean of each of `STEPS` segments, and the last."""
+    """Reduces (iterations, FID) pairs to the first FID, `STEPS` segment means and the last FID."""
     if len(curve) < 2:
         return [fid for _, fid in curve]
     (_, first), *between, (total, last) = curve
@@ -171,14 +171,15 @@ def remedy(
 
 
 def are_uneven(shards: Iterable[Shard]) -> bool:
-    """Returns whether shards differ much in size or in classes, which are in a common order."""
+    """Returns whether shards differ much in size or class mix. All list classes in one order."""
     shards = list(shards)
     sizes = [shard.images for shard in shards if shard.images and not shard.is_private]
     counts_NC = np.array([shard.classes for shard in shards if shard.classes], dtype=float).clip(0)
     is_sized = max(sizes, default=0) > UNEVEN_SIZE * min(sizes, default=0)
     if is_sized or not (total := counts_NC.sum()):
         return is_sized
-    # The total variation between each node's mix and that of all, less that of a random deal.
+    # Total variation between each node's class mix and the overall mix, minus that of a random
+    # split.
     even_NC = np.outer(counts_NC.sum(1), counts_NC.sum(0)) / total
     chance_NC = np.sqrt(2 / np.pi * even_NC)  # about the mean deviation of a Poisson count
     return bool((abs(counts_NC - even_NC) - chance_NC).sum() / (2 * total) > UNEVEN_SHARE)

@@ -1,4 +1,4 @@
-"""Writes a log: appends records behind the caller, rotates and compresses parts, and rewinds."""
+"""Writes a log: appends records in a thread, rotates and compresses parts, and rewinds."""
 
 import io
 import os
@@ -39,7 +39,7 @@ def rewind(log: Path, records: int) -> None:
     """Truncates a log to its first `records` records.
 
     Raises:
-        RecordError: if it has fewer, or the disk refuses.
+        RecordError: if the log has fewer records or cannot be written.
     """
     latest = latest_part(log)
     with made_whole(log, RecordError) as new, new.open("wb") as file:
@@ -54,7 +54,8 @@ def rewind(log: Path, records: int) -> None:
 
 
 def _end_of(log: Path, records: int) -> tuple[int, int]:
-    """The position after that many records: the last complete part, and the offset in the next."""
+    """Returns the position after that many records: the last complete part, and the offset in the
+    next."""
     lines, left = Lines(log), records
     numbers = {path: number for number, path in old_parts(log).items()}
     for chunk in iter(lines.take, None):
@@ -63,10 +64,10 @@ def _end_of(log: Path, records: int) -> tuple[int, int]:
             return part, lines.offset - len(chunk.lines.split(b"\n", left)[-1])
         left -= chunk.number
     raise RecordError(
-        expected=f"the log as the run left it, with {records:,} records or more",
-        got=f"{records - left:,}",
+        message=f"cannot resume: the log has only {records - left:,} of the {records:,} "
+        "records that the run wrote",
         at=str(log),
-        hint="begin a new run with its networks: `--from CHECKPOINT`",
+        hint="start a new run from its networks with `--from CHECKPOINT`",
     )
 
 
@@ -75,7 +76,7 @@ def exclusive(run: Path) -> Iterator[None]:
     """Locks a run directory for one simulation, if the system has locks.
 
     Raises:
-        RecordError: if another holds it.
+        RecordError: if another simulation holds the lock.
     """
     with ExitStack() as stack:
         if sys.platform != "win32":
@@ -88,8 +89,7 @@ def exclusive(run: Path) -> Iterator[None]:
                 stack.callback(fcntl.flock, folder, fcntl.LOCK_UN)  # forks share the lock
             except BlockingIOError:
                 raise RecordError(
-                    expected="a simulation that has stopped",
-                    got="one that is running",
+                    message="a simulation is already running in this run directory",
                     at=str(run),
                     hint="stop it first, with Ctrl-C or SIGTERM",
                 ) from None
@@ -102,10 +102,10 @@ PATIENCE_S: Final = 0.5
 """The longest wait for a write; a healthy disk takes under a millisecond."""
 
 WAITING_MAX: Final = 10_000
-"""Queued lines at which `LESSER` ones are dropped: 3 MB, or some minutes of a node."""
+"""The queue length at which `LESSER` lines are dropped: 3 MB, or minutes of a node's log."""
 
 KEPT_MAX: Final = 1_000_000
-"""Queued lines at which the caller blocks: 300 MB, or some hours of a node."""
+"""The queue length at which the caller blocks: 300 MB, or hours of a node's log."""
 
 
 class Line(msgspec.Struct, frozen=True, gc=False):
@@ -149,7 +149,7 @@ class WriteBehind:
         """Lesser lines that were left out, by kind."""
 
     def add(self, lines: list[Line]) -> None:
-        """Takes lines to be written, after all that were added before."""
+        """Queues lines to be written after all earlier ones."""
         with self._turn:
             if self._thread is None:
                 self._thread = threading.Thread(target=self._write, name="log", daemon=True)
@@ -163,12 +163,12 @@ class WriteBehind:
             self._turn.notify_all()
 
     def settle(self, patience_s: float | None = PATIENCE_S) -> None:
-        """Waits until everything is written, but not for long.
+        """Waits until all queued lines are written, or the timeout passes.
 
         Args:
-            patience_s: `None`: for as long as it takes.
+            patience_s: the timeout; `None` waits indefinitely.
         Raises:
-            OSError, RecordError: at the first failure since a write went well.
+            OSError, RecordError: once, for the first failure after a successful write.
         """
         with self._turn:
             if self.is_late and patience_s is not None:
@@ -179,7 +179,7 @@ class WriteBehind:
             raise error
 
     def take_dropped(self) -> dict[str, int]:
-        """How many lesser lines were left out, by kind; empty as long as the disk hangs."""
+        """Returns and resets the counts of dropped lines by kind; empty while the disk stalls."""
         with self._turn:
             if self.is_late or not self._dropped:
                 return {}
@@ -187,7 +187,7 @@ class WriteBehind:
             return dropped
 
     def close(self) -> None:
-        """Ends the thread, after all that waits is written."""
+        """Writes all queued lines and ends the thread."""
         with self._turn:
             self._is_closing = True
             self._turn.notify_all()
@@ -243,18 +243,18 @@ LAST: Final = 19
 class LogFile:
     """Appends lines to one log. Belongs to one thread at a time.
 
-    A log that is there already is continued: a torn last line is cut off, and each node's `seq`
-    goes on where it ended. What a failed write has left behind is cut off before the next one, so
-    that the log stays readable.
+    An existing log is continued: a truncated last line is removed, and each node's `seq` continues
+        from its last value. The remains of a failed write are removed before the next write, so
+        that the log stays readable.
 
     Args:
-        path: the part that is written now; its folder is made if it is missing.
+        path: the current part. Its folder is created if it is missing.
     """
 
     def __init__(self, path: Path) -> None:
         self._path = path
         self.part_bytes = LogConfig().part_bytes
-        """Size from which on the log is continued in a new part; 0: never."""
+        """The size at which the log is rotated; 0 disables rotation."""
         self._file: io.FileIO | None = None
         self._end = 0
         """Where the next line begins."""
@@ -271,7 +271,7 @@ class LogFile:
         """Allocates the number of a node's next record.
 
         Raises:
-            RecordError: if an old part has to be looked into, and is broken.
+            RecordError: if a rotated part must be searched and is corrupt.
         """
         while node not in self._next_seq and self._unseen:
             older = {record.node: record.seq + 1 for record in skimmed([self._unseen.pop()])}
@@ -281,11 +281,11 @@ class LogFile:
         return seq
 
     def open(self) -> io.FileIO:
-        """Opens the file, and takes up the log that is already there.
+        """Opens the file, and continues the log that it already holds.
 
         Raises:
-            OSError: if the disk refuses.
-            RecordError: if the file is something else than a log.
+            OSError: if the file cannot be opened.
+            RecordError: if the file is not a log.
         """
         self._retire_converted()
         file = self._make()
@@ -314,11 +314,11 @@ class LogFile:
         return self._path.open("ab", buffering=0)
 
     def append(self, lines: bytes) -> None:
-        """Hands whole lines over to the operating system, all of them or an error.
+        """Appends whole lines. Either all of them reach the operating system, or none.
 
         Raises:
-            OSError: if the disk refuses.
-            RecordError: as `open`, if the file could not be opened before.
+            OSError: if the write fails.
+            RecordError: if the file is opened only now, and is not a log.
         """
         file = self._file or self.open()
         if self._is_torn:
@@ -339,7 +339,7 @@ class LogFile:
             self._begin_part(file)
 
     def sync(self) -> None:
-        """Flushes what is written to the disk, as far as that works."""
+        """Flushes the file to disk, ignoring errors."""
         if self._file is not None:
             with suppress(OSError):
                 os.fsync(self._file.fileno())
@@ -358,12 +358,12 @@ class LogFile:
             return
         file.close()
         self._file, self._end = None, 0
-        with suppress(OSError):  # the next line needs it, and says what is wrong
+        with suppress(OSError):  # the next write retries and reports the error
             self._file = self._make()
         self._packer.start()
 
     def _cut(self, file: io.FileIO) -> None:
-        """Cuts off what a failed write has left."""
+        """Removes the partial line that a failed write has left."""
         os.ftruncate(file.fileno(), self._end)
         self._is_torn = False
 
@@ -403,7 +403,7 @@ class Packer:
             self._thread.start()
 
     def stop(self) -> None:
-        """Gives up what is not finished."""
+        """Stops the thread, abandoning any unfinished compression."""
         self._is_wanted = False
         if self._thread is not None:
             self._thread.join()
@@ -437,7 +437,7 @@ class Packer:
 
 
 _TAG = b'{"kind":""'
-"""The start of an encoded body, less the kind. It is cut, since the envelope has the kind."""
+"""The prefix of an encoded body, without its kind. It is cut off: the envelope has the kind."""
 
 
 class RecordWriter:
@@ -475,7 +475,7 @@ class RecordWriter:
         self._flush_every = flush_every
         self._waiting: list[Line] = []
         self._file = LogFile(path)
-        context = copy_context()  # whether the caller waits for room, which its thread must know
+        context = copy_context()  # so the thread knows whether to wait for disk space
         self._behind = WriteBehind(
             lambda lines: context.run(with_room, lambda: self._file.append(lines))
         )
@@ -491,14 +491,14 @@ class RecordWriter:
         return self._behind.lost
 
     def part_at(self, part_bytes: int) -> None:
-        """Sets the size from which on the log is continued in a new part; 0: never."""
+        """Sets the size at which the log is rotated; 0 disables rotation."""
         self._file.part_bytes = part_bytes
 
     def write(self, body: Body, *, node: str | None = None, clock: int = 0) -> None:
         """Appends a record at a Lamport `clock`, by default for the writer's own node.
 
         Raises:
-            RecordError: as `flush`.
+            RecordError: in the same cases as `flush`.
         """
         node = self._node if node is None else node
         kind = kind_of(type(body))
@@ -518,10 +518,10 @@ class RecordWriter:
             self.flush()
 
     def flush(self) -> None:
-        """Hand over what waits to the operating system.
+        """Hands the buffered records to the operating system.
 
         Raises:
-            RecordError: at the first failure since a write went well.
+            RecordError: once, for the first failure after a successful write.
         """
         lines, self._waiting = self._waiting, []
         if lines:
@@ -536,10 +536,10 @@ class RecordWriter:
         return self._behind.taken - self._behind.lost
 
     def close(self) -> None:
-        """Write what waits, however long it takes, and close the file; a second call does nothing.
+        """Writes all buffered records, without a timeout, and closes the file. It is idempotent.
 
         Raises:
-            RecordError: as `flush`.
+            RecordError: in the same cases as `flush`.
         """
         try:
             self.flush()
@@ -571,8 +571,8 @@ class RecordWriter:
 
     def _error(self, error: OSError) -> RecordError:
         return RecordError(
-            expected="a log that can be written",
+            message=f"cannot write the log: {error.strerror or error}",
             got=error.strerror or str(error),
             at=str(self._path),
-            hint="make room, or choose a folder that can be written with `--out`",
+            hint="free some disk space, or choose a writable folder with `--out`",
         )

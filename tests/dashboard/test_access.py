@@ -33,7 +33,7 @@ def test_a_second_dashboard_leaves_the_first_its_port(start, said):
     start(4000)
     start(4001)
     assert start(None).ports == [4000, 4001]
-    assert said == ["the usual port 4000 is taken: this dashboard has 4001"]
+    assert said == ["the usual port 4000 is taken; using port 4001"]
 
 
 def test_a_token_that_others_could_read_is_replaced(start, said):
@@ -47,7 +47,7 @@ def test_a_token_that_others_could_read_is_replaced(start, said):
 def test_a_damaged_file_is_said_and_replaced(start, said, text):
     start().file.write_bytes(text)
     assert len(start().token) == 32
-    assert "cannot be read" in said[0]
+    assert "kept.json" in said[0]
 
 
 def test_it_starts_where_nothing_can_be_kept(start, said, tmp_path):

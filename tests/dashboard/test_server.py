@@ -179,7 +179,7 @@ def test_only_this_machine_reaches_its_loopback(host: str, is_own: bool) -> None
 def test_a_taken_port_is_refused_in_words(run: Any) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
-        with pytest.raises(TransportError, match="that is free") as refused:
+        with pytest.raises(TransportError, match="--port") as refused:
             serve([run.directory.path], "127.0.0.1", port, ready=print)
     assert "--port" in refused.value.hint
 

@@ -147,8 +147,8 @@ def test_who_has_died_is_not_blamed_for_hearing_nothing(tmp_path: Path, write: A
     assert {node.node: node.stopped for node in summary.nodes}["0"] == "crash"
     assert summary.warnings == [
         "died and did not come back: `0`",
-        "reached by no vector of others: `1`",
-        "sent no vector to others: `2`",
+        "nodes that received no vectors: `1`",
+        "nodes that sent no vectors: `2`",
     ]
 
 
@@ -172,7 +172,7 @@ def test_warnings_name_what_to_look_into(run: RunDirectory) -> None:
         "died and did not come back: `c`",
         "`a` refused `z`: another run",
         "nodes that diverged (no finite score): `c`",
-        "reached by no vector of others: `a`",
+        "nodes that received no vectors: `a`",
     ]
 
 
@@ -184,7 +184,7 @@ def test_a_vector_without_an_end_is_warned_of(
     run.events.unlink()
     write(run.events, [*lines, ("b", stopped)])
     assert summarise(run).warnings[0] == (
-        "without an end, though nobody has died: "
+        "no outcome was logged, although no node died: "
         "1 vector, the first `b2` from `b` to `a` in round 2"
     )
     assert [sent.exchange for sent in unaccounted(run)] == ["b2"]
@@ -208,7 +208,7 @@ def test_the_log_of_one_node_does_not_blame_the_others(
     path = tmp_path / "events.jsonl"
     write(path, [line for line in lines if line[0] == "b"])
     assert summarise(path).warnings == [
-        "sent to nodes whose logs are not here: 2 vectors to `a` and `c`"
+        "sent to nodes whose logs are missing: 2 vectors to `a` and `c`"
     ]
 
 
@@ -365,7 +365,8 @@ def test_who_was_not_there_at_the_last_step_is_named(tmp_path: Path, write: Any)
     assert summarise(path).warnings == [
         "did not take the last step: `d`",
         "found nobody to take the last step with: `c`",
-        "after the last step not all nodes hold the same pair: 2 that of `b`, 1 that of `c`",
+        "after the last step not all nodes hold the same pair: "
+        "2 with the pair of `b`, 1 with the pair of `c`",
     ]
 
 

@@ -106,9 +106,9 @@ def test_each_kind_of_trouble_has_its_line(troubles: Any) -> None:
     )
     assert list(found.warnings()) == [
         "stopped, failed: `a`",
-        "found no checkpoint to go on from, and began anew: `a`",
+        "found no checkpoint to resume from, and started over: `a`",
         "got stuck in training: `a`",
         "could not save, 2 times: `b`",
-        "left out 14 lesser records while their disk hung: `b`",
-        "1 masked round without a sum: a share is missing",
+        "did not log 14 minor records because of a slow disk: `b`",
+        "the secure sum failed in 1 round: a share is missing",
     ]

@@ -40,7 +40,8 @@ def test_joined_logs_of_daemons_are_merged_by_time(run, tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("name", "cause"), [("../run.toml", "leads out"), ("next/run.toml", "`next`, `trial`")]
+    ("name", "cause"),
+    [("../run.toml", "outside the archive"), ("next/run.toml", "`next`, `trial`")],
 )
 def test_archives_that_cannot_serve(run, name, cause):
     path = archive_of(run)

@@ -41,9 +41,9 @@ def test_a_new_or_empty_folder_is_taken(tmp_path: Path) -> None:
 
 def test_a_folder_with_something_in_it_is_refused(tmp_path: Path) -> None:
     (tmp_path / "thesis.tex").touch()
-    with pytest.raises(RecordError, match=r"something in it.*--out"):
+    with pytest.raises(RecordError, match=r"not empty.*--out.*--resume"):
         RunDirectory.create(tmp_path, name="x")
-    with pytest.raises(RecordError, match="got a file"):
+    with pytest.raises(RecordError, match="is a file"):
         RunDirectory.create(tmp_path / "thesis.tex", name="x")
     assert [path.name for path in tmp_path.iterdir()] == ["thesis.tex"]
 
@@ -62,7 +62,7 @@ def test_a_place_where_nothing_can_be_made_is_named(tmp_path: Path) -> None:
 
 
 def test_only_a_run_is_opened(tmp_path: Path) -> None:
-    with pytest.raises(RecordError, match=r"with a `run\.toml`, got a folder without"):
+    with pytest.raises(RecordError, match=r"no `run\.toml`"):
         RunDirectory.open(tmp_path)
     with pytest.raises(RecordError, match="no such folder"):
         RunDirectory.open(tmp_path / "nowhere")
@@ -89,9 +89,9 @@ def test_a_run_says_which_code_has_made_it(tmp_path: Path) -> None:
 )
 def test_ids_that_cannot_name_a_folder_are_refused(tmp_path: Path, node: str) -> None:
     run = RunDirectory(tmp_path)
-    with pytest.raises(RecordError, match="name a folder"):
+    with pytest.raises(RecordError, match="1 to 128 bytes"):
         run.node_events(node)
-    with pytest.raises(RecordError, match="name a folder") as caught:
+    with pytest.raises(RecordError, match="1 to 128 bytes") as caught:
         run.checkpoint(node)
     assert str(caught.value).isprintable()
 
@@ -120,7 +120,7 @@ def test_the_summary_comes_back(tmp_path: Path) -> None:
 
 def test_a_summary_that_cannot_be_read_is_named(tmp_path: Path) -> None:
     run = RunDirectory(tmp_path)
-    with pytest.raises(RecordError, match="summary of a finished run"):
+    with pytest.raises(RecordError, match=r"No such file.*summary\.json"):
         run.read_summary()
     run.summary.write_text("[1]")
     with pytest.raises(RecordError, match="JSON object"):
@@ -151,7 +151,7 @@ def test_a_place_that_takes_no_file_is_named() -> None:
 def test_all_logs_of_a_run_are_read(tmp_path: Path, writer_at: Callable[..., RecordWriter]) -> None:
     run = RunDirectory(tmp_path)
     run.run_toml.touch()
-    with pytest.raises(RecordError, match="got neither"):
+    with pytest.raises(RecordError, match=r"events\.jsonl"):
         records_of(open_log(tmp_path))
     for path in (run.node_events("b"), run.events, run.node_events("a")):
         with writer_at(path) as writer:

@@ -121,7 +121,7 @@ def test_a_file_that_is_no_log_is_left_alone(tmp_path: Path, writer_at: Make) ->
 def test_a_full_disk_is_said_once(writer_at: Make) -> None:
     """Training goes on without a log; an error a line would drown everything else."""
     writer = writer_at(FULL)
-    with pytest.raises(RecordError, match=r"No space left on device - at /dev/full \(hint: make"):
+    with pytest.raises(RecordError, match=r"No space left on device - at /dev/full .*--out"):
         writer.write(PeerJoined(peer="n1"))
     writer.write(PeerJoined(peer="n2"))
     writer.close()

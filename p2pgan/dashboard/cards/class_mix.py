@@ -20,7 +20,7 @@ from p2pgan.record.verdict import (
 
 
 def mix_of(timeline: Timeline) -> dict[str, Any]:
-    """The names of all classes, and each node's counts in their order.
+    """Returns the names of all classes, and each node's counts in their order.
 
     Nodes with images of their own may have different classes, which are matched by name.
     """

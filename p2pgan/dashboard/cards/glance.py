@@ -45,7 +45,7 @@ class Glance(msgspec.Struct, frozen=True, kw_only=True):
     total: int
     share: float
     spent_s: float
-    """Real seconds, as `left_s`; without the pauses of a run that was resumed."""
+    """Real seconds spent, without the pauses of a resumed run."""
     left_s: float | None
     time: str
     """Time spent or left, in words."""
@@ -74,10 +74,13 @@ class Glance(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def glance(run: WatchedRun, at_s: float | None, clock: Callable[[], float] = time.time) -> Glance:
-    """The status at `at_s`; `None`: now, by the wall `clock`."""
+    """Returns the run's status at `at_s`, or now by the wall `clock` if `at_s` is `None`."""
     look = _Look(run, at_s, clock())
-    said, told = look.verdict, look.summary.get("warnings") if look.standing != "running" else None
-    warnings = [str(line) for line in told] if isinstance(told, list) else []
+    verdict, stored = (
+        look.verdict,
+        look.summary.get("warnings") if look.standing != "running" else None,
+    )
+    warnings = [str(line) for line in stored] if isinstance(stored, list) else []
     time_text, time_note = look.times()
     return Glance(
         standing=look.standing,
@@ -89,20 +92,20 @@ def glance(run: WatchedRun, at_s: float | None, clock: Callable[[], float] = tim
         left_s=look.left_s,
         time=time_text,
         time_note=time_note,
-        trend=said.trend,
-        verdict="No networks trained" if run.timeline.is_stand_in else said.title,
-        tone=said.tone,
-        fid=said.fid.mean if said.fid and math.isfinite(said.fid.mean) else None,
-        first_fid=said.first_fid,
-        lowest_fid=said.lowest_fid,
-        real_fid=said.real_fid,
-        best=None if look.is_shared else said.best,
-        worst=None if look.is_shared else said.worst,
+        trend=verdict.trend,
+        verdict="No networks trained" if run.timeline.is_stand_in else verdict.title,
+        tone=verdict.tone,
+        fid=verdict.fid.mean if verdict.fid and math.isfinite(verdict.fid.mean) else None,
+        first_fid=verdict.first_fid,
+        lowest_fid=verdict.lowest_fid,
+        real_fid=verdict.real_fid,
+        best=None if look.is_shared else verdict.best,
+        worst=None if look.is_shared else verdict.worst,
         is_shared=look.is_shared,
         nodes=int((look.ids != COORDINATOR).sum()),
         troubles=look.troubles,
         finished=look.finished(),
-        warnings=[*warnings, *filter(None, [said.remedy])],
+        warnings=[*warnings, *filter(None, [verdict.remedy])],
     )
 
 
@@ -139,7 +142,7 @@ class _Look:
         return np.isin(self._statuses["status"], [STATUSES.index(one) for one in statuses])
 
     def _planned(self) -> float:
-        """The iterations in `run.toml`; 0 if it cannot be read."""
+        """Returns the iterations in `run.toml`; 0 if it cannot be read."""
         with suppress(P2PGanError):
             if isinstance(self._run.log, RunDirectory):
                 return figure_in(self._run.log.read_run_toml(), "iterations")
@@ -150,8 +153,8 @@ class _Look:
     @cached_property
     def _at_work(self) -> Mask:
         """Running nodes, without those whose logs are elsewhere."""
-        told = np.array([node in self._timeline.started for node in self.ids], dtype=bool)
-        return self._are("up", "degraded", "suspect") & (told | (self._rounds["record"] >= 0))
+        started = np.array([node in self._timeline.started for node in self.ids], dtype=bool)
+        return self._are("up", "degraded", "suspect") & (started | (self._rounds["record"] >= 0))
 
     @cached_property
     def _dead(self) -> Mask:
@@ -164,7 +167,7 @@ class _Look:
             return self._at_work & (self.standing == "silent")
         rounds, timeline = self._rounds, self._timeline
         since_s = np.full(len(rounds), 0.0 if timeline.is_virtual else self._silent_s)
-        if not timeline.is_lockstep:  # where no node can fall behind
+        if not timeline.is_lockstep:  # in lockstep, no node can fall behind
             since_s += self._at_s - rounds["at_s"]
         limit_s = np.maximum(
             STUCK_ROUNDS * rounds["round_s"], 0 if timeline.is_virtual else STUCK_S
@@ -229,7 +232,8 @@ class _Look:
 
     @cached_property
     def left_s(self) -> float | None:
-        """Estimated from the slowest advancing node; in virtual time from overall progress."""
+        """The seconds left, from the slowest advancing node; in virtual time, from overall
+        progress."""
         if self.standing != "running" or not self.total:
             return None
         if self._timeline.is_virtual:
@@ -242,7 +246,7 @@ class _Look:
         return max((left_s for left_s in each_s if left_s is not None), default=None)
 
     def times(self) -> tuple[str, str]:
-        """How long it takes or took, and a note."""
+        """Returns the time spent or left in words, and a note to show below it."""
         spent = duration_text(self.spent_s)
         notes = [f"{duration_text(self._at_s)} virtual"] if self._timeline.is_virtual else []
         if self.standing != "running":
@@ -254,7 +258,7 @@ class _Look:
 
 
 async def get_glance(run: WatchedRun, request: Request) -> Response:
-    """With `live`, the silence since the last record counts, if that is the moment asked for."""
+    """Serves the status. With `live`, the silence since the last record counts at the run's end."""
     at_s = number(request, "at_s")
     is_now = "live" in request.query_params and at_s == run.timeline.end_s
     return Json(glance(run, None if is_now else at_s))

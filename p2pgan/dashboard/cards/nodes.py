@@ -11,13 +11,13 @@ from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.inspect.vectors.exchanges import DENSE_NODES_MAX, What
 
 STORY_MAX: Final = 500
-"""Lines of a node's story; the latest stay."""
+"""The most lines in a node's history. The latest ones are kept."""
 
 POINTS_MAX: Final = 300
 
 
 def node_of(run: WatchedRun, node: str, at_s: float | None) -> dict[str, Any] | None:
-    """A node's panel at `at_s` (`None`: the latest); `None` for an unknown node."""
+    """Returns a node's panel at `at_s` (`None`: the latest); `None` for an unknown node."""
     timeline = run.timeline
     index = timeline.index(node)
     if index is None:
@@ -42,7 +42,7 @@ def node_of(run: WatchedRun, node: str, at_s: float | None) -> dict[str, Any] | 
 
 
 def _curves(timeline: Timeline, index: int, end: int) -> dict[str, list[list[float]]]:
-    """A node's curves in the format of the run's, with mean, minimum and maximum equal."""
+    """Returns a node's curves in the format of the run's, with mean, minimum and maximum equal."""
     curves = {}
     for table, names, times in (
         (timeline.scores, ("fid", "ms"), 3),
@@ -62,7 +62,7 @@ def _curves(timeline: Timeline, index: int, end: int) -> dict[str, list[list[flo
 
 
 def _peers(timeline: Timeline, index: int, end: int) -> list[dict[str, Any]]:
-    """A node's vector counts by peer."""
+    """Returns a node's vector counts by peer."""
     vectors, nodes = timeline.vectors.between(0, end), timeline.nodes
     outward, inward = (vectors[vectors[side] == index] for side in ("sender", "receiver"))
     columns = {}
@@ -82,7 +82,7 @@ def _peers(timeline: Timeline, index: int, end: int) -> list[dict[str, Any]]:
 
 
 def matrix_of(timeline: Timeline, what: What) -> dict[str, Any]:
-    """As `inspect.vectors.exchanges.exchange_matrix`, in the order of the page's nodes."""
+    """Returns the run's exchange matrix (see `exchange_matrix`) in the page's order of nodes."""
     vectors, ids = timeline.vectors.between(0, timeline.count), timeline.nodes
     count = len(ids)
     if count > DENSE_NODES_MAX:

@@ -1,4 +1,4 @@
-"""The film card and the map's faces: a node's saved samples, or else new ones from a checkpoint."""
+"""Serves a node's samples to the film card and the map: saved ones, or else from a checkpoint."""
 
 import math
 import threading
@@ -32,12 +32,12 @@ if TYPE_CHECKING:
 _OF_PROXIES: Final = ("x-forwarded", "x-real-ip", "forwarded", "via")
 
 _GENERATING: Final = threading.Lock()
-"""A map asks for thirty nodes at once; one generator at a time is in memory."""
+"""Keeps one generator in memory at a time, although a map asks for thirty nodes at once."""
 
 
 async def film_of(run: WatchedRun, node: str, end: int) -> dict[str, Any]:
-    """A node's pictures after `end` records, the earliest first; the coordinator's for a worker
-    that saved none. A picture of a generator that was scored has its `fid`."""
+    """Lists a node's sample pictures within the first `end` records, earliest first. A worker
+    without any gets the coordinator's. A picture of a scored generator has its `fid`."""
     saved = _saved(run, node, end)
     if not saved and (saved := _saved(run, COORDINATOR, end)):
         node = COORDINATOR
@@ -45,9 +45,9 @@ async def film_of(run: WatchedRun, node: str, end: int) -> dict[str, Any]:
         {"iterations": one.iterations, "count": one.count, "record": one.record + 1}
         for one in saved
     ]
-    made = None if frames else await _from_checkpoint(run, node, end)
-    if made is not None:
-        frames = [{"iterations": made.iterations, "count": made.count, "record": end}]
+    strip = None if frames else await _from_checkpoint(run, node, end)
+    if strip is not None:
+        frames = [{"iterations": strip.iterations, "count": strip.count, "record": end}]
     scores = run.timeline.scores.between(0, run.timeline.count)
     own = scores[scores["node"] == run.timeline.index(node)]
     fids = {scored: fid for scored, fid in own[["scored", "fid"]].tolist() if math.isfinite(fid)}
@@ -55,16 +55,16 @@ async def film_of(run: WatchedRun, node: str, end: int) -> dict[str, Any]:
         one | {"fid": fids[one["iterations"]]} if one["iterations"] in fids else one
         for one in frames
     ]
-    return {"node": node, "frames": frames, "is_from_checkpoint": made is not None}
+    return {"node": node, "frames": frames, "is_from_checkpoint": strip is not None}
 
 
 async def sheet_of(run: WatchedRun, node: str, end: int, images: int, columns: int) -> bytes | None:
-    """The first images of a node's newest picture after `end` records, as a PNG file."""
+    """Returns the first images of a node's newest picture after `end` records, as a PNG file."""
     for one in reversed(run.timeline.samples_of(node, end)):
         if path := run.picture(node, one.iterations):
             return await run_in_threadpool(_sheet_in, path, one, images, columns)
-    made = await _from_checkpoint(run, node, end)
-    return rearranged(made.png, made.count, made.count, images, columns) if made else None
+    strip = await _from_checkpoint(run, node, end)
+    return rearranged(strip.png, strip.count, strip.count, images, columns) if strip else None
 
 
 def _sheet_in(path: Path, saved: SavedSamples, images: int, columns: int) -> bytes | None:
@@ -74,12 +74,12 @@ def _sheet_in(path: Path, saved: SavedSamples, images: int, columns: int) -> byt
 
 
 def _saved(run: WatchedRun, node: str, end: int) -> list[SavedSamples]:
-    """The saved samples whose files exist; a copied log may lack them."""
+    """Returns the saved samples whose files exist; a copied log may lack them."""
     return [one for one in run.timeline.samples_of(node, end) if run.picture(node, one.iterations)]
 
 
 async def _from_checkpoint(run: WatchedRun, node: str, end: int) -> "SampleStrip | None":
-    """Samples generated from a checkpoint that is no newer than record `end`."""
+    """Generates samples from a checkpoint that is no newer than record `end`."""
     own = run.timeline.pictures.between(0, run.timeline.count)
     own = own[own["node"] == run.timeline.index(node)]
     rows = own[own["record"] < end]
@@ -87,7 +87,7 @@ async def _from_checkpoint(run: WatchedRun, node: str, end: int) -> "SampleStrip
         return None
     try:
         last = run.log.checkpoint(node)
-    except RecordError:  # a name that no folder can have
+    except RecordError:  # the id is not a valid folder name
         return None
     kept = last, last.with_name("best.safetensors")
     paths = [path for path in kept if file_inside(run.log.path, path)]
@@ -103,10 +103,10 @@ def _make(run_toml: Path, paths: list[Path], iterations: float) -> "SampleStrip 
 
 
 def _asked(run: WatchedRun, request: Request) -> tuple[str, int]:
-    """The node, and the number of records."""
+    """Returns the node and the record count that a request asks for."""
     node, record = request.path_params["node"], number(request, "record")
     if run.timeline.index(node) is None:
-        raise HTTPException(404, "expected a node of the run")
+        raise HTTPException(404, "the run has no such node")
     count = run.timeline.count
     return node, count if record is None else int(min(max(record, 0), count))
 
@@ -126,7 +126,7 @@ async def get_sheet(run: WatchedRun, request: Request) -> Response:
     layout = _count(request, "images", SAMPLED_MAX), _count(request, "columns", 8)
     png = await sheet_of(run, *_asked(run, request), *layout)
     if png is None:
-        raise HTTPException(404, "expected a node that has saved samples or a generator by then")
+        raise HTTPException(404, "this node had saved no samples or generator by then")
     return Response(png, media_type="image/png")
 
 
@@ -140,8 +140,8 @@ def thumbnail_of(log: Log) -> Path | None:
 
 
 async def get_real(run: WatchedRun, request: Request) -> Response:
-    """Real images of the run. Those of a user go only to a browser on this machine, or behind an
-    SSH tunnel to it, and never through a proxy."""
+    """Serves real images of the run. A user's own images go only to a browser on this machine or
+    behind an SSH tunnel to it, never through a proxy."""
     host = request.client.host if request.client else ""
     is_proxied = any(name.startswith(_OF_PROXIES) for name in request.headers)
     is_here = {host, request.url.hostname} <= {"127.0.0.1", "::1", "localhost"} and not is_proxied

@@ -73,24 +73,24 @@ def _kind(class_name: str) -> str:
 
 
 class CardPart(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag=_kind):
-    """A piece of a card."""
+    """A part of a card, which can draw itself and list its CSV rows."""
 
     def inches_wide(self) -> float:
         return COLUMN_INCHES
 
     def inches(self) -> float:
-        """The height of its drawing."""
+        """Returns the height of its drawing in inches."""
         raise NotImplementedError
 
     def draw(self, figure: "SubFigure") -> None:
         raise NotImplementedError
 
     def data(self) -> CsvRows:
-        """Its rows of the CSV file."""
+        """Yields its rows of the CSV file."""
         raise NotImplementedError
 
     def pngs(self) -> list[bytes]:
-        """The pictures that it holds."""
+        """Returns the pictures that it holds."""
         return []
 
 
@@ -106,7 +106,7 @@ def _check_shape(rows: list[list[Any]], height: int, width: int) -> None:
 
 
 class TablePart(CardPart, frozen=True):
-    """Text and numbers; without a head, names and their values."""
+    """A table of text and numbers. Without a `head`, its rows are names and values."""
 
     rows: list[list[Cell]]
     head: list[str] = []
@@ -125,7 +125,7 @@ class TablePart(CardPart, frozen=True):
         return PAGE_INCHES if any(map(any, self.notes)) else COLUMN_INCHES
 
     def _wrapped(self) -> tuple[list[int], list[list[list[str]]]]:
-        """Letters of each column, and the lines of each cell of the rows that fit a page."""
+        """Returns each column's width in letters, and the wrapped cells of the rows that fit."""
         texts = [[*map(printable, self.head)]] if self.head else []
         for row, notes in islice(zip_longest(self.rows, self.notes, fillvalue=()), LINES_MAX):
             pairs = zip_longest(map(_text, row), map(printable, notes))
@@ -179,7 +179,7 @@ def _text(cell: Cell) -> str:
 class ChartSeries(msgspec.Struct, frozen=True):
     name: str
     points: list[tuple[Number, Number, Number, Number]]
-    """Place on the x-axis, mean, least and greatest."""
+    """The points, each as (x, mean, minimum, maximum)."""
 
 
 class ChartPart(CardPart, frozen=True):
@@ -206,7 +206,7 @@ class ChartPart(CardPart, frozen=True):
     def draw(self, figure: "SubFigure") -> None:
         inch, names = 1 / self.inches(), list[str]()
         axes = figure.add_axes((0.16, 0.4 * inch, 0.8, (CHART_INCHES - 0.22) * inch))
-        # Both networks of a run among others have the run's color.
+        # When several runs share a chart, both networks of a run get the run's color.
         runs = [re.sub(" [GD]$", "", series.name) for series in self.series]
         for run, series in zip(runs, self.series, strict=True):
             style = "--" if series.name.split()[-1:] == ["D"] else "-"
@@ -253,7 +253,7 @@ class SamplesPart(CardPart, frozen=True):
 
 
 class ClassesPart(CardPart, frozen=True):
-    """How many images of each class each node holds."""
+    """The number of images of each class that each node holds."""
 
     nodes: Annotated[list[str], SOME]
     classes: list[str]
@@ -348,20 +348,20 @@ class MapNode(msgspec.Struct, frozen=True):
     """The polygon of the state's symbol at radius 1; `None`: a disc."""
     hollow: bool = False
     trouble: str | None = None
-    """Such as `dead`, `stuck` or `diverged`."""
+    """The node's problem, such as `dead`, `stuck` or `diverged`."""
     value: float | None = None
     share: float | None = None
-    """Its place on the scale: 0 is the best, 1 the worst."""
+    """Its position on the color scale: 0 is the best, 1 the worst."""
     label: Label | None = None
     image: bytes | None = None
 
     @property
     def has_marker(self) -> bool:
-        """Whether its state is drawn: on samples, only one that means trouble."""
+        """Whether its state symbol is drawn. Over samples, it is drawn only for a problem."""
         return not self.image or self.trouble == self.state
 
     def look(self) -> dict[str, Any]:
-        """Its state as a marker."""
+        """Returns the matplotlib marker style of its state."""
         shape = [(x, -y) for x, y in (*self.corners, self.corners[0])] if self.corners else "o"
         return {"marker": shape, "fillstyle": "none" if self.hollow else "full"}
 
@@ -404,14 +404,14 @@ class MapPart(CardPart, frozen=True):
         return [node.image for node in self.nodes if node.image]
 
     def _frame(self) -> tuple[float, float, float, float]:
-        """Left, top, width and height of the view without its empty margins."""
+        """Returns the left, top, width and height of the view without its empty margins."""
         boxes = [(node.x, node.y, 1.4 * node.radius, 1.4 * node.radius) for node in self.nodes]
         boxes += [(x, y, 0, 0) for edge in self.edges for x, y in (edge[:2], edge[4:])]
         for label in filter(None, (node.label for node in self.nodes)):
             boxes.append((label.x, label.y, 0.32 * label.size * len(label.text), label.size))
-        centres, halves = np.hsplit(np.array(boxes), 2)
-        low = np.maximum((centres - halves).min(0) - 4, 0)
-        high = np.minimum((centres + halves).max(0) + 4, (self.width, self.height))
+        centers, halves = np.hsplit(np.array(boxes), 2)
+        low = np.maximum((centers - halves).min(0) - 4, 0)
+        high = np.minimum((centers + halves).max(0) + 4, (self.width, self.height))
         width, height = np.maximum(high - low, 1)
         wide = max(width, height, 300)
         return low[0] - (wide - width) / 2, low[1], wide, height
@@ -440,7 +440,7 @@ class MapPart(CardPart, frozen=True):
         axes = figure.add_axes((0, foot, 1, 1 - foot))
         codes = [Path.MOVETO, Path.CURVE3, Path.CURVE3] * len(self.edges)
         edges = Path(np.reshape(self.edges, (-1, 2)), codes)
-        weight = 0.25 + 0.75 * min(1, 200 / max(1, len(self.edges)))  # thousands are a shade
+        weight = 0.25 + 0.75 * min(1, 200 / max(1, len(self.edges)))  # fade dense edges
         lines = PathPatch(
             edges, fill=False, color="#8a93a0", lw=0.6 * weight, alpha=weight, zorder=0
         )
@@ -514,7 +514,7 @@ class Card(msgspec.Struct, frozen=True):
 
 
 async def answer(request: Request) -> Response:
-    """The file of the card in the request's body."""
+    """Renders the card in the request's body as a file."""
     kind = request.headers.get("content-type", "").partition(";")[0]
     if kind != "application/json":  # no form of another site can send this type
         raise HTTPException(415, f"expected `application/json`, got `{kind[:40]}`")
@@ -526,8 +526,8 @@ async def answer(request: Request) -> Response:
         card = msgspec.json.decode(body, type=Card)
         file = await run_in_threadpool(_csv if card.format == "csv" else _figure, card)
     except (msgspec.DecodeError, ValueError, OverflowError, OSError, SyntaxError) as error:
-        # The last two are Pillow's for a damaged picture.
-        raise HTTPException(400, f"expected a card, got: {error} (hint: reload the page)") from None
+        # Pillow raises the last two for a damaged picture.
+        raise HTTPException(400, f"invalid card: {error} (hint: reload the page)") from None
     return Response(file, 200, {"Content-Disposition": "attachment"}, _TYPES[card.format])
 
 
@@ -535,12 +535,12 @@ def _check(size: float, most: int, unit: str) -> None:
     if size > most:
         hint = "save its parts one by one, or use `p2pgan logs export`"
         raise HTTPException(
-            413, f"expected a card of at most {most:,} {unit}, got more (hint: {hint})"
+            413, f"the card is larger than the limit of {most:,} {unit} (hint: {hint})"
         )
 
 
 def _csv(card: Card) -> bytes:
-    """One table with the columns of all parts."""
+    """Returns one table with the columns of all parts."""
     columns = list(
         dict.fromkeys(name for part in card.parts for row in part.data() for name in row)
     )
@@ -554,10 +554,10 @@ def _csv(card: Card) -> bytes:
 
 @styled()
 def _figure(card: Card) -> bytes:
-    """The parts one below the other."""
+    """Renders the card's parts one below the other."""
     pngs = [png for part in card.parts for png in part.pngs()]
     if any(png[12:16] != b"IHDR" for png in pngs):
-        raise ValueError("a picture that is no PNG file")
+        raise ValueError("a picture is not a PNG file")
     _check(
         sum(int.from_bytes(p[16:20]) * int.from_bytes(p[20:24]) for p in pngs), PIXELS_MAX, "pixels"
     )

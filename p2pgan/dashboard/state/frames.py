@@ -51,21 +51,21 @@ TOTALS: Final = {
     "discarded": DISCARDED,
     "dropped": DROPPED,
 }
-"""Counted as in `inspect.vectors.exchanges.Edge`."""
+"""The step code of each total, counted as in `inspect.vectors.exchanges.Edge`."""
 
 SPREAD: Final = ("fid", "ms")
-"""Curves with mean, least and greatest."""
+"""The curves that have a mean, a minimum and a maximum."""
 
 MEANS: Final = ("loss_d", "loss_g")
 
 AXES: Final = ("scored", "trained", "compared")
-"""Curves of the iterations at the points of scores, of losses, and of the consensus distance."""
+"""The curves that give the iterations at each point of the scores, losses and consensus."""
 
 FLIGHTS_MAX: Final = 200
-"""Most vectors, and most other messages, animated in one frame."""
+"""The most vectors, and the most other messages, that are animated in one frame."""
 
 POINTS_MAX: Final = 200
-"""Most points of a curve."""
+"""The most points in a curve."""
 
 
 class Frame:
@@ -83,7 +83,7 @@ class Frame:
 
     @property
     def at_s(self) -> float:
-        """When its last record was written."""
+        """The time of its last record."""
         return self._timeline.at_s(self.record - 1) if self.record else 0.0
 
     def advance(self, end: int) -> None:
@@ -101,7 +101,7 @@ class Frame:
         ):
             rows = table.between(first, end)
             for name in names:
-                # Where a node comes several times, its last value stays.
+                # If a node has several rows, its last value wins.
                 self.figures[name][rows["node"]] = rows[name]
         vectors = run.vectors.between(first, end)
         for name, step in TOTALS.items():
@@ -130,7 +130,7 @@ class Frame:
         return other
 
     def changes(self, before: "Frame") -> dict[int, dict[str, Any]]:
-        """The values that differ from `before`, by node index."""
+        """Returns the values that differ from `before`, by node index."""
         changed: dict[int, dict[str, Any]] = {}
         before._grow(self.known)
         for name, values in self.figures.items():
@@ -148,7 +148,7 @@ class Frame:
         return float(made_N[pacers_N].mean()) if pacers_N.any() else 0.0
 
     def point(self, name: str) -> list[float]:
-        """Mean, minimum and maximum of a value over living nodes; scores omit hostile nodes."""
+        """Returns a value's mean, minimum and maximum over living nodes. Scores omit attackers."""
         values, run = self.figures[name], self._timeline
         counts_N = ~np.isnan(values) & (self.figures["status"] != STATUSES.index("dead"))
         if run.hostile and name in SPREAD:
@@ -171,19 +171,19 @@ def counted(
 
 
 def plain(name: str, value: Any) -> Any:
-    """A figure as the page reads it."""
+    """Converts a per-node value to the form that the page reads."""
     return STATUSES[value] if name == "status" else value
 
 
 def points(timeline: Timeline, moment: Frame, first: int) -> dict[str, list[float]]:
-    """The points that the records from `first` on, up to a moment, add to the run's curves."""
+    """Returns the curve points added by the records from `first` up to `moment`."""
     added: dict[str, list[float]] = {}
     scores = timeline.scores.between(first, moment.record)
     if len(scores):
         at_s = timeline.at_s(int(scores["record"][-1]))
-        said = timeline.verdict(moment.record)
+        verdict = timeline.verdict(moment.record)
         for name in SPREAD:
-            of = getattr(said, name) if name in metrics_of(timeline.scorer) else None
+            of = getattr(verdict, name) if name in metrics_of(timeline.scorer) else None
             added[name] = [at_s, *((of.mean, of.min, of.max) if of else [np.nan] * 3)]
         mean, _, latest = moment.point("scored")
         added["scored"] = [at_s, latest if timeline.is_lockstep else mean]
@@ -202,8 +202,8 @@ def points(timeline: Timeline, moment: Frame, first: int) -> dict[str, list[floa
 
 
 def curves(timeline: Timeline, end: int) -> dict[str, list[list[float]]]:
-    """The run's curves up to its first `end` records, of some hundred points at most."""
-    found: dict[str, list[list[float]]] = {
+    """Returns the run's curves over its first `end` records, thinned to `POINTS_MAX` points."""
+    lines: dict[str, list[list[float]]] = {
         name: [] for name in (*SPREAD, *MEANS, *AXES, "consensus_g", "consensus_d")
     }
     moment = Frame(timeline)
@@ -213,12 +213,13 @@ def curves(timeline: Timeline, end: int) -> dict[str, list[list[float]]]:
         upto = timeline.number_at(end_s * step / POINTS_MAX) if step < POINTS_MAX else end
         moment.advance(min(end, upto))
         for name, point in points(timeline, moment, first).items():
-            found[name].append(point)
-    return found
+            lines[name].append(point)
+    return lines
 
 
 def flights(timeline: Timeline, first: int, end: int) -> tuple[list[list[Any]], int]:
-    """A sample of the vectors sent or dropped in the records `[first, end)`, and their total.
+    """Returns a sample of the vectors sent or dropped in the records `[first, end)`, and their
+    total.
 
     Each is `[sender, receiver, networks, outcome]`; dropped and discarded ones come first.
     """
@@ -237,11 +238,11 @@ def flights(timeline: Timeline, first: int, end: int) -> tuple[list[list[Any]], 
 
 # Images, feedback and keys: messages that a log counts but does not record one by one.
 #
-# N nodes.
+# Shape letters: N nodes.
 
 
 def message_totals(timeline: Timeline, end: int) -> dict[str, list[int]]:
-    """Number and bytes of the messages sent in the first `end` records, by kind."""
+    """Returns the count and bytes of the messages sent in the first `end` records, by kind."""
     rows = timeline.messages.between(0, end)
     sent = rows[rows["is_sent"]]
     counts, sizes = (np.bincount(sent["kind"], sent[column]) for column in ("count", "bytes"))
@@ -249,7 +250,7 @@ def message_totals(timeline: Timeline, end: int) -> dict[str, list[int]]:
 
 
 def message_flights(timeline: Timeline, first: int, end: int) -> list[list[Any]]:
-    """As `flights`; one flight stands for all messages of a kind over an edge."""
+    """Returns flights of counted messages. One stands for all of a kind over an edge."""
     rows, senders, receivers = _spokes(timeline, first, end)
     ways = np.unique(np.column_stack([senders, receivers, rows["kind"]]), axis=0)
     shown = ways[thinned(len(ways), FLIGHTS_MAX)].tolist()
@@ -257,7 +258,7 @@ def message_flights(timeline: Timeline, first: int, end: int) -> list[list[Any]]
 
 
 def messages_by_pair(timeline: Timeline, what: str) -> npt.NDArray[Any]:
-    """What the messages add to the matrix of `what`: shape (N * N,), a row for each sender."""
+    """Returns the messages' part of the matrix of `what`, flattened to `(N * N,)` by sender."""
     rows, senders, receivers = _spokes(timeline, 0, timeline.count)
     count = len(timeline.nodes)
     if what not in ("count", "sent", "bytes"):
@@ -267,7 +268,7 @@ def messages_by_pair(timeline: Timeline, what: str) -> npt.NDArray[Any]:
 
 
 def messages_by_peer(timeline: Timeline, index: int, end: int) -> dict[str, npt.NDArray[np.int64]]:
-    """Messages that a node has `sent` to each peer and `received` from it: shape (N,)."""
+    """Counts the messages that a node has `sent` to and `received` from each peer, `(N,)`."""
     rows, senders, receivers = _spokes(timeline, 0, end)
     count = len(timeline.nodes)
     return {
@@ -277,7 +278,7 @@ def messages_by_peer(timeline: Timeline, index: int, end: int) -> dict[str, npt.
 
 
 def _spokes(timeline: Timeline, first: int, end: int) -> tuple[npt.NDArray[Any], ...]:
-    """The workers' rows with their senders and receivers; none without a coordinator."""
+    """Returns the workers' rows with their senders and receivers; none without a coordinator."""
     rows, hub = timeline.messages.between(first, end), timeline.index(COORDINATOR)
     if hub is None or hub >= timeline.known(end):
         rows, hub = rows[:0], 0

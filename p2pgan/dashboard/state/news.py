@@ -27,7 +27,7 @@ OWN: Final = frozenset(
 
 
 class NewsLine(msgspec.Struct, frozen=True, kw_only=True):
-    """One line."""
+    """One line of the news feed."""
 
     id: int
     """Number of its record."""
@@ -53,17 +53,17 @@ class Chronicle:
         self._narrator = Narrator()
 
     def tell(self, record: Record, number: int, at_s: float, *, is_turn: bool = False) -> None:
-        """Adds record `number`: one outside `UNTOLD`, or any of a suspected node.
+        """Adds the lines for a record that is not in `UNTOLD`, or is by a suspected node.
 
         `is_turn` is accepted for compatibility and ignored.
         """
-        told = self._narrator.retell(record)
+        restated = self._narrator.retell(record)
         if record.kind in UNTOLD or weigh(record) == "detail":
             return
         if record.node:
             self.stories.setdefault(record.node, []).append(_news(record, number, at_s))
-        if told is not None and record.kind not in OWN:
-            self.run.append(news := _news(told, number, at_s))
+        if restated is not None and record.kind not in OWN:
+            self.run.append(news := _news(restated, number, at_s))
             if news.about not in ("", record.node):
                 self.stories.setdefault(news.about, []).append(news)
 

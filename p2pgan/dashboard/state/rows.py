@@ -23,27 +23,27 @@ class Rows:
         self._count = 0
         self._new: list[tuple[Any, ...]] = []
         self.add = self._new.append
-        """Takes one row, as a tuple."""
+        """Appends one row, given as a tuple."""
 
     def between(self, first: int, end: int) -> npt.NDArray[Any]:
-        """The rows of the records from number `first` on, and before `end`."""
+        """Returns the rows of the records from number `first` on, and before `end`."""
         self.settle()
         numbers = self._table["record"][: self._count]
         low, high = np.searchsorted(numbers, (first, end))
         return self._table[low:high]
 
     def latest(self, end: int, nodes: int) -> npt.NDArray[Any]:
-        """Each node's last row before record `end`; if it has none, NaN or 0 at `BEFORE`."""
+        """Returns each node's last row before record `end`, or NaNs and zeros if it has none."""
         rows = self.between(0, end)
-        found = np.zeros(nodes, rows.dtype)
+        latest = np.zeros(nodes, rows.dtype)
         for name in rows.dtype.names or ():
-            if found[name].dtype.kind == "f":
-                found[name] = np.nan
-        found["record"] = BEFORE
+            if latest[name].dtype.kind == "f":
+                latest[name] = np.nan
+        latest["record"] = BEFORE
         last = np.full(nodes, -1)
         last[rows["node"]] = np.arange(len(rows))
-        found[last >= 0] = rows[last[last >= 0]]
-        return found
+        latest[last >= 0] = rows[last[last >= 0]]
+        return latest
 
     def settle(self) -> None:
         """Moves new rows into the table; one by one would cost ten times as much."""

@@ -1,4 +1,4 @@
-"""A run's log as compact tables of numbers.
+"""Stores a run's log as compact tables of numbers.
 
 Any frame can be rebuilt from them. A vector event takes some 40 bytes here and 300 in the log.
 """
@@ -56,7 +56,7 @@ STEPS: Final = ("sent", "received", "mixed", "judged", "dropped", "discarded", "
 SENT, RECEIVED, MIXED, JUDGED, DROPPED, DISCARDED, FOUND = range(len(STEPS))
 
 NETS: Final = ("", "G", "D", "GD")
-"""Networks that a vector carries, by number: 1 for the generator, 2 for the discriminator."""
+"""The networks that a vector carries, indexed by bit mask: 1 generator, 2 discriminator."""
 
 TICK_S: Final = 1e-9
 """Offset between records with equal times."""
@@ -71,13 +71,13 @@ SETTLED_EVERY: Final = 8192
 """Records after which new rows are packed into their tables."""
 
 PAUSE_S: Final = 60.0
-"""A longer silence of all logs before a node starts again is a pause of the run."""
+"""If all logs are silent for longer than this before a restart, the run counts as paused."""
 
 _BEFORE_START: Final = frozenset({"run_started", "checkpoint_restored", "fault_injected"})
 """Kinds of records that a daemon may write before it is up."""
 
 _VERDICTS: Final = 50
-"""A new verdict is kept once the records that it rests on have grown by one part in so many."""
+"""A new verdict is stored once the records behind it have grown by `1 / _VERDICTS`."""
 
 _NAN: Final = float("nan")
 
@@ -93,14 +93,14 @@ class SavedSamples(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Timeline:
-    """Consumes records in order; the `overlay` gives the initial nodes and edges."""
+    """Stores a run's records, added in order. `overlay` gives the initial nodes and edges."""
 
     def __init__(self, overlay: Overlay | None = None) -> None:
         self.count = BEFORE
         """Records so far."""
         self.end_s = 0.0
         self.settings: dict[str, object] = {}
-        """The configuration of the run, as its log says it."""
+        """The configuration of the run, from its log."""
         self.traits = LogTraits()
         self.scorer = ""
         """The scorer's name; empty if the log has none."""
@@ -110,7 +110,7 @@ class Timeline:
         self.wall = self._first_wall = datetime.fromtimestamp(0, UTC)
         """Wall time of the last record."""
         self.started: set[str] = set()
-        """Nodes whose own records are here."""
+        """Nodes whose own logs are present."""
         self.history = RunHistory()
         self.hostile = self.history.hostile
         self.births = Rows()
@@ -124,23 +124,25 @@ class Timeline:
             **dict.fromkeys(("node", "round", "iterations", "first"), "i4"),
             **dict.fromkeys(("loss_d", "loss_g", "at_s", "real_s", "spent_s", "round_s"), "f4"),
         )
-        """`first`: iterations after the first round since the node's start; `spent_s` has passed
-        since then, `round_s` a round. `real_s` is `at_s` on the wall."""
+        """A row per finished round. `first` is the iteration count after the node's first round
+        since it started, `spent_s` the time since then, and `round_s` the mean time of a round.
+        `real_s` is the wall time since the run began."""
         self.scores = Rows(node="i4", fid="f8", ms="f8", scored="f8")
-        """`scored`: after how many iterations."""
+        """A row per score. `scored` is the iteration count at which it was taken."""
         self.divergences = Rows(node="i4", diverged="?")
         self.restarts = Rows(node="i4", paused_s="f8")
-        """`paused_s`: how long the whole run was down before it."""
+        """A row per restart. `paused_s` is how long the whole run was down before it."""
         self.round_s = 0.0
-        """Real seconds a round of the node that finished one last; 0: not known."""
+        """Real seconds per round of the node that last finished one; 0 if unknown."""
         self.stops = Rows(node="i4", is_finished="?")
         self.pictures = Rows(node="i4", pictured="i8", iterations="i4", sampled="?")
-        """When a node has `sampled`, or has new networks to do so; `pictured` counts records."""
+        """A row whenever a node saves samples (`sampled`), or networks that can generate them.
+        `pictured` is the record count at that moment."""
         self.consensus = Rows(g="f8", d="f8", iterations="i4")
         self.distances = Rows(node="i4", distance="f8")
         self.statuses = Rows(node="i4", status="i1")
         self.links = Rows(one="i4", other="i4")
-        """Pairs that the overlay joins, before the first record, and those that have met since."""
+        """The overlay's edges, dated before the first record, and the pairs that met later."""
         self.unlinks = Rows(link="i4")
         """The rows of `links` that have ended, where partial views replace neighbors."""
         self.chronicle = Chronicle()
@@ -152,7 +154,7 @@ class Timeline:
         self._worked_s = 0.0
         self._index = _Index(self._is_born)
         self._linked: dict[tuple[int, int], int] = {}
-        """The row of each link that lasts."""
+        """The row in `links` of each link that is still active."""
         self._links_made = 0
         self._standing = Liveness()
         self._shown: dict[str, str] = {}
@@ -160,10 +162,10 @@ class Timeline:
         self._verdicts: list[tuple[int, RunVerdict]] = [
             (0, RunVerdict(title=VERDICTS["unknown"][0]))
         ]
-        """The verdict of a live run after so many records, at the moments when it may change."""
+        """Past verdicts of the live run, each with the record count from which it holds."""
         self._unjudged = self._judged_in_all = 0
         self._first_rounds: dict[str, tuple[int, int, float]] = {}
-        """Round, iterations and time of each node's first one since its start."""
+        """The round, iterations and time of each node's first round since it started."""
         self._diverged: set[str] = set()
         self._handlers = self._handlers_by_kind()
         if overlay is not None:
@@ -176,7 +178,7 @@ class Timeline:
             for other in peers:
                 self._link(one, other)
 
-    # -- questions ---------------------------------------------------------------------------------
+    # -- queries -----------------------------------------------------------------------------------
 
     @property
     def nodes(self) -> list[str]:
@@ -185,24 +187,24 @@ class Timeline:
 
     @property
     def is_stand_in(self) -> bool:
-        """Whether the run tries the protocol without networks."""
+        """Whether the run only tests the protocol, without training networks."""
         virtual = self.settings.get("virtual") if self.is_virtual else None
         return isinstance(virtual, dict) and virtual.get("train", "networks") != "networks"
 
     def index(self, node: str) -> int | None:
-        """The index of a node; `None` if unknown."""
+        """Returns the index of a node; `None` if unknown."""
         return self._index.get(node)
 
     def known(self, count: int) -> int:
-        """How many nodes the overlay and the first `count` records name."""
+        """Returns how many nodes the overlay and the first `count` records name."""
         return len(self.births.between(BEFORE, count))
 
     def number_at(self, at_s: float) -> int:
-        """How many records there are up to a moment."""
+        """Returns how many records there are up to a moment."""
         return bisect_right(self._times, at_s)
 
     def at_s(self, record: int) -> float:
-        """When a record was written; before the first one: 0."""
+        """Returns the time of record number `record`, or 0 for a negative number."""
         return self._times[record] if record >= 0 else 0.0
 
     def verdict(self, end: int, *, is_live: bool = True, real_fid: float = 0) -> RunVerdict:
@@ -212,12 +214,13 @@ class Timeline:
         return self._verdicts[bisect_right(self._verdicts, end, key=itemgetter(0)) - 1][1]
 
     def samples_of(self, node: str, end: int) -> list[SavedSamples]:
-        """The pictures that a node has saved by the first `end` records, the earliest first."""
+        """Returns the pictures that a node has saved by the first `end` records, the earliest
+        first."""
         saved = (one for one in self.samples.get(node, {}).values() if one.record < end)
         return sorted(saved, key=lambda one: one.record)
 
     def pacers(self, iterations_N: npt.NDArray[Any], dead_N: npt.NDArray[Any]) -> npt.NDArray[Any]:
-        """A mask of the nodes that define the run's progress.
+        """Returns a mask of the nodes that define the run's progress.
 
         That is the coordinator; in lockstep the nodes of the latest round; else all living nodes
         that have trained.
@@ -236,7 +239,7 @@ class Timeline:
     def add(self, record: Record) -> None:
         at_s = self._clock.at_s(record)
         if at_s <= self.end_s:
-            # Always later than the one before, so that a moment says exactly which records it has.
+            # Keep times strictly increasing, so that a moment identifies its records exactly.
             at_s = self.end_s + max(math.ulp(self.end_s), TICK_S)
         self.end_s, self.wall = at_s, record.wall
         self._times.append(at_s)
@@ -349,7 +352,9 @@ class Timeline:
 
     def _add_vector(self, sender: str, receiver: str, step: int, body: AnyVector) -> None:
         ends = self._index[sender], self._index[receiver]
-        nets = ("G" in body.nets) + 2 * ("D" in body.nets)  # of a refused one, in any order
+        nets = ("G" in body.nets) + 2 * (
+            "D" in body.nets
+        )  # a refused vector may list them in any order
         staleness = UNKNOWN
         if body.staleness_rounds is not None:
             staleness = _whole(body.staleness_rounds)
@@ -393,7 +398,7 @@ class Timeline:
         self._first_rounds.pop(node, None)
 
     def _note_restart(self, node: str) -> None:
-        """Only the clock of daemons goes on while a run is down."""
+        """Records a restart and, for daemons, the downtime before it."""
         if node in self.started:
             silent_s = self.end_s - self._worked_s
             is_pause = silent_s > PAUSE_S and not (self.is_virtual or self.is_lockstep)
@@ -415,7 +420,7 @@ class Timeline:
         self.pictures.add((self.count, self._index[node], *what))
 
     def _scored(self, node: str, before: Scores | None) -> None:
-        """Notes new scores, and those that are left after a crash or a restart."""
+        """Records a node's new score, or the one that remains after a crash or restart."""
         body = self.history.latest.current.get(node)
         if body is before:
             return
@@ -449,7 +454,8 @@ class Timeline:
         self._link(self._index[node], self._index[body.peer])
 
     def _peer_lost(self, node: str, body: PeerLost) -> None:
-        """A link stays if its node has left, or a finished run would have none."""
+        """Removes a link that a partial view dropped. Links of nodes that left cleanly stay, or a
+        finished run would have none."""
         if body.reason in ("detached", "silent") and self._may_have_views():
             one, other = self._index.get(node, -1), self._index.get(body.peer, -1)
             link = self._linked.pop((min(one, other), max(one, other)), None)

@@ -57,7 +57,7 @@ class Places:
         self._drawn: tuple[object, dict[str, Any]] = None, {}
 
     def upto(self, count: int) -> npt.NDArray[np.float64]:
-        """The places of the first `count` nodes, shape (count, 2)."""
+        """Returns the positions of the first `count` nodes, shape (count, 2)."""
         if self._overlay is not None:
             self._xy_N2, self._overlay = _fitted(positions(self._overlay), self.form), None
         while len(self._xy_N2) < count:
@@ -65,13 +65,13 @@ class Places:
         return self._xy_N2[:count]
 
     def surround(self, hub: int, count: int) -> None:
-        """Lays out a star of so many nodes, unless an overlay or a page has fixed their places."""
+        """Lays out `count` nodes as a star around `hub`, unless they already have positions."""
         if self._overlay is None and not len(self._xy_N2):
             star_N2 = _fitted(positions(star_around(map(str, range(count - 1)))), "star")
             self._xy_N2, self.form = np.insert(star_N2[1:], hub, star_N2[0], axis=0), "star"
 
     def drawing(self, count: int, edges: list[list[int]]) -> dict[str, Any]:
-        """As `drawing_of`, for the first `count` nodes; the latest answer is kept."""
+        """Returns `drawing_of` for the first `count` nodes, caching the latest result."""
         if self._drawn[0] != (count, edges):
             self._drawn = (count, edges), drawing_of(self.form, self.upto(count), edges)
         return self._drawn[1]
@@ -88,9 +88,9 @@ class Places:
 def drawing_of(
     form: Form, xy_N2: npt.NDArray[np.float64], edges: list[list[int]]
 ) -> dict[str, Any]:
-    """The layout's form, the node size and the edge curves, for the page."""
-    found = bends(form, xy_N2, xy_N2[np.array(edges, dtype=np.intp)], center=0.5)
-    rounded = [[[round(x, 4), round(y, 4)] for x, y in bend] for bend in found]
+    """Returns the layout's form, the node size and the edge curves, for the page."""
+    points = bends(form, xy_N2, xy_N2[np.array(edges, dtype=np.intp)], center=0.5)
+    rounded = [[[round(x, 4), round(y, 4)] for x, y in bend] for bend in points]
     return {"form": form, "node_share": NODE_SHARE[form], "bends": rounded}
 
 
@@ -113,7 +113,7 @@ SETTINGS: Final = ("algorithm", "dataset", "partition", "model", "nodes", "itera
 """Keys of the configuration that the page shows."""
 
 AT_ONCE: Final = 1000
-"""Records read before yielding to other requests: some milliseconds."""
+"""The records to read before yielding to other requests, which takes a few milliseconds."""
 
 QUIET_S: Final = 300.0
 """A run without a summary counts as over once its log is idle this long."""
@@ -136,7 +136,7 @@ class WatchedRun:
         self._reading: Iterator[Record] | None = None
         self._failure: RecordError | None = None
         self._made = 0, curves(self.timeline, 0)
-        """The cached curves, after the number of records that they cover."""
+        """The number of records that the cached curves cover, and those curves."""
         self._order = LogMerger(is_growing=True)
 
     @property
@@ -148,10 +148,10 @@ class WatchedRun:
         """Reads new records, yielding after every `AT_ONCE` of them.
 
         Raises:
-            RecordError: if a line is no record.
+            RecordError: if a line is not a record.
         """
         if self._failure is not None:
-            raise self._failure.with_traceback(None)  # else that grows each time
+            raise self._failure.with_traceback(None)  # or the traceback would grow each time
         # A request may be cancelled midway; the next one continues the iterator.
         self._reading = self._reading or self._news()
         try:
@@ -165,7 +165,7 @@ class WatchedRun:
         self._reading = None
 
     def _news(self) -> Iterator[Record]:
-        """Records that were written since the last look, in order."""
+        """Returns the records written since the last poll, in order."""
         for path in event_files(self.log):
             self._followers.setdefault(path, Follower(path))
         news = {path: follower.gulps() for path, follower in self._followers.items()}
@@ -173,7 +173,7 @@ class WatchedRun:
         return chain.from_iterable(batches)
 
     def state(self, at_s: float | None) -> dict[str, Any]:
-        """All that the page shows of a moment; `None`: the latest."""
+        """Returns everything that the page shows at `at_s`, or at the latest moment for `None`."""
         run = self.timeline
         record = run.count if at_s is None else run.number_at(at_s)
         moment = Frame(run, record)
@@ -207,12 +207,12 @@ class WatchedRun:
         }
 
     def _curves(self, record: int) -> dict[str, list[list[float]]]:
-        """The curves up to a record, cut from the cached whole so that seeking is fast."""
-        made, whole = self._made
-        if record > made:
-            made = self.timeline.count
-            whole = curves(self.timeline, made)
-            self._made = made, whole
+        """Returns the curves up to a record, cut from the cached whole so that seeking is fast."""
+        cached, whole = self._made
+        if record > cached:
+            cached = self.timeline.count
+            whole = curves(self.timeline, cached)
+            self._made = cached, whole
         at_s = self.timeline.at_s(record - 1)
         return {
             name: line[: bisect_right(line, at_s, key=lambda point: point[0])]
@@ -220,13 +220,13 @@ class WatchedRun:
         }
 
     def edges(self, record: int) -> list[list[int]]:
-        """The initial and later links that have not ended, thinned to `EDGES_MAX`."""
+        """Returns the initial and later links that have not ended, thinned to `EDGES_MAX`."""
         pairs_E2 = self._pairs(record)
         edges: list[list[int]] = pairs_E2[thinned(len(pairs_E2), EDGES_MAX)].tolist()
         return edges
 
     def _pairs(self, record: int) -> npt.NDArray[Any]:
-        """All edges. With a coordinator they are its star, also where workers have met."""
+        """Returns all edges. With a coordinator they form a star, even if workers have met."""
         hub, count = self.timeline.index(COORDINATOR), self.timeline.known(record)
         if hub is not None and hub < count:
             return np.array([sorted((hub, node)) for node in range(count) if node != hub])
@@ -240,13 +240,15 @@ class WatchedRun:
         return {"edges": edges, "drawing": self.places.drawing(moment.known, edges) | left_out}
 
     def news(self, first: int, end: int) -> list[NewsLine]:
-        """The latest lines of the records from `first` on, before `end`."""
-        told = self.timeline.chronicle.run
-        low, high = (bisect_left(told, number, key=lambda news: news.id) for number in (first, end))
-        return told[max(low, high - NEWS_MAX) : high]
+        """Returns the latest lines of the records from `first` on, before `end`."""
+        lines = self.timeline.chronicle.run
+        low, high = (
+            bisect_left(lines, number, key=lambda news: news.id) for number in (first, end)
+        )
+        return lines[max(low, high - NEWS_MAX) : high]
 
     def frame(self, before: Frame, after: Frame) -> dict[str, Any]:
-        """The changes and the vector flights between two frames."""
+        """Returns the changes and the vector flights between two frames."""
         run, first, end = self.timeline, before.record, after.record
         shown, flown = flights(run, first, end)
         frame: dict[str, Any] = {"end_s": run.end_s}
@@ -270,11 +272,11 @@ class WatchedRun:
         }
 
     def picture_url(self, node: str, iterations: int) -> str:
-        """Where the page finds a picture that a node has saved."""
+        """Returns the URL of a picture that a node has saved."""
         return f"/api/runs/{quote(self.name)}/nodes/{quote(node)}/samples/{iterations}.png"
 
     def picture(self, node: str, iterations: int) -> Path | None:
-        """The PNG file of saved samples; `None` if it is missing or outside the run."""
+        """Returns the PNG file of saved samples; `None` if it is missing or outside the run."""
         saved = self.timeline.samples.get(node, {}).get(iterations)
         if saved is None or not isinstance(self.log, RunDirectory):
             return None
@@ -283,13 +285,13 @@ class WatchedRun:
 
 
 def is_live(log: Log, now_s: float, round_s: float = 0.0) -> bool:
-    """Whether a log may still grow, at the Unix time `now_s`."""
+    """Returns whether a log may still grow, at the Unix time `now_s`."""
     is_quiet = now_s - _last_written_s(log) >= max(QUIET_S, QUIET_ROUNDS * round_s)
     return not (is_quiet or is_summed_up(log))
 
 
 def is_summed_up(log: Log) -> bool:
-    """Whether a run has a summary, and has not been resumed since."""
+    """Returns whether a run has a summary, and has not been resumed since."""
     if not isinstance(log, RunDirectory) or not log.summary.is_file():
         return False
     return _last_written_s(log) <= log.summary.stat().st_mtime + LAST_WORDS_S
@@ -300,7 +302,7 @@ def _last_written_s(log: Log) -> float:
 
 
 def _written_s(log: Path) -> float:
-    """A log's modification time; its folder's during a rotation."""
+    """Returns a log's modification time, or its folder's during a rotation."""
     try:
         return log.stat().st_mtime
     except FileNotFoundError:
@@ -330,7 +332,7 @@ FRAME_S: Final = 0.1
 
 
 class Playback:
-    """Plays a run for a page that has `record` records, at `speed` run seconds per second."""
+    """Plays a run to a page, starting after `record` records, at `speed` times real time."""
 
     def __init__(self, run: WatchedRun, record: int, speed: float, now_s: float) -> None:
         self._run, self._speed = run, speed
@@ -345,11 +347,12 @@ class Playback:
 
     @property
     def is_over(self) -> bool:
-        """Whether nothing is left, and nothing will come."""
+        """Whether the page has all records and the run is no longer live."""
         return self.record >= self._run.timeline.count and not self._run.is_live
 
     def frame(self, now_s: float) -> dict[str, Any] | None:
-        """The next frame; `None` if nothing changed. During playback, time always advances."""
+        """Returns the next frame; `None` if nothing changed. During playback, time always
+        advances."""
         timeline = self._run.timeline
         end, at_s = timeline.count, timeline.end_s
         if self._is_past:

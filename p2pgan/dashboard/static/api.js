@@ -1,7 +1,7 @@
 /** Requests to the server, and their failures. */
 
 export class Trouble extends Error {
-  /** `token`, `gone` (no answer) or `missing` (nothing at this address, or the error `said`). */
+  /** `kind` is `token`, `gone` (no answer) or `missing` (not found, or the error in `said`). */
   constructor(kind, said = "") {
     super(kind);
     Object.assign(this, { kind, said });
@@ -20,7 +20,7 @@ export function prefetch(path) {
   prefetched.get(path).catch(() => prefetched.delete(path));
 }
 
-/** JSON at an address below the page's own. */
+/** Fetch JSON from a path relative to the page. Failures throw a `Trouble`. */
 export async function ask(path, options = {}) {
   const request = prefetched.get(path) ?? fetch(path, options);
   prefetched.delete(path);
@@ -32,7 +32,7 @@ export async function ask(path, options = {}) {
   throw new Trouble("missing", answer.status === 404 ? "" : await answer.text().catch(gone));
 }
 
-/** JSON of a path below `/api/runs`; its parts are names as they stand in the log. */
+/** Fetch JSON from a path below `/api/runs`; `parts` are unescaped names from the log. */
 export const get = (parts = [], query = {}) => ask(address(parts, query));
 
 export function address(parts, query = {}) {
@@ -44,10 +44,8 @@ export function address(parts, query = {}) {
 const POLL_MS = 2000;
 const PATIENCE_MS = 20_000; // a broken tunnel neither answers nor refuses
 
-/**
- * Ask again and again while the page is seen, at once while an answer is not `is_whole`. `report`
- * gets each `Trouble`, or `null`. Returns the function that ends it.
- */
+/** Poll `path` while the page is visible, without a pause while an answer is not `is_whole`.
+ * `report` gets each `Trouble`, or `null`. Returns a function that stops the polling. */
 export function poll(path, take, report) {
   let isOn = true;
   async function next() {

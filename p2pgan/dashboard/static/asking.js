@@ -1,12 +1,10 @@
-/** What cards share: a question to the server that follows the moment, and a node's name to click. */
+/** Helpers that the cards share: requests that follow the playback, and node buttons. */
 
 import { get } from "./api.js";
 import { element } from "./dom.js";
 
-/**
- * A function `(parts, query, version)` that hands the server's answer to `take`; `null` if it has
- * none. One question is under way at a time, and the same one is not asked twice in a row.
- */
+/** Return a function `(parts, query, version)` that passes the server's answer to `take`, or `null`
+ * if there is none. One request runs at a time, and repeats are skipped. */
 export function asking(take) {
   let [wanted, asked, isBusy] = [null, null, false];
   return async (parts, query = {}, version = null) => {
@@ -39,7 +37,7 @@ export function nodeButton(page, id, text = id) {
   return button;
 }
 
-/** New children for `host`, unless they are as before: the keyboard's focus stays. */
+/** Replace the children of `host` only if they differ, so that the keyboard focus stays. */
 export function renew(host, ...children) {
   const fresh = host.cloneNode();
   fresh.append(...children);

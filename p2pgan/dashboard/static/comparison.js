@@ -1,4 +1,4 @@
-/** A folder of `p2pgan compare`, as far as its runs have come. */
+/** The view of a `p2pgan compare` folder, including its unfinished runs. */
 
 import { poll } from "./api.js";
 import { Curves } from "./curves.js";
@@ -56,7 +56,7 @@ function cells(group, isBest) {
   const seeds = group.runs.map(({ seed, run }) =>
     run
       ? element("a", { href: linkTo({ run: run.name }), title: run.note }, `${seed}: `, standing(run))
-      : element("span", { class: "quiet" }, `${seed}: not begun`),
+      : element("span", { class: "quiet" }, `${seed}: not started`),
   );
   return [
     th(box, element("b", {}, group.method), small(varied(group))),

@@ -5,14 +5,14 @@ import { element } from "./dom.js";
 import { color, onTheme } from "./paint.js";
 import { count, number, time, titled } from "./words.js";
 
-/** What is drawn: the curves of each chart by their names in the server's answers. */
+/** The charts, each with its curves by their names in the server's answers. */
 const CHARTS = [
   { name: "FID", hint: "lower is better", curves: { fid: "" } },
   { name: "MS", hint: "higher is better", curves: { ms: "" } },
   { name: "Consensus distance", curves: { consensus_g: "G", consensus_d: "D" } },
   { name: "Loss", curves: { loss_g: "G", loss_d: "D" } },
 ];
-/** The curve that has the iterations at the points of another. */
+/** For each curve, the curve that gives the iterations at its points. */
 const AXES = { fid: "scored", ms: "scored", loss_g: "trained", loss_d: "trained", consensus_g: "compared", consensus_d: "compared" };
 const COLORS = [1, 2, 3, 4, 5, 6].map((i) => `--series-${i}`);
 const DASHES = [["solid", []], ["dashed", [7, 4]], ["dotted", [2, 3]]];
@@ -27,7 +27,7 @@ const SYNC = uPlot.sync("time");
 /** `iterations` or `time`, for all charts of the page. */
 const chosen = Object.assign(new EventTarget(), { axis: "iterations" });
 
-/** A curve's points with iterations in place of times; what was trained again replaces the old. */
+/** Convert a curve from times to iterations. Retrained iterations replace the old points. */
 export function byIterations(curves, name) {
   const iterations = new Map(curves[AXES[name]]);
   const points = [];
@@ -56,16 +56,14 @@ export class Curves {
       choice.value = chosen.axis;
       this._draw();
     });
-    this.label = element("label", { class: "field" }, "Curves over", choice);
+    this.label = element("label", { class: "field" }, "Horizontal axis", choice);
     this.head = element("div", { class: "axis" }, this.label);
     host.replaceChildren(this.head, element("div", { class: "charts" }, ...this.charts.map((chart) => chart.figure)));
     onTheme(() => this.charts.forEach((chart) => chart.build()));
   }
 
-  /**
-   * Lists of `[t, mean, least, greatest]` or `[t, value]` by name, of a `run` up to `end_s`. Charts
-   * without a point stay if `areComing`, or if they had some: a page that jumps is hard to read.
-   */
+  /** Show a run's curves up to `end_s`: lists of `[t, mean, min, max]` or `[t, value]` by name. An
+   * empty chart stays visible if `areComing` or if it had points, so the page does not jump. */
   show(curves, end_s, areComing, run = {}) {
     this.compare([{ ...run, curves, end_s, is_live: areComing }]);
   }
@@ -75,6 +73,9 @@ export class Curves {
     this.runs = runs;
     while (this.label.nextSibling) this.label.nextSibling.remove();
     if (runs.length > 1) this.head.append(...runs.map(keyOf));
+    if (runs.some(({ curves }) => curves.loss_d?.some(([, loss]) => Number.isFinite(loss)))) {
+      this.head.append(element("span", { class: "quiet" }, "G: generator (solid), D: discriminator (dashed)"));
+    }
     this._draw();
   }
 
@@ -82,7 +83,7 @@ export class Curves {
     if (this.runs.length) for (const chart of this.charts) chart.show(this.runs);
   }
 
-  /** What comes next is of another run. */
+  /** Reset the charts before another run is shown. */
   clear() {
     for (const chart of this.charts) chart.hadPoints = false;
   }
@@ -148,7 +149,7 @@ class Chart {
     this.say(this.plot.cursor.idx);
   }
 
-  /** Make the chart anew: at first, and when the theme changes, since a canvas knows no variables. */
+  /** Build the chart: at first, and when the theme changes, since a canvas has no CSS variables. */
   build() {
     if (!this.data || this.figure.hidden) return;
     this.plot?.destroy();
@@ -168,7 +169,7 @@ class Chart {
       series: [3 * i + 3, 3 * i + 2],
       fill: `${color(stroke)}2e`,
     }));
-    const x = { ...axis, size: 24, space: 60, values: (_, ticks) => ticks.map(chosen.axis === "time" ? short : number) };
+    const x = { ...axis, size: 24, space: 70, values: (_, ticks) => ticks.map(chosen.axis === "time" ? short : number) };
     const y = { ...axis, size: 42, space: 28, values: tickTexts };
     const options = {
       ...this.size(),
@@ -186,7 +187,7 @@ class Chart {
     this.plot = new uPlot(options, this.data, this.place);
   }
 
-  /** What real images score, as a dotted line. */
+  /** Draw the score of real images as a dotted line. */
   drawReal(plot) {
     const { ctx, bbox } = plot;
     const [y, px] = [plot.valToPos(this.real, "y", true), uPlot.pxRatio];
@@ -207,7 +208,7 @@ class Chart {
     this.plot?.setSize(this.size());
   }
 
-  /** Values below the pointer; the latest ones if it is elsewhere. */
+  /** Show the values under the pointer, or the latest ones if it is elsewhere. */
   say(index) {
     if (!this.data[0].length) {
       this.values.textContent = "no values yet";
@@ -222,7 +223,9 @@ class Chart {
     });
     const x = this.data[0][index];
     const when = x === undefined ? "" : ` at ${chosen.axis === "time" ? time(x) : count(x)}`;
-    this.values.textContent = said.join(", ") + when;
+    const perRun = Object.keys(this.curves).length;
+    const joined = said.map((text, i) => (i ? (i % perRun ? ", " : " vs. ") : "") + text).join("");
+    this.values.textContent = joined + when;
     this.place.setAttribute("aria-label", `${titled(this.name)} over ${chosen.axis}: ${this.values.textContent}`);
   }
 }
@@ -239,7 +242,7 @@ function before(column, row) {
   return column[row];
 }
 
-/** As many digits as tell neighbors apart: a curve may move by a thousandth. */
+/** Format ticks with enough digits to tell them apart: a curve may move by a thousandth. */
 function tickTexts(_plot, ticks, _axis, _space, step) {
   const digits = 1 - Math.floor(Math.log10(step)); // steps are 1, 2, 2.5 or 5 times a power of ten
   if (digits > 5 || step >= 1e5) return ticks.map(number);
@@ -247,4 +250,4 @@ function tickTexts(_plot, ticks, _axis, _space, step) {
   return ticks.map((tick) => exact.format(tick));
 }
 
-const short = (at_s) => (at_s < 60 ? `${Number(at_s.toPrecision(3))} s` : time(at_s));
+const short = (at_s) => (at_s < 100 ? `${Number(at_s.toPrecision(3))} s` : time(at_s));

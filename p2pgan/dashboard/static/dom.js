@@ -1,4 +1,4 @@
-/** The few things that every part needs to write on the page. Text goes in as text, never as HTML. */
+/** DOM helpers. Text is always inserted as text, never as HTML. */
 
 export const byId = (id) => document.getElementById(id);
 
@@ -12,7 +12,7 @@ export function element(tag, attributes = {}, ...children) {
   return made;
 }
 
-/** `work` at most once in `wait_ms`; of calls in between, one is made up for at the end. */
+/** Throttle `work` to once per `wait_ms`. Calls in between cause one trailing call. */
 export function calm(work, wait_ms) {
   let timer = null;
   let is_wanted = false;
@@ -46,12 +46,12 @@ export function whenSeen(card, work) {
 
 export const isStill = matchMedia("(prefers-reduced-motion: reduce)");
 
-/** The name of the tab, of a bookmark and in the history. */
+/** Set the title of the tab, which bookmarks and the history use too. */
 export function entitle(...parts) {
   document.title = [...parts, "p2pgan"].filter(Boolean).join(" · ");
 }
 
-/** Rows for a table's body. Cells that are as before stay, and with them the keyboard's focus. */
+/** Fill a table body. Unchanged cells are kept, and with them the keyboard focus. */
 export function fill(body, rows) {
   const link = body.contains(document.activeElement) && document.activeElement.href;
   while (body.rows.length > rows.length) body.lastChild.remove();

@@ -1,4 +1,4 @@
-/** The samples that nodes are drawn as. A picture stays until the next one has come. */
+/** Loads the samples that the map draws nodes as. A picture stays until the next has loaded. */
 
 import { element } from "./dom.js";
 import { faceOf } from "./samples.js";

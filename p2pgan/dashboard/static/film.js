@@ -1,4 +1,4 @@
-/** One generator over time, from the same noise: of the chosen node, or else of the median one. */
+/** Shows one generator's samples over time: the selected node's, or else the median node's. */
 
 import { address } from "./api.js";
 import { called } from "./asking.js";
@@ -61,7 +61,7 @@ export class Film {
   }
 }
 
-/** Indices of the nodes with the most to show, by FID. */
+/** Return the indices of the nodes that are best suited for the film, sorted by FID. */
 function candidates({ nodes }) {
   const wishes = [
     (i) => nodes.ids[i] === "coordinator",

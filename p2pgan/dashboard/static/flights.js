@@ -1,4 +1,4 @@
-/** Exchanges on their way, and rings around nodes that come, are suspected or die. */
+/** Animates exchanges in flight, and rings around nodes that join, are suspected or die. */
 
 import { isStill } from "./dom.js";
 import { color, fit, trace, traceCurve } from "./paint.js";
@@ -12,7 +12,7 @@ const LIT_MS = 1000; // with reduced motion, an edge stays lit this long
 
 const KEYS = { name: "keys", shape: "bar", color: "--quiet" };
 
-/** What travels. No shape is that of a node's state, but the cross: it always means a loss. */
+/** The symbol of each kind of message. Only the cross, a loss, is also a node's symbol. */
 export const NETS = {
   G: { name: "generator", shape: "dart", color: "--series-2" },
   D: { name: "discriminator", shape: "tack", color: "--series-3" },
@@ -21,7 +21,7 @@ export const NETS = {
   feedback: { name: "feedback", shape: "arrow", color: "--series-5" },
   shares: KEYS,
   relay: { ...KEYS, name: "keys passed on" },
-  lost: { name: "dropped or of no use", shape: "cross", color: "--bad" },
+  lost: { name: "dropped or discarded", shape: "cross", color: "--bad" },
 };
 
 export class Flights {
@@ -44,7 +44,7 @@ export class Flights {
     this.context = fit(this.canvas, width, height);
   }
 
-  /** Let vectors fly: `[from, to, nets, fate]` each, as in the server's frames. */
+  /** Animate vectors, each given as `[from, to, nets, fate]` like in the server's frames. */
   fly(flights) {
     if (document.hidden) return;
     const now = performance.now();

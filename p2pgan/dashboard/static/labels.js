@@ -3,7 +3,7 @@
 export const LABEL_PX = 12;
 const SPACE = 3; // pixels between a node and its label
 
-/** A name with its middle left out where it is too long: its end tells it from others. */
+/** Elide the middle of a long name, since names differ at their ends. */
 export function shortened(name, most) {
   const kept = Math.floor((most - 2) / 2);
   return name.length <= most + 1 ? name : `${name.slice(0, kept)}…${name.slice(kept + 1 - most)}`;

@@ -1,11 +1,11 @@
-/** What shapes and colors mean, with counts; and what the run is. */
+/** The map's legend with its counts, and the run's settings and traffic totals. */
 
 import { byId, element } from "./dom.js";
 import { NETS } from "./flights.js";
 import { color, glyph, onTheme, tone } from "./paint.js";
 import { FATES, STATES, bytes, count, many, number } from "./words.js";
 
-/** What the vectors of an algorithm carry, where that is not any of the networks. */
+/** The networks that an algorithm's vectors carry, if not all of G, D and both. */
 const CARRIED = { "md-gan": ["D"] };
 
 export class Legend {
@@ -18,7 +18,7 @@ export class Legend {
     });
   }
 
-  /** Another run: its settings. */
+  /** Show the settings of a newly opened run. */
   open({ settings }) {
     const { algorithm, dataset, overlay } = settings;
     byId("facts").textContent = [algorithm, dataset, overlay].filter(Boolean).join(" · ");
@@ -45,7 +45,7 @@ export class Legend {
     );
   }
 
-  /** States that there are, and the scale if colors are values. */
+  /** Return the entries for the states in use, and the color scale if colors show a metric. */
   _entries(states) {
     const isState = this.map.by === "status";
     const entries = Object.entries(STATES)
@@ -75,7 +75,7 @@ export class Legend {
     if (all > edges.length) told.push(element("span", {}, `${count(edges.length)} of ${many(all, "edge")} drawn`));
     byId("totals").replaceChildren(...told);
     const there = `${many(nodes, "node")} and ${many(all, "edge")}`;
-    byId("map").setAttribute("aria-label", `Overlay of ${there}; the table of nodes says the same.`);
+    byId("map").setAttribute("aria-label", `Overlay of ${there}; the table of nodes has the same data.`);
   }
 }
 

@@ -1,7 +1,5 @@
-/**
- * The overlay, on three canvases. Each is drawn when it changes: edges with the view, nodes with the
- * run, and what flies between them with every picture of the screen.
- */
+/** Draws the overlay on three canvases: edges when the view changes, nodes when the run changes,
+ * and flying messages in every animation frame. */
 
 import { calm, element, isStill } from "./dom.js";
 import { Faces } from "./faces.js";
@@ -15,8 +13,8 @@ import { number, stateOf, titled } from "./words.js";
 const REACH = 6; // pixels around a node that count as a hit
 const NODES_MS = 200; // least interval between redraws for new data
 const CROWD = 300; // with more nodes, that interval is five times as long
-const FACES_MAX = 32; // nodes; more of them show their samples under the pointer
-const LABELS_MAX = 60; // nodes in view; of more, the notable ones have names
+const FACES_MAX = 32; // with more nodes, samples are shown only on hover
+const LABELS_MAX = 60; // with more nodes in view, only notable ones get labels
 const SYMBOL_RADIUS = 13; // the largest
 const RIM_RADIUS = 4; // smaller nodes have no rim, which costs more than they do
 const FOUR_RADIUS = 21; // smaller nodes show one sample, not four
@@ -61,7 +59,7 @@ export class OverlayMap {
     this.place();
   }
 
-  /** Nodes, edges or the map's size have changed. */
+  /** Lay the map out again, after its nodes, edges or size have changed. */
   place() {
     this.hasFaces = this.run.count <= FACES_MAX;
     this._scene = null;
@@ -130,13 +128,13 @@ export class OverlayMap {
     return this.zoomed(this.scene.places[index]);
   }
 
-  /** Points of the scene, x and y in turn, as they are seen. */
+  /** Apply the zoom and pan to scene coordinates, given as x and y in turn. */
   zoomed(points) {
     const { zoom, x, y } = this.view;
     return zoom === 1 ? points : points.map((value, i) => value * zoom + (i % 2 ? y : x));
   }
 
-  /** The room of a node, which its samples fill. */
+  /** Return the radius available to a node, which its samples fill. */
   radiusOf(index) {
     const { hub, hubRadius, radius } = this.scene;
     const grown = (index === hub ? hubRadius : radius) * this.view.zoom;
@@ -156,7 +154,7 @@ export class OverlayMap {
     });
   }
 
-  /** Best and worst value that the colors tell apart; a twentieth at each end may lie beyond. */
+  /** Return the best and worst value of the color scale, ignoring 5 % of outliers at each end. */
   span() {
     const known = (this.run.nodes[this.by] ?? []).filter(Number.isFinite).sort((a, b) => a - b);
     if (this.by === "status" || !known.length) return null;
@@ -206,7 +204,7 @@ export class OverlayMap {
     return marks;
   }
 
-  /** Give labels to the nodes in view: first, and in a crowd only, to the notable ones. */
+  /** Label the nodes in view, notable ones first. Among many nodes, only those get labels. */
   _name(marks) {
     const { context, width, height, scene } = this;
     const seen = marks.filter(({ x, y, radius: r }) => x > -r && y > -r && x < width + r && y < height + r);
@@ -217,8 +215,8 @@ export class OverlayMap {
     const wishes = [...named].map((mark) => {
       const name = shortened(mark.id, 16);
       const hasValue = mark.value !== null && (this.hasFaces || !isFew);
-      const note = mark.trouble ?? (hasValue ? number(mark.value) : null);
-      const texts = [...(note ? [`${name} · ${note}`] : []), name, shortened(mark.id, 8), shortened(mark.id, 3)];
+      const note = mark.trouble ?? (hasValue ? `${titled(SCORES[this.by])} ${number(mark.value)}` : null);
+      const texts = [...(note ? [`${name}: ${note}`] : []), name, shortened(mark.id, 8), shortened(mark.id, 3)];
       return { mark, texts, sides: scene.sides(mark.index), isHub: mark.index === scene.hub };
     });
     context.font = `${LABEL_PX}px ${this.font}`;
@@ -236,7 +234,7 @@ export class OverlayMap {
       traceCurve(context, curve);
       length += Math.hypot(curve[4] - curve[0], curve[5] - curve[1]);
     }
-    // The more of the ground they would cover, the fainter they are.
+    // Edges fade as they cover more of the map.
     const ground = this.width * this.height * this.view.zoom ** 2;
     context.globalAlpha = Math.max(0.06, 1 / (1 + (3 * length) / ground));
     context.strokeStyle = color("--edge");
@@ -281,7 +279,7 @@ export class OverlayMap {
     else if (radius >= RIM_RADIUS) this._stroke(color("--quiet"), 0.75);
   }
 
-  /** Samples in a frame of the node's color; in trouble they fade behind the state's symbol. */
+  /** Draw samples in a frame of the node's color, faded behind a symbol if it has a problem. */
   _drawFace(mark) {
     const { context } = this;
     const { x, y, radius, image, fill } = mark;

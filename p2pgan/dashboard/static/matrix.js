@@ -90,7 +90,7 @@ export class Matrix {
         context.fillRect(to, from, 1, 1);
       }),
     );
-    const said = element("output", {}, `Greatest: ${this.text(this.most)}`);
+    const said = element("output", {}, `Largest value: ${this.text(this.most)}`);
     this.cell = [0, 0];
     const say = (from, to) => {
       this.cell = [from, to].map((i) => Math.min(size - 1, Math.max(0, i)));

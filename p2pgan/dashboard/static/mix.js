@@ -1,4 +1,4 @@
-/** What each node holds: its images by class, for all nodes and in a node's panel. */
+/** Shows each node's images by class, for all nodes and in a node's panel. */
 
 import { asking, nodeButton } from "./asking.js";
 import { element, whenSeen } from "./dom.js";
@@ -9,7 +9,7 @@ const COLORS = ["#77aadd", "#ee8866", "#eedd88", "#ffaabb", "#99ddff", "#44bb99"
 const ROWS_MAX = 60; // more nodes are the columns of one picture
 const HEIGHT = 160;
 
-/** A function `(run)` that hands its class mix to `take`, again when nodes have come. */
+/** Return a function `(run)` that passes the class mix to `take`, again when nodes join. */
 export function followMix(take) {
   const ask = asking(take);
   return (run) => ask([run.run, "mix"], {}, run.is_live && run.count - (run.states().get("waiting") ?? 0));
@@ -21,7 +21,7 @@ export class Mix {
     this.note = element("p", { class: "quiet" });
     this.body = element("div", { class: "bars" });
     host.hidden = true;
-    host.append(element("div", { class: "head" }, element("h2", {}, "What each node holds"), this.note), this.body);
+    host.append(element("div", { class: "head" }, element("h2", {}, "Training images by node and class"), this.note), this.body);
     const draw = whenSeen(host, () => this._draw(this.mix));
     this.show = followMix((mix) => {
       host.hidden = !mix?.shards.length;
@@ -35,8 +35,8 @@ export class Mix {
   _draw({ classes, shards, is_uneven }) {
     const hidden = shards.filter((shard) => shard.is_private).length;
     this.note.textContent = [
-      shards.length - hidden > 1 && (is_uneven ? "The shards are uneven." : "The shards are much alike."),
-      hidden && `Private at ${many(hidden, "node")}; site.share_classes lets a node tell.`,
+      shards.length - hidden > 1 && (is_uneven ? "The shards are uneven." : "The shards are similar."),
+      hidden && `Counts are private at ${many(hidden, "node")}; set site.share_classes to show them.`,
     ].filter(Boolean).join(" ");
     const most = Math.max(1, ...shards.map((shard) => shard.images));
     const key = classes.map((name, i) => element("span", {}, piece(i), name));
@@ -82,13 +82,13 @@ export class Mix {
   }
 }
 
-/** The part of a node's panel; nothing if the log does not say. */
+/** Return the class bars for a node's panel, or nothing if the log has no counts. */
 export function holdings(mix, id) {
   const shard = mix?.shards.find((one) => one.id === id);
   if (!shard) return [];
-  const title = element("h3", {}, shard.images === null ? "What it holds" : `It holds ${size(shard)}${shard.counts ? ", by class" : ""}`);
+  const title = element("h3", {}, shard.images === null ? "Training images" : `It holds ${size(shard)}${shard.counts ? ", by class" : ""}`);
   if (!shard.counts) {
-    return [title, element("p", { class: "quiet" }, shard.is_private ? "It keeps its classes private." : "They have no classes.")];
+    return [title, element("p", { class: "quiet" }, shard.is_private ? "It keeps its classes private." : "Its images have no classes.")];
   }
   const most = Math.max(1, ...shard.counts);
   const rows = shard.counts.map((images, i) =>
@@ -121,7 +121,7 @@ function inWords(classes, shard) {
   return [size(shard), ...held].join(", ");
 }
 
-/** What a saved card is made of. */
+/** Return a function that describes the card for export. */
 function saver(classes, shards) {
   const told = shards.filter((shard) => shard.counts);
   if (!told.length) {

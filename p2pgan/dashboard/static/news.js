@@ -1,4 +1,4 @@
-/** What has happened, latest first; each moment can be looked at again. */
+/** The news feed, latest first. Each line links to its moment. */
 
 import { byId, element } from "./dom.js";
 import { stateOf, time } from "./words.js";
@@ -6,15 +6,13 @@ import { stateOf, time } from "./words.js";
 const MARKS = { warning: "!", news: "•", progress: "·" };
 const NAMES_MAX = 3; // most nodes named in one line
 const WARNINGS_S = 0.1; // most time between the warnings of one line
-const OTHERS_S = 2; // and between its other news
+const OTHERS_S = 2; // the same for other news
 
-/**
- * One line for news of the same words. `seek(at_s)` goes to its moment, `choose(id)` to a node;
- * without `choose` it is clear whose news it is.
- */
+/** Build one line for a group of equal news. `seek(at_s)` jumps to its moment, and `choose(id)`
+ * selects a node. Without `choose`, node names are left out. */
 export function item(group, { seek, choose }) {
   const { at_s, weight, text, predicate } = group[0];
-  const title = "Look at this moment";
+  const title = "Jump to this moment";
   const moment = element("button", { type: "button", class: "moment", title }, time(at_s));
   moment.addEventListener("click", () => seek(at_s));
   const mark = element("span", { class: "mark", "aria-hidden": "true" }, MARKS[weight] ?? "·");
@@ -30,14 +28,15 @@ const natural = new Intl.Collator("en", { numeric: true }).compare;
 function names(group, choose) {
   const ids = [...new Set(group.map(({ node, about }) => about || node).filter(Boolean))].sort(natural);
   if (!ids.length) return [];
-  const parts = ids.slice(0, NAMES_MAX).flatMap((id, i) => {
+  const named = ids.length > NAMES_MAX + 1 ? NAMES_MAX : ids.length; // never "and 1 other"
+  const parts = ids.slice(0, named).flatMap((id, i) => {
     const name = element("button", { type: "button", class: "who" }, id);
     name.addEventListener("click", () => choose(id));
     return i === 0 ? [name] : [", ", name];
   });
-  const left = ids.length - NAMES_MAX;
+  const left = ids.length - named;
   const noun = ids.length > 1 ? "Nodes " : ids[0] === "coordinator" ? "The " : "Node ";
-  return [noun, ...parts, left > 0 ? ` and ${left} more` : "", group[0].about ? " " : ": "];
+  return [noun, ...parts, left > 0 ? ` and ${left} others` : "", group[0].about ? " " : ": "];
 }
 
 /** Merge adjacent lines with the same text and about the same time. */
@@ -74,7 +73,7 @@ export class News {
   }
 }
 
-/** For screen readers: the first nodes whose state is another, and how many more there are. */
+/** Return a text for screen readers that names the first nodes whose state has changed. */
 export function announcement(changed) {
   const said = changed.slice(0, NAMES_MAX).map(({ id, status }) => `Node ${id} is ${stateOf(status).name}.`);
   const left = changed.length - NAMES_MAX;

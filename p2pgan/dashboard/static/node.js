@@ -11,7 +11,7 @@ import { FATES, count, many, number, titled } from "./words.js";
 
 const FACTS = {
   round: "Round", iterations: "Iterations", fid: "FID", ms: "MS", distance: "Distance",
-  loss_g: "Loss G", loss_d: "Loss D", received: "Networks in", discarded: "Of no use", dropped: "Dropped",
+  loss_g: "Loss G", loss_d: "Loss D", received: "Received", discarded: "Discarded", dropped: "Dropped",
 };
 const REFRESH_MS = 2000;
 

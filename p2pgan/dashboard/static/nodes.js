@@ -1,4 +1,4 @@
-/** The table of nodes beside the overlay: the same in words, sorted and searched. */
+/** The sortable, searchable table of nodes beside the overlay. */
 
 import { byId, element } from "./dom.js";
 import { many, number, titled } from "./words.js";
@@ -9,7 +9,7 @@ const COLUMNS = [
   { key: "status", name: "State" },
   { key: "round", name: "Round" },
   { key: "fid", name: "FID" },
-  { key: "received", name: "Networks in" },
+  { key: "received", name: "Received" },
 ];
 
 export class Nodes {
@@ -23,7 +23,7 @@ export class Nodes {
     this.body = element("tbody");
     this.heads = COLUMNS.map((column) => this._head(column));
     this.rest = element("button", { type: "button", class: "more" });
-    this.none = element("p", { class: "quiet", hidden: true }, "No node has such a name.");
+    this.none = element("p", { class: "quiet", hidden: true }, "No node matches this search.");
     const table = element("table", {}, element("thead", {}, element("tr", {}, ...this.heads)), this.body);
     table.saved = () => ({
       kind: "table",
@@ -64,7 +64,7 @@ export class Nodes {
     shown.forEach((index, row) => this._fill(this.body.rows[row], index));
     const left = this.found.length - shown.length;
     this.rest.hidden = left === 0;
-    this.rest.textContent = `Show more of ${many(left, "other node")}`;
+    this.rest.textContent = `Show more (${many(left, "node")} left)`;
     this.none.hidden = this.found.length > 0 || run.count === 0;
   }
 
@@ -92,6 +92,9 @@ export class Nodes {
   }
 
   _value(key, index) {
+    if (key === "round" && this.run.nodes.ids[index] === "coordinator") {
+      return this.run.nodes.round[index] || null; // a simulated coordinator logs no rounds
+    }
     return key === "status" ? this.run.condition(index) : this.run.nodes[key][index];
   }
 

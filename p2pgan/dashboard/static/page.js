@@ -1,11 +1,11 @@
-/** The page: its head, and the view that the address names. */
+/** The page's header, and the router that shows the view named in the URL. */
 
 import { address, ask, poll, prefetch } from "./api.js";
 import { byId, entitle } from "./dom.js";
 import { go, here, keep } from "./place.js";
 import { reporter } from "./trouble.js";
 
-/** By the id of their element; each has `open(place)` and `close()`. */
+/** The views by the id of their element; each has `open(place)` and `close()`. */
 let views = null;
 let names = null; // of all runs, the newest first
 let shown = null;
@@ -18,7 +18,7 @@ function viewOf(place) {
 
 const onlyRun = () => (names?.length === 1 && !names[0].includes(":") ? names[0] : undefined);
 
-/** Without a place in the address: the only comparison, the only run, or else all runs. */
+/** Pick the default view: the only run, the only comparison, or else the list of runs. */
 async function home() {
   if (onlyRun()) return { run: onlyRun() };
   byId("no-view").hidden = shown !== null;
@@ -57,7 +57,7 @@ function showHead() {
   byId("beside").parentElement.hidden = !run || !(others.length || beside);
 }
 
-/** Options are left alone while they are the same: the list may be open. */
+/** Fill a `select`. Unchanged options are left alone, since the list may be open. */
 function offer(select, known, chosen) {
   const values = [...new Set([...known, chosen])];
   if (String(values) !== String([...select.options].map(({ value }) => value))) {

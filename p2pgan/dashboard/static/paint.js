@@ -1,4 +1,4 @@
-/** Colors of the theme for canvases, and the shapes that tell states and networks apart without them. */
+/** Theme colors for canvases, and shapes that distinguish states and networks without color. */
 
 const mixer = document.createElement("canvas").getContext("2d", { willReadFrequently: true });
 const known = new Map();
@@ -106,7 +106,7 @@ export function fit(canvas, width, height) {
   const dots = Math.min(2, devicePixelRatio);
   canvas.width = width * dots;
   canvas.height = height * dots;
-  // Past the page's own rhythm: without a GPU, three times as many pictures a second.
+  // Desynchronized drawing triples the frame rate without a GPU.
   const context = canvas.getContext("2d", { desynchronized: true });
   context.setTransform(dots, 0, 0, dots, 0, 0);
   return context;

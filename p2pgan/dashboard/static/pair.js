@@ -1,4 +1,4 @@
-/** Two runs side by side, live or at their ends: in the same charts, and how their settings differ. */
+/** Shows two runs side by side, with shared charts and the settings that differ. */
 
 import { get } from "./api.js";
 import { CARDS } from "./cards.js";
@@ -84,7 +84,7 @@ class Half {
     if (!run) return;
     this.map.by = run.nodes.fid.some(Number.isFinite) ? "fid" : "status";
     this.map.refresh();
-    nameScoresBy(run); // its cards have its own names; the common charts those of both
+    nameScoresBy(run); // each half uses its own metric names; the shared charts use those of both
     for (const card of this.cards) card.show(run, -1);
     nameScoresBy(...halves.map((half) => half.run));
     const settings = this.settings ?? (await get([run.run, "settings"]).catch(() => ({})));

@@ -1,7 +1,5 @@
-/**
- * What is shown, as the part of the address behind `#`: `RUN`, `RUN/NODE?at=SECONDS`,
- * `RUN?beside=OTHER`, `?comparison=NAME` or `?runs=SEARCH`.
- */
+/** Reads and writes the current view in the URL's fragment: `RUN`, `RUN/NODE?at=SECONDS`,
+ * `RUN?beside=OTHER`, `?comparison=NAME` or `?runs=SEARCH`. */
 
 const encode = (text) => encodeURIComponent(text).replaceAll("%3A", ":");
 
@@ -32,7 +30,7 @@ export function go(place) {
   location.hash = linkTo(place);
 }
 
-/** Write what is shown already into the address; as a step of the history, if `isStep`. */
+/** Write the current view into the URL, as a new history entry if `isStep`. */
 export function keep(place, isStep = false) {
   const link = linkTo(place);
   if (link !== linkTo(here())) history[isStep ? "pushState" : "replaceState"](null, "", link);

@@ -1,8 +1,8 @@
-/** Which moment is shown: live, played again from the past, or standing still. */
+/** Controls which moment of a run is shown: live, playing back, or paused. */
 
 import { Trouble, address, get } from "./api.js";
 
-const CATCH_UP = 16; // times: from the state just read to now, before a live stream goes on
+const CATCH_UP = 16; // the speed at which a live stream catches up from the state just read
 const RETRY_MS = 2000;
 
 export class Player {
@@ -25,14 +25,14 @@ export class Player {
     });
   }
 
-  /** Seconds into the run; `undefined` for its latest moment. While it is read, the one asked for. */
+  /** The moment shown, in seconds; `undefined` for the latest. While loading, the one asked for. */
   get moment() {
     if (Number.isNaN(this.at_s)) return this.opened_s ?? undefined;
     const isLatest = this.mode === "live" || (!this.is_live && this.at_s >= this.end_s);
     return isLatest ? undefined : this.at_s;
   }
 
-  /** Show a moment of a run; without one, the run live if it goes on, else its end. */
+  /** Show a moment of a run. Without one, follow the run if it is live, else show its end. */
   async open(name, at_s = null) {
     this.close();
     this.name = name;
@@ -54,7 +54,7 @@ export class Player {
     this.on.trouble(null);
   }
 
-  /** The run writes, though it may have been over: it was resumed. */
+  /** Reopen a run that had ended and is writing again, because it was resumed. */
   revive() {
     if (this.is_live === false && this.mode === "paused") this.open(this.name, this.moment);
   }
@@ -85,7 +85,7 @@ export class Player {
     if (await this.load()) this.settle(true);
   }
 
-  /** Go on from the moment that is shown; from a finished run's end, from its beginning. */
+  /** Play from the moment shown, or from the start if that is a finished run's end. */
   async play() {
     if (Number.isNaN(this.at_s)) return; // the run is still being read
     if (this.at_s >= this.end_s) {
@@ -149,7 +149,7 @@ export class Player {
     source.addEventListener("error", () => this.broken(source));
   }
 
-  /** A server that has started again may count records otherwise, so the moment is read anew. */
+  /** Reload the state after a broken stream: a restarted server may number records differently. */
   broken(source) {
     if (source !== this.source) return;
     this.stop();

@@ -23,7 +23,7 @@ export class Run extends EventTarget {
     return this.nodes.ids.indexOf(id);
   }
 
-  /** Take in what a frame says has changed. */
+  /** Apply a frame's changes. */
   apply(frame) {
     this.at_s = frame.at_s ?? this.at_s;
     this.end_s = Math.max(this.end_s, frame.end_s ?? 0, this.at_s);
@@ -43,7 +43,7 @@ export class Run extends EventTarget {
     if (frame.news) this.news = [...this.news, ...frame.news].slice(-NEWS_MAX);
   }
 
-  /** Take in what only the strip's answer says; the event `noted` follows if it is new. */
+  /** Store the facts that only the status strip fetches, and fire `noted` if they changed. */
   note({ troubles: { stuck = [], dead = [] }, finished = [], real_fid }) {
     const key = JSON.stringify([stuck, dead, finished, real_fid]);
     if (key === this.noted) return;

@@ -1,4 +1,4 @@
-/** All runs, the newest first: searched, sorted, and two of them picked. */
+/** The list of runs, which can be searched and sorted, and from which two can be compared. */
 
 import { address, poll } from "./api.js";
 import { renew } from "./asking.js";
@@ -9,7 +9,7 @@ import { reporter } from "./trouble.js";
 import { count, kindOf, many, nameScoresBy, number } from "./words.js";
 
 const ROWS = 100; // at first, and with each "more"
-const STATES = { stopped: "stopped early", silent: "ended without a word", empty: "no records", unread: "reading…" };
+const STATES = { stopped: "interrupted", silent: "ended unexpectedly", empty: "no records", unread: "reading…" };
 const date = new Intl.DateTimeFormat("en", { dateStyle: "medium", timeStyle: "short", hourCycle: "h23" });
 
 const [host, search, report] = [byId("list"), byId("find"), reporter()];
@@ -30,7 +30,7 @@ export const list = {
   },
 };
 
-/** How a run stands, in a word and its color. */
+/** Return a run's state as a colored word. */
 export function standing({ state, iterations, total }) {
   const share = state === "running" && total ? ` ${Math.floor((100 * iterations) / total)}%` : "";
   return element("span", { "data-standing": state }, STATES[state] ?? state, share);

@@ -25,5 +25,5 @@ export function followFilm(take) {
 export const noSamples = (run) =>
   run.settings?.scorer?.startsWith("loss") ? "A single network makes no images." :
   run.is_live || run.at_s < run.end_s
-    ? "No samples by this moment: they come with a node's scores and checkpoints."
+    ? "No samples yet: they appear when the node is scored or saves a checkpoint."
     : "No samples: the run's folder has no pictures of this node, and no checkpoint of a built-in model.";

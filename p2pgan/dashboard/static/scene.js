@@ -1,6 +1,6 @@
 /** The server's drawing of an overlay, fitted to the pixels of a map that is not zoomed. */
 
-const STRETCH = 1.8; // one direction is stretched to at most so many times the other
+const STRETCH = 1.8; // the most that one axis is stretched relative to the other
 const SHORT = 60; // pixels between two nodes; a label would hide most of a shorter edge
 const SIDES = [2, 6, 0, 4, 1, 3, 7, 5].map((eighths) => (eighths * Math.PI) / 4);
 const RADIUS_MAX = { face: 40, symbol: 13 };

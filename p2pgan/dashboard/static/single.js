@@ -22,7 +22,7 @@ const CURVES_MS = 1000;
 const MATRIX_MS = 10_000;
 const RINGS = { dead: "--bad", suspect: "--warn", degraded: "--warn", up: "--series-1" };
 
-/** For tests and measurements: is the page drawn, and how much has come and flown. */
+/** Counters for tests and benchmarks: whether the page is drawn, and how much data has arrived. */
 const counters = { ready: false, ready_ms: null, frames: 0, flights: 0, exchanges: 0, mode: null };
 window.__p2pgan = counters;
 
@@ -154,7 +154,7 @@ function showMode(mode) {
 
 const isShown = () => run !== null && run.run === player.name;
 
-/** By FID as soon as there is one, unless the user has chosen. */
+/** Color the map by FID as soon as there is one, unless the user has chosen a color. */
 function showColor() {
   if (!isColorChosen) byId("color").value = run.nodes.fid.some(Number.isFinite) ? "fid" : "status";
   if (map.by === byId("color").value) return;
@@ -170,7 +170,7 @@ function showEmpty() {
   place.textContent = place.hidden ? "" : `This run has no records yet.${next}`;
 }
 
-/** The node of the address, if the run has it at this moment. */
+/** Select the node named in the URL, if the run has it at this moment. */
 function showNode() {
   const { node } = here();
   index = run.indexOf(node);
@@ -190,7 +190,7 @@ function choose(chosen) {
   showNode();
 }
 
-/** As `choose`, from the table: the keyboard goes on in the node's panel. */
+/** Select a node from the table, and move the keyboard focus to its panel. */
 function chooseByName(chosen) {
   choose(chosen);
   panel.name.focus();

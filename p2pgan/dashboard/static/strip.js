@@ -2,11 +2,10 @@
 
 import { asking, called, nodeButton, renew } from "./asking.js";
 import { element } from "./dom.js";
-import { followMix } from "./mix.js";
 import { count, many, number, titled } from "./words.js";
 
 const NOISE = 1.3; // equal generators differ by up to this factor on 500 samples
-const NAMED = 3; // nodes of one trouble
+const NAMED = 3; // the most nodes to name for one kind of problem
 const SILENCE_MS = 5000; // a run that hangs sends no frames
 
 export class Strip {
@@ -23,10 +22,6 @@ export class Strip {
       if (glance) this.run.note(glance);
       this._draw();
     });
-    this.askMix = followMix((mix) => {
-      this.mix = mix;
-      this._draw();
-    });
     this.host = host;
   }
 
@@ -34,7 +29,6 @@ export class Strip {
     this.run = run;
     const isNow = run.is_live && run.at_s >= run.end_s;
     this.ask([run.run, "glance"], { at_s: run.at_s, ...(isNow && { live: 1 }) }, performance.now());
-    this.askMix(run);
     clearTimeout(this.timer);
     if (isNow) this.timer = setTimeout(() => this.host.offsetParent && this.show(run), SILENCE_MS);
   }
@@ -56,12 +50,12 @@ export class Strip {
   _ranks() {
     const { best, worst, is_shared, fid, trend, troubles } = this.glance;
     const name = troubles.dead ? "Worst living node" : "Worst node";
+    if (is_shared) return { name: "Generator", big: ["Shared"], note: ["all nodes use the coordinator's generator"] };
     if (!worst) {
       const unscored = trend === "diverged" ? "no node has a finite score" : "no scores to compare";
-      const why = is_shared ? "all share the coordinator's generator" : fid === null ? unscored : "only one has a score";
-      return { name, big: [is_shared ? "None" : "–"], note: [why] };
+      return { name, big: ["–"], note: [fid === null ? unscored : "only one node has a score"] };
     }
-    if (worst.fid < NOISE * best.fid) return { name, big: ["None"], note: ["the scores differ no more than by sampling noise"] };
+    if (worst.fid < NOISE * best.fid) return { name, big: ["None"], note: ["the scores differ only by sampling noise"] };
     return {
       name: trend === "diverged" ? "Worst of the other nodes" : name,
       big: [nodeButton(this.page, worst.id, `Node ${worst.id}`), element("small", {}, titled(` FID ${number(worst.fid)}`))],
@@ -74,19 +68,20 @@ export class Strip {
     const name = "Dead, stuck or diverged";
     const [first, ...rest] = Object.entries(troubles).map(([what, ids]) => this._trouble(what, ids));
     const hub = is_shared ? " and the coordinator" : "";
-    const all = `of ${many(nodes, "node")}${hub}${this.mix?.is_uneven ? ". The shards are uneven." : ""}`;
+    const all = `of ${many(nodes, "node")}${hub}`;
     if (!first) return { name, big: ["None"], note: [all] };
     const note = rest.length ? rest.flatMap((parts) => [" · ", ...parts]).slice(1) : [all];
     return { name, big: first, note, tone: troubles.dead || troubles.diverged ? "bad" : "warn" };
   }
 
-  /** `Node 2 died`, `Nodes 2, 5, 7 and 9 more stuck`, `All diverged`. */
+  /** `Node 2 died`, `Nodes 2, 5, 7 and 9 others stuck`, `All diverged`. */
   _trouble(what, ids) {
     const verb = what === "dead" ? " died" : ` ${what}`;
     if (ids.length === 1) return [nodeButton(this.page, ids[0], capital(called(ids[0]))), verb];
     if (ids.filter((id) => id !== "coordinator").length === this.glance.nodes) return ["All", verb];
-    const named = ids.slice(0, NAMED).flatMap((id) => [", ", nodeButton(this.page, id)]).slice(1);
-    return ["Nodes ", ...named, ids.length > NAMED ? ` and ${count(ids.length - NAMED)} more` : "", verb];
+    const most = ids.length > NAMED + 1 ? NAMED : ids.length; // never "and 1 other"
+    const named = ids.slice(0, most).flatMap((id) => [", ", nodeButton(this.page, id)]).slice(1);
+    return ["Nodes ", ...named, ids.length > most ? ` and ${count(ids.length - most)} others` : "", verb];
   }
 }
 

@@ -1,4 +1,4 @@
-/** The bar at the foot: which moment is shown, and how fast time goes. */
+/** The playback bar at the bottom of the page: the moment shown, and the speed. */
 
 import { byId, element } from "./dom.js";
 import { time } from "./words.js";
@@ -13,7 +13,8 @@ const SHAPES = {
 };
 
 export class Timeline {
-  /** `keep(at_s, isStep)` is told where the user goes, and whether that is a step of the history. */
+  /** `keep(at_s, isStep)` is called with the moment the user goes to, and whether that is a new
+   * history entry. */
   constructor(player, keep) {
     this.player = player;
     this.at = byId("at");
@@ -62,7 +63,7 @@ export class Timeline {
     return this.player.mode !== "paused";
   }
 
-  /** Another run: its own marks, and a speed that plays it within a minute. */
+  /** Reset the marks for another run, and pick a speed that plays it within a minute. */
   open(end_s) {
     this.warned = new Map();
     this.marked_s = null; // end of the run when the marks were put where they are
@@ -79,8 +80,9 @@ export class Timeline {
       this.at.step = end_s > 0 ? end_s / 500.001 : 1;
       this.at.value = at_s;
     }
-    this.at.setAttribute("aria-valuetext", `${time(at_s)} of ${time(end_s)}`);
-    this.clock.textContent = `${time(at_s)} of ${time(end_s)}`;
+    const isNow = run.is_live && at_s >= end_s;
+    this.clock.textContent = isNow ? `${time(at_s)} so far` : `${time(at_s)} of ${time(end_s)}`;
+    this.at.setAttribute("aria-valuetext", this.clock.textContent);
     this.mark(run.news, end_s);
   }
 

@@ -23,26 +23,23 @@ export function bytes(value) {
   return `${plain.format(value / 1000 ** step)} ${units[step]}`;
 }
 
-/** `12.3 s`, from a minute on `2:05` or `1:02:05`. */
+/** Format seconds like the server does: `12.3 s`, `2 min 5 s` or `1 h 2 min`. */
 export function time(at_s) {
-  if (at_s < 60) return `${at_s.toFixed(1)} s`;
-  const two = (part) => String(part).padStart(2, "0");
-  const seconds = Math.floor(at_s);
-  const minutes = Math.floor(seconds / 60);
-  const rest = two(seconds % 60);
-  if (minutes < 60) return `${minutes}:${rest}`;
-  return `${Math.floor(minutes / 60)}:${two(minutes % 60)}:${rest}`;
+  if (at_s < 100) return `${at_s.toFixed(1)} s`;
+  const minutes = Math.floor(at_s / 60);
+  if (minutes < 60) return `${minutes} min ${Math.floor(at_s % 60)} s`;
+  return `${Math.floor(minutes / 60)} h ${minutes % 60} min`;
 }
 
-/** What became of vectors, in the words of `p2pgan logs summary`. */
+/** The label of each outcome of a vector, as in `p2pgan logs summary`. */
 export const FATES = {
-  sent: "sent", received: "received", dropped: "dropped", mixed: "mixed", discarded: "of no use",
+  sent: "sent", received: "received", dropped: "dropped", mixed: "mixed", discarded: "discarded",
 };
 
-/** What each state of a node is called, its shape and its color in the theme. */
+/** The label, shape and theme color of each node state. */
 export const STATES = {
   up: { name: "up", shape: "circle", color: "--series-1" },
-  waiting: { name: "not heard of yet", shape: "ring", color: "--quiet" },
+  waiting: { name: "not started", shape: "ring", color: "--quiet" },
   degraded: { name: "degraded", shape: "diamond", color: "--warn" },
   suspect: { name: "suspect", shape: "triangle", color: "--warn" },
   dead: { name: "dead", shape: "cross", color: "--bad" },
@@ -54,14 +51,14 @@ export const stateOf = (status) => STATES[status] ?? STATES.waiting;
 const OF_SINGLE = { FID: "test loss", MS: "accuracy" };
 let isSingle = false;
 
-/** Take the names of scores from the runs that are shown, whole or as rows of a list; `null`: from none. */
+/** Name the metrics after the runs shown, which may be states or list rows; `null` resets. */
 export function nameScoresBy(...runs) {
   isSingle = runs.length > 0 && runs.every((run) => run?.is_single ?? run?.settings?.scorer?.startsWith("loss"));
   for (const place of document.querySelectorAll("[data-title]")) place.textContent = titled(place.dataset.title);
 }
 
-/** What a score is, beside its number, where the column's name does not say so. */
+/** Return the metric's name to show beside a number, if the column's title does not fit it. */
 export const kindOf = (run, name) => (run?.is_single && !isSingle ? OF_SINGLE[name] : "");
 
-/** A text of ours, with the names that scores have in a run of a single network if one is shown. */
+/** Replace FID and MS in a label with test loss and accuracy, if a single network is shown. */
 export const titled = (text) => (isSingle ? text.replace(/\b(FID|MS)\b/g, (name) => OF_SINGLE[name]) : text);

@@ -78,7 +78,7 @@ def _grid(across: Axis, up: Axis, x: str) -> list[Element]:
 
 
 def _strokes(lines: Sequence[Line], across: Axis, up: Axis) -> list[Element]:
-    """Bands beneath all lines."""
+    """Returns the paths of the bands, then those of the lines, so that lines lie on top."""
     bands, strokes = [], []
     for line in lines:
         places = [(across.place(point.x), 1 - up.place(point.y)) for point in line.points]
@@ -117,7 +117,7 @@ BAR_PX: Final = 22
 
 
 def bars(rows: Sequence[tuple[str, int]], *, told: str) -> Markup:
-    """A horizontal bar for each (name, count); at least one count must be positive."""
+    """Returns a horizontal bar for each (name, count); at least one count must be positive."""
     most, total = max(count for _, count in rows), sum(count for _, count in rows)
     parts = []
     for number, (name, count) in enumerate(rows):
@@ -136,13 +136,13 @@ def bars(rows: Sequence[tuple[str, int]], *, told: str) -> Markup:
 # Heat map
 
 WRITTEN_MAX: Final = 12
-"""Most nodes for which cells show their numbers."""
+"""The most nodes for which cells show their numbers."""
 
 NAMED: Final = 20
-"""Most labelled rows; with more nodes, every fifth, tenth and so on is labelled."""
+"""The most labeled rows. With more nodes, only every fifth, tenth and so on is labeled."""
 
 SMALL_MAX: Final = 6
-"""Most nodes for the small layout."""
+"""The most nodes for which the small layout is used."""
 
 _NAME_LENGTH_MAX: Final = 11
 
@@ -155,7 +155,7 @@ def heat_map(
     told: str,
     text: Callable[[float], str],
 ) -> Markup:
-    """A square matrix of `values` by (row, column); `text` formats a cell."""
+    """Returns a square matrix of `values` by (row, column); `text` formats a cell."""
     count = len(names)
     cells: defaultdict[int, list[str]] = defaultdict(list)
     for (row, column), value in sorted(values.items()):
@@ -184,7 +184,7 @@ def heat_map(
 
 
 def _names(names: Sequence[str]) -> list[Element]:
-    """Row and column labels; long column labels are rotated."""
+    """Returns the row and column labels. Long column labels are rotated."""
     count = len(names)
     step = next(s for s in (1, 5, 10, 20, 50, *range(100, count + 101, 100)) if count <= s * NAMED)
     parts = []
@@ -212,11 +212,11 @@ def shortened(name: str, length_max: int) -> str:
 # Sample sheet
 
 LINES_MAX: Final = 100
-"""More images in a row or column are shown without gaps."""
+"""The most images in a row or column between which gaps are still drawn."""
 
 
 def sheet(uri: str, size_px: tuple[int, int], grid: tuple[int, int], told: str) -> Markup:
-    """The image at `uri`, with gaps drawn between its `grid` of (columns, rows)."""
+    """Returns the image at `uri`, with gaps drawn between its `grid` of (columns, rows)."""
     (width, height), (columns, rows) = size_px, grid
     gaps = ""
     if max(grid) <= LINES_MAX:

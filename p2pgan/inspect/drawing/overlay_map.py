@@ -35,7 +35,7 @@ CROWD: Final = 600
 """With more edges, unused ones are omitted and the others are translucent."""
 
 SIDE: Final = 440
-"""Units across the map. All in it scales together, so what is apart stays apart on a phone."""
+"""The map's width in SVG units. The map scales as a whole, so nothing overlaps on a phone."""
 
 CROSS: Final = (
     (0, -0.4), (0.75, -1.15), (1.15, -0.75), (0.4, 0), (1.15, 0.75), (0.75, 1.15),
@@ -102,7 +102,7 @@ def overlay_map(
 
 
 def shape(state: State, level: int | None, radius_px: float) -> Element:
-    """A node around the origin; the same shapes make the map's key."""
+    """Returns a node's symbol, centered on the origin. The legend uses the same shapes."""
     r = radius_px
     fill = f"level-{level}" if level else "unscored"
     look = {"class_": f"state-{state} {fill}", "stroke_width": min(1.2, r / 6)}
@@ -120,7 +120,7 @@ def shape(state: State, level: int | None, radius_px: float) -> Element:
 def _edge_looks(
     overlay: Overlay, vectors: Mapping[tuple[str, str], int]
 ) -> dict[tuple[int, int], str]:
-    """Classes of the edges that are drawn, by their traffic."""
+    """Returns the CSS classes of the edges to draw, which depend on their traffic."""
     names = overlay.nodes
     carried = {
         (i, j): vectors.get((names[i], names[j]), 0) + vectors.get((names[j], names[i]), 0)
@@ -145,7 +145,7 @@ def _names(
     leaving: Sequence[Sequence[Positions]],
     spared_K2: Positions,
 ) -> Iterator[tuple[str, Element]]:
-    """Names that have room, on their nodes or beside them; notable nodes choose first."""
+    """Yields the name labels that fit on or beside their nodes. Notable nodes are placed first."""
     middles_K2 = np.vstack([where_N2, spared_K2])
     halves_K2 = np.vstack([np.outer(radii_N, [1.2, 1.2]), np.zeros_like(spared_K2)])
     for index, (node, mark) in sorted(
@@ -172,7 +172,7 @@ def _names(
 
 
 def _sides(leaving: Sequence[Positions]) -> Positions:
-    """The sides of a node, those farthest from its edges first."""
+    """Returns the sides of a node, those farthest from its edges first."""
     angles_K = np.array([math.atan2(y, x) for x, y in leaving])
     near_8K = np.cos(np.arctan2(_SIDES_82[:, 1], _SIDES_82[:, 0])[:, None] - angles_K)
     near_8 = near_8K.max(axis=1, initial=-1) + 0.04 * np.arange(len(_SIDES_82))
@@ -180,5 +180,5 @@ def _sides(leaving: Sequence[Positions]) -> Positions:
 
 
 def _width(text: str) -> float:
-    """An upper bound on a text's width in common fonts."""
+    """Returns an upper bound on a text's width in common fonts."""
     return sum(8 if letter in _NARROW else 12 for letter in text)

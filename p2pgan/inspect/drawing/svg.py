@@ -17,18 +17,19 @@ from p2pgan.text.wording import printable
 Element = ElementTree.Element
 
 STRETCHED = 1000
-"""Units in which curves are drawn, across and down, before they are stretched."""
+"""The width and height of the coordinate system in which curves are drawn before scaling."""
 
 
 def element(name: str, *children: Element | str, **attributes: object) -> Element:
-    """An element.
+    """Builds an SVG element.
 
     Args:
         name: such as `circle`.
-        children: elements, or a text in front of them.
-        attributes: `text_anchor` for `text-anchor`, `class_` for `class`; `None`: left out.
+        children: child elements, or the element's text.
+        attributes: `text_anchor` stands for `text-anchor` and `class_` for `class`. Values of
+            `None` are omitted.
     """
-    made = Element(
+    node = Element(
         name,
         {
             key.rstrip("_").replace("_", "-"): _text(value)
@@ -38,10 +39,10 @@ def element(name: str, *children: Element | str, **attributes: object) -> Elemen
     )
     for child in children:
         if isinstance(child, str):
-            made.text = printable(child)
+            node.text = printable(child)
         else:
-            made.append(child)
-    return made
+            node.append(child)
+    return node
 
 
 def drawing(
@@ -51,14 +52,14 @@ def drawing(
     height: int | None = None,
     box: tuple[int, int] | None = None,
 ) -> Markup:
-    """A whole drawing, ready for a page.
+    """Returns a whole drawing, ready for a page.
 
     Args:
         kind: its class in `drawing.css`, which gives it its margins.
         told: the text alternative.
-        parts: what is in it.
+        parts: the elements of the drawing.
         height: in pixels; `None`: the class decides.
-        box: units across and down, if all of it grows and shrinks with its place.
+        box: the width and height of the `viewBox`, for a drawing that scales as a whole.
     """
     svg = element(
         "svg",
@@ -73,36 +74,36 @@ def drawing(
 
 
 def swatch(*children: Element) -> Markup:
-    """A small picture for a key, its origin in the middle, without words of its own."""
+    """Returns a small symbol for a legend, with its origin in the center and no text."""
     svg = element("svg", *children, viewBox="-11 -11 22 22", class_="swatch", aria_hidden="true")
     return _markup(svg)
 
 
 def at(x: float, y: float, *children: Element | str, **attributes: object) -> Element:
-    """A group whose origin lies at a place, given as shares; its children count in pixels."""
+    """Returns a group at (`x`, `y`), in shares of the drawing. Its children use pixels."""
     return element("svg", *children, x=percent(x), y=percent(y), **attributes)
 
 
 def stretched(*children: Element, units: tuple[int, int] = (STRETCHED, STRETCHED)) -> Element:
-    """A box as large as the drawing with units of its own, for curves and cells; no text."""
+    """Returns a box that fills the drawing and has its own units, for curves and cells only."""
     return element(
         "svg", *children, viewBox=f"0 0 {units[0]} {units[1]}", preserveAspectRatio="none"
     )
 
 
 def label(x: float, y: float, text: str, **attributes: object) -> Element:
-    """Text at a place, given as shares; `dx` and `dy` move it by pixels."""
+    """Returns text at (`x`, `y`), in shares of the drawing. `dx` and `dy` shift it by pixels."""
     return element("text", text, x=percent(x), y=percent(y), **attributes)
 
 
 def path(points: Iterable[Sequence[float]], *, closed: bool = False) -> str:
-    """The `d` of a line through places, given as shares, in the units of `stretched`."""
+    """Returns the `d` attribute of a line through `points` (shares), in `stretched` units."""
     steps = (f"{STRETCHED * x:.0f} {STRETCHED * y:.0f}" for x, y in points)
     return "M" + "L".join(steps) + ("Z" if closed else "")
 
 
 def percent(share: float) -> str:
-    """A share as SVG has it, such as `12.5%`."""
+    """Formats a share as an SVG percentage, such as `12.5%`."""
     return f"{100 * share:.2f}".rstrip("0").rstrip(".") + "%"
 
 
@@ -121,7 +122,7 @@ HEADROOM: Final = 1.06
 """Top of a zero-based axis, relative to the greatest value."""
 
 TICKS: Final = 5
-"""Most tick intervals on an axis."""
+"""The most tick intervals on an axis."""
 
 _NARROW: Final = 6.0
 """A logarithmic axis that spans less than this factor has ticks at equal distances."""
@@ -135,25 +136,25 @@ class Axis(msgspec.Struct, frozen=True, kw_only=True):
     is_log: bool = False
 
     def place(self, value: float) -> float:
-        """Share of the way from `low` to `high`; beyond [0, 1] for what lies outside."""
+        """Returns where `value` lies on the axis: 0 at `low` and 1 at `high`, without clamping."""
         if self.is_log:
             return math.log(value / self.low) / math.log(self.high / self.low)
         return (value - self.low) / (self.high - self.low)
 
     def ticks(self) -> list[float]:
-        """Round numbers within the axis, ascending."""
+        """Returns round numbers within the axis, ascending."""
         from matplotlib.ticker import LogLocator, MaxNLocator
 
         if self.is_log and self.high / self.low >= _NARROW:
             steps = (1.0,) if self.high / self.low > 1000 else (1.0, 2.0, 5.0)
-            found = LogLocator(subs=steps).tick_values(self.low, self.high)
+            candidates = LogLocator(subs=steps).tick_values(self.low, self.high)
         else:
-            found = MaxNLocator(TICKS, steps=[1, 2, 5, 10]).tick_values(self.low, self.high)
-        return [float(tick) for tick in found if self.low <= tick <= self.high]
+            candidates = MaxNLocator(TICKS, steps=[1, 2, 5, 10]).tick_values(self.low, self.high)
+        return [float(tick) for tick in candidates if self.low <= tick <= self.high]
 
 
 def axis(values: Iterable[float], *, log: bool = False, from_zero: bool = False) -> Axis:
-    """An axis that spans the finite `values`, or 0 to 1 without any.
+    """Returns an axis that spans the finite `values`, or 0 to 1 without any.
 
     `log` needs positive values; `from_zero` starts a linear axis at 0 and adds headroom.
     """
@@ -167,7 +168,7 @@ def axis(values: Iterable[float], *, log: bool = False, from_zero: bool = False)
 
 
 def tick_text(value: float) -> str:
-    """A round number as it is written beside an axis: `0.5`, `2,000`."""
+    """Formats a tick label, such as `0.5` or `2,000`."""
     return f"{value:,.10g}"
 
 
@@ -175,7 +176,7 @@ def tick_text(value: float) -> str:
 # Levels of lightness; readers cannot tell more than four apart.
 
 LEVELS: Final = 4
-"""Classes `level-1`, the palest, to `level-4` of `drawing.css`."""
+"""The number of color levels: the classes `level-1` (palest) to `level-4` of `drawing.css`."""
 
 
 class Level(msgspec.Struct, frozen=True, kw_only=True):
@@ -195,7 +196,7 @@ class Levels(msgspec.Struct, frozen=True):
 
     @classmethod
     def of(cls, values: Iterable[float]) -> Self:
-        """Levels of finite numbers; those of whole numbers begin and end at whole ones."""
+        """Bins finite numbers into levels. The bounds of each level are among the given values."""
         numbers = sorted(set(values))
         if not numbers:
             return cls(())
@@ -216,14 +217,14 @@ class Levels(msgspec.Struct, frozen=True):
         )
 
     def __call__(self, value: float) -> int:
-        """Number of the level that a value is in."""
+        """Returns the number of the level that contains `value`."""
         return next(
             (level.number for level in self.levels if value <= level.greatest),
             self.levels[-1].number,
         )
 
     def texts(self, text: Callable[[float], str]) -> list[tuple[int, str]]:
-        """The number and value range of each level, for a legend."""
+        """Returns the number and value range of each level, for a legend."""
         return [
             (
                 level.number,
@@ -236,5 +237,5 @@ class Levels(msgspec.Struct, frozen=True):
 
 
 def _spread_out(place: int, count: int) -> int:
-    """Number of the level at a place: few levels are as far apart as they can be."""
+    """Returns the level number of bin `place` of `count`, spreading few bins over all levels."""
     return 1 + round(place * (LEVELS - 1) / (count - 1)) if count > 1 else LEVELS // 2 + 1

@@ -26,15 +26,15 @@ UNITS_S: Final = {"d": 86400, "h": 3600, "min": 60, "s": 1}
 """The axis takes the first unit that fits three times into the run."""
 
 TOUCHING: Final = 0.008
-"""Marks of one kind that are nearer to each other than this share of the width are one."""
+"""Marks of one kind are merged if they are closer than this share of the width."""
 
 SHORT: Final = 4
-"""Names of so many letters leave more room for the lanes."""
+"""Node names up to this length get a narrow margin, which leaves more room for the lanes."""
 
 _NAME_LENGTH_MAX: Final = 11
 
 SpanKind = Literal["away", "still", "hindered"]
-"""Absent; present but unresponsive; working with a fault."""
+"""The kind of outage: absent, present but unresponsive, or working with a fault."""
 
 EventKind = Literal["suspected", "lost", "recovered", "refused", "failed"]
 
@@ -78,7 +78,7 @@ def timeline(
 
     `x` labels the axis. `count` maps a time to another quantity to show, such as iterations.
     """
-    end_s = max(end_s, 1e-3)  # where all happened at once
+    end_s = max(end_s, 1e-3)  # in case everything happened at one instant
     unit, unit_s = next((u, s) for u, s in UNITS_S.items() if end_s >= 3 * s or u == "s")
     value = count or (lambda at_s: at_s / unit_s)
     across = axis([0.0, value(end_s)])
@@ -98,7 +98,7 @@ def timeline(
 
 
 def sign(kind: EventKind) -> Element:
-    """A mark around the origin; the same shapes make the key."""
+    """Returns an event's symbol, centered on the origin. The legend uses the same shapes."""
     match kind:
         case "suspected":
             return element("path", d="M0-5 5 4H-5Z", class_="sign hollow warn")
@@ -113,7 +113,7 @@ def sign(kind: EventKind) -> Element:
 
 
 def bar(kind: SpanKind, width: str = "16", x: int = -8) -> Element:
-    """An outage that starts `x` pixels from the origin; its height shows its kind."""
+    """Returns an outage that starts `x` pixels from the origin; its height shows its kind."""
     height = {"away": 12, "still": 8, "hindered": 4}[kind]
     look = f"outage {kind}"
     return element("rect", x=x, y=-height // 2, width=width, height=height, class_=look)
@@ -125,12 +125,12 @@ def _lane(lane: Lane, y: float, place: Callable[[float], float]) -> Iterator[Ele
         ends = {"x1": percent(place(from_s)), "x2": percent(place(to_s))}
         yield element("line", y1=percent(y), y2=percent(y), class_="life", **ends)
     for span in lane.spans:
-        # What is over at once has a width all the same, by its outline.
+        # An outage of zero length stays visible through its outline.
         rect = bar(span.kind, percent(place(span.to_s) - place(span.from_s)), 0)
         yield at(place(span.from_s), y, element("title", span.told), rect)
     for events in _touching(lane.events, place):
         first = events[0]
-        more = f", and {count_text(len(events) - 1, 'time')} more" if len(events) > 1 else ""
+        more = f", and {count_text(len(events) - 1, 'more time')}" if len(events) > 1 else ""
         yield at(place(first.at_s), y, element("title", f"{first.told}{more}"), sign(first.kind))
 
 

@@ -26,13 +26,12 @@ def export(log: Log, format: str, out: Path) -> tuple[int, str]:
     Returns the number of items written and their noun.
 
     Raises:
-        RecordError: if there is something at `out`, the log cannot be read, or the disk refuses.
-        ConfigError: if the optional package is missing that the format needs.
+        RecordError: if `out` exists already, the log cannot be read, or the write fails.
+        ConfigError: if the format needs an optional package that is missing.
     """
     if out.exists() and not (out.is_dir() and not any(out.iterdir())):
         raise RecordError(
-            expected="a name that is not taken",
-            got="a folder with something in it" if out.is_dir() else "an existing file",
+            message="the output folder is not empty" if out.is_dir() else "the output file exists",
             at=str(out),
             hint="choose another place with `--out`",
         )

@@ -1,4 +1,4 @@
-"""A run's overlay annotated with scores and traffic, for graph tools."""
+"""Exports a run's overlay, annotated with scores and traffic, for graph tools."""
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
@@ -42,7 +42,7 @@ _PX_PER_INCH = 72
 
 
 def graph_of(log: Log, format: str) -> Overlay:
-    """The nodes and edges of a run with their totals, and positions in the style of `format`.
+    """Returns a run's nodes and edges with their totals, and positions in the style of `format`.
 
     Edges are those of the initial overlay (unknown to a single log) and all that carried a vector.
     In GEXF an edge exists while a vector is in flight on it; unused edges are omitted, since an
@@ -50,7 +50,7 @@ def graph_of(log: Log, format: str) -> Overlay:
 
     Raises:
         RecordError: if the log cannot be read.
-        OverlayError: if the run's `overlay.json` cannot.
+        OverlayError: if the run's `overlay.json` cannot be read.
     """
     story = _Story()
     for record in skimmed(log):
@@ -85,7 +85,7 @@ def graph_of(log: Log, format: str) -> Overlay:
 
 
 def _plan(log: Log, run: str, nodes: Iterable[str], pairs: Iterable[Pair]) -> Overlay:
-    """The initial overlay, extended by the nodes and edges in the log."""
+    """Returns the initial overlay, extended by the nodes and edges in the log."""
     start = None
     if isinstance(log, RunDirectory) and log.overlay_json.is_file():
         start = read(log.overlay_json)
@@ -104,7 +104,7 @@ def _plan(log: Log, run: str, nodes: Iterable[str], pairs: Iterable[Pair]) -> Ov
 
 
 def _places(overlay: Overlay, format: str) -> Iterator[dict[str, Any]]:
-    """Node positions as the attributes that a format's readers expect."""
+    """Yields each node's position as the attributes that readers of `format` expect."""
     place_N2 = positions(overlay)
     place_N2 = place_N2 - (place_N2.min(0) + place_N2.max(0)) / 2
     place_N2 *= _WIDTH_PX / 2 / max(1e-9, abs(place_N2).max())
@@ -114,7 +114,7 @@ def _places(overlay: Overlay, format: str) -> Iterator[dict[str, Any]]:
                 yield {"viz": {"position": {"x": x, "y": y, "z": 0.0}}}
             case "cytoscape":
                 yield {"position": {"x": x, "y": -y}}
-            case "dot":  # in inches, and to be kept by `neato`
+            case "dot":  # in inches; `!` makes `neato` keep the position
                 yield {"pos": f"{x / _PX_PER_INCH:.2f},{y / _PX_PER_INCH:.2f}!"}
             case _:
                 yield {"x": x, "y": y}
@@ -167,30 +167,30 @@ class _Story:
         half = self._half_ways.pop(exchange, None)
         if half is None:
             self._half_ways[exchange] = pair, now_s
-        else:  # the clocks of two machines may tell that a vector came before it was sent
+        else:  # with clock skew, a vector can seem to arrive before it was sent
             self._ways[pair].append((min(half[1], now_s), max(half[1], now_s)))
 
     def node_totals(self) -> dict[str, dict[str, Any]]:
-        """The final counts and scores of each node."""
+        """Returns the final counts and scores of each node."""
         totals = {}
         for row in self.tally.node_traffic():
-            told: dict[str, Any] = msgspec.structs.asdict(row)
-            del told["node"]
-            told |= self._rounds.get(row.node, {})
+            fields: dict[str, Any] = msgspec.structs.asdict(row)
+            del fields["node"]
+            fields |= self._rounds.get(row.node, {})
             if scores := self._latest.current.get(row.node):
-                told |= {"fid": scores.fid, "ms": scores.ms}
-            totals[row.node] = _known(worded(told, self._scorer))
+                fields |= {"fid": scores.fid, "ms": scores.ms}
+            totals[row.node] = _known(worded(fields, self._scorer))
         return totals
 
     def edge_totals(self) -> dict[Pair, dict[str, Any]]:
-        """What each edge carried, in both directions together."""
+        """Returns the totals of each edge, summed over both directions."""
         both: defaultdict[Pair, list[Edge]] = defaultdict(list)
         for edge in self.tally.edges():
             both[_pair(edge.sender, edge.receiver)].append(edge)
         return {pair: _edge_totals(edges) for pair, edges in both.items()}
 
     def node_times(self, node: str) -> dict[str, Any]:
-        """When a node was there, and each of its scores until the next."""
+        """Returns the intervals in which a node was up, and in which each of its scores held."""
         spells = _united(self._there.get(node, []))
         if not spells:
             return {}
@@ -200,14 +200,14 @@ class _Story:
         for name in ("fid", "ms"):
             values = [
                 [value, at_s, max(at_s, end_s)]
-                for (at_s, found), end_s in zip(scores, ends, strict=False)
-                if (value := found[name]) is not None
+                for (at_s, metrics), end_s in zip(scores, ends, strict=False)
+                if (value := metrics[name]) is not None
             ]
             times |= {name: values} if values else {}
         return dict(worded(times, self._scorer))
 
     def ways(self) -> dict[Pair, list[Spell]]:
-        """When vectors were on their way between two nodes."""
+        """Returns the intervals in which vectors were in flight between each pair of nodes."""
         whole = {pair: list(spells) for pair, spells in self._ways.items()}
         for pair, at_s in self._half_ways.values():
             whole.setdefault(pair, []).append((at_s, at_s))
@@ -215,14 +215,14 @@ class _Story:
 
 
 def _edge_totals(edges: list[Edge]) -> dict[str, Any]:
-    """Totals of an edge; `weight` is what tools draw as its thickness."""
+    """Returns an edge's totals. Graph tools draw `weight` as its thickness."""
     names = ("sent", "received", "mixed", "dropped", "bytes_sent")
     totals = {name: sum(getattr(edge, name) for edge in edges) for name in names}
     return {"weight": float(totals["received"])} | totals
 
 
 def _united(spells: Iterable[Spell]) -> list[Spell]:
-    """Merges touching spells, and gives each a positive length."""
+    """Merges touching intervals, and gives each a positive length."""
     united: list[Spell] = []
     for start_s, end_s in sorted(spells):
         if united and start_s <= united[-1][1] + TICK_S:

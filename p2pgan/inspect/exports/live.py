@@ -48,13 +48,13 @@ class Source(NamedTuple):
 
     log: Log
     folder: Path
-    """Where trackers keep their files."""
+    """The folder in which trackers keep their files."""
     node: str = ""
-    """The only daemon whose log is read."""
+    """The daemon whose log is read; empty to read all logs."""
 
 
 class Feed:
-    """One log on its way to one tracker, whose run is opened at the first point."""
+    """Sends one log to one tracker. The tracker's run is opened at the first point."""
 
     def __init__(self, source: Source, target: Target, say: Say) -> None:
         self._source, self._target, self._say = source, target, say
@@ -66,14 +66,15 @@ class Feed:
 
     @property
     def is_over(self) -> bool:
-        """Whether the run has ended, by what was read. Simulators score stopped nodes too."""
+        """Whether the records so far show that the run has ended. A simulator may still score
+        stopped nodes, so its summary file decides."""
         log = self._source.log
         if isinstance(log, RunDirectory) and log.events in self._followers:
             return log.summary.is_file()
         return bool(self._history.ends) and not self._series.living
 
     def look(self) -> None:
-        """Sends what is new.
+        """Sends the points of all new records.
 
         Raises:
             P2PGanError: if the log cannot be read, or the tracker fails.
@@ -82,21 +83,26 @@ class Feed:
         self._send(self._series.over_nodes(is_last=False))
 
     def close(self, *, is_over: bool) -> None:
-        """Sends the rest, and says how the run has ended if it has. Raises as `look`."""
+        """Sends the remaining points and, if `is_over`, the verdict. Raises the errors of
+        `look`."""
         self.look()
         self._send(self._series.over_nodes(is_last=is_over))
         if self._tracker is None and self._first is not None:
             self._say(f"{self._target.name}: the log has no round or score to send")
-        said = self._history.verdict()
-        if is_over and self._tracker is not None and said.fid:
+        verdict = self._history.verdict()
+        if is_over and self._tracker is not None and verdict.fid:
             with self._client():
-                self._tracker.note(str(said))
+                self._tracker.note(str(verdict))
         self.leave(
-            "running" if not is_over else "finished" if said.standing == "finished" else "stopped"
+            "running"
+            if not is_over
+            else "finished"
+            if verdict.standing == "finished"
+            else "stopped"
         )
 
     def leave(self, end: End = "running") -> None:
-        """Closes the tracker's run, if it is open. Raises as `look`."""
+        """Closes the tracker's run, if it is open. Raises `P2PGanError` if the tracker fails."""
         tracker, self._tracker = self._tracker, None
         if tracker is not None:
             with self._client():
@@ -134,8 +140,8 @@ class Feed:
             yield
         except Exception as error:  # clients raise classes of their own and of their libraries
             got = printable(" ".join(f"{type(error).__name__}: {error}".split())[:500])
-            expected = "a tracker that takes the run"
-            raise P2PGanError(expected=expected, got=got, at=self._target.name) from error
+            message = f"the tracker failed: {got}"
+            raise P2PGanError(message=message, at=self._target.name) from error
 
 
 def _without_folders(value: object) -> object:
@@ -146,7 +152,7 @@ def _without_folders(value: object) -> object:
 
 
 def send(source: Source, targets: Sequence[Target], say: Say, *, follow: bool) -> None:
-    """Sends what a log holds; with `follow` also what comes, until the run has ended.
+    """Sends a log to trackers. With `follow`, it keeps sending until the run has ended.
 
     Raises:
         P2PGanError: if the log cannot be read, or a tracker fails.
@@ -168,7 +174,7 @@ def send(source: Source, targets: Sequence[Target], say: Say, *, follow: bool) -
 
 
 def keep_sending(source: Source, target: Target, say: Say, over: threading.Event) -> None:
-    """Sends until the run is `over`. After a failure it tries again, and last at the end."""
+    """Sends until `over` is set. After a failure it retries periodically, and once at the end."""
     has_failed = False
     while True:
         feed, is_last = Feed(source, target, say), over.is_set()
@@ -181,18 +187,18 @@ def keep_sending(source: Source, target: Target, say: Say, over: threading.Event
             with suppress(P2PGanError):
                 feed.leave()
             if is_last:
-                say(f"warning: {error}; `p2pgan logs track` sends the run later")
+                say(f"warning: {error}; send the run later with `p2pgan logs track`")
                 return
             if not has_failed:
-                say(f"warning: {error}; training goes on, and the tracker is tried again")
+                say(f"warning: {error}; training continues, and the tracker will be retried")
             has_failed = True
             over.wait(RETRY_S)
 
 
 def serve(name: str, place: str, has_samples: bool) -> None:
-    """The process of one tracker. Each line of stdin names the next run and ends the one before;
-    an empty line, or the death of the parent, ends the last."""
-    signal.signal(signal.SIGTERM, signal.SIG_IGN)  # a scheduler's, to all: the run saves first
+    """Runs the process that feeds one tracker. Each line on stdin names the next run and ends the
+    previous one. An empty line, or the parent's death, ends the last run."""
+    signal.signal(signal.SIGTERM, signal.SIG_IGN)  # a scheduler signals all; let the run save first
     if name == "tensorboard":  # its writer would import torch, which takes seconds
         sys.modules.setdefault("torch", None)  # type: ignore[arg-type]
     runs: queue.Queue[tuple[Source, threading.Event] | None] = queue.Queue()

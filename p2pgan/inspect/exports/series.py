@@ -53,7 +53,7 @@ class Series:
         """Flat (node number, wall time, value) triples by step and name, awaiting aggregation."""
         self._numbers: dict[str, int] = {}
         self._summed: dict[str, int] = {}
-        """The last step of each name that was summed up."""
+        """The last aggregated step of each metric."""
 
     @property
     def living(self) -> list[str]:
@@ -62,10 +62,10 @@ class Series:
         return [node for node in self._reached if status(node) not in ("stopped", "dead")]
 
     def points(self, records: Iterable[Record]) -> Iterator[MetricPoint]:
-        """The per-node points and consensus distances in these records.
+        """Yields the per-node points and consensus distances in `records`.
 
         Raises:
-            RecordError: for an id that cannot name a folder.
+            RecordError: if a node id is not a valid folder name.
         """
         for record in records:
             self._standing.add(record)
@@ -75,8 +75,8 @@ class Series:
                     self._reached.setdefault(record.node, 0)
                 case RoundFinished():
                     self._reached[record.node] = body.iterations
-                    found = {"loss/discriminator": body.loss_d, "loss/generator": body.loss_g}
-                    yield from self._of_node(record, body.iterations, found)
+                    losses = {"loss/discriminator": body.loss_d, "loss/generator": body.loss_g}
+                    yield from self._of_node(record, body.iterations, losses)
                 case Scores():
                     yield from self._of_node(record, body.iterations, _scores(body))
                 case Consensus():
@@ -86,7 +86,7 @@ class Series:
                     yield MetricPoint(_of(record.node), "samples", body.iterations, wall_s, png)
 
     def over_nodes(self, *, is_last: bool) -> Iterator[MetricPoint]:
-        """`OVER_NODES` at the steps that all living nodes, or their coordinator, have passed.
+        """Yields the aggregates at steps that all living nodes, or their coordinator, have passed.
 
         A node counts once, with its latest value; one NaN makes all three NaN.
 
@@ -122,7 +122,7 @@ class Series:
             yield MetricPoint(_of(node), "consensus/generator", step, wall_s, distance)
 
     def _picture(self, saved: SamplesSaved) -> bytes:
-        """The saved PNG file; empty if it is missing or outside the run."""
+        """Returns the saved PNG file; empty if it is missing or outside the run."""
         from p2pgan.inspect.pictures import file_inside, smoothed_sheet
 
         if not isinstance(self._log, RunDirectory):
@@ -139,13 +139,15 @@ def _of(node: str) -> str:
 
 
 def _scores(body: Scores) -> dict[str, float | None]:
-    """A record's scores by the names of their curves; NaN stands for a diverged one."""
-    found = {name: getattr(body, name) for name in ("fid", "ms", "fid_all", "epsilon")}
-    found |= {f"own_{re.sub(r'[^A-Za-z0-9_]', '_', k)}": v for k, v in (body.metrics or {}).items()}
+    """Returns a record's scores by the names of their curves; NaN stands for a diverged one."""
+    values = {name: getattr(body, name) for name in ("fid", "ms", "fid_all", "epsilon")}
+    values |= {
+        f"own_{re.sub(r'[^A-Za-z0-9_]', '_', k)}": v for k, v in (body.metrics or {}).items()
+    }
     if body.fid is None:
-        found |= {"fid": math.nan, "ms": None if isinstance(body, Evaluated) else math.nan}
+        values |= {"fid": math.nan, "ms": None if isinstance(body, Evaluated) else math.nan}
     if body.fid_all is None and body.nodes_all:
-        found["fid_all"] = math.nan
+        values["fid_all"] = math.nan
     scorer = LOSS if isinstance(body, Evaluated) else ""
     group = "score" if body.after is None else f"score_after_{body.after}"
-    return {f"{group}/{name}": value for name, value in worded(found, scorer).items()}
+    return {f"{group}/{name}": value for name, value in worded(values, scorer).items()}

@@ -47,8 +47,8 @@ def write_parquet(log: Log, folder: Path) -> int:
     Temporary files take about the size of the log.
 
     Raises:
-        RecordError: if the log cannot be read, or holds a number that Parquet has no room for.
-        ConfigError: without DuckDB.
+        RecordError: if the log cannot be read, or holds a number too large for Parquet.
+        ConfigError: if DuckDB is not installed.
     """
     check_library("duckdb", "DuckDB, which writes Parquet")
     import duckdb
@@ -71,29 +71,30 @@ def write_parquet(log: Log, folder: Path) -> int:
                 source.write_parquet(str(part.with_suffix(".parquet")), compression="zstd")
             except duckdb.Error as error:
                 raise RecordError(
-                    expected="values that fit into the columns of Parquet",
-                    got=str(error).partition("\n")[0],
+                    message="cannot write Parquet: " + str(error).partition("\n")[0],
                     at=f"{log}: `{part.stem}`",
-                    hint="write CSV, which takes any",
+                    hint="use `--format csv`, which accepts any value",
                 ) from None
             part.unlink()
     return count
 
 
 def check_library(module: str, what: str) -> None:
-    """Raises `ConfigError` unless the optional package of a format is installed.
+    """Checks that the optional package of a format is installed.
 
     Raises:
-        ConfigError: if not.
+        ConfigError: if it is missing.
     """
     if find_spec(module) is None:
         raise ConfigError(
-            expected=what, got="none", at="--format", hint="`pip install 'p2pgan[export]'`"
+            message=f"this format needs {what}; it is not installed",
+            at="--format",
+            hint="run `pip install 'p2pgan[export]'`",
         )
 
 
 def columns(kind: str) -> dict[str, str]:
-    """Columns of a kind's table, with their types in DuckDB."""
+    """Returns the columns of a kind's table, with their DuckDB types."""
     fields = {
         field.name: field.type
         for struct in (Envelope, KINDS[kind])

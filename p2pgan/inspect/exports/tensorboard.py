@@ -1,8 +1,8 @@
 """Writes scores, losses, consensus and samples as TensorBoard event files.
 
-TensorBoard takes each folder for a run, and draws the same value of all runs into one chart. So
-each node is a run, `nodes/ID`, beside three of all nodes: `mean`, `lowest` and `highest`. Steps are
-iterations.
+TensorBoard treats each folder as a run, and draws the same metric of all runs in one chart. So each
+node is a run, `nodes/ID`, and three more runs aggregate all nodes: `mean`, `lowest` and `highest`.
+Steps are iterations.
 """
 
 import struct
@@ -29,7 +29,7 @@ def write_events(log: Log, folder: Path) -> int:
 
     Raises:
         RecordError: if the log cannot be read.
-        ConfigError: without tensorboardX.
+        ConfigError: if tensorboardX is not installed.
     """
     check_library("tensorboardX", "tensorboardX, which writes event files")
     folder.mkdir()
@@ -39,7 +39,7 @@ def write_events(log: Log, folder: Path) -> int:
 
 
 class EventFiles:
-    """A file for each of TensorBoard's runs. None is held open: there may be thousands."""
+    """Writes one event file per TensorBoard run. None stays open, since there may be thousands."""
 
     PATTERN: Final = "events.out.tfevents.*.p2pgan"
 
@@ -75,7 +75,7 @@ def _content(value: float | bytes | str) -> dict[str, Any]:
 
 
 def _framed(events: Iterable[Any]) -> Iterator[bytes]:
-    """TFRecord framing: length and content, each with a checksum."""
+    """Yields events in TFRecord framing: length and content, each with a checksum."""
     from tensorboardX.record_writer import masked_crc32c
 
     for event in events:

@@ -1,12 +1,12 @@
-"""A run as a timeline for Perfetto and `chrome://tracing`, in the Trace Event Format.
+"""Exports a run as a timeline for Perfetto and `chrome://tracing` (Trace Event Format).
 
-Each node has two lanes: what it works on (`train`, `exchange`, `score`, `measure`), and what goes
-on between it and its peers. There every vector leaves a mark where it is sent, arrives, and is
-mixed, judged or dropped, and arrows lead from mark to mark. Other news appears as instant events.
-Scores and consensus distance are counters.
+Each node has two lanes: one for its work (`train`, `exchange`, `score`, `measure`), and one for its
+    traffic with peers. In the second, a vector leaves a mark when it is sent, received, mixed,
+    judged or dropped, and arrows connect these marks. Other records appear as instant events.
+    Scores and consensus distance are counters.
 
-In a lane no slice overlaps another, and the slices stand in the file in their order; the lanes are
-mixed. Times are whole microseconds. Records are read once and not kept.
+The slices of a lane never overlap and are written in order, interleaved with those of other lanes.
+Times are whole microseconds. Records are read once and not kept.
 """
 
 from collections.abc import Iterator, Mapping
@@ -40,15 +40,16 @@ from p2pgan.record.schema import (
 from p2pgan.text.wording import natural
 
 NODES, FID, MS, CONSENSUS = 1, 2, 3, 4
-"""Groups of lanes, which the format takes for processes."""
+"""The groups of lanes, which the trace format calls processes."""
 
 GROUPS: Final = {NODES: "nodes", FID: "FID", MS: "MS", CONSENSUS: "consensus distance"}
 
 FIRST_LANE = 10
-"""Number of the first lane; Perfetto takes one with the number of its group for the main one."""
+"""The first lane number. It exceeds all group numbers, since Perfetto treats a lane with its
+group's number as the main thread."""
 
 MARK_US = 2
-"""Length of a mark; the log knows only the moment. Arrows stand in its middle."""
+"""The length of a mark, although the log records only an instant. Arrows attach to its middle."""
 
 MARKS: Final = {
     "vector_sent": "send",
@@ -57,7 +58,7 @@ MARKS: Final = {
     "vector_judged": "judge",
     "vector_dropped": "drop",
 }
-"""Kinds of records of vectors, and what a mark of them is called."""
+"""The name of the mark for each kind of vector record."""
 
 Event = dict[str, Any]
 
@@ -91,12 +92,12 @@ class _Timeline:
         self._busy_us: dict[str, int] = {}
         """End of each node's last known work, which is when its scoring can have begun."""
         self._ways: dict[str, tuple[int, int]] = {}
-        """Last mark of a vector that may leave more: its lane, and its middle."""
+        """The lane and midpoint of the latest mark of each vector that may get more marks."""
         self._arrows = count(1)
         self._scorer = ""
 
     def events(self, records: Iterator[Record]) -> Iterator[Event]:
-        """All events, the names of the lanes last."""
+        """Yields all events, ending with the metadata that names the lanes."""
         for record in records:
             self._clock.see(record)
             yield from self._of(record, max(0, round(self._clock.since_s(record) * 1e6)))
@@ -126,7 +127,7 @@ class _Timeline:
                 yield self._moment(record, fields, now_us)
 
     def _moment(self, record: Record, fields: Mapping[str, Any], now_us: int) -> Event:
-        """An instant event; on a peer lane it is placed beside the marks."""
+        """Returns an instant event; on a peer lane it is placed beside the marks."""
         lane = self._lane(record.node)
         if "peer" in fields:
             lane += 1
@@ -136,29 +137,34 @@ class _Timeline:
             self._free_us[lane] = max(now_us, self._free_us.get(lane, 0))
         if isinstance(record.body, NodeStarted | Agreed):
             self._busy_us[record.node] = now_us
-        told = words(record.kind, fields)
-        return {"ph": "i", "s": "t", "name": told, **_at(now_us, lane), "args": fields}
+        name = words(record.kind, fields)
+        return {"ph": "i", "s": "t", "name": name, **_at(now_us, lane), "args": fields}
 
     def _lane(self, node: str) -> int:
         return self._lanes.setdefault(node, 2 * len(self._lanes) + FIRST_LANE)
 
     def _round(self, node: str, body: RoundFinished, now_us: int) -> Iterator[Event]:
-        """Training, and then the exchange, which ended just now."""
+        """Yields the slices of a round that has just ended: training, then the exchange."""
         exchange_us, train_us = (round((s or 0) * 1e6) for s in (body.exchange_s, body.train_s))
         trained_us = now_us - exchange_us
-        told = {"round": body.round, "iterations": body.iterations}
+        progress = {"round": body.round, "iterations": body.iterations}
         losses = {"loss_d": body.loss_d, "loss_g": body.loss_g}
-        yield from self._slice(node, "train", (trained_us - train_us, trained_us), told | losses)
-        yield from self._slice(node, "exchange", (trained_us, now_us), told)
+        yield from self._slice(
+            node, "train", (trained_us - train_us, trained_us), progress | losses
+        )
+        yield from self._slice(node, "exchange", (trained_us, now_us), progress)
         self._busy_us[node] = now_us
 
     def _scores(self, node: str, body: Scores | Quality, now_us: int) -> Iterator[Event]:
-        """In virtual time scoring takes none, and is done from outside, while nodes train."""
+        """Yields score counters and a scoring slice. Scoring takes no virtual time, so a virtual
+        run has no such slices."""
         scorer = self._scorer = LOSS if isinstance(body, Evaluated) else self._scorer
         if not self._clock.is_virtual and node in self._busy_us:
             name = "score" if isinstance(body, Scores) else "measure"
-            told = {"round": body.round, "fid": body.fid, "ms": body.ms, "samples": body.samples}
-            yield from self._slice(node, name, (self._busy_us[node], now_us), worded(told, scorer))
+            fields = {"round": body.round, "fid": body.fid, "ms": body.ms, "samples": body.samples}
+            yield from self._slice(
+                node, name, (self._busy_us[node], now_us), worded(fields, scorer)
+            )
             self._busy_us[node] = now_us
         if isinstance(body, Scores):
             yield from _counters(FID, f"node {node}", worded({"fid": body.fid}, scorer), now_us)
@@ -167,7 +173,7 @@ class _Timeline:
     def _slice(
         self, node: str, name: str, span_us: tuple[int, int], args: Mapping[str, Any]
     ) -> Iterator[Event]:
-        """A slice of work, clipped so that it follows the previous one."""
+        """Yields a slice of work, clipped so that it follows the previous one."""
         lane = self._lane(node)
         start_us, end_us = max(span_us[0], self._free_us.get(lane, 0)), span_us[1]
         if end_us > start_us:
@@ -176,10 +182,10 @@ class _Timeline:
             yield {"ph": "X", "name": name, **span, "args": args}
 
     def _vector(self, record: Record, body: AnyVector, now_us: int) -> Iterator[Event]:
-        """A mark, and the arrow that leads to it from the vector's last one.
+        """Yields a vector's mark, and the arrow that leads to it from its previous mark.
 
-        Marks of one moment stand one after another, and none before the one where its arrow begins,
-        even if two machines' clocks disagree.
+        Simultaneous marks are placed one after another. A mark never precedes the start of its
+        arrow, even if two machines' clocks disagree.
         """
         lane = self._lane(record.node) + 1
         before = None if isinstance(body, VectorSent) else self._ways.pop(body.exchange, None)
@@ -195,7 +201,7 @@ class _Timeline:
         is_copy = isinstance(body, VectorDropped) and body.reason == REPEATED
         if isinstance(body, VectorSent | VectorReceived):
             self._ways[body.exchange] = lane, middle_us
-        elif is_copy and before is not None:  # the vector itself goes on
+        elif is_copy and before is not None:  # only the duplicate was dropped
             self._ways[body.exchange] = before
         else:
             self._busy_us[record.node] = max(now_us, self._busy_us.get(record.node, 0))

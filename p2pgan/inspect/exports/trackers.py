@@ -20,7 +20,7 @@ from p2pgan.inspect.exports.tensorboard import EventFiles
 from p2pgan.text.escaping import printable, shell_word
 
 NODES_MAX: Final = 32
-"""Most nodes with their own curves at a service, where each curve is a chart."""
+"""The most nodes that get their own curves at a tracking service, which draws a chart for each."""
 
 PROJECT: Final = "p2pgan"
 
@@ -35,7 +35,7 @@ class Tracked(NamedTuple):
     name: str
     config: Mapping[str, Any]
     folder: Path
-    """Where the client keeps its files."""
+    """The folder in which the client keeps its files."""
 
 
 class Tracker(Protocol):
@@ -45,17 +45,17 @@ class Tracker(Protocol):
     """Tells the user where to find the run."""
 
     def write(self, points: Sequence[MetricPoint]) -> None:
-        """Takes further points of the log, which is sent from its beginning."""
+        """Writes the next points. Every log is sent from its beginning."""
 
     def note(self, verdict: str) -> None:
-        """Takes the verdict on a run that has ended."""
+        """Records the verdict of a run that has ended."""
 
     def close(self, end: End) -> None:
         """Flushes and ends the run."""
 
 
 class TensorBoard:
-    """Event files; those of an earlier sending of the same run are replaced."""
+    """Writes TensorBoard event files, replacing those written earlier for the same run."""
 
     def __init__(self, run: Tracked, place: str) -> None:
         root = Path(place).expanduser() if place else run.folder / "tensorboard"
@@ -75,11 +75,11 @@ class TensorBoard:
         self._files.write([MetricPoint("mean", "verdict", 0, time.time(), verdict)])
 
     def close(self, end: End) -> None:
-        """Nothing is buffered."""
+        """Does nothing, since nothing is buffered."""
 
 
 class WeightsAndBiases:
-    """Plots against `iterations`: W&B's own step must not decrease, as it would for a slow node."""
+    """Logs to W&B against `iterations`, since W&B's own step cannot go back for a slow node."""
 
     STEPS: Final = "p2pgan_last_steps"
     """Summary key for the last step sent of each curve."""
@@ -87,7 +87,7 @@ class WeightsAndBiases:
     def __init__(self, run: Tracked, place: str) -> None:
         import wandb
 
-        # Output, code and machine would be those of the process that reads the log.
+        # Console output, code and machine data would describe this process, not the run.
         settings = wandb.Settings(
             console="off",
             silent=True,
@@ -113,7 +113,7 @@ class WeightsAndBiases:
         self._run.define_metric("*", step_metric="iterations")
         self._steps = json.loads(self._run.summary.get(self.STEPS, "{}"))
         self._keys = _Keys(lambda key: self._steps.get(key, -1))
-        sync = f"offline; later: wandb sync {shell_word(Path(self._run.dir).parent)}"
+        sync = f"offline; upload it later with: wandb sync {shell_word(Path(self._run.dir).parent)}"
         self.where = sync if self._run.offline else str(self._run.url)
 
     def write(self, points: Sequence[MetricPoint]) -> None:
@@ -139,7 +139,7 @@ class WeightsAndBiases:
 
 
 class MLflow:
-    """Settings are parameters, which keep their first values; samples are artifacts."""
+    """Logs to MLflow: settings as parameters, which cannot change, and samples as artifacts."""
 
     STATUSES: Final = {"finished": "FINISHED", "stopped": "KILLED"}
 
@@ -150,15 +150,15 @@ class MLflow:
         name = place or environment_variables.MLFLOW_EXPERIMENT_NAME.get() or PROJECT
         known = client.get_experiment_by_name(name)
         experiment = known.experiment_id if known else client.create_experiment(name)
-        if found := client.search_runs([experiment], f"tags.p2pgan_id = '{run.id}'"):
-            self._id = found[0].info.run_id
+        if existing := client.search_runs([experiment], f"tags.p2pgan_id = '{run.id}'"):
+            self._id = existing[0].info.run_id
             client.update_run(self._id, status="RUNNING")
         else:
-            made = client.create_run(experiment, tags={"p2pgan_id": run.id}, run_name=run.name)
-            self._id = made.info.run_id
+            created = client.create_run(experiment, tags={"p2pgan_id": run.id}, run_name=run.name)
+            self._id = created.info.run_id
             params = [entities.Param(key, str(value)) for key, value in run.config.items()]
             client.log_batch(self._id, params=params)
-        self._keys = _Keys(self._last_step if found else lambda key: -1)
+        self._keys = _Keys(self._last_step if existing else lambda key: -1)
         self.where = f"experiment `{name}`, run {self._id}"
 
     def _last_step(self, key: str) -> int:
@@ -185,10 +185,11 @@ class MLflow:
 
 
 class _Keys:
-    """Names of curves where all nodes share a run: `score/fid/mean`, `nodes/2/score/fid`.
+    """Names curves for trackers where all nodes share a run: `score/fid/mean`, `nodes/2/score/fid`.
 
     Args:
-        last_step: that the tracker had of a key before; asked once.
+        last_step: returns the last step that the tracker already has of a key. It is called once
+            per key.
     """
 
     def __init__(self, last_step: Callable[[str], int]) -> None:
@@ -236,12 +237,13 @@ TRACKERS: Final[Mapping[str, tuple[Callable[[Tracked, str], Tracker], str, str]]
 
 
 class Target(NamedTuple):
-    """Where a user wants a run: `NAME[+samples][:PLACE]`."""
+    """A tracker that the user has asked for, parsed from `NAME[+samples][:PLACE]`."""
 
     name: str
     place: str
     has_samples: bool
-    """Generated images can resemble private ones: a service gets them on request only."""
+    """Whether to send samples. They can resemble private images, so services get them only on
+    request."""
 
     @classmethod
     def parsed(cls, text: str, at: str) -> Self:
@@ -259,24 +261,27 @@ class Target(NamedTuple):
                 expected="a local folder, or the name of a project or an experiment",
                 got=f"an address, `{printable(place.partition('://')[0])}://…`",
                 at=at,
-                hint="servers are named by `MLFLOW_TRACKING_URI` and `WANDB_BASE_URL`",
+                hint="set the server with `MLFLOW_TRACKING_URI` or `WANDB_BASE_URL`",
             )
         _, module, extra = TRACKERS[name]
-        if not getattr(find_spec(module), "origin", None):  # a folder `wandb` of logs has none
-            hint = f"`pip install 'p2pgan[{extra}]'`"
-            raise ConfigError(expected=f"the package {module}", got="none", at=at, hint=hint)
+        if not getattr(find_spec(module), "origin", None):  # a `wandb` log folder has no origin
+            raise ConfigError(
+                message=f"the package {module} is not installed",
+                at=at,
+                hint=f"run `pip install 'p2pgan[{extra}]'`",
+            )
         return cls(name, place, name != head or name == "tensorboard")
 
     def open(self, run: Tracked) -> Tracker:
-        """The run in the tracker, new or continued."""
+        """Opens the run in the tracker, continuing it if it exists."""
         return TRACKERS[self.name][0](run, self.place)
 
 
 def targets_of(track: object, at: str) -> list[Target]:
-    """The distinct targets in `None`, a text, or a list of texts.
+    """Parses `track`, which is `None`, a string or a list of strings, into distinct targets.
 
     Raises:
-        ConfigError: for anything else, and as `Target.parsed`.
+        ConfigError: if a target is invalid or its client is not installed.
     """
     texts = [] if track is None else track if isinstance(track, list | tuple) else [track]
     targets = [Target.parsed(str(text), at) for text in texts]

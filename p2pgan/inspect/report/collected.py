@@ -51,14 +51,14 @@ class ReportData:
         self.losses = defaultdict(dict)
         """(discriminator, generator) losses by iterations and node."""
         self.staleness: Counter[int] = Counter()
-        """Vectors mixed, by rounds that they were behind their receiver."""
+        """Counts of mixed vectors, by how many rounds they lagged behind their receiver."""
         self.samples: list[NodeSamples] = []
         self.distances: dict[str, float] = {}
         """Each generator's latest distance from the mean."""
         self.last: datetime | None = None
 
     def add(self, record: Record) -> None:
-        """Takes the next record, in the order of wall time."""
+        """Consumes the next record. Records must come in order of wall time."""
         self.clock.see(record)
         self.last = max(self.last or record.wall, record.wall)
         self.traffic.add(record)
@@ -74,7 +74,7 @@ class ReportData:
                 self.samples.append(NodeSamples(node=record.node, body=body))
             case Consensus() if body.distances:
                 self.distances = body.distances
-        at_s = max(0.0, self.clock.since_s(record))  # clocks are set back, too
+        at_s = max(0.0, self.clock.since_s(record))  # a wall clock may be set back
         self.lanes.add(record, at_s)
         self.pace.add(record, at_s)
         self.pace.is_virtual = self.clock.is_virtual
@@ -109,11 +109,11 @@ class SampleGrid(msgspec.Struct, frozen=True, kw_only=True):
 
     nodes: list[str]
     rows: list[tuple[int, list[Markup | None]]]
-    """Iterations, ascending, and the images of each node after so many."""
+    """The iteration counts, ascending, each with every node's images at that point."""
 
 
 def over_time(folder: Path, saved: Sequence[NodeSamples]) -> SampleGrid | None:
-    """Samples of a few nodes at a few moments, including first and last; `None` without any."""
+    """Returns a few nodes' samples at a few moments, including the first and last, or `None`."""
     by_node: defaultdict[str, dict[int, NodeSamples]] = defaultdict(dict)
     for one in saved:
         by_node[one.node][one.body.iterations] = one
@@ -123,28 +123,29 @@ def over_time(folder: Path, saved: Sequence[NodeSamples]) -> SampleGrid | None:
 
     def shown(node: str, moment: int) -> Markup | None:
         one = by_node[node].get(moment)
-        found = picture(folder, one.body.path, room) if one else None
-        if one is None or found is None or not 0 < one.body.columns <= one.body.count:
+        image = picture(folder, one.body.path, room) if one else None
+        if one is None or image is None or not 0 < one.body.columns <= one.body.count:
             return None
         grid = one.body.columns, math.ceil(one.body.count / one.body.columns)
-        told = f"Images of node {node} after {moment} iterations"
-        return sheet(found.uri, (found.width_px, found.height_px), grid, told)
+        alt_text = f"Images of node {node} after {moment} iterations"
+        return sheet(image.uri, (image.width_px, image.height_px), grid, alt_text)
 
     rows = [(moment, [shown(node, moment) for node in nodes]) for moment in moments]
     return SampleGrid(nodes=nodes, rows=rows) if any(any(row) for _, row in rows) else None
 
 
 def of_the_end(folder: Path) -> list[Picture]:
-    """Pictures of samples that were drawn once the run was over."""
+    """Returns the sample pictures that were drawn at the end of the run."""
     paths = sorted(folder.glob("pictures/samples*.png"))[:NODES_MAX]
-    found = (
+    pictures = (
         picture(folder, str(path.relative_to(folder)), BYTES_MAX // NODES_MAX) for path in paths
     )
-    return [shown for shown in found if shown]
+    return [shown for shown in pictures if shown]
 
 
 def picture(folder: Path, inside: str, bytes_max: int) -> Picture | None:
-    """The PNG file at the untrusted path `inside`; `None` if invalid, outside or too large."""
+    """Returns the PNG file at the untrusted path `inside`; `None` if invalid, outside or too
+    large."""
     try:
         path = file_inside(folder, folder / inside)
         if path is None or path.stat().st_size > bytes_max:
@@ -165,7 +166,7 @@ def picture(folder: Path, inside: str, bytes_max: int) -> Picture | None:
 
 
 def _some(items: Sequence[Item], most: int) -> list[Item]:
-    """At most `most` evenly spaced items, including the first and the last."""
+    """Returns at most `most` evenly spaced items, including the first and the last."""
     if len(items) <= most:
         return list(items)
     return [items[round(place * (len(items) - 1) / (most - 1))] for place in range(most)]

@@ -90,14 +90,14 @@ class Lanes:
         """Nodes that stopped cleanly; losing them is no incident."""
         self._narrator = Narrator()
         self._news: Record | None = None
-        """The latest record, as it is told."""
+        """The latest record, as the `Narrator` restates it."""
 
     def add(self, record: Record, at_s: float) -> None:
-        """Takes a record and its time on the run's common clock."""
+        """Consumes a record and its time on the run's common clock."""
         self._news = self._narrator.retell(record)
         self.end_s = max(self.end_s, at_s)
         node, body = record.node, record.body
-        if node and not isinstance(body, FaultInjected):  # which others write in its name
+        if node and not isinstance(body, FaultInjected):  # the simulator writes faults in its name
             lives = self._lives[node]
             is_anew = isinstance(body, NodeStarted) or not lives
             lives.append((at_s, at_s) if is_anew else (lives.pop()[0], at_s))
@@ -126,7 +126,7 @@ class Lanes:
                 self._event("failed", node, record, at_s)
 
     def all(self) -> list[Lane]:
-        """A lane for each node that something happened to, in natural order."""
+        """Returns a lane for each node with an incident, in natural order."""
         spans = {node: list(of_node) for node, of_node in self._spans.items()}
         for (node, what), from_s in self._open.items():
             spans.setdefault(node, []).append(_span(what, from_s, self.end_s))
@@ -151,8 +151,8 @@ class Lanes:
             self._spans[node].append(_span(what, from_s, at_s))
 
     def _event(self, kind: EventKind, node: str, record: Record, at_s: float) -> None:
-        told = f"{at_s:.1f} s: {sentence(self._news or record)}"
-        self._events[node].append(Incident(kind=kind, at_s=at_s, told=told))
+        tooltip = f"{at_s:.1f} s: {sentence(self._news or record)}"
+        self._events[node].append(Incident(kind=kind, at_s=at_s, told=tooltip))
 
 
 def _span(what: str, from_s: float, to_s: float) -> Span:
@@ -174,7 +174,7 @@ EXCHANGES: Final = "exchanges"
 def overlay_of(
     log: Log, nodes: Sequence[str], vectors: Mapping[tuple[str, str], int]
 ) -> Overlay | None:
-    """The initial overlay if it has all `nodes`, else one with the pairs in `vectors`.
+    """Returns the initial overlay if it has all `nodes`, else one with the pairs in `vectors`.
 
     `None` without nodes or with invalid ids.
     """
@@ -184,9 +184,9 @@ def overlay_of(
     joined = {frozenset(pair) for pair in vectors if pair[0] != pair[1]}
     if start is not None and COORDINATOR not in nodes:
         joined |= {frozenset(edge) for edge in start.graph.edges}
-    if COORDINATOR in nodes:  # also where what it sends has no records one by one
+    if COORDINATOR in nodes:  # even if its messages have no individual records
         joined |= {frozenset((COORDINATOR, node)) for node in nodes if node != COORDINATOR}
-    # The one in the middle of a star comes first.
+    # The center of a star comes first.
     ids = sorted(
         {*nodes, *(start.nodes if start else ())},
         key=lambda node: (node != COORDINATOR, natural(node)),
@@ -223,7 +223,7 @@ class Chart(msgspec.Struct, frozen=True, kw_only=True):
 
     title: str
     hint: str
-    """How to read it."""
+    """A caption that says how to read the chart."""
     svg: Markup
     lines: list[str]
     """Names of its lines, if there are several."""
@@ -234,9 +234,9 @@ Losses = Mapping[int, Mapping[str, tuple[float | None, float | None]]]
 
 
 def charts(curves: Curves, losses: Losses, nodes: int, pace: Pace | None = None) -> list[Chart]:
-    """Charts of all recorded curves; a single node gets no consensus chart.
+    """Returns charts of all recorded curves. A single node gets no consensus chart.
 
-    With `pace`, each is there by time as well as by iterations.
+    With `pace`, each chart is drawn against both time and iterations.
     """
     is_timed = any(point.time_s is not None for point in curves.scores or curves.consensus)
     trained = [
@@ -253,7 +253,10 @@ def charts(curves: Curves, losses: Losses, nodes: int, pace: Pace | None = None)
             ),
             lines=[line.name for line in shown] if len(lines) > 1 else [],
         )
-        for title, hint, lines, log in (*of_run, CurveChart("Losses", "of a round", trained))
+        for title, hint, lines, log in (
+            *of_run,
+            CurveChart("Losses", "mean of each round", trained),
+        )
         if (shown := [line for line in lines if line.points])
     ]
 
@@ -266,7 +269,7 @@ def on_both_axes(
     is_timed: bool = False,
     log: bool = False,
 ) -> Markup:
-    """A chart by iterations and by time, or on its own axis alone without a known `pace`.
+    """Draws a chart against both iterations and time, or only its own x if `pace` is unknown.
 
     The x values are iterations, or virtual seconds if `is_timed`.
     """
@@ -291,29 +294,29 @@ def _mean(of_nodes: Mapping[str, tuple[float | None, float | None]], net: str) -
 
 
 STATES: Mapping[State, str] = {
-    "ended": "came to the end",
-    "up": "at work",
-    "stopped": "stopped before",
+    "ended": "finished",
+    "up": "running",
+    "stopped": "stopped early",
     "gone": "dead",
-    "unheard": "has no record",
+    "unheard": "no records",
 }
 
 SPANS: Mapping[SpanKind, str] = {
-    "away": "not there",
-    "still": "stands still",
-    "hindered": "something broken",
+    "away": "absent",
+    "still": "frozen or paused",
+    "hindered": "running with a fault",
 }
 
 EVENTS: Mapping[EventKind, str] = {
     "suspected": "suspected by a peer",
-    "recovered": "there after all",
-    "lost": "given up by a peer",
+    "recovered": "answered again",
+    "lost": "lost by a peer",
     "refused": "refused by a peer",
-    "failed": "failed at something",
+    "failed": "reported a failure",
 }
 
 LANES_MAX = 40
-"""Most lanes in the timeline; the nodes with the most incidents are shown."""
+"""The most lanes in the timeline. The nodes with the most incidents are shown."""
 
 STALE_ROWS_MAX = 10
 
@@ -325,13 +328,13 @@ class ReportFigure(msgspec.Struct, frozen=True, kw_only=True):
     told: str
     """The caption."""
     levels: list[tuple[int, str]] = []
-    """Its levels and what they stand for."""
+    """The color levels of the legend, each with its label."""
     shapes: list[tuple[Markup, str]] = []
-    """Its shapes and what they stand for."""
+    """The symbols of the legend, each with its label."""
 
 
 Spokes = Mapping[tuple[str, str], int]
-"""Images, feedback and keys between a coordinator and its workers, by sender and receiver."""
+"""Counts of image, feedback and key messages to and from a coordinator, by (sender, receiver)."""
 
 
 def nodes_map(
@@ -341,7 +344,7 @@ def nodes_map(
     vectors: VectorTally,
     spokes: Spokes | None = None,
 ) -> ReportFigure | None:
-    """The overlay with the nodes' states and last FID; `None`: there are no two to draw."""
+    """Draws the overlay with each node's state and last FID; `None` for fewer than two nodes."""
     carried = Counter({(edge.sender, edge.receiver): edge.sent for edge in vectors.edges()})
     carried.update(spokes)
     overlay = overlay_of(log, [node.node for node in summary.nodes], carried)
@@ -356,7 +359,7 @@ def nodes_map(
         else set()
     )
     diverged = {node.node: LEVELS for node in summary.nodes if node.is_scored and node.fid is None}
-    # A single score is not worse than any.
+    # A single score gets the best color, since there is nothing to compare it with.
     levels = Levels((replace(levels.levels[0], number=1),)) if len(levels.levels) == 1 else levels
     marks = {}
     for name in overlay.nodes:
@@ -368,13 +371,13 @@ def nodes_map(
             is_notable=name in (*extremes, COORDINATOR) or name in diverged or state == "gone",
         )
     edges = overlay.graph.number_of_edges()
-    told = f"{overlay.name}: {count_text(len(overlay.nodes), 'node')}, {edges:,} "
-    told += "edge" if edges == 1 else "edges"
+    caption = f"{overlay.name}: {count_text(len(overlay.nodes), 'node')}, {edges:,} "
+    caption += "edge" if edges == 1 else "edges"
     if overlay.name != EXCHANGES:
         gap = overlay_gap(overlay)
-        told += f", spectral gap {'' if gap.is_exact else 'at most '}{number_text(gap.value)}"
+        caption += f", spectral gap {'' if gap.is_exact else 'at most '}{number_text(gap.value)}"
     if edges > CROWD:
-        told += "; unused edges are left out"
+        caption += "; unused edges are left out"
     seen = {mark.state for mark in marks.values()}
     shapes = [(swatch(shape(s, None, 7)), text) for s, text in STATES.items() if s in seen]
     if COORDINATOR in marks and edges >= len(marks):
@@ -382,15 +385,15 @@ def nodes_map(
             (swatch(element("path", d="M-11 0H11", class_="edge aside")), "between workers")
         )
     return ReportFigure(
-        svg=overlay_map(overlay, marks, carried, told),
-        told=told,
+        svg=overlay_map(overlay, marks, carried, caption),
+        told=caption,
         levels=levels.texts(figure_text) + ([(LEVELS, "diverged")] if diverged else []),
         shapes=shapes,
     )
 
 
 def exchanges_map(vectors: VectorTally, spokes: Spokes | None = None) -> ReportFigure | None:
-    """Vectors that arrived, by sender and receiver; `None`: there are none."""
+    """Draws a heat map of received vectors by sender and receiver; `None` if there are none."""
     nodes = vectors.nodes()
     place = {node: number for number, node in enumerate(nodes)}
     arrived = Counter({(edge.sender, edge.receiver): edge.received for edge in vectors.edges()})
@@ -400,30 +403,30 @@ def exchanges_map(vectors: VectorTally, spokes: Spokes | None = None) -> ReportF
         return None
     levels = Levels.of(values.values())
     pairs = len(nodes) * (len(nodes) - 1)
-    told = f"{sum(values.values()):,} vectors arrived, over {len(values):,} of {pairs:,} pairs"
+    caption = f"{sum(values.values()):,} vectors arrived, over {len(values):,} of {pairs:,} pairs"
     if spokes:
-        told += f"; {sum(spokes.values()):,} of them are images, feedback or keys"
+        caption += f"; {sum(spokes.values()):,} of them are images, feedback or keys"
     return ReportFigure(
-        svg=heat_map(nodes, values, levels, told=told, text=str),
-        told=told,
+        svg=heat_map(nodes, values, levels, told=caption, text=str),
+        told=caption,
         levels=levels.texts(str),
     )
 
 
 def staleness_bars(staleness: Counter[int]) -> ReportFigure | None:
-    """A histogram of staleness; `None` if no stale vector was mixed."""
+    """Returns a histogram of staleness; `None` if no stale vector was mixed."""
     if not staleness.keys() - {0}:
         return None
     ages = sorted(staleness)
     rows = [(str(age), staleness[age]) for age in ages[:STALE_ROWS_MAX]]
     if rest := sum(staleness[age] for age in ages[STALE_ROWS_MAX:]):
         rows.append((f"{ages[STALE_ROWS_MAX]}+", rest))
-    told = "Vectors mixed, by rounds that their sender was behind its receiver"
-    return ReportFigure(svg=bars(rows, told=told), told=told)
+    caption = "Mixed vectors, by how many rounds the sender lagged behind the receiver"
+    return ReportFigure(svg=bars(rows, told=caption), told=caption)
 
 
 def time_line(found: Lanes, *, is_virtual: bool, pace: Pace | None = None) -> ReportFigure | None:
-    """The incident timeline; `None` without incidents."""
+    """Returns the incident timeline; `None` without incidents."""
     lanes = found.all()
     if not lanes:
         return None
@@ -432,22 +435,23 @@ def time_line(found: Lanes, *, is_virtual: bool, pace: Pace | None = None) -> Re
     events = sum(len(lane.events) for lane in lanes)
     spans = sum(len(lane.spans) for lane in lanes)
     counts = [count_text(n, what) for n, what in ((spans, "outage"), (events, "event")) if n]
-    told = f"{' and '.join(counts)} at {count_text(len(lanes), 'node')}"
+    caption = f"{' and '.join(counts)} at {count_text(len(lanes), 'node')}"
     if len(shown) < len(lanes):
-        told += f"; shown are the {len(shown)} with most of it"
+        caption += f"; the {len(shown)} most affected nodes are shown"
     x = "virtual time" if is_virtual else "time since the first record"
-    svg = timeline(shown, end_s=found.end_s, told=told, x=x)
+    svg = timeline(shown, end_s=found.end_s, told=caption, x=x)
     if pace is not None and pace.is_known:
         x, count = "iterations", pace.iterations_at
-        svg = either(timeline(shown, end_s=found.end_s, told=told, x=x, count=count), svg)
-    return ReportFigure(svg=svg, told=told, shapes=_signs(shown))
+        svg = either(timeline(shown, end_s=found.end_s, told=caption, x=x, count=count), svg)
+    return ReportFigure(svg=svg, told=caption, shapes=_signs(shown))
 
 
 def _told(name: str, node: NodeSummary | None, state: State, scorer: str) -> str:
-    """A node's tooltip."""
+    """Returns a node's tooltip."""
     if node is None:
         return f"{name}: {STATES[state]}"
-    known = [STATES[state], count_text(node.iterations, "iteration")]
+    ending = "training came to the end" if state == "ended" else STATES[state]
+    known = [ending, count_text(node.iterations, "iteration")]
     if node.is_scored:
         known.append(f"{titles_of(scorer)['fid']} {figure_text(node.fid)}")
     known.append(f"{node.traffic.sent} sent, {node.traffic.received} received")
@@ -455,7 +459,7 @@ def _told(name: str, node: NodeSummary | None, state: State, scorer: str) -> str
 
 
 def _signs(lanes: Sequence[Lane]) -> list[tuple[Markup, str]]:
-    """The legend of the symbols in use."""
+    """Returns the legend of the symbols in use."""
     spans = {span.kind for lane in lanes for span in lane.spans}
     events = {event.kind for lane in lanes for event in lane.events}
     return [

@@ -27,7 +27,7 @@ NODES_MAX = 200
 
 
 class MixingSection(msgspec.Struct, frozen=True, kw_only=True):
-    """A group of networks that travels together."""
+    """The report's section on one group of networks that are sent together."""
 
     title: str
     facts: list[tuple[str, str]]
@@ -38,9 +38,9 @@ class MixingSection(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def mixed(log: Log, config: Mapping[str, Any], pace: Pace | None = None) -> list[MixingSection]:
-    """A section per group of networks; none for a single log, or if no matrix applies.
+    """Returns a section per group of networks; none for a single log or if no matrix applies.
 
-    `config` is the log's and may be invalid. Without `pace`, charts are by rounds.
+    `config` comes from the log and may be invalid. Without `pace`, charts are by rounds.
     """
     if not isinstance(log, RunDirectory):
         return []
@@ -51,8 +51,8 @@ def mixed(log: Log, config: Mapping[str, Any], pace: Pace | None = None) -> list
             return [
                 MixingSection(title="networks", facts=[], influence=None, distances=[], notes=notes)
             ]
-        said = config.get("algorithm"), config.get("nodes")
-        groups = mixing_of(log) if known.nodes and said == (known.algorithm, known.nodes) else []
+        logged = config.get("algorithm"), config.get("nodes")
+        groups = mixing_of(log) if known.nodes and logged == (known.algorithm, known.nodes) else []
     except P2PGanError:
         return []
     return [
@@ -69,22 +69,26 @@ def mixed(log: Log, config: Mapping[str, Any], pace: Pace | None = None) -> list
 
 
 def _facts(group: Mixing) -> Iterator[tuple[str, str]]:
-    """Labelled values, with node names in backticks."""
+    """Yields (label, value) pairs, with node names in backticks."""
     yield "spectral gap of a round", number_text(group.gap)
     if group.overlay_gap is not None:
-        yield "the same if all averaged with all their neighbors", number_text(group.overlay_gap)
+        yield (
+            "the same gap if all nodes averaged with all their neighbors",
+            number_text(group.overlay_gap),
+        )
     if group.median_reach is not None:
         yield "rounds until a node's training is with everybody", f"{group.median_reach:g} (median)"
     if missed := [node for node, rounds in group.reach.items() if rounds is None]:
-        yield "whose training did not reach all", names_text(missed)
+        yield "nodes whose training did not reach everybody", names_text(missed)
     ranked = sorted(group.heard, key=group.heard.__getitem__)
     for name, node in (("most", ranked[-1]), ("least", ranked[0])):
-        told = f"{names_text([node])}, {figure_text(group.heard[node])} times an even share"
-        yield f"{name} influence on the others", told
+        share = figure_text(group.heard[node])
+        text = f"node {names_text([node])}, with {share} times an even share"
+        yield f"{name} influence on the others", text
 
 
 def _influence(group: Mixing) -> ReportFigure:
-    """The influence matrix: rows own the networks, columns did the training."""
+    """Draws the influence matrix: each row shows whose training (columns) a node holds."""
     values = {
         (row, column): round(100 * share, 1)
         for row, shares in enumerate(group.influence_NN.tolist())
@@ -92,19 +96,21 @@ def _influence(group: Mixing) -> ReportFigure:
         if share >= 0.0005
     }
     levels = Levels.of(values.values())
-    told = "Whose training (columns) is in whose networks (rows), in %"
+    caption = "Share of each node's training (column) in each node's networks (row), in %"
     return ReportFigure(
-        svg=heat_map(group.nodes, values, levels, told=told, text=lambda share: f"{share:.0f}"),
-        told=told,
+        svg=heat_map(group.nodes, values, levels, told=caption, text=lambda share: f"{share:.0f}"),
+        told=caption,
         levels=levels.texts(lambda share: f"{share:g} %"),
     )
 
 
 def _distances(group: Mixing, pace: Pace | None) -> Iterator[tuple[str, Markup]]:
-    """Logged distances beside those that the mixing alone would leave."""
+    """Yields charts of the logged distances and of those that mixing alone predicts."""
     for net, spread in group.spread.items():
-        made = pace.rounds if pace and all(x.round in pace.rounds for x in spread.looks) else {}
-        xs = [made.get(look.round, look.round) for look in spread.looks]
+        iterations = (
+            pace.rounds if pace and all(x.round in pace.rounds for x in spread.looks) else {}
+        )
+        xs = [iterations.get(look.round, look.round) for look in spread.looks]
         curves = {
             "logged": [look.logged for look in spread.looks],
             "by the mixing alone": [look.predicted for look in spread.looks],
@@ -115,7 +121,7 @@ def _distances(group: Mixing, pace: Pace | None) -> Iterator[tuple[str, Markup]]
             if ys and all(map(math.isfinite, ys))
         ]
         name = f"Distance of {NETWORKS[net]}"
-        if lines and made:
+        if lines and iterations:
             yield name, on_both_axes(f"{name} from their mean", lines, pace)
         elif lines:
             yield name, line_chart(lines, told=f"{name} from their mean by rounds", x="rounds")

@@ -12,12 +12,12 @@ from p2pgan.types import COORDINATOR
 
 
 class Pace:
-    """Add all records in time order before converting."""
+    """Converts between iterations and time. Add all records, in time order, before converting."""
 
     def __init__(self) -> None:
         self.is_virtual = False
         self.dead: set[str] = set()
-        """Nodes that would hold back the mean, so that it never reached the run's end."""
+        """Dead nodes. They are left out of the mean, which would otherwise never reach the end."""
         self.rounds: dict[int, int] = {0: 0}
         """Iterations at the end of each round."""
         self._reached: dict[int, tuple[float, int]] = {}
@@ -27,7 +27,7 @@ class Pace:
         """(node, time, further iterations) of each advance."""
 
     def add(self, record: Record, at_s: float) -> None:
-        """Takes a record and its time on the run's common clock."""
+        """Consumes a record and its time on the run's common clock."""
         body = record.body
         if not isinstance(body, RoundFinished | Scores):
             return
@@ -50,13 +50,14 @@ class Pace:
         return "virtual time, s" if self.is_virtual else "time, s"
 
     def times_s(self, iterations: Sequence[float]) -> list[float]:
-        """When the nodes reached these iterations, on average."""
+        """Returns the mean times at which the nodes reached these iterations."""
         reached = sorted({0: (0.0, 1), **self._reached}.items())
         means_s = np.maximum.accumulate([sum_s / count for _, (sum_s, count) in reached])
         return list(map(float, np.interp(iterations, [made for made, _ in reached], means_s)))
 
     def iterations_at(self, at_s: float) -> float:
-        """The coordinator's iterations at a time, or else the mean of the surviving nodes."""
+        """Returns the coordinator's iterations at a time, or else the mean of the surviving
+        nodes."""
         return float(np.interp(at_s, *self._course))
 
     @cached_property
@@ -69,6 +70,6 @@ class Pace:
 
 
 def either(by_iterations: Markup, by_time: Markup) -> Markup:
-    """Two drawings of which the page shows one, as the reader chooses; it needs no script."""
+    """Combines two drawings, of which the reader selects one without any script."""
     both = Markup('<div class="by-iterations">{}</div><div class="by-time">{}</div>')
     return both.format(by_iterations, by_time)

@@ -57,15 +57,15 @@ class Setting(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def settings(tables: Mapping[str, Any]) -> list[Setting]:
-    """Every setting in configuration order; keys missing from `tables` have their defaults."""
+    """Returns every setting in configuration order. Keys missing from `tables` get defaults."""
     defaults = flat(msgspec.to_builtins(RunConfig()))
     given = flat({key: value for key, value in tables.items() if key != RUN_TABLE})
-    found = []
+    rows = []
     for key in [*defaults, *sorted(given.keys() - defaults.keys())]:
         default = _text(defaults[key]) if key in defaults else None
         value = _text(given[key]) if key in given else default or ""
-        found.append(Setting(key=key, value=value, default=default, is_chosen=value != default))
-    return found
+        rows.append(Setting(key=key, value=value, default=default, is_chosen=value != default))
+    return rows
 
 
 def _text(value: object) -> str:
@@ -100,8 +100,8 @@ class Tile(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def tiles(summary: RunSummary, result: Mapping[str, Any], collected: ReportData) -> list[Tile]:
-    """The headline figures that are known; `result` is `summary.json` or empty."""
-    found = []
+    """Returns the headline figures that are known; `result` is `summary.json` or empty."""
+    headlines = []
     metrics = metrics_of(summary.scorer) | {"fid_all": Metric("fid_all", "FID (all)", "lower")}
     for name, score in summary.scores.items():
         if name not in metrics:
@@ -115,31 +115,33 @@ def tiles(summary: RunSummary, result: Mapping[str, Any], collected: ReportData)
             notes.append(f"real images: {figure_text(real)}")
         mean = figure_text(score["mean"])
         deviation = like(score["std"], mean) if score["std"] > 0 else ""
-        found.append(Tile(name=metrics[name].title, value=mean, deviation=deviation, notes=notes))
+        headlines.append(
+            Tile(name=metrics[name].title, value=mean, deviation=deviation, notes=notes)
+        )
     last = summary.curves.consensus[-1] if summary.curves.consensus else None
     g = last.g if last else figure_in(result, "consensus", "g") or None
     d = last.d if last else figure_in(result, "consensus", "d") or None
     if g is not None and len(summary.nodes) > 1:
         notes = ["of generators, 0: all are equal", f"discriminators: {figure_text(d)}"]
         notes = notes if "d" in networks_of(summary.scorer) else ["0: all are equal"]
-        found.append(Tile(name="Consensus distance", value=figure_text(g), notes=notes))
+        headlines.append(Tile(name="Consensus distance", value=figure_text(g), notes=notes))
     if summary.sent:
         each = summary.bytes_sent / len(summary.nodes)
         notes = [
             f"{bytes_text(summary.bytes_sent)}, {bytes_text(each)} a node",
             f"{summary.received:,} received, {summary.dropped:,} dropped",
         ]
-        found.append(Tile(name="Vectors sent", value=f"{summary.sent:,}", notes=notes))
+        headlines.append(Tile(name="Vectors sent", value=f"{summary.sent:,}", notes=notes))
     if asked := [summary.unrecorded[k] for k in ("batches", "feedback") if k in summary.unrecorded]:
         size = bytes_text(sum(tally.payload_bytes for tally in asked))
         notes = [count_text(sum(tally.messages for tally in asked), "message")]
-        found.append(Tile(name="Images and feedback", value=size, notes=notes))
+        headlines.append(Tile(name="Images and feedback", value=size, notes=notes))
     if summary.records:
         virtual_s = collected.lanes.end_s
         notes = [f"virtual: {duration_text(virtual_s)}"] if collected.clock.is_virtual else []
         notes.append(f"{summary.records:,} records")
-        found.append(Tile(name="Time", value=duration_text(summary.wall_s), notes=notes))
-    return found
+        headlines.append(Tile(name="Time", value=duration_text(summary.wall_s), notes=notes))
+    return headlines
 
 
 def _diverged_note(summary: RunSummary) -> str:
@@ -154,15 +156,15 @@ SHEETS: Final = ("static/theme.css", "static/drawing.css", "report/templates/rep
 
 
 def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
-    """The page of a run.
+    """Renders the HTML report of a run.
 
     Args:
-        log: a run directory, or a single log, which knows neither overlay nor pictures.
-        now: when it is made; a young log without an end is of a run that goes on.
-        meanings: of the reasons for which vectors are dropped.
+        log: a run directory, or a single log, which has neither overlay nor pictures.
+        now: the current time. A log with recent records and no end counts as running.
+        meanings: an explanation of each reason for dropping a vector.
     Raises:
         RecordError: if the log cannot be read.
-        ConfigError: if neither the log nor `run.toml` says the configuration.
+        ConfigError: if neither the log nor `run.toml` holds the configuration.
     """
     collected, vectors = ReportData(), VectorTally()
     summary = summarise(log, collected, vectors=vectors)
@@ -208,7 +210,7 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
 
 
 def _again(log: Log, tables: Mapping[str, Any]) -> str | None:
-    """The command that plays the run once more; `None`: a single log is not enough."""
+    """Returns the command that repeats the run, or `None` for a single log."""
     if not isinstance(log, RunDirectory):
         return None
     if tables.get(RUN_TABLE, {}).get("clock") == "virtual":
@@ -218,7 +220,7 @@ def _again(log: Log, tables: Mapping[str, Any]) -> str | None:
 
 
 def _tables(log: Log) -> dict[str, Any]:
-    """`run.toml`; empty where none can be read."""
+    """Returns the tables of `run.toml`, or `{}` if it cannot be read."""
     try:
         return log.read_run_toml() if isinstance(log, RunDirectory) else {}
     except P2PGanError:
@@ -226,7 +228,7 @@ def _tables(log: Log) -> dict[str, Any]:
 
 
 def _style() -> dict[str, str]:
-    """The page's sheet, and the policy that allows this one alone."""
+    """Returns the page's style sheet and the security policy that allows only this sheet."""
     inspect = resources.files("p2pgan.inspect")
     sheet = "\n".join(inspect.joinpath(name).read_text(encoding="utf-8") for name in SHEETS)
     digest = base64.b64encode(hashlib.sha256(sheet.encode()).digest()).decode()
@@ -235,7 +237,7 @@ def _style() -> dict[str, str]:
 
 
 def filled(name: str, **values: Any) -> str:
-    """Returns another page in the report's style."""
+    """Renders the template `name` in the report's style."""
     return _template(name).render(**values, **_style())
 
 

@@ -1,4 +1,4 @@
-"""The overall state of a run and of each node, as the report words it."""
+"""Describes the state of a run and of each node for the report."""
 
 import math
 from datetime import datetime
@@ -16,10 +16,10 @@ from p2pgan.types import COORDINATOR
 
 TITLES: Final[dict[RunStatus, str]] = {
     "finished": "Finished",
-    "stopped": "Stopped early",
+    "stopped": "Interrupted",
     "running": "Still running",
-    "silent": "Ended without a word",
-    "empty": "Nothing on record",
+    "silent": "Ended unexpectedly",
+    "empty": "No records",
 }
 
 
@@ -33,7 +33,8 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def verdict(summary: RunSummary, last: datetime | None, now: datetime, *, is_over: bool) -> Verdict:
-    """The state of a run whose last record is from `last`; `is_over`: it has a summary file."""
+    """Returns the state of a run whose last record is from `last`. `is_over` means that the run has
+    a summary file."""
     silent_s = (now - last).total_seconds() if last else 0.0
     standing = summary.verdict.standing
     if standing in ("running", "silent"):
@@ -42,33 +43,35 @@ def verdict(summary: RunSummary, last: datetime | None, now: datetime, *, is_ove
 
 
 class Learning(msgspec.Struct, frozen=True, kw_only=True):
-    """Whether the run has learned, by the rule of the dashboard's strip."""
+    """A run's learning trend, as the dashboard's status strip shows it."""
 
     trend: Trend
     title: str
     told: str
-    """The scores behind it; empty without any."""
+    """The scores behind the trend; empty without any."""
 
 
 def learning(summary: RunSummary, real_fid: float | None, standing: RunStatus) -> Learning | None:
-    """The summary's verdict, which has the other arguments too; `None` for a run without scores."""
+    """Returns the summary's verdict, or `None` without scores. Only `summary` is used."""
     del real_fid, standing
-    said = summary.verdict
-    return Learning(trend=said.trend, title=said.title, told=said.detail) if said.fid else None
+    judged = summary.verdict
+    return (
+        Learning(trend=judged.trend, title=judged.title, told=judged.detail) if judged.fid else None
+    )
 
 
 def diverged_of(summary: RunSummary) -> tuple[int, int]:
-    """How many nodes have diverged, and how many have scores."""
+    """Returns how many nodes have diverged, and how many have scores."""
     fids = [node.fid for node in summary.counted]
     return sum(fid is None or not math.isfinite(fid) for fid in fids), len(fids)
 
 
 def state_of(node: NodeSummary, standing: RunStatus, *, has_log: bool) -> State:
-    """A node's state in a run of this `standing`; `has_log`: it wrote records itself."""
+    """Returns a node's state. `has_log` means that the node wrote records itself."""
     if not has_log:
         return "unheard"
     if node.stopped is None:
-        # Where nodes are simulated, their coordinator is a matrix and says nothing of itself.
+        # A simulated coordinator is only a mixing matrix, so it writes no stop record.
         is_silent = node.node != COORDINATOR or standing == "silent"
         return "up" if standing == "running" else "gone" if is_silent else "ended"
     if node.stopped == "crash":
@@ -78,24 +81,26 @@ def state_of(node: NodeSummary, standing: RunStatus, *, has_log: bool) -> State:
 
 def _told(standing: RunStatus, summary: RunSummary, last: datetime | None) -> str:
     nodes = _workers(summary)
-    made = f"{count_text(summary.iterations, 'iteration')} in {count_text(summary.rounds, 'round')}"
+    progress = (
+        f"{count_text(summary.iterations, 'iteration')} in {count_text(summary.rounds, 'round')}"
+    )
     silent = [node for node in nodes if node.stopped in (None, "crash")]
     when = f"{last:%Y-%m-%d %H:%M:%S} UTC" if last else ""
     match standing:
         case "empty":
-            return "The log is there, but no record is in it yet."
+            return "The log has no records yet."
         case "running":
-            return f"So far {made}; the last record is from {when}."
+            return f"So far {progress}; the last record is from {when}."
         case "silent":
-            return f"Its log breaks off at {when}, after {made}."
+            return f"Its log breaks off at {when}, after {progress}."
         case "finished" if not silent:
-            return f"{count_text(len(nodes), 'node')} made {made}."
+            return f"{count_text(len(nodes), 'node')} completed {progress}."
         case "finished":
             gone = f"{len(silent)} of {count_text(len(nodes), 'node')}"
-            return f"{made[:1].upper()}{made[1:]}; {gone} did not come to the end."
+            return f"{progress[:1].upper()}{progress[1:]}; {gone} did not finish."
         case "stopped":
             reasons = sorted({node.stopped for node in nodes if node.stopped} - {"finished"})
-            return f"After {made}: {', '.join(reasons)}."
+            return f"After {progress}: {', '.join(reasons)}."
 
 
 def _workers(summary: RunSummary) -> list[NodeSummary]:

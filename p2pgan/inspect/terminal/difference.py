@@ -25,7 +25,7 @@ TOLERANCE: Final = 1e-5
 """Relative tolerance for losses: machines sum in different orders."""
 
 MIXED_MAX: Final = 4
-"""Most vectors listed."""
+"""The most vectors to list."""
 
 
 class Parting(msgspec.Struct, frozen=True, kw_only=True):
@@ -36,7 +36,7 @@ class Parting(msgspec.Struct, frozen=True, kw_only=True):
     others: list[str]
     """Nodes that differ from the same round on."""
     what: Literal["training", "mixing", "end"]
-    """Whether its losses differ, or what it mixed, or one of the runs has no such round of it."""
+    """The difference: the node's losses, its mixed vectors, or a round that one run lacks."""
     values: tuple[list[Any], list[Any]]
     """Per run: the node's losses, or the (peer, round, weight) mixed in that run only."""
 
@@ -113,7 +113,7 @@ def compare(one: Log, other: Log) -> Difference:
 
 
 def _config(log: Log, rounds: _Rounds) -> dict[str, Any]:
-    """The settings of `run.toml`; daemons log derived ones, such as the overlay's path."""
+    """Returns the settings of `run.toml`; daemons log derived ones, such as the overlay's path."""
     config = log.read_run_toml() if isinstance(log, RunDirectory) else rounds.config
     return {key: value for key, value in config.items() if key != RUN_TABLE}
 
@@ -136,7 +136,7 @@ def _results(summary: RunSummary) -> Iterator[tuple[str, Any]]:
 
 
 def _parting(one: _Rounds, other: _Rounds) -> Parting | None:
-    """The first round in which a node differs: it trains, and then it mixes."""
+    """Finds the first round in which a node differs, or returns `None` if none does."""
     keys = one.losses.keys() | other.losses.keys() | one.mixed.keys() | other.mixed.keys()
     first: list[tuple[str, Literal["training", "mixing", "end"]]] = []
     last = 0
@@ -153,7 +153,7 @@ def _parting(one: _Rounds, other: _Rounds) -> Parting | None:
         last = round_
     if not first:
         return None
-    # What was trained otherwise comes before what was mixed otherwise in the same round.
+    # Within a round, training comes before mixing, so a difference in training comes first.
     order = ("training", "mixing", "end")
     node, what = min(first, key=lambda found: order.index(found[1]))
     key = last, node
@@ -177,14 +177,14 @@ def _are_close(one: list[float | None], other: list[float | None]) -> bool:
 
 
 def difference_text(difference: Difference) -> str:
-    """Settings that differ, results side by side, and where the runs parted."""
+    """Formats the differing settings, both results, and the point where the runs first differ."""
     heads = [printable(name) or "?" for name in difference.names]
     if heads[0] == heads[1]:
         heads = ["first", "second"]
     settings = [[key, *map(_setting, pair)] for key, pair in difference.settings.items()]
     results = [
         [
-            name.replace("_", " ").replace("discarded", "of no use"),
+            name.replace("_", " "),
             *(_result(name, value) for value in pair),
         ]
         for name, pair in difference.results.items()
@@ -203,22 +203,22 @@ def _parting_text(difference: Difference, heads: list[str]) -> str:
     parting = difference.parting
     if parting is None:
         rounds = count_text(difference.rounds_equal, "round")
-        return f"equal in {rounds}: the losses, and what was mixed"
+        return f"the losses and mixed vectors are equal in {rounds}"
     node = f"`{printable(parting.node)}`"
-    more = f", and {count_text(len(parting.others), 'other')} with it" if parting.others else ""
+    more = f" (and {count_text(len(parting.others), 'other node')})" if parting.others else ""
     head = {
-        "training": f"parted in round {parting.round}: {node} was the first to train otherwise",
-        "mixing": f"parted in round {parting.round}: {node} was the first to mix otherwise",
-        "end": f"parted in round {parting.round}, which {node} has made in one of them only",
+        "training": f"first difference in round {parting.round}: the losses of {node}",
+        "mixing": f"first difference in round {parting.round}: the vectors mixed by {node}",
+        "end": f"first difference in round {parting.round}: only one run has it for {node}",
     }[parting.what]
     if parting.what == "end":
         return head + more
-    told = [_told(parting, values) for values in parting.values]
+    descriptions = [_told(parting, values) for values in parting.values]
     width = max(map(len, heads))
     return "\n".join(
         [
             head + more,
-            *(f"  {name:<{width}}  {text}" for name, text in zip(heads, told, strict=True)),
+            *(f"  {name:<{width}}  {text}" for name, text in zip(heads, descriptions, strict=True)),
         ]
     )
 

@@ -57,7 +57,7 @@ COLUMNS: Final = (
 def summary_text(
     summary: RunSummary, *, every_node: bool = False, reasons: Mapping[str, str] | None = None
 ) -> str:
-    """The page; `every_node` lists all nodes, and `reasons` explains drop reasons."""
+    """Formats a summary. `every_node` lists all nodes, and `reasons` explains drop reasons."""
     parts = [
         "\n".join(_head(summary)),
         "\n".join(f"{WARNING}{printable(warning)}" for warning in summary.warnings),
@@ -88,17 +88,17 @@ def _head(summary: RunSummary) -> Iterator[str]:
 
 
 def _settings(settings: Mapping[str, Any]) -> str:
-    """Such as `gossip on digits (iid), seed 0`, as far as they are known."""
+    """Formats the known settings, such as `gossip on digits (iid), seed 0`."""
     forms = {"algorithm": "{}", "dataset": " on {}", "partition": " ({})", "seed": ", seed {}"}
     if "partition" in settings:
         spread = partition_of(settings.get("dataset"), settings["partition"])
         settings = {**settings, "partition": spread}
-    told = [form.format(settings[name]) for name, form in forms.items() if name in settings]
-    return "".join(told).lstrip(" ,")
+    parts = [form.format(settings[name]) for name, form in forms.items() if name in settings]
+    return "".join(parts).lstrip(" ,")
 
 
 def _standing(nodes: Sequence[NodeSummary]) -> str:
-    """How the nodes ended: `finished`, or `3 finished, 1 died`."""
+    """Returns how the nodes ended: `finished`, or `3 finished, 1 died`."""
     # The end of a node without a log is unknown.
     logged = [node for node in nodes if node.stopped or node.rounds]
     ends = Counter(node.ending for node in logged)
@@ -116,10 +116,10 @@ def _scores(summary: RunSummary) -> Iterator[str]:
         yield from textwrap.wrap(
             summary.verdict.remedy, 80, initial_indent=_INDENT, subsequent_indent=_INDENT
         )
-    told = {key: (one.title, one.better) for key, one in metrics_of(summary.scorer).items()}
+    labels = {key: (one.title, one.better) for key, one in metrics_of(summary.scorer).items()}
     if not samples:  # stand-ins for networks generate no images
-        told = {"fid": ("distance", "from the mean of all optima")}
-    for name, (title, meaning) in told.items():
+        labels = {"fid": ("distance", "from the mean of all optima")}
+    for name, (title, meaning) in labels.items():
         if name in summary.scores:
             about = f"{meaning}, {samples} samples" if samples else meaning
             yield f"{title:<10}{_spread(summary, name)} ({about})"
@@ -127,20 +127,20 @@ def _scores(summary: RunSummary) -> Iterator[str]:
         whose = f"{of_all['images']:,} test images of {of_all['nodes']} nodes"
         yield f"{'FID (all)':<10}{_spread(summary, 'fid_all')} (against {whose})"
     if summary.scores and summary.hostile:
-        yield f"{'hostile':<10}{names_text(summary.hostile)}, in no mean"
+        yield f"{'hostile':<10}{names_text(summary.hostile)}, left out of the means"
     if summary.scores and samples and summary.scorer:
         yield f"{'scorer':<10}{printable(summary.scorer)}"
     if summary.curves.consensus:
         last = summary.curves.consensus[-1]
         both = f"of G {figure_text(last.g)}, of D {figure_text(last.d)}"
-        told_of = both if "d" in networks_of(summary.scorer) else figure_text(last.g)
-        yield f"{'consensus':<10}distance {told_of}"
+        distances = both if "d" in networks_of(summary.scorer) else figure_text(last.g)
+        yield f"{'consensus':<10}distance {distances}"
     if summary.quality is not None:
         yield from quality_lines(summary.quality)
 
 
 def _spread(summary: RunSummary, name: str) -> str:
-    """Mean and deviation of a score, with the nodes at its extremes."""
+    """Formats a score's mean and standard deviation, and the nodes at its extremes."""
     spread, column = summary.scores[name], Column(name, name)
     if not math.isfinite(spread["mean"]):
         return "not finite"
@@ -156,45 +156,45 @@ def _spread(summary: RunSummary, name: str) -> str:
 def _ends(
     nodes: Sequence[NodeSummary], column: Column
 ) -> tuple[tuple[float, str], tuple[float, str]]:
-    """The minimum and maximum of a column, each with the first node that has it."""
+    """Returns the minimum and maximum of a column, each with the first node that has it."""
     known = [(value, node.node) for node in nodes if (value := column.of(node)) is not None]
     return min(known, key=itemgetter(0)), max(known, key=itemgetter(0))
 
 
 def _vectors(summary: RunSummary, reasons: Mapping[str, str]) -> Iterator[str]:
-    """The balance of vectors: sent equals received, dropped and in flight."""
+    """Yields the balance of vectors: sent equals received plus dropped plus in flight."""
     if not summary.sent and not summary.received:
         return
     lost = sum(not one.is_received for one in summary.unaccounted)
     ends = {
         "received": summary.received,
         "dropped": summary.dropped,
-        "on their way": len(summary.on_way),
+        "in flight": len(summary.on_way),
         "to nodes without a log": sum(not one.is_received for one in summary.elsewhere),
-        "without an end": lost,
+        "with no recorded outcome": lost,
     }
-    # The log of a single node knows what came, and not that it was sent.
+    # A single node's log records what it received, but not what others sent.
     sign, plus = (" = ", " + ") if summary.sent == sum(ends.values()) else (", ", ", ")
-    told = plus.join(f"{count} {end}" for end, count in ends.items() if count)
-    yield f"{'vectors':<10}{summary.sent} sent ({bytes_text(summary.bytes_sent)}){sign}{told}"
+    counts = plus.join(f"{count} {end}" for end, count in ends.items() if count)
+    yield f"{'vectors':<10}{summary.sent} sent ({bytes_text(summary.bytes_sent)}){sign}{counts}"
     if summary.received:
         fates = {
             "mixed": summary.mixed,
             "judged": summary.judged,
-            "of no use": summary.discarded,
-            "held when a log ends": len(summary.held),
+            "discarded": summary.discarded,
+            "not yet mixed when the log ends": len(summary.held),
         }
-        told = ", ".join(f"{count} {fate}" for fate, count in fates.items() if count)
-        yield f"{'received':<10}{told}"
+        counts = ", ".join(f"{count} {fate}" for fate, count in fates.items() if count)
+        yield f"{'received':<10}{counts}"
         yield from _reasons(summary.discarded_reasons, reasons)
     if summary.dropped:
         yield f"{'dropped':<10}{summary.dropped}"
         yield from _reasons(summary.dropped_reasons, reasons)
     if summary.on_way:
         ways = names_text({f"{one.sender}→{one.receiver}" for one in summary.on_way})
-        yield f"{'on way':<10}{len(summary.on_way)} when a log ends: {ways}"
+        yield f"{'in flight':<10}{len(summary.on_way)} when a log ends: {ways}"
     if summary.copies:
-        yield f"{'repeated':<10}{summary.copies} came a second time, and were refused"
+        yield f"{'repeated':<10}{summary.copies} arrived twice; the duplicates were refused"
 
 
 def _reasons(counts: Mapping[str, int], reasons: Mapping[str, str]) -> Iterator[str]:
@@ -204,16 +204,16 @@ def _reasons(counts: Mapping[str, int], reasons: Mapping[str, str]) -> Iterator[
 
 
 def _others(summary: RunSummary) -> Iterator[str]:
-    """Counted messages, suspicions, broken connections and injected faults."""
+    """Yields lines on counted messages, suspicions, broken connections and injected faults."""
     if summary.study is not None:
         yield f"{'digest':<10}{printable(summary.study.digest or 'no result yet')}"
     for kind, tally in summary.unrecorded.items():
         yield f"{kind:<10}{tally.messages} sent ({bytes_text(tally.payload_bytes)})"
     suspected = [one for one in summary.troubled if one.suspected_by]
     if suspected:
-        found = sum(one.recovered > 0 for one in suspected)
+        recovered = sum(one.recovered > 0 for one in suspected)
         names = names_text([one.node for one in suspected])
-        yield f"{'suspected':<10}{names}; {found} of them answered again"
+        yield f"{'suspected':<10}{names}; {recovered} of them answered again"
     missed = [one for one in summary.troubled if one.lost_by]
     if missed:
         yield f"{'missed':<10}{names_text([one.node for one in missed])}: connections broke"
@@ -248,7 +248,7 @@ def _nodes(summary: RunSummary, *, every_node: bool) -> str:
 
 
 def _spreads(nodes: Sequence[NodeSummary], columns: Sequence[Column]) -> str:
-    """A row for each figure, with the nodes at its ends."""
+    """Returns a table with each metric's minimum, median and maximum over the nodes."""
     rows = []
     for column in columns:
         (least, one), (most, other) = _ends(nodes, column)

@@ -49,27 +49,27 @@ class VectorPath(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def way_of(log: Log, exchange: str) -> VectorPath:
-    """The history of the vector with this exchange id; a single log knows one end only.
+    """Returns the history of the vector with this exchange id; a single log knows one end only.
 
     Raises:
         RecordError: if the log cannot be read, or knows no such vector.
     """
     tally, clock = VectorTally(), RecordClock()
-    found: list[tuple[Record, float, str]] = []
+    records: list[tuple[Record, float, str]] = []
     reasons: dict[str, str] = {}
     for record in records_of(log):
         clock.see(record)
         body: Any = record.body
         if getattr(body, "exchange", None) == exchange:
-            found.append((record, clock.since_s(record), clock.text(record)))
+            records.append((record, clock.since_s(record), clock.text(record)))
             tally.add(record)
             if isinstance(body, VectorDropped) and body.reason != REPEATED:
                 reasons[record.node] = body.reason
         elif isinstance(body, NodeStarted | NodeStopped):
             tally.add(record)
-    if not found:
+    if not records:
         raise _unknown(log, exchange)
-    first, begun_s, _ = found[0]
+    first, begun_s, _ = records[0]
     edges, other = tally.edges(), getattr(first.body, "peer", "")
     sender, receiver = (edges[0].sender, edges[0].receiver) if edges else (other, first.node)
     fate = _fate(edges[0]) if edges else "refused"
@@ -89,13 +89,13 @@ def way_of(log: Log, exchange: str) -> VectorPath:
                 told=words(record.kind, fields_of(record)).removesuffix(f": {printable(exchange)}"),
                 record=record.to_dict(),
             )
-            for record, since_s, at in found
+            for record, since_s, at in records
         ],
     )
 
 
 def way_text(way: VectorPath, reasons: Mapping[str, str]) -> str:
-    """The outcome, then the records of both ends; `reasons` explains drop reasons."""
+    """Formats the outcome and the records of both ends. `reasons` explains drop reasons."""
     width = max(4, *(len(printable(step.node)) for step in way.steps))
     steps = [
         f"{step.at} {step.after_s:>+9.3f} s  {printable(step.node):<{width}}  {step.told}"
@@ -109,10 +109,10 @@ def _verdict(way: VectorPath, reasons: Mapping[str, str]) -> Iterator[str]:
     ends = {
         "mixed": f"mixed by `{receiver}`",
         "judged": f"judged by `{receiver}`",
-        "discarded": f"received by `{receiver}`, and of no use",
-        "dropped": f"never taken by `{receiver}`",
+        "discarded": f"received by `{receiver}`, but discarded",
+        "dropped": f"never accepted by `{receiver}`",
         "held": f"received by `{receiver}`, whose log breaks off before it was mixed",
-        "on_way": "no end: it was on its way when a log breaks off, or its receiver's is not here",
+        "on_way": "no outcome: still in flight when the log ends, or the receiver's log is missing",
         "refused": f"refused by `{receiver}`",
     }
     yield f"{printable(way.exchange)}, from `{sender}` to `{receiver}`"
@@ -121,7 +121,7 @@ def _verdict(way: VectorPath, reasons: Mapping[str, str]) -> Iterator[str]:
         meaning = f": {reasons[way.reason]}" if way.reason in reasons else ""
         yield f"reason: {printable(way.reason)}{meaning}"
     if way.disagreed:
-        yield f"`{sender}` gave it up all the same: it never heard that it had come"
+        yield f"`{sender}` logged it as dropped, because it got no acknowledgment"
 
 
 def _fate(edge: Edge) -> Fate:
@@ -130,7 +130,7 @@ def _fate(edge: Edge) -> Fate:
 
 
 def _unknown(log: Log, exchange: str) -> RecordError:
-    """The error for an unknown id, suggesting the one with the longest common prefix."""
+    """Returns the error for an unknown id, suggesting the one with the longest common prefix."""
     near, length = "", 0
     for record in skimmed(log):
         if isinstance(record.body, VectorSent):

@@ -1,4 +1,4 @@
-"""Turns records into sentences, and selects those worth showing while a run goes on.
+"""Turns records into sentences, and selects those worth showing during a run.
 
 A kind without a sentence is shown with its raw fields.
 """
@@ -28,10 +28,10 @@ Weight = Literal["warning", "news", "progress", "detail"]
 """A record's importance. Live output shows `progress` now and then, and `detail` never."""
 
 PROGRESS_S: Final = 5.0
-"""Least interval between progress lines of one kind and node."""
+"""The minimum interval between progress lines of one kind and node."""
 
 LINES_PER_S: Final = 20
-"""Lines of a merged view; more cannot be read, and would slow the supervisor down."""
+"""The rate limit of a merged view. More lines are unreadable and would slow the supervisor."""
 
 LINES_AT_ONCE: Final = 60
 """The burst allowance, as when twenty nodes start."""
@@ -48,19 +48,19 @@ PROGRESS: Final = frozenset({"round_finished", "checkpoint_saved"})
 
 REFUSALS: Final[Mapping[str, str]] = {
     "protocol": "another version of p2pgan",
-    "run": "it is of another run",
+    "run": "it belongs to another run",
     "images": "images of another size or color",
-    "classes": "other names of classes",
+    "classes": "different class names",
     "architecture": "other settings",
-    "scorer": "it shares statistics by another scorer",
+    "scorer": "it uses another scorer for shared statistics",
     "identity_taken": "another process has that id",
     "own_address": "the address is the node's own",
-    "not_neighbor": "the overlay does not join the two",
+    "not_neighbor": "they are not neighbors in the overlay",
     "wrong_node": "another node answers at that address",
-    "wrong_key": "its key is that of another node",
-    "faults": "too many messages that cannot be used",
-    "flood": "it fills our memory, and its connection was cut",
-    "no_connection": "its address makes no sense, or this machine has no room for a connection",
+    "wrong_key": "its key belongs to another node",
+    "faults": "too many invalid messages",
+    "flood": "it sent too much data, so its connection was closed",
+    "no_connection": "its address is invalid, or this machine cannot open another connection",
 }
 """The wording for each reason of a failed handshake."""
 
@@ -84,7 +84,7 @@ ENDS: Final[Mapping[str, str]] = {
     "alone": "gave up {}, left alone",
     "coordinator gone": "gave up {}, without a coordinator",
 }
-"""How a node ended, by the reason; `{}` is when."""
+"""The wording for each stop reason. `{}` stands for "after N iterations"."""
 
 OUTAGES: Final[Mapping[str, tuple[str, str]]] = {
     "crash": ("died", "came back"),
@@ -110,7 +110,7 @@ class StatusChange(Record, frozen=True, kw_only=True):
 
     about: str
     predicate: str
-    """Such as `died`; it fits one node and several."""
+    """The change in words, such as `died`. It must fit both a singular and a plural subject."""
     weight: Weight
 
 
@@ -122,10 +122,10 @@ def node_name(node: str) -> str:
 
 
 def weight_of(kind: str, fields: Mapping[str, Any]) -> Weight:
-    """The importance of a record."""
+    """Returns the importance of a record."""
     match kind:
         case "peer_refused":
-            # A peer that is leaving is told of a moment later than it might have been.
+            # The refusal only means that the peer is leaving, which is reported a moment later.
             return "detail" if fields["reason"] == "leaving" else "warning"
         case "fault_injected" if str(fields.get("detail")).startswith("ends"):
             return "news"
@@ -149,24 +149,24 @@ def weight_of(kind: str, fields: Mapping[str, Any]) -> Weight:
 
 
 def words(kind: str, fields: Mapping[str, Any]) -> str:
-    """A record as a sentence, from its kind and its fields."""
+    """Returns a record as a sentence, given its kind and its fields."""
     if kind in VECTORS:
-        told = _of_vector(kind, printable(fields["peer"]), fields)
+        text = _of_vector(kind, printable(fields["peer"]), fields)
     elif kind == "fault_injected":
-        told = _of_fault(fields)
+        text = _of_fault(fields)
     elif kind == "link_changed":
-        told = way_in_words(LinkChanged(**fields))
+        text = way_in_words(LinkChanged(**fields))
     elif "peer" in fields:
-        told = _of_peer(kind, node_name(fields["peer"]), fields)
+        text = _of_peer(kind, node_name(fields["peer"]), fields)
     elif kind.startswith("node_"):
-        told = _of_node(kind, fields)
+        text = _of_node(kind, fields)
     else:
-        told = _of_work(kind, fields)
-    return told or plain(kind, fields)
+        text = _of_work(kind, fields)
+    return text or plain(kind, fields)
 
 
 def weigh(record: Record) -> Weight:
-    """As `weight_of`, of a whole record."""
+    """Returns the importance of a record or of a `StatusChange`."""
     return (
         record.weight
         if isinstance(record, StatusChange)
@@ -175,20 +175,20 @@ def weigh(record: Record) -> Weight:
 
 
 def text_of(record: Record) -> str:
-    """As `words`, of a whole record."""
+    """Returns a record or a `StatusChange` as a sentence."""
     if isinstance(record, StatusChange):
         return f"{node_name(record.about)} {record.predicate}"
     return words(record.kind, fields_of(record))
 
 
 def sentence(record: Record) -> str:
-    """`text_of` with the writing node's name, for output without a node column."""
+    """Returns `text_of` with the writing node's name, for output without a node column."""
     is_clear = isinstance(record, StatusChange) or not record.node
     return text_of(record) if is_clear else f"{node_name(record.node)}: {text_of(record)}"
 
 
 def line_in_words(record: Record, clock: RecordClock | None = None) -> str:
-    """One line: time, node, and the record as a sentence, warnings marked."""
+    """Returns one line: time, node, and the record as a sentence, warnings marked."""
     mark = "warning: " if weigh(record) == "warning" else ""
     return f"{head_of(record, clock)} {mark}{text_of(record)}"
 
@@ -197,21 +197,21 @@ def way_in_words(link: LinkChanged) -> str:
     """Describes a link's route, or its missing direction."""
     match link.outward, link.inward:
         case "none", "none":
-            told = "has no link with us in either direction"
+            text = "has no link with us in either direction"
         case "none", _:
-            told = "reaches us, and we cannot reach it"
+            text = "reaches us, but we cannot reach it"
         case _, "none":
-            told = "is reached, and cannot reach us"
+            text = "is reachable, but cannot reach us"
         case _ if link.relay is not None:
-            told = f"is linked through {node_name(link.relay)}"
+            text = f"is linked through {node_name(link.relay)}"
         case "reverse", _:
-            told = "cannot be called: its connection serves both ways"
+            text = "accepts no connections: its own connection is used both ways"
         case _, "reverse":
-            told = "cannot call us: our connection serves both ways"
+            text = "cannot connect to us: our connection is used both ways"
         case _:
-            told = "is linked directly both ways"
+            text = "is linked directly both ways"
     reason = f" ({printable(link.reason)})" if link.reason else ""
-    return f"{node_name(link.peer)} {told}{reason}"
+    return f"{node_name(link.peer)} {text}{reason}"
 
 
 def _of_peer(kind: str, peer: str, fields: Mapping[str, Any]) -> str:
@@ -237,7 +237,7 @@ def _of_peer(kind: str, peer: str, fields: Mapping[str, Any]) -> str:
 
 
 def _of_vector(kind: str, peer: str, fields: Mapping[str, Any]) -> str:
-    """A sentence that ends with the exchange id, for `p2pgan logs path`."""
+    """Returns a sentence that ends with the exchange id, for `p2pgan logs path`."""
     what = "+".join(fields["nets"]) or "a message"
     purpose = f" ({printable(fields['purpose'])})" if "purpose" in fields else ""
     vector, exchange = f"{what}{purpose}", printable(fields["exchange"])
@@ -251,7 +251,7 @@ def _of_vector(kind: str, peer: str, fields: Mapping[str, Any]) -> str:
             weight = f", weight {fields['weight']:.3g}" if "weight" in fields else ""
             return f"mixed {vector} of `{peer}`{weight}{_age(fields)}: {exchange}"
         case "vector_returned":
-            return f"took back {vector}, which `{peer}` did not take: {exchange}"
+            return f"took back {vector}, which `{peer}` refused: {exchange}"
         case "vector_judged":
             return f"judged {vector} of `{peer}`, score {_figure(fields['score'], 1)}: {exchange}"
         case "vector_dropped":
@@ -262,7 +262,7 @@ def _of_vector(kind: str, peer: str, fields: Mapping[str, Any]) -> str:
 
 
 def _age(fields: Mapping[str, Any]) -> str:
-    """The staleness of a mixed vector, as a clause."""
+    """Returns the staleness of a mixed vector, as a clause."""
     rounds = fields.get("staleness_rounds") or 0
     if not rounds:
         return ""
@@ -286,10 +286,10 @@ def _of_node(kind: str, fields: Mapping[str, Any]) -> str:
             pid = f", process {fields['pid']}" if "pid" in fields else ""
             return f"started{pid}"
         case "node_stopped":
-            made = count_text(fields["iterations"], "iteration")
+            iterations = count_text(fields["iterations"], "iteration")
             if end := ENDS.get(fields["reason"]):
-                return end.format(f"after {made}")
-            return f"stopped after {made}: {printable(fields['reason'])}"
+                return end.format(f"after {iterations}")
+            return f"stopped after {iterations}: {printable(fields['reason'])}"
         case "node_degraded" if fields["is_degraded"]:
             return "got stuck in training"
         case "node_degraded":
@@ -301,7 +301,7 @@ def _of_node(kind: str, fields: Mapping[str, Any]) -> str:
 def _of_work(kind: str, fields: Mapping[str, Any]) -> str:
     match kind:
         case "run_started" if fields.get("is_anew"):
-            return "no checkpoint to go on from: the run begins anew"
+            return "no checkpoint to resume from: the run starts over"
         case "run_started":
             return f"the run begins: {printable(str(fields['config'].get('algorithm', '-')))}"
         case "round_finished":
@@ -311,34 +311,36 @@ def _of_work(kind: str, fields: Mapping[str, Any]) -> str:
             if fields.get("nodes_all") is not None:
                 nodes = f"test images of {fields['nodes_all']} nodes"
                 fid += f" ({_figure(fields.get('fid_all'), 1)} against the {nodes})"
-            made = f"round {fields['round']}, {fields['iterations']} iterations"
+            progress = f"round {fields['round']}, {fields['iterations']} iterations"
             if not math.isfinite(math.nan if fields.get("fid") is None else fields["fid"]):
-                return f"{made}: diverged, no FID"
-            return f"{made}: {fid}, MS {_figure(fields.get('ms'), 2)}"
+                return f"{progress}: diverged, no FID"
+            return f"{progress}: {fid}, MS {_figure(fields.get('ms'), 2)}"
         case "evaluated":
-            made = f"round {fields['round']}, {fields['iterations']} iterations"
+            progress = f"round {fields['round']}, {fields['iterations']} iterations"
             loss, right = (
                 fields.get(a, fields.get(b)) for a, b in (("loss", "fid"), ("accuracy", "ms"))
             )
-            told = f", accuracy {right:.3f}" if right is not None and right >= 0 else ""
-            return f"{made}: test loss {number_text(loss)}{told}"
+            suffix = f", accuracy {right:.3f}" if right is not None and right >= 0 else ""
+            return f"{progress}: test loss {number_text(loss)}{suffix}"
         case "statistics_shared":
-            return f"scores are held against the test images of {fields['nodes']} nodes as well"
+            return f"FID is now also measured against the test images of {fields['nodes']} nodes"
         case "sum_failed":
-            return f"round {fields['round']} has no sum: {printable(fields['reason'])}"
+            return (
+                f"the secure sum of round {fields['round']} failed: {printable(fields['reason'])}"
+            )
         case "update_clipped":
             clipped = count_text(fields["values"], "value")
             return f"round {fields['round']}: {clipped} of the update clipped to `fl.secure_limit`"
         case "records_dropped":
-            return f"the disk hung: {count_text(sum(fields['kinds'].values()), 'record')} left out"
+            return f"slow disk: {count_text(sum(fields['kinds'].values()), 'record')} not logged"
         case "agreed":
             return f"adopted the networks of {node_name(fields['origin'])}"
         case "overlay_changed":
             gap = fields.get("spectral_gap")
             edges = count_text(fields["edges"], "edge")
             nodes = count_text(fields["nodes"], "node")
-            told = "" if gap is None else f", spectral gap {number_text(gap)}"
-            return f"the overlay has {nodes} and {edges} now{told}"
+            suffix = "" if gap is None else f", spectral gap {number_text(gap)}"
+            return f"the overlay has {nodes} and {edges} now{suffix}"
         case "quality":
             samples = count_text(fields["samples"], "sample")
             return f"final FID {_figure(fields.get('fid'), 1)} on {samples}"
@@ -359,16 +361,16 @@ def _of_work(kind: str, fields: Mapping[str, Any]) -> str:
         case "checkpoint_saved":
             return f"saved {printable(fields['path'])}"
         case "checkpoint_failed":
-            return f"not saved: {printable(fields['reason'])}"
+            return f"checkpoint not saved: {printable(fields['reason'])}"
         case "checkpoint_restored":
-            made = count_text(fields["iterations"], "iteration")
-            return f"goes on from {printable(fields['path'])}, after {made}"
+            progress = count_text(fields["iterations"], "iteration")
+            return f"resumes from {printable(fields['path'])}, after {progress}"
         case _:
             return ""
 
 
 def refusal_text(reason: str) -> str:
-    """A reason in words, and as it stands in the log."""
+    """Returns a reason in words, and as it stands in the log."""
     return f"{REFUSALS[reason]} (`{reason}`)" if reason in REFUSALS else printable(reason)
 
 
@@ -377,7 +379,7 @@ def _figure(value: float | None, digits: int) -> str:
 
 
 class Narrator:
-    """Tells once what happens to a node, however many neighbors notice.
+    """Reports each change in a node's status once, however many neighbors notice it.
 
     A neighbor cannot tell a dead peer from a broken cable; the peer's own log can. A node has
     `died` if its connection broke, a neighbor gave it up, and its log has ended.
@@ -390,7 +392,7 @@ class Narrator:
         self._broken: set[str] = set()
         """Doubted nodes that have lost a connection."""
         self._explained: set[str] = set()
-        """Nodes whose silence has a cause that was told."""
+        """Nodes whose silence has already been explained."""
         self._overlay = ""
 
     def explain(self, node: str) -> None:
@@ -409,7 +411,7 @@ class Narrator:
             return self._of_itself(record)
         if record.node in self._standing.doubts:
             self._standing.add(record)
-        if record.kind == "overlay_changed":  # which every member notes
+        if record.kind == "overlay_changed":  # every member logs it
             before, self._overlay = self._overlay, text_of(record)
             return None if before == self._overlay else record
         return record
@@ -450,8 +452,8 @@ class Narrator:
             return None
         if status in ("suspect", "dead"):
             return self._doubted(record, peer)
-        if (told := self._forget(peer)) and status != "stopped":
-            is_wrong = "died" in told
+        if (reported := self._forget(peer)) and status != "stopped":
+            is_wrong = "died" in reported
             return _turn(record, peer, "answered again" + ", alive after all" * is_wrong, "news")
         if standing.own_status(peer) is None and status != before:
             return _turn(record, peer, _predicate(record, peer), weigh(record))
@@ -460,18 +462,18 @@ class Narrator:
     def _doubted(self, record: Record, peer: str) -> Record | None:
         """Reports the first suspicion of a peer, and the verdict once it is given up."""
         reason = record.body.reason if isinstance(record.body, PeerLost) else ""
-        told = self._told.setdefault(peer, set())
+        reported = self._told.setdefault(peer, set())
         if reason == "disconnected":
             self._broken.add(peer)
         if reason == "silent":
             predicate = self._verdict(peer)
-        elif not told and (reason == "disconnected" or record.kind == "peer_suspected"):
+        elif not reported and (reason == "disconnected" or record.kind == "peer_suspected"):
             predicate = LOSSES.get(reason, "stopped answering")
         else:
             return None
-        if predicate in told:
+        if predicate in reported:
             return None
-        told.add(predicate)
+        reported.add(predicate)
         return _turn(record, peer, predicate, weigh(record))
 
     def _verdict(self, node: str) -> str:
@@ -505,7 +507,7 @@ class Teller:
         self._told_s: dict[tuple[str, str], float] = {}
 
     def tell(self, node: str, kind: str, fields: Mapping[str, Any]) -> str | None:
-        """A record's line, warnings marked; `None`: it is left out."""
+        """Returns a record's line, with warnings marked, or `None` if it is not shown."""
         match weight_of(kind, fields):
             case "warning":
                 return f"warning: {words(kind, fields)}"

@@ -44,7 +44,7 @@ TOGETHER_S: Final = 1.0
 """Equal reports within this time are merged into one event."""
 
 PARTNERS_MAX: Final = 8
-"""Most partners listed, busiest first."""
+"""The most partners to list, busiest first."""
 
 LEFT_OUT: Final = frozenset({"traffic", "overlay_changed", "run_started", "vector_mixed",
                              "vector_judged", "checkpoint_saved", "consensus", "quality",
@@ -53,7 +53,7 @@ LEFT_OUT: Final = frozenset({"traffic", "overlay_changed", "run_started", "vecto
 
 LOST: Final = {
     "left": "{} left",
-    "silent": "took {} for dead",
+    "silent": "declared {} dead",
     "disconnected": "lost the connection to {}",
     "detached": "no longer a neighbor of {}",
 }
@@ -64,9 +64,9 @@ class Chapter(msgspec.Struct, kw_only=True):
     """An event, or the rounds between two events."""
 
     at: str
-    """When it began: time of day (UTC), or virtual seconds."""
+    """The start as text: time of day (UTC), or virtual seconds."""
     since_s: float
-    """The same in seconds since the run began."""
+    """The start in seconds since the run began."""
     until_s: float
     key: str
     """Events with equal keys may be merged."""
@@ -89,7 +89,7 @@ class Rounds(Chapter, kw_only=True):
     sent: int = 0
     received: int = 0
     discarded: int = 0
-    """Received, and of no use."""
+    """Vectors received but not used."""
     dropped: int = 0
     """Vectors from or to the node that were never received."""
     fids: list[float | None] = []
@@ -101,18 +101,18 @@ class Rounds(Chapter, kw_only=True):
             if self.first == self.last
             else f"rounds {self.first} to {self.last}"
         )
-        told = [span] if self.last else []
+        parts = [span] if self.last else []
         counts = {
             "sent": self.sent,
             "received": self.received,
-            "of no use": self.discarded,
+            "discarded": self.discarded,
             "dropped": self.dropped,
         }
-        told += [f"{count} {what}" for what, count in counts.items() if count]
+        parts += [f"{count} {what}" for what, count in counts.items() if count]
         if self.fids:
             ends = dict.fromkeys([self.fids[0], self.fids[-1]])
-            told.append(f"{self.title} " + " → ".join(map(figure_text, ends)))
-        return ", ".join(told)
+            parts.append(f"{self.title} " + " → ".join(map(figure_text, ends)))
+        return ", ".join(parts)
 
 
 class NodeStory(msgspec.Struct, frozen=True, kw_only=True):
@@ -120,15 +120,15 @@ class NodeStory(msgspec.Struct, frozen=True, kw_only=True):
 
     run: str
     scorer: str = ""
-    """As in `RunSummary`."""
+    """The scorer's name; empty if the log has none."""
     node: NodeSummary
     chapters: list[Chapter]
     partners: list[Edge]
     """Vectors to and from each other node, in natural order."""
     reasons: dict[str, int]
-    """Why vectors from it or for it were never taken."""
+    """Counts of vectors from or to the node that were never received, by reason."""
     discarded_reasons: dict[str, int]
-    """Why vectors that it had received were of no use."""
+    """Counts of vectors that the node received but did not use, by reason."""
 
 
 class _Teller:
@@ -140,7 +140,7 @@ class _Teller:
         self.chapters: list[Chapter] = []
         self.writers: set[str] = set()
         self.discarded: Counter[str] = Counter()
-        """Vectors that it had received and that were of no use, by reason."""
+        """Counts of vectors that the node received but did not use, by reason."""
         self._is_up = False
         self.tally = VectorTally()
         """Counts the vectors from and to this node."""
@@ -213,8 +213,8 @@ class _Teller:
                 self._event(record, "answered {} again", record.node)
             case PeerLost(reason="silent"):
                 has_died = self._narrator.has_died(self._node)
-                told = "died, noticed by {}" if has_died else "taken for dead by {}"
-                self._event(record, told, record.node)
+                template = "died, noticed by {}" if has_died else "declared dead by {}"
+                self._event(record, template, record.node)
             case PeerLost() if record.body.reason != "left":
                 self._event(record, LOST.get(record.body.reason, "lost by {}"), record.node)
             case PeerDegraded() if record.body.is_degraded:
@@ -248,7 +248,7 @@ class _Teller:
         )
 
     def _rounds(self, record: Record) -> Rounds:
-        """The current chapter of rounds; a new one after an event."""
+        """Returns the current chapter of rounds; a new one after an event."""
         now_s = self._clock.since_s(record)
         last = self.chapters[-1] if self.chapters else None
         if not isinstance(last, Rounds):
@@ -260,7 +260,7 @@ class _Teller:
 
 
 def story_of(log: Log, node: str) -> NodeStory:
-    """The story of a node; its own log alone lacks the reports of its peers.
+    """Returns the story of a node; its own log alone lacks the reports of its peers.
 
     Raises:
         RecordError: if the log cannot be read, or has no record of the node.
@@ -281,10 +281,10 @@ def story_of(log: Log, node: str) -> NodeStory:
 
 
 def story_lines(story: NodeStory) -> list[tuple[str, Weight]]:
-    """The story as lines, each with its weight."""
+    """Returns the story as lines, each with its weight."""
     node = story.node
-    made = f"{count_text(node.rounds, 'round')}, {count_text(node.iterations, 'iteration')}"
-    head = f"node {node.node} of run {story.run}: {made}, {node.ending}"
+    progress = f"{count_text(node.rounds, 'round')}, {count_text(node.iterations, 'iteration')}"
+    head = f"node {node.node} of run {story.run}: {progress}, {node.ending}"
     lines: list[tuple[str, Weight]] = [(printable(head), "news")]
     if node.is_scored:
         metrics = metrics_of(story.scorer).items()
@@ -295,7 +295,7 @@ def story_lines(story: NodeStory) -> list[tuple[str, Weight]]:
     lines += [(f"{one.at}  {one.text()}", one.weight) for one in story.chapters]
     rest = [
         f"{what} {times}: {printable(why)}"
-        for what, reasons in (("dropped", story.reasons), ("of no use", story.discarded_reasons))
+        for what, reasons in (("dropped", story.reasons), ("discarded", story.discarded_reasons))
         for why, times in reasons.items()
     ]
     for line in ("", *_partners(story), "", *rest):
@@ -304,7 +304,7 @@ def story_lines(story: NodeStory) -> list[tuple[str, Weight]]:
 
 
 def _partners(story: NodeStory) -> list[str]:
-    """A table of the busiest partners, in both directions."""
+    """Returns a table of the busiest partners, in both directions."""
     node = story.node.node
     both: dict[str, tuple[Edge, Edge]] = {}
     for edge in story.partners:

@@ -23,14 +23,14 @@ MATRIX_NODES_MAX = 12
 """With more nodes a matrix has shades in place of numbers, to fit a terminal."""
 
 SHADED_NODES_MAX = 64
-"""With more, exchanges are listed by node, unless a matrix is asked for."""
+"""With more nodes, exchanges are listed by node, unless a matrix is asked for."""
 
 SHADES = "░▒▓█"
-"""Equal shares of the largest value."""
+"""The shades for the four quarters of the range from 0 to the largest value."""
 
 
 def table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
-    """Columns two spaces apart, the first to the left and the others to the right."""
+    """Formats a table, with the first column left-aligned and the others right-aligned."""
     cells = [list(header), *([printable(cell) for cell in row] for row in rows)]
     widths = [max(len(row[column]) for row in cells) for column in range(len(header))]
     return "\n".join(
@@ -43,7 +43,7 @@ def table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
 
 
 def exchanges_text(counted: VectorTally, what: What, by: By | None = None) -> str:
-    """Exchanges and drop reasons; by default a matrix of `what` if it fits, else by node."""
+    """Formats exchanges and drop reasons; by default as a matrix if it fits, else by node."""
     edges = counted.edges()
     if not edges:
         return "no vectors on record"
@@ -62,13 +62,13 @@ def exchanges_text(counted: VectorTally, what: What, by: By | None = None) -> st
                 expected=f"at most {DENSE_NODES_MAX:,} nodes for a matrix",
                 got=f"{nodes:,}",
                 at="--by",
-                hint="take `--by edge` or `--by node`",
+                hint="use `--by edge` or `--by node`",
             )
         case "matrix":
             body = _shaded_text(counted, what)
     reasons = [
         f"{title} {times}: {printable(reason)}"
-        for title, counts in (("dropped", counted.reasons), ("of no use", counted.discarded))
+        for title, counts in (("dropped", counted.reasons), ("discarded", counted.discarded))
         for reason, times in (+counts).most_common()
     ]
     return "\n\n".join([body, *(["\n".join(reasons)] if reasons else [])])
@@ -77,7 +77,7 @@ def exchanges_text(counted: VectorTally, what: What, by: By | None = None) -> st
 def traffic_text(
     rows: Sequence[TrafficRow], communication: Mapping[str, Any], cut_off: Collection[str] = ()
 ) -> str:
-    """Kinds of messages, measured and predicted, and what one communication takes.
+    """Formats measured and predicted traffic by kind, and the size of one communication.
 
     Args:
         rows: a row for each kind.
@@ -92,7 +92,7 @@ def traffic_text(
         parts.append("≤: at most, since a draw may find nobody to send to")
     if cut_off:
         names = ", ".join(f"`{printable(node)}`" for node in sorted(cut_off, key=natural))
-        parts.append(f"killed and started again, uncounted since the round before: {names}")
+        parts.append(f"counts are incomplete for nodes that were killed and restarted: {names}")
     parts += list(_overhead_facts(rows))
     facts = list(_communication_facts(communication))
     return "\n\n".join([*parts, *(["\n".join(facts)] if facts else [])])
@@ -125,7 +125,7 @@ def _traffic_row(row: TrafficRow) -> list[str]:
 
 
 def _overhead_facts(rows: Sequence[TrafficRow]) -> Iterator[str]:
-    """The bytes sent beyond the payload, if the run used a network."""
+    """Yields the bytes sent beyond the payload, if the run used a network."""
     if any(row.bytes is None for row in rows):
         return
     payload_bytes = sum(row.payload_bytes for row in rows)
@@ -145,11 +145,11 @@ COMMUNICATION_TITLES = {
     "coordinator_receives": "workers to coordinator, at the coordinator",
     "between_workers": "worker to worker, at a worker that takes part",
 }
-"""Lines of thesis table 5.4, by name of the figure."""
+"""The row titles of table 5.4 of the thesis, by field name."""
 
 
 def _communication_facts(communication: Mapping[str, Any]) -> Iterator[str]:
-    """Thesis table 5.4 for the configured run; nothing where nothing is exchanged."""
+    """Yields table 5.4 of the thesis for the configured run, if it exchanges anything."""
     shown = {name: communication[name] for name in COMMUNICATION_TITLES}
     if all(size is None for size in shown.values()):
         return
@@ -161,7 +161,7 @@ def _communication_facts(communication: Mapping[str, Any]) -> Iterator[str]:
 
 
 def quality_lines(quality: Mapping[str, Any]) -> Iterator[str]:
-    """`quality_statistics` for a reader."""
+    """Yields `quality_statistics` as lines of text."""
     yield f"{quality_head(quality)}:"
     for name in (name for name in QUALITY_FIGURES if name in quality):
         row = quality[name]
@@ -175,15 +175,15 @@ def quality_lines(quality: Mapping[str, Any]) -> Iterator[str]:
 
 
 def least_share_text(quality: Mapping[str, Any]) -> str:
-    """The smallest share of any class at any node, which a mean would hide."""
+    """Returns the smallest share of any class at any node, which a mean would hide."""
     share = quality["least_share"]
     if share is None or math.isnan(share):
-        return "nobody knows the classes of a node's images"
+        return "the class shares of at least one node are unknown"
     return f"every node makes at least {100 * share:.1f} % of each class"
 
 
 def quality_head(quality: Mapping[str, Any]) -> str:
-    """The node and sample counts behind `quality_statistics`."""
+    """Returns the node and sample counts behind `quality_statistics`."""
     return (
         f"quality of {count_text(len(quality['nodes']), 'node')} on {quality['samples']} samples "
         f"(precision and recall on {quality['compared']}, nearest training images of "
@@ -207,7 +207,7 @@ def _cell(value: float, what: What) -> str:
 
 
 def _shaded_text(counted: VectorTally, what: What) -> str:
-    """A matrix with one character per pair: a digit if all values fit, else a shade."""
+    """Returns a matrix with one character per pair: a digit if all values fit, else a shade."""
     matrix = matrix_of(counted, what)
     nothing = None if what == "staleness" else 0.0
     rows = [
@@ -237,7 +237,7 @@ def _shaded_text(counted: VectorTally, what: What) -> str:
 
 
 def _shade(value: float, most: float) -> str:
-    """The shade of a value; the lightest for 0 or less."""
+    """Returns the shade of a value; the lightest for 0 or less."""
     share = value / most if most > 0 else 0.0
     return SHADES[max(0, math.ceil(share * len(SHADES)) - 1)]
 
@@ -274,16 +274,16 @@ def _edges_text(edges: Sequence[Edge]) -> str:
 
 
 MEANING = (
-    "how often a real test image of a class looks more real to a node's discriminator than\n"
-    f"what the node generates; below {FORGOTTEN:g} (*) the class is forgotten"
+    "how often a node's discriminator rates a real test image of a class above a\n"
+    f"generated one; below {FORGOTTEN:g} (*) the class is forgotten"
 )
 
 
 def recognition_text(recognitions: Recognitions) -> str:
-    """Tables of class recognition by node at the end, and of forgetting over time."""
+    """Formats tables of each node's final class recognition, and of forgetting over time."""
     last, looks = recognitions.last, recognitions.looks
     if not last:
-        return "nothing on record; `--set score.discriminators=true` tries discriminators"
+        return "nothing on record; run with `--set score.discriminators=true` to measure it"
     classes = range(max(map(len, last.values())))
     rows = [
         [node, *map(_recognition_cell, known), _forgotten(known)] for node, known in last.items()
@@ -310,11 +310,11 @@ def _forgotten(classes: Classes) -> str:
 
 def _look_row(look: tuple[int, Mapping[str, Classes]]) -> list[str]:
     iterations, rows = look
-    told = recognition_statistics(rows)
-    assert told is not None
-    figures = [told["mean"], told["least"]]
+    statistics = recognition_statistics(rows)
+    assert statistics is not None
+    figures = [statistics["mean"], statistics["least"]]
     return [
         f"{iterations:,}",
         *("-" if math.isnan(figure) else f"{figure:.2f}" for figure in figures),
-        "-" if math.isnan(told["forgotten"]) else f"{100 * told['forgotten']:.0f} %",
+        "-" if math.isnan(statistics["forgotten"]) else f"{100 * statistics['forgotten']:.0f} %",
     ]

@@ -32,24 +32,24 @@ def _as_it_is(record: Record) -> Record:
 
 
 def line_of(record: Record, clock: RecordClock | None = None) -> str:
-    """One line: time, node, kind, and the kind's own fields."""
+    """Returns one line: time, node, kind, and the kind's own fields."""
     return f"{head_of(record, clock)} {plain(record.kind, fields_of(record))}".rstrip()
 
 
 def head_of(record: Record, clock: RecordClock | None = None) -> str:
-    """What a line begins with: time and node; without a clock, the time of day (UTC)."""
+    """Returns the time and node that start a line. Without a clock, the time is UTC."""
     return f"{(clock or RecordClock()).text(record)} {printable(record.node) or '-':<8}"
 
 
 def fields_of(record: Record) -> dict[str, Any]:
-    """The kind's own fields, those left out that do not apply."""
+    """Returns the fields of a record's body, without those that do not apply."""
     return {name: value for name, value in record.to_dict().items() if name not in _ENVELOPE}
 
 
 def plain(kind: str, fields: Mapping[str, Any]) -> str:
-    """A kind and its fields, as they stand in the log."""
-    told = [f"{printable(name)}={_text(name, value)}" for name, value in fields.items()]
-    return " ".join([f"{printable(kind):<16}", *told]).rstrip()
+    """Returns a kind and its fields, as they stand in the log."""
+    pairs = [f"{printable(name)}={_text(name, value)}" for name, value in fields.items()]
+    return " ".join([f"{printable(kind):<16}", *pairs]).rstrip()
 
 
 class Since(msgspec.Struct, frozen=True, kw_only=True):
@@ -64,7 +64,7 @@ class Since(msgspec.Struct, frozen=True, kw_only=True):
 
     @classmethod
     def parsed(cls, text: str) -> Self:
-        """`round:20`, `90s`, `5m`, `1.5h`, `14:05` or `14:05:30.5`.
+        """Parses `round:20`, `90s`, `5m`, `1.5h`, `14:05` or `14:05:30.5`.
 
         Raises:
             RecordError: for anything else.
@@ -93,12 +93,12 @@ _UNITS_S = {"s": 1, "m": 60, "h": 3600}
 
 
 class Filter(msgspec.Struct, frozen=True, kw_only=True):
-    """Which records to show; nothing named: all of them."""
+    """The criteria for showing a record. An empty criterion matches all records."""
 
     nodes: frozenset[str] = frozenset()
     kinds: frozenset[str] = frozenset()
     peers: frozenset[str] = frozenset()
-    """Nodes at the other end of what a record is about."""
+    """The values of `peer` to show."""
     exchange: str = ""
     since: Since | None = None
 
@@ -107,7 +107,7 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True):
             raise unknown_name(RecordError, "a kind of record", kind, KINDS, "--kind")
 
     def passes(self, record: Record) -> bool:
-        """Whether a record matches, ignoring `since`."""
+        """Returns whether a record matches, ignoring `since`."""
         return (
             (not self.nodes or record.node in self.nodes)
             and (not self.kinds or record.kind in self.kinds)
@@ -129,7 +129,7 @@ class Sieve:
         """The last finished round of each node."""
 
     def passes(self, record: Record) -> bool:
-        """Whether to show the next record."""
+        """Returns whether to show the next record."""
         self.clock.see(record)
         self.writers.add(record.node)
         return self._has_begun(record) and self._wanted.passes(record)
@@ -153,7 +153,7 @@ class Sieve:
 def last_records(
     log: Log, wanted: Filter, last: int, retell: Retell = _as_it_is
 ) -> tuple[list[Record], RecordClock]:
-    """The `last` matching records (0: all) in time order, and the run's clock.
+    """Returns the `last` matching records (0: all) in time order, and the run's clock.
 
     Raises:
         RecordError: if the log cannot be read, or has no record of a node that is asked for.
@@ -169,10 +169,10 @@ def last_records(
 
 
 def check_nodes(asked: Iterable[str], writers: set[str], at: str) -> None:
-    """Refuses nodes of which there is no record.
+    """Checks that the log has records of every node in `asked`.
 
     Raises:
-        RecordError: it names those that are there.
+        RecordError: if it does not. The message lists the nodes that have records.
     """
     for node in sorted(set(asked) - writers):
         known = sorted(writers - {""}, key=natural)
@@ -186,13 +186,13 @@ def follow(
     last: int = 0,
     retell: Retell = _as_it_is,
 ) -> Iterator[tuple[list[Record], RecordClock]]:
-    """Yields the `last` matching records (0: all), then the new ones of each poll, for ever.
+    """Yields the `last` matching records (0: all), then the new ones of each poll, forever.
 
     Logs of late nodes are picked up, and merged as by `records_of`. `sleep` is called after a poll
     that found nothing.
 
     Raises:
-        RecordError: if a line is no record.
+        RecordError: if a line is not a record.
     """
     followers: dict[Path, Follower] = {}
     order = LogMerger(is_growing=True)
@@ -201,13 +201,13 @@ def follow(
         for path in event_files(log):
             followers.setdefault(path, Follower(path))
         news = order.merge({path: follower.gulps() for path, follower in followers.items()})
-        found: deque[Record] = deque(maxlen=last or None)
+        matching: deque[Record] = deque(maxlen=last or None)
         count = 0
         for count, record in enumerate(chain.from_iterable(news), 1):  # noqa: B007
             shown = retell(record)
             if sieve.passes(record) and shown:
-                found.append(shown)
-        yield list(found), sieve.clock
+                matching.append(shown)
+        yield list(matching), sieve.clock
         last = 0
         if not count:
             sleep(FOLLOW_EVERY_S)

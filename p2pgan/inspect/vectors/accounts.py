@@ -6,7 +6,7 @@ gets one outcome here, and the receiver's record wins:
 
     sent      received   mixed | judged | discarded | held when its receiver's log breaks off
               dropped    by its receiver, or by its sender if its receiver has never taken it
-              on its way when a log breaks off, without a word that its node has stopped
+              in flight  when a log breaks off without a stop record
 
 Any other case is a bug or an incomplete log.
 """
@@ -31,7 +31,7 @@ from p2pgan.record.schema import (
 
 
 def holders(records: Iterable[Record]) -> Mapping[str, str]:
-    """For `gossip-swap`: the origin (a node's life) of the discriminator each node ends with.
+    """Returns, for `gossip-swap`, the origin (node and start) of each node's final discriminator.
 
     A restarted node begins with a new copy from its checkpoint, while its earlier one may be
     elsewhere. Nodes that swapped nothing are omitted.
@@ -90,19 +90,19 @@ class OpenVectors(msgspec.Struct, frozen=True, kw_only=True):
     held: list[OpenVector]
     """Received but not yet mixed when the receiver died, or now."""
     elsewhere: list[OpenVector]
-    """Sent to nodes whose logs are not here."""
+    """Sent to nodes whose logs are missing."""
     unaccounted: list[OpenVector]
     """Last held by a node that stopped cleanly without recording an outcome."""
     unsent: list[OpenVector]
     """Received or refused, but missing from the sender's log."""
 
     def of_the_sent(self) -> Iterator[OpenVector]:
-        """All vectors whose outcome is open."""
+        """Yields all vectors whose outcome is open."""
         yield from (*self.on_way, *self.held, *self.elsewhere, *self.unaccounted)
 
 
 Life = tuple[str, int]
-"""A node and its start count."""
+"""One process of a node: the node's id and the number of times that it has started."""
 
 
 class _Passage(msgspec.Struct, gc=False):
@@ -133,7 +133,7 @@ class Accounts:
         self._lives: dict[str, Life] = {}
         """The current life of each node."""
         self._stopped: set[Life] = set()
-        """Lives that ended in good order."""
+        """Lives that ended with a clean stop."""
         self._died: set[str] = set()
         """Nodes that began another life without having stopped."""
 
@@ -145,7 +145,7 @@ class Accounts:
         self._lives[node] = node, life[1] + 1
 
     def stopped(self, node: str) -> None:
-        """A node ended in good order."""
+        """Notes that a node stopped cleanly."""
         self._stopped.add(self._life(node))
 
     def _life(self, node: str) -> Life:
@@ -176,7 +176,7 @@ class Accounts:
         return reason
 
     def used(self, node: str, body: VectorMixed | VectorJudged) -> None:
-        """A node has mixed or judged a vector that had come."""
+        """Notes that a node has mixed or judged a received vector."""
         del node
         exchange = body.exchange
         passage = self._open.get(exchange)
@@ -230,11 +230,12 @@ class Accounts:
             del self._open[exchange]
 
     def loose(self, writers: set[str]) -> OpenVectors:
-        """The vectors without an outcome; `writers` are the nodes whose logs are present."""
+        """Returns the vectors without an outcome; `writers` are the nodes whose logs are
+        present."""
         loose = OpenVectors(on_way=[], held=[], elsewhere=[], unaccounted=[], unsent=[])
         ended = {life[0] for life in self._stopped if life == self._life(life[0])} - self._died
         for exchange, passage in self._open.items():
-            found = OpenVector(
+            vector = OpenVector(
                 exchange=exchange,
                 sender=passage.sender,
                 receiver=passage.receiver,
@@ -242,13 +243,13 @@ class Accounts:
                 is_received=passage.is_received,
             )
             if not passage.is_sent and passage.sender in writers:
-                loose.unsent.append(found)
+                loose.unsent.append(vector)
             if passage.is_over or passage.reason:
                 continue
             if passage.receiver not in writers:
-                loose.elsewhere.append(found)
+                loose.elsewhere.append(vector)
             elif passage.keeper in self._stopped and passage.receiver in ended:
-                loose.unaccounted.append(found)
+                loose.unaccounted.append(vector)
             else:
-                (loose.held if passage.is_received else loose.on_way).append(found)
+                (loose.held if passage.is_received else loose.on_way).append(vector)
         return loose

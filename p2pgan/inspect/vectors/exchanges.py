@@ -1,7 +1,7 @@
-"""Vector counts by sender and receiver.
+"""Counts vectors by sender and receiver.
 
-N nodes. The sender of a vector and its receiver each record their side, joined by the id of the
-exchange.
+The sender and the receiver of a vector each record their side, and the exchange id links the two
+records. Shape letters: N nodes.
 """
 
 import re
@@ -41,23 +41,23 @@ RECEIVED: Final = kind_of(VectorReceived)
 MIXED: Final = kind_of(VectorMixed)
 
 DENSE_NODES_MAX: Final = 2000
-"""Nodes of a matrix with a value for every pair, as it is printed or analyzed."""
+"""The most nodes for which a dense matrix of all pairs is printed or analyzed."""
 
 What = Literal["count", "sent", "dropped", "bytes", "staleness"]
-"""What a matrix shows: vectors that arrived, were sent, or were dropped on the way; bytes that
-arrived; or the mean staleness when mixed."""
+"""The value that a matrix shows: the count of vectors received, sent or dropped, the bytes
+received, or the mean staleness when mixed."""
 
 By = Literal["matrix", "edge", "node"]
-"""How exchanges are listed: from whom to whom at a glance, or a row for each edge or node."""
+"""The layout of exchanges: a matrix of senders and receivers, or a row per edge or node."""
 
 Nets = Literal["G", "D", "both"]
-"""Which vectors count: those with the generator, with the discriminator, with both at once."""
+"""Selects the vectors that carry the generator, the discriminator, or both at once."""
 
 
 class Edge(msgspec.Struct, kw_only=True):
     """Vectors from one node to another.
 
-    Where the logs of both are at hand, `sent = received + dropped + on_way` and
+    If both nodes' logs are available, `sent = received + dropped + on_way` and
     `received = mixed + judged + discarded + held`.
     """
 
@@ -66,12 +66,12 @@ class Edge(msgspec.Struct, kw_only=True):
     sent: int = 0
     received: int = 0
     dropped: int = 0
-    """Never taken: lost on the way, given up by their sender, or refused by their receiver."""
+    """Vectors lost in transit, abandoned by their sender, or refused by their receiver."""
     on_way: int = 0
     """In flight when the log ends, usually because a process was killed."""
     mixed: int = 0
     judged: int = 0
-    """Scored in the last step, which ends their way as mixing does."""
+    """Vectors scored in the last step instead of being mixed."""
     discarded: int = 0
     """Received but unused, for example because a newer vector replaced them."""
     held: int = 0
@@ -83,7 +83,7 @@ class Edge(msgspec.Struct, kw_only=True):
 
     @property
     def is_balanced(self) -> bool:
-        """Whether the equations hold."""
+        """Whether the counts add up, by the equations in the class docstring."""
         ends = self.mixed + self.judged + self.discarded + self.held
         return self.sent == self.received + self.dropped + self.on_way and self.received == ends
 
@@ -99,11 +99,11 @@ class NodeTraffic(msgspec.Struct, kw_only=True):
     mixed: int = 0
     judged: int = 0
     discarded: int = 0
-    """Received by this node, and of no use."""
+    """Received by this node but not used."""
     dropped_out: int = 0
-    """Sent by this node and never taken."""
+    """Sent by this node but never received."""
     dropped_in: int = 0
-    """Meant for this node and never taken."""
+    """Sent to this node but never received."""
     bytes_sent: int = 0
     bytes_received: int = 0
     partners: int = 0
@@ -128,9 +128,9 @@ class VectorTally:
         self.writers: set[str] = set()
         """Nodes with a record of their own."""
         self.reasons: Counter[str] = Counter()
-        """Vectors that were never taken, by reason."""
+        """Counts of vectors that were never received, by reason."""
         self.discarded: Counter[str] = Counter()
-        """Vectors that came and were of no use, by reason."""
+        """Counts of vectors that were received but not used, by reason."""
         self.copies = 0
         """Duplicates refused."""
         self.refused: Counter[tuple[str, str]] = Counter()
@@ -151,7 +151,7 @@ class VectorTally:
         }
 
     def add(self, record: Record) -> None:
-        """Count one record; kinds that are no vectors only make their node known."""
+        """Counts one record. A record that is not about a vector only registers its node."""
         self.add_all([record])
 
     def add_all(self, records: Sequence[Record]) -> None:
@@ -171,7 +171,7 @@ class VectorTally:
                 follow(node, body)
 
     def _is_wanted(self, record: Record) -> bool:
-        """Whether to count a record; those of no vector count always."""
+        """Returns whether a record passes the filters, which apply to vector records only."""
         body: Any = record.body
         return record.kind not in VECTORS or (
             (self._rounds is None or body.round in self._rounds) and _carries(body.nets, self._nets)
@@ -207,7 +207,7 @@ class VectorTally:
 
     def _count_dropped(self, node: str, body: VectorDropped) -> None:
         if body.purpose in UNRECORDED:
-            if not body.exchange.startswith(f"{node}."):  # its sender repeats what it was told
+            if not body.exchange.startswith(f"{node}."):  # the sender only repeats the refusal
                 self.refused[body.purpose, body.reason] += 1
             self._named.add(body.peer)
             return
@@ -234,12 +234,12 @@ class VectorTally:
         return self._edges[key]
 
     def nodes(self) -> list[str]:
-        """Every node that wrote a record or that a vector names, in natural order."""
+        """Returns every node that wrote a record or that a vector names, in natural order."""
         self._sum_up()
         return sorted(self.writers | self._named, key=natural)
 
     def edges(self) -> list[Edge]:
-        """A row for each directed pair with any vector, in natural order."""
+        """Returns a row for each directed pair with any vector, in natural order."""
         self._sum_up()
         for key, (rounds, times) in self._staleness.items():
             self._edges[key].staleness_rounds = rounds / times
@@ -254,7 +254,7 @@ class VectorTally:
         return sorted(self._edges.values(), key=lambda e: (natural(e.sender), natural(e.receiver)))
 
     def node_traffic(self) -> list[NodeTraffic]:
-        """A row for each node, in natural order."""
+        """Returns a row for each node, in natural order."""
         rows = {node: NodeTraffic(node=node) for node in self.nodes()}
         partners: dict[str, set[str]] = {node: set() for node in rows}
         for edge in self._edges.values():
@@ -278,7 +278,7 @@ class VectorTally:
         return list(rows.values())
 
     def unbalanced(self) -> list[Edge]:
-        """Edges between nodes whose logs are here, and do not add up."""
+        """Returns edges whose vector counts do not balance, if both nodes' logs are available."""
         return [
             edge
             for edge in self.edges()
@@ -286,7 +286,7 @@ class VectorTally:
         ]
 
     def loose(self) -> OpenVectors:
-        """Vectors without a recorded outcome."""
+        """Returns the vectors without a recorded outcome."""
         return self._accounts.loose(self.writers)
 
 
@@ -301,20 +301,20 @@ class ExchangeMatrix(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def rounds_of(text: str) -> range:
-    """A window of rounds, both ends included: `10:20`, `10:`, `:20` or `7`.
+    """Parses an inclusive range of rounds: `10:20`, `10:`, `:20` or `7`.
 
     Raises:
         RecordError: for anything else.
     """
-    found = re.fullmatch(r"([0-9]{0,9})(?:(:)([0-9]{0,9}))?", text)
-    if found is not None and text not in ("", ":"):
-        first, colon, last = found.groups()
+    match = re.fullmatch(r"([0-9]{0,9})(?:(:)([0-9]{0,9}))?", text)
+    if match is not None and text not in ("", ":"):
+        first, colon, last = match.groups()
         begin = int(first or 0)
         end = int(last) if last else sys.maxsize - 1 if colon else begin
         if begin <= end:
             return range(begin, end + 1)
     raise RecordError(
-        expected="a round, or the first and the last of several (`10:20`, `10:`, `:20`)",
+        expected="a round or a range of rounds (`10:20`, `10:`, `:20`)",
         got=f"`{printable(text)}`",
         at="--rounds",
     )
@@ -333,11 +333,11 @@ def tally(log: Log, nets: Nets | None = None, rounds: range | None = None) -> Ve
 
 
 def exchange_matrix(log: Log, what: What = "count", nets: Nets | None = None) -> ExchangeMatrix:
-    """What arrived, as a matrix `[sender, receiver]`.
+    """Returns a metric of the exchanged vectors as a matrix `[sender, receiver]`.
 
     Args:
         log: a run, or one of its logs, which knows only what its own nodes received.
-        what: which figure; staleness is in rounds.
+        what: the metric. Staleness is in rounds.
         nets: count only vectors with these networks; `None`: all. Bytes are of whole vectors.
     Raises:
         RecordError: if the log cannot be read.
@@ -346,7 +346,7 @@ def exchange_matrix(log: Log, what: What = "count", nets: Nets | None = None) ->
 
 
 def matrix_of(counted: VectorTally, what: What) -> ExchangeMatrix:
-    """As `exchange_matrix`, from a tally at hand."""
+    """Returns the matrix of `exchange_matrix` for an existing tally."""
     import numpy as np
 
     nodes = counted.nodes()

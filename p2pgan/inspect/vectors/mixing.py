@@ -49,7 +49,7 @@ from p2pgan.user_code import is_own
 # Shape letters: N nodes, S values of a vector.
 
 VALUES_OF_ALL: Final = 2560
-"""Least N S; the relative error of a distance is `1 / sqrt(2 N S)`, or 1.4 %."""
+"""The minimum of N × S. The relative error of a distance is `1 / sqrt(2 N S)`, or 1.4 %."""
 
 VALUES_MIN: Final = 32
 
@@ -97,7 +97,7 @@ class DistanceModel:
             case FaultInjected(fault="attack"):
                 self._liars.add(record.node)
             case Consensus() as body if body.round in self._window:
-                # After the last round there may be another look, at what a last step has left.
+                # A last step may cause a second measurement of the last round, which is ignored.
                 if body.round not in self._seen:
                     self._seen[body.round] = _Seen(body, self._distance())
 
@@ -109,7 +109,7 @@ class DistanceModel:
         return moved
 
     def _distance(self) -> float:
-        """The consensus distance of the honest nodes, as the log defines it."""
+        """Returns the consensus distance of the honest nodes, as the log defines it."""
         nodes = self._nodes.keys() - self._liars - {COORDINATOR}
         if not nodes:
             return 0.0
@@ -122,12 +122,14 @@ class DistanceModel:
         return float(np.mean([s.steps for s in self._seen.values()])) if self._seen else None
 
     def of(self, net: Net) -> DistanceFit | None:
-        """The fit for one network; `None` if no distance was measured or predicted."""
-        found = [
+        """Returns the fit for one network; `None` if no distance was measured or predicted."""
+        measured = [
             (round_, body.g if net == "G" else body.d, steps)
             for round_, (body, steps) in sorted(self._seen.items())
         ]
-        known = [(round_, logged, steps) for round_, logged, steps in found if logged is not None]
+        known = [
+            (round_, logged, steps) for round_, logged, steps in measured if logged is not None
+        ]
         squares = sum(steps**2 for _, _, steps in known)
         if not squares:
             return None
@@ -142,7 +144,7 @@ class DistanceModel:
 
 
 LEAST_SHARE: Final = 1e-6
-"""Least share of a difference that must remain to estimate the gap; less is rounding noise."""
+"""The smallest remaining share of a difference that gives a gap; less is rounding noise."""
 
 TOLD: Final = (*FOLLOWED, Consensus, FaultInjected)
 """The record types that concern mixing."""
@@ -158,7 +160,7 @@ class Mixing(msgspec.Struct, frozen=True, kw_only=True):
     """How one group of networks was mixed in some rounds."""
 
     nets: tuple[Net, ...]
-    """The group: networks that travel together are mixed alike."""
+    """The networks of the group, which are sent together and so are mixed alike."""
     first_round: int
     last_round: int
     nodes: list[str]
@@ -174,27 +176,28 @@ class Mixing(msgspec.Struct, frozen=True, kw_only=True):
     reach: dict[str, int | None]
     """Rounds until a node's training reached all nodes still running; `None`: never."""
     median_reach: float | None
-    """`None` if half of the nodes did not reach all."""
+    """The median of `reach`; `None` if half of the nodes never reached all others."""
     gap: float
-    """Spectral gap of what was mixed in a round: 1 makes all equal at once, 0 never."""
+    """The spectral gap per round: at 1 all nodes agree after one round, at 0 never."""
     gap_rounds: int
     """The number of leading rounds from which `gap` is estimated."""
     overlay_gap: float | None = None
     """The gap of the overlay's Metropolis-Hastings matrix; `None` without an overlay or with a
     coordinator."""
     spread: dict[Net, DistanceFit] = {}
-    """Consensus distances, and what they would be by the mixing alone."""
+    """The logged consensus distances, and those that mixing alone predicts."""
     steps: float | None = None
     """The mean consensus distance in training steps; `None` without measurements."""
     overlay_steps: float | None = None
-    """The steady-state `steps` under that matrix; also `None` if the nodes would never agree."""
+    """The steady-state `steps` under the overlay's matrix; `None` without one, or if the nodes
+    would never agree."""
     staleness: dict[int, int] = {}
     """Counts of mixed vectors by staleness in rounds."""
     notes: list[str] = []
-    """Caveats."""
+    """Caveats about the analysis."""
 
     def to_dict(self) -> dict[str, Any]:
-        """Plain values, for JSON."""
+        """Returns the analysis as plain values for JSON."""
         fields = {name: getattr(self, name) for name in self.__struct_fields__}
         plain: dict[str, Any] = msgspec.to_builtins(
             fields, enc_hook=lambda array: array.tolist(), str_keys=True
@@ -217,16 +220,15 @@ def mixing_of(log: Log, window: range = TRAINING, nets: Sequence[Net] = NETS) ->
     begun = next(records, None)
     if begun is None or not isinstance(begun.body, RunStarted):
         raise RecordError(
-            expected="a log from its beginning, `run_started`",
-            got="no record" if begun is None else f"`{begun.kind}`",
+            message="cannot analyze mixing: the log does not begin with `run_started`",
             at=str(log),
+            hint="pass the whole run directory",
         )
     _check(begun.body.config, str(log))
     watches = [MixingAnalysis(course, begun.body, window) for course in _courses(log, begun, nets)]
     if not watches:
         raise RecordError(
-            expected="networks that are mixed",
-            got=f"`{', '.join(nets)}`, which are not",
+            message=f"this run does not mix `{', '.join(nets)}`",
             at=str(log),
         )
     for record in records:
@@ -235,8 +237,7 @@ def mixing_of(log: Log, window: range = TRAINING, nets: Sequence[Net] = NETS) ->
                 watch.add(record)
     if not all(watch.lineage.last_round for watch in watches):
         raise RecordError(
-            expected=f"a run in which a node has finished round {window.start}",
-            got="none",
+            message=f"cannot analyze mixing: no node has finished round {window.start}",
             at=str(log),
         )
     traits = traits_of(begun.body.config["algorithm"])
@@ -245,25 +246,24 @@ def mixing_of(log: Log, window: range = TRAINING, nets: Sequence[Net] = NETS) ->
 
 
 def _overlay_matrix(log: Log) -> Matrix | None:
-    """The overlay's Metropolis-Hastings matrix; `None` without an overlay."""
+    """Returns the overlay's Metropolis-Hastings matrix; `None` without an overlay."""
     if not isinstance(log, RunDirectory) or not log.overlay_json.is_file():
         return None
     return metropolis_hastings(read_overlay(log.overlay_json))
 
 
 def _check(config: Mapping[str, Any], at: str) -> None:
-    """Refuses a run whose nodes do not mix networks by weights."""
+    """Raises `RecordError` unless the run mixes by weighted means and is small enough."""
     if (name := config["algorithm"]) in UNMIXED:
         raise RecordError(
-            expected="a run that mixes networks",
-            got=f"`{name}`, {UNMIXED[name]}",
+            message=f"no networks are mixed by `{name}`, {UNMIXED[name]}",
             at=at,
-            hint="`p2pgan logs exchanges` shows where they go",
+            hint="`p2pgan logs exchanges` shows who sent to whom",
         )
     if config["nodes"] > DENSE_NODES_MAX:
         raise RecordError(
-            expected=f"at most {DENSE_NODES_MAX:,} nodes, as each is followed into every other",
-            got=f"{config['nodes']:,}",
+            message=f"mixing can be analyzed for at most {DENSE_NODES_MAX:,} nodes, "
+            f"but the run has {config['nodes']:,}",
             at=at,
             hint="`logs summary` has the consensus distance, and `overlay stats` the spectral gap",
         )
@@ -271,17 +271,17 @@ def _check(config: Mapping[str, Any], at: str) -> None:
     for key, rule in map(robust.rule, NETS):
         if rule.partition(":")[0] not in ("mean", "clipped-gossip"):
             raise RecordError(
-                expected="a rule that mixes by weights, `mean` or `clipped-gossip`",
-                got=f"`{rule}`, which follows no matrix",
+                message=f"cannot analyze mixing: `{rule}` is not a weighted mean; "
+                "only `mean` and `clipped-gossip` are supported",
                 at=f"{at}: {key}",
             )
 
 
 def _logged_groups(log: Log) -> Sequence[tuple[Net, ...]]:
-    """The networks that travel together, for an algorithm that `GROUPS` does not list.
+    """Returns the networks that travel together, for an algorithm that `GROUPS` does not list.
 
     Raises:
-        RecordError: if its mixer has made anything but weighted means.
+        RecordError: if the mixer computed anything other than weighted means.
     """
     groups: set[tuple[Net, ...]] = set()
     for record in skimmed(log):
@@ -290,8 +290,7 @@ def _logged_groups(log: Log) -> Sequence[tuple[Net, ...]]:
                 groups.add(tuple(record.body.nets))
             if record.body.weight is None:
                 raise RecordError(
-                    expected="a mixer that makes weighted means",
-                    got="one whose weights the log does not have",
+                    message="cannot analyze mixing: the log has no weights for this mixer",
                     at=str(log),
                     hint="`p2pgan logs exchanges` shows who sent to whom",
                 )
@@ -299,7 +298,7 @@ def _logged_groups(log: Log) -> Sequence[tuple[Net, ...]]:
 
 
 def _courses(log: Log, begun: Record, nets: Sequence[Net]) -> Iterator[MixingMode]:
-    """One for each group of networks that travels together."""
+    """Yields a `MixingMode` for each group of networks that are sent together."""
     assert isinstance(begun.body, RunStarted)
     algorithm = begun.body.config["algorithm"]
     for group in GROUPS.get(algorithm) or _logged_groups(log):
@@ -337,7 +336,8 @@ class MixingAnalysis:
                 self._is_attacked = True
 
     def result(self, overlay_NN: Matrix | None) -> Mixing:
-        """The analysis; `overlay_NN` is the overlay's Metropolis-Hastings matrix, if any."""
+        """Returns the analysis; `overlay_NN` is the overlay's Metropolis-Hastings matrix, if
+        any."""
         lineage, spreading = self.lineage, self._spreading
         w_NN, influence_NN, reach = lineage.matrix(), _shares(lineage.training()), lineage.reach()
         rounds = self._rounds_of_gap()
@@ -362,7 +362,7 @@ class MixingAnalysis:
         )
 
     def _rounds_of_gap(self) -> int:
-        """The longest power of 2 whose matrix is more than rounding."""
+        """Returns the most rounds, a power of 2, whose matrix leaves more than rounding noise."""
         rounds, played = 1, self.lineage.last_round - self._window.start + 1
         while 2 * rounds <= played and left(self.lineage.matrix(2 * rounds)) > LEAST_SHARE:
             rounds *= 2
@@ -372,13 +372,13 @@ class MixingAnalysis:
         config, robust = self._config, self._config.get("robust", {})
         rules = {robust.get("generator", "mean"), robust.get("discriminator", "same")}
         if rules - {"mean", "same"} or robust.get("score_gate"):
-            lesser = "; of a generator's and its discriminator's the lesser is logged"
+            lesser = "; the log has the smaller of the generator's and discriminator's weights"
             together = len(self._course.nets) > 1
             yield f"weights depended on the networks{lesser if together else ''}"
         if is_own(config["algorithm"]) and len(self._course.nets) > 1:
-            yield "where a mixer weighs generator and discriminator apart, the lesser is logged"
+            yield "if generator and discriminator got different weights, the smaller is logged"
         if self._is_attacked:
-            yield "hostile members sent other networks than theirs: columns say who was heard"
+            yield "attackers sent forged networks: the columns show whose vectors were mixed in"
         if self._course.is_federated and config.get("fl", {}).get("momentum"):
             yield "the coordinator's momentum is left out"
         if self._course.is_federated and config.get("fl", {}).get("elastic"):
@@ -387,31 +387,31 @@ class MixingAnalysis:
             yield "weights hold for the values that were sent (`codec.sparse`); others mix less"
         if unknown := self.lineage.remix.unknown:
             yield (
-                f"the log does not say all of {count_text(unknown, 'vector')} that came in: who "
-                "sent them is taken to have had just then what was in them"
+                f"the log is incomplete for {count_text(unknown, 'received vector')}: each is "
+                "assumed to equal its sender's networks at the time of mixing"
             )
 
 
 def left(w_NN: Matrix) -> float:
-    """The share of the consensus distance of independent vectors that a matrix leaves."""
+    """Returns the share of the consensus distance of independent vectors that a matrix leaves."""
     count = len(w_NN)
     return float(np.linalg.norm(w_NN - w_NN.mean(0))) / math.sqrt(max(1, count - 1))
 
 
 def gap_of(w_NN: Matrix, rounds: int) -> float:
-    """The spectral gap per round of a product of `rounds` equal matrices."""
+    """Returns the spectral gap per round of a product of `rounds` equal matrices."""
     return float(1 - (1 - spectral_gap(w_NN)) ** (1 / rounds))
 
 
 def _shares(rounds_NN: Matrix) -> Matrix:
-    """Rows divided by their sums."""
+    """Divides each row by its sum."""
     sums_N1 = rounds_NN.sum(1, keepdims=True)
     shares_NN: Matrix = rounds_NN / np.where(sums_N1 > 0, sums_N1, 1)
     return shares_NN
 
 
 def _heard(influence_NN: Matrix) -> Matrix:
-    """As `Mixing.heard`, `(N,)`; a node alone hears itself."""
+    """Returns each node's mean influence on the others, `(N,)`; 1 for a single node."""
     count = len(influence_NN)
     if count == 1:
         return np.ones(1)
@@ -432,14 +432,14 @@ def _finite(value: float) -> float | None:
 # Text output
 
 NAMED_MAX: Final = 5
-"""Nodes that are named at either end of a scale."""
+"""The number of nodes named at each end of a ranking."""
 
 LOOKS_MAX: Final = 12
-"""Most rows in the table of distances."""
+"""The most rows in the table of distances."""
 
 
 def mixing_text(groups: Sequence[Mixing]) -> str:
-    """One page for each group of networks that travels together."""
+    """Returns one page for each group of networks that travels together."""
     return "\n\n\n".join("\n\n".join(_parts(mixing)) for mixing in groups)
 
 
@@ -472,7 +472,7 @@ def _facts(mixing: Mixing) -> Iterator[str]:
         yield f"reach: a node's training is with everybody after {median} {noun} (median)"
     missed = [node for node, rounds in mixing.reach.items() if rounds is None]
     if missed:
-        yield f"  {len(missed)} of {nodes} did not reach all: {_named(missed)}"
+        yield f"  {len(missed)} of {nodes} did not reach everybody: {_named(missed)}"
     if nodes > 1:
         yield "influence on the others, 1 being an even share:"
         ranked = sorted(mixing.heard.items(), key=lambda item: (-item[1], natural(item[0])))

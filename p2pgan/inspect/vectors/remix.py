@@ -30,7 +30,7 @@ from p2pgan.text.wording import natural
 from p2pgan.types import COORDINATOR, Net
 
 Vector = npt.NDArray[np.float64]
-"""Shared, so never modified. Missing trailing values count as zeros."""
+"""A probe vector. It is shared, so it is never modified. Missing trailing values count as zeros."""
 
 NOT_MIXED: Final = frozenset({"judge", "adopt", "move"})
 """Purposes that are ignored: they belong to the last step or to MD-GAN."""
@@ -64,7 +64,7 @@ class SentProbe(NamedTuple):
 
     sender: str
     vector: Vector | None
-    """`None`: it carries nothing that its receiver has not."""
+    """The probe; `None` if it holds nothing new for its receiver."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -89,7 +89,7 @@ FOLLOWED: Final = (
     CheckpointRestored,
     NodeStarted,
 )
-"""Records that `Remix` has to see; all others are passed over."""
+"""The record types that `Remix` needs. It ignores all others."""
 
 
 class Remix:
@@ -97,10 +97,10 @@ class Remix:
 
     Args:
         course: the kind of run.
-        start: what a node holds at the start; the coordinator's does not count.
-        train: what a round of training makes of what a node holds.
-        first: the round that all begins with. What was sent before counts as what its sender held
-            at the start.
+        start: returns a node's initial vector. The coordinator's is ignored.
+        train: returns a node's vector after one more round of training.
+        first: the first round to replay. Vectors sent earlier count as their sender's initial
+            vector.
     """
 
     def __init__(
@@ -119,13 +119,13 @@ class Remix:
         self._saved: dict[str, dict[int, NodeProbe]] = {}
         """Checkpointed states, by node and iterations."""
         self._restored: set[str] = set()
-        """Nodes that go on from a checkpoint, and are about to start."""
+        """Nodes that have restored a checkpoint and are about to start."""
         self.unknown = 0
         """Mixed vectors without a logged send (the sender's current vector stands in) or weight
         (they are skipped)."""
 
     def held(self, node: str) -> Vector:
-        """A node's current vector."""
+        """Returns a node's current vector."""
         return self._of(node).now
 
     def add(self, record: Record) -> None:
@@ -145,7 +145,8 @@ class Remix:
                 if len(saved) > CHECKPOINTS:
                     del saved[next(iter(saved))]
             case CheckpointRestored():
-                # One that was saved and not recorded, the process having ended, was of this moment.
+                # If the process died before it logged this checkpoint, the current state stands in
+                # for it.
                 saved = self._saved.get(node, {})
                 if body.iterations in saved:
                     self._nodes[node] = saved[body.iterations]
@@ -167,7 +168,7 @@ class Remix:
         return NodeProbe(now=held.now, before=held.before, mixed=held.mixed, trained=held.trained)
 
     def _has_trained(self, node: str, round_: int) -> None:
-        """Adds the training of a round with the first sign of it."""
+        """Applies a round's training once, at the first record that shows it."""
         held = self._of(node)
         if round_ > held.trained and node != COORDINATOR:
             held.trained = round_
@@ -195,7 +196,7 @@ class Remix:
         self._on_the_way[body.exchange] = SentProbe(node, None if is_first else vector)
 
     def _take_gift(self, node: str, body: VectorMixed) -> None:
-        """A newcomer starts from a member's networks and round."""
+        """Starts a new node from a member's networks and round."""
         held, given = self._of(node), self._came(body)
         held.trained = body.round
         if body.round >= self._first and given is not None:
@@ -218,7 +219,7 @@ class Remix:
         held.now = _moved(held.now, came, base, body.weight)
 
     def _came(self, body: VectorMixed | VectorReturned) -> Vector | None:
-        """A received vector as it was sent; `None` if it adds nothing."""
+        """Returns a received vector as it was sent; `None` if it adds nothing."""
         sent = self._on_the_way.pop(body.exchange, None)
         if sent is not None and body.weight is not None:
             return sent.vector
@@ -236,7 +237,7 @@ def as_long(vector: Vector, size: int) -> Vector:
 
 
 def _moved(own: Vector, came: Vector, base: Vector, weight: float) -> Vector:
-    """`own + weight (came - base)`."""
+    """Returns `own + weight * (came - base)`."""
     if not len(own) == len(came) == len(base):  # a node has joined
         size = max(len(own), len(came), len(base))
         own, came, base = as_long(own, size), as_long(came, size), as_long(base, size)
@@ -319,7 +320,7 @@ class Lineage:
         if played & (played - 1) == 0:
             self._after.setdefault(played, {})[node] = vector
 
-    # -- what has come of it -----------------------------------------------------------------------
+    # -- results -----------------------------------------------------------------------------------
 
     @property
     def nodes(self) -> list[str]:
@@ -332,19 +333,20 @@ class Lineage:
         return max((end.round for end in self._ends.values()), default=0)
 
     def matrix(self, rounds: int | None = None) -> Matrix:
-        """The effective mixing matrix `(N, N)` of the window, or of its first `rounds`.
+        """Returns the effective mixing matrix `(N, N)` of the window, or of its first `rounds`.
 
         `rounds` must be a power of 2. A node that ended earlier counts with its final vector.
         """
         return self._numbers(0, self._after.get(rounds or 0, {}))
 
     def training(self) -> Matrix:
-        """How many rounds of each node's training (column) are in what each node (row) holds at the
-        end, `(N, N)`."""
+        """Returns how many rounds of each node's training (column) are in what each node (row)
+        holds at the end, `(N, N)`."""
         return self._numbers(1, {})
 
     def reach(self) -> dict[str, int | None]:
-        """Rounds until each node's training reached all; `None` if a node ran longer without it."""
+        """Returns the rounds until each node's training reached all nodes; `None` if it never
+        did."""
         ends = [end for node, end in self._ends.items() if self._keeper(node) == node]
         met_HN = np.zeros((len(ends), len(self._places)))
         for row_N, end in zip(met_HN, ends, strict=True):
@@ -359,17 +361,17 @@ class Lineage:
         }
 
     def _keeper(self, node: str) -> str:
-        """The node whose vector `node` continues from."""
+        """Returns the node whose vector `node` continues from."""
         return COORDINATOR if self._course.is_federated else node
 
     def _numbers(self, part: Part, earlier: Mapping[str, Vector]) -> Matrix:
-        """One part of every node's vector, from `earlier` or else from the end."""
+        """Returns one part of every node's vector, from `earlier` or else from the end."""
         columns = [PARTS * self._places[node] + part for node in self.nodes]
-        found = np.zeros((len(columns), PARTS * max(self._expected, len(columns))))
-        for row, node in zip(found, self.nodes, strict=True):
+        rows = np.zeros((len(columns), PARTS * max(self._expected, len(columns))))
+        for row, node in zip(rows, self.nodes, strict=True):
             keeper = self._keeper(node)
             end = self._ends.get(keeper)
             vector = earlier.get(keeper, self._start(node) if end is None else end.vector)
             row[: len(vector)] = vector
-        numbers_NN: Matrix = found[:, columns]
+        numbers_NN: Matrix = rows[:, columns]
         return numbers_NN

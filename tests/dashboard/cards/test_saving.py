@@ -65,7 +65,7 @@ def test_a_spreadsheet_gets_numbers_and_no_formulas():
     [
         ("eps", TABLE, "400.*format"),
         ("csv", {**TABLE, "rows": [[1]]}, "400.*of 2 values"),
-        ("png", samples(b"no picture"), "400.*no PNG"),
+        ("png", samples(b"no picture"), "400.*PNG"),
         ("png", samples(PNG[:40]), "400"),
         ("png", samples(PNG[:16] + b"\0\1\0\0" * 2), "413.*pixels"),
         ("csv", {**TABLE, "rows": [["a", 1]] * 200}, "413.*1,000 bytes"),

@@ -59,7 +59,7 @@ def test_a_comparison_fills_while_it_runs(site, show, folder):
     folder.plan("grid", 2)
     folder.add("grid/runs/s0", 40.0)
     shown = show(site, is_ready=False).get_by_test_id("comparison")
-    expect(shown).to_contain_text("1: not begun")
+    expect(shown).to_contain_text("1: not started")
     folder.add("grid/runs/s1", 60.0)
     expect(shown).to_contain_text("2 of 2 runs done")
     expect(shown.locator(".chart").first).to_contain_text("50")

@@ -82,7 +82,7 @@ def test_any_moment_is_shown_and_played_from(show: Open, url: str) -> None:
     page.get_by_test_id("play").press("Enter")
     page.wait_for_function("() => window.__p2pgan.mode === 'paused'")
     page.get_by_test_id("at").press("End")
-    expect(page.get_by_test_id("clock")).to_have_text("50.0 s of 50.0 s")
+    expect(page.get_by_test_id("clock")).to_have_text("50.0 s so far")
     page.get_by_test_id("live").press("Enter")
     page.wait_for_function("() => window.__p2pgan.mode === 'live'")
 

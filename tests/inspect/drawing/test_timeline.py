@@ -40,7 +40,7 @@ def test_events_that_would_cover_each_other_are_one() -> None:
     events = [_event(10.2), _event(10), _event(50), _event(10.1, "lost")]
     found = _drawn(Lane(name="a", lives=[], spans=[], events=events), 100)
     assert [part.findtext("title") for part in found.findall("svg")] == [
-        *("at 10, and 1 time more", "at 50", "at 10.1")
+        *("at 10, and 1 more time", "at 50", "at 10.1")
     ]
 
 

@@ -33,6 +33,6 @@ def test_nothing_is_replaced(run: RunDirectory, tmp_path: Path) -> None:
     export(run, "csv", tmp_path / "empty")
     for taken in (tmp_path / "empty", run.events):
         before = taken.stat().st_mtime_ns
-        with pytest.raises(RecordError, match="a name that is not taken"):
+        with pytest.raises(RecordError, match=r"output.*--out"):
             export(run, "csv", taken)
         assert taken.stat().st_mtime_ns == before

@@ -70,7 +70,7 @@ def test_a_number_too_large_for_parquet_is_told(
 ) -> None:
     run.events.unlink()
     write(run.events, [("a", RoundFinished(round=2**70, iterations=1))])
-    with pytest.raises(RecordError, match=r"round_finished.*write CSV"):
+    with pytest.raises(RecordError, match=r"round_finished.*--format csv"):
         write_parquet(run, tmp_path / "tables")
     assert write_csv(run, tmp_path / "csv") == 1
 

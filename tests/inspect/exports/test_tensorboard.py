@@ -91,7 +91,7 @@ def test_an_id_that_is_no_name_of_a_folder_is_refused(
 ) -> None:
     run.events.unlink()
     write(run.events, [("../x", Scores(round=1, iterations=1, fid=1.0, ms=1.0, samples=1))])
-    with pytest.raises(RecordError, match="name a folder"):
+    with pytest.raises(RecordError, match="at node of a record"):
         write_events(run, tmp_path / "board")
 
 

@@ -79,9 +79,9 @@ def test_the_worst_are_on_the_time_line(run: RunDirectory) -> None:
             lanes.add(msgspec.structs.replace(record, node=f"n{number}", body=body), number)
     found = time_line(lanes, is_virtual=True)
     assert found is not None
-    assert f"shown are the {LANES_MAX} with most of it" in found.told
+    assert f"the {LANES_MAX} most affected" in found.told
     assert ">n0</text>" not in found.svg
-    assert [text for _, text in found.shapes] == ["stands still"]
+    assert [text for _, text in found.shapes] == ["frozen or paused"]
 
 
 def test_everything_on_record_has_a_chart(run: RunDirectory) -> None:

@@ -44,8 +44,8 @@ def test_a_group_has_its_figures_and_its_picture(pair: RunDirectory) -> None:
     (found,) = mixed(pair, CONFIG)
     assert found.title == "generators and discriminators"
     facts = dict(found.facts)
-    assert facts["whose training did not reach all"] == "`1`"
-    assert facts["most influence on the others"].startswith("`0`")
+    assert facts["nodes whose training did not reach everybody"] == "`1`"
+    assert facts["most influence on the others"].startswith("node `0`")
     assert found.influence is not None
     assert ">100</text>" in found.influence.svg
     assert [title for title, _ in found.distances] == [

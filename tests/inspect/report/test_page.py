@@ -63,13 +63,13 @@ def test_it_says_what_the_run_came_to(run: RunDirectory) -> None:
 def test_a_single_log_will_do(run: RunDirectory) -> None:
     page = Page(report(run.events, NOW, {}))
     assert "trial" in page.text
-    assert "To play it again" in page.text
+    assert "Reproduce this run" in page.text
     assert "p2pgan simulate" not in page.text
 
 
 def test_an_empty_log_has_a_page(tmp_path: Path) -> None:
     (tmp_path / "events.jsonl").write_text("")
-    assert "Nothing on record" in report(tmp_path / "events.jsonl", NOW, {})
+    assert "No records" in report(tmp_path / "events.jsonl", NOW, {})
 
 
 def test_it_marks_forgotten_classes(tmp_path: Path, write: Write) -> None:

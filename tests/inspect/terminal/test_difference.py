@@ -30,7 +30,7 @@ def test_equal_runs(run: RunDirectory, other: Any) -> None:
     assert (difference.parting, difference.rounds_equal) == (None, 2)
     text = difference_text(difference).splitlines()
     assert text[:2] == ["settings       first  second", "score.samples      -       7"]
-    assert text[-1] == "equal in 2 rounds: the losses, and what was mixed"
+    assert text[-1] == "the losses and mixed vectors are equal in 2 rounds"
 
 
 def parted(run: RunDirectory, other: RunDirectory) -> tuple[Any, ...]:
@@ -55,7 +55,7 @@ def test_the_first_to_train_otherwise(run: RunDirectory, other: Any) -> None:
     assert parted(run, directory) == ("b", 2, "training", ["c"])
     text = difference_text(compare(run, directory)).splitlines()
     assert text[-3:] == [
-        "parted in round 2: `b` was the first to train otherwise, and 1 other with it",
+        "first difference in round 2: the losses of `b` (and 1 other node)",
         "  first   loss D 0.5, G 0.5",
         "  second  loss D 0.75, G 0.5",
     ]
@@ -81,7 +81,7 @@ def test_a_node_that_got_no_further(run: RunDirectory, other: Any) -> None:
         )
     )
     assert parted(run, directory) == ("c", 2, "end", [])
-    assert "`c` has made in one of them only" in difference_text(compare(run, directory))
+    assert "only one run has it for `c`" in difference_text(compare(run, directory))
 
 
 def test_losses_are_told_by_reason(run: RunDirectory, other: Any) -> None:

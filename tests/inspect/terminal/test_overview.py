@@ -41,12 +41,12 @@ def test_the_summary_on_a_page(run: RunDirectory) -> None:
         "MS        2.00 of each node (higher is better, 50 samples)",
         "scorer    digits",
         "consensus distance of G 2.00, of D 4.00",
-        "vectors   5 sent (440 B) = 3 received + 1 dropped + 1 on their way",
-        "received  2 mixed, 1 of no use",
+        "vectors   5 sent (440 B) = 3 received + 1 dropped + 1 in flight",
+        "received  2 mixed, 1 discarded",
         "              1 too old: it took too long",
         "dropped   1",
         "              1 link is down",
-        "on way    1 when a log ends: `b→a`",
+        "in flight 1 when a log ends: `b→a`",
         "missed    `c`: connections broke",
     ]
     assert [line.split() for line in nodes.splitlines()] == [

@@ -31,9 +31,9 @@ def test_a_vector_that_was_mixed(run: RunDirectory) -> None:
 @pytest.mark.parametrize(
     ("exchange", "fate", "reason", "told"),
     [
-        ("b1", "discarded", "too old", "received by `c`, and of no use"),
-        ("c2", "dropped", "link is down", "never taken by `a`"),
-        ("b2", "on_way", None, "no end: it was on its way when a log breaks off"),
+        ("b1", "discarded", "too old", "received by `c`, but discarded"),
+        ("c2", "dropped", "link is down", "never accepted by `a`"),
+        ("b2", "on_way", None, "still in flight"),
     ],
 )
 def test_a_vector_that_was_not(
@@ -52,7 +52,7 @@ def test_both_ends_may_disagree(run: RunDirectory, write: Any) -> None:
     write(run.node_events("a"), [("a", lost)])
     way = way_of(run, "a2")
     assert (way.fate, way.reason, way.disagreed) == ("mixed", None, True)
-    assert "`a` gave it up all the same" in way_text(way, {})
+    assert "`a` logged it as dropped" in way_text(way, {})
 
 
 def test_what_is_not_recorded_one_by_one_was_refused(run: RunDirectory, write: Any) -> None:

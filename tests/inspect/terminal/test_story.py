@@ -60,7 +60,7 @@ def test_a_node_that_died_and_came_back(tmp_path: Path, write: Any) -> None:
         "07:08:12.000  rounds 1 to 2, 1 sent",
         "07:08:16.000  lost the connection to `b` and `c`",
         "07:08:18.000  stopped answering `b` and `c`",
-        "07:08:20.000  no checkpoint to go on from: the run begins anew",
+        "07:08:20.000  no checkpoint to resume from: the run starts over",
         "07:08:21.000  started, process 8: it had died",
         "07:08:22.000  answered `b` again",
         "07:08:23.000  round 1",
@@ -77,10 +77,10 @@ def test_scores_and_partners(run: RunDirectory) -> None:
     assert any("FID 20.0 → 10.0" in line for line in lines)
     assert lines[-2].split() == ["a", "1", "0", "2", "2", "300", "B"]
     assert lines[-1].split() == ["c", "1", "1", "0", "0", "100", "B"]
-    assert text_of(run, "c")[-2:] == ["dropped 1: link is down", "of no use 1: too old"]
+    assert text_of(run, "c")[-2:] == ["dropped 1: link is down", "discarded 1: too old"]
 
 
-def test_dropped_and_of_no_use_are_what_the_summary_calls_so(tmp_path: Path, write: Any) -> None:
+def test_dropped_and_discarded_are_what_the_summary_calls_so(tmp_path: Path, write: Any) -> None:
     """A second copy is neither, and what both ends say of one vector counts once."""
     path = tmp_path / "events.jsonl"
     fields: dict[str, Any] = {"round": 1, "nets": ["G"]}
@@ -100,8 +100,8 @@ def test_dropped_and_of_no_use_are_what_the_summary_calls_so(tmp_path: Path, wri
         ],
     )
     lines = text_of(path, "a")
-    assert lines[2].endswith("1 sent, 2 received, 1 of no use, 1 dropped")
-    assert lines[-2:] == ["dropped 1: peer_lost", "of no use 1: superseded"]
+    assert lines[2].endswith("1 sent, 2 received, 1 discarded, 1 dropped")
+    assert lines[-2:] == ["dropped 1: peer_lost", "discarded 1: superseded"]
 
 
 def test_a_name_cannot_break_a_line(tmp_path: Path, write: Any) -> None:

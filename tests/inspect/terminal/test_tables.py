@@ -41,7 +41,7 @@ def test_few_nodes_make_a_matrix(run: RunDirectory, what: What, row: str) -> Non
     text = exchanges_text(tally(run), what)
     assert text.splitlines()[0].split() == ["from", "\\", "to", "a", "b", "c"]
     assert text.splitlines()[1].split() == row.split()
-    assert text.endswith("dropped 1: link is down\nof no use 1: too old")
+    assert text.endswith("dropped 1: link is down\ndiscarded 1: too old")
 
 
 @pytest.fixture
@@ -164,5 +164,5 @@ def test_who_was_cut_off_is_named_beneath_the_traffic() -> None:
     rows = compared({"mix": Tally(messages=1, payload_bytes=8)}, {})
     nothing = dict.fromkeys(COMMUNICATION_TITLES)
     told = traffic_text(rows, nothing, {"coordinator"}).splitlines()[-1]
-    assert told == "killed and started again, uncounted since the round before: `coordinator`"
+    assert told == "counts are incomplete for nodes that were killed and restarted: `coordinator`"
     assert "killed" not in traffic_text(rows, nothing)

@@ -132,7 +132,7 @@ def test_what_is_true_with_reserve_is_said(logged: Logged) -> None:
     robust = {"generator": "clipped-gossip", "discriminator": "same"}
     directory = logged(pairs(1), robust=robust)
     weights, *others = only(mixing_of(directory)).notes
-    assert "the lesser" in weights
+    assert "the smaller" in weights
     assert others == []
 
 
@@ -163,7 +163,7 @@ def test_where_discriminators_change_places_generators_alone_are_mixed(logged: L
     mixing = only(mixing_of(directory))
     assert mixing.nets == ("G",)
     assert mixing.heard["a"] > 0 == mixing.heard["c"]
-    with pytest.raises(RecordError, match="got `D`"):
+    with pytest.raises(RecordError, match="not mix `D`"):
         mixing_of(directory, nets=("D",))
 
 
@@ -205,7 +205,7 @@ def test_a_page_for_few_nodes() -> None:
             "spectral gap: 0.25 a round (0: never equal, 1: at once)",
             "  0.5 if all averaged with all their neighbors in every round",
             "reach: a node's training is with everybody after 4 rounds (median)",
-            "  1 of 3 did not reach all: `n0`",
+            "  1 of 3 did not reach everybody: `n0`",
             "influence on the others, 1 being an even share:",
             "  `n2` 0.67, `n1` 0.33, `n0` 0.00",
             "",
