@@ -1,1 +1,1 @@
-"""A node in real time: process, event loop, training thread, control socket and monitoring."""
+"""Runs a node in real time: process, event loop, training thread, control and monitoring."""

@@ -1,4 +1,7 @@
-"""Which neighbors a node has trained without. Their images fade from its generator meanwhile."""
+"""Counts the rounds that a node trains without each of its neighbors.
+
+While a neighbor is absent, the node's generator gradually forgets that neighbor's images.
+"""
 
 from collections import Counter
 from collections.abc import Iterable
@@ -8,24 +11,24 @@ from p2pgan.record import schema
 from p2pgan.text.wording import names_text
 
 _WARNED, _WRONG = 0.2, 1 / 3
-"""Shares of a node's training without a neighbor: worth a warning, and a wrong result."""
+"""Fractions of rounds without a neighbor above which we warn, or consider the result wrong."""
 
 _ROUNDS_MIN: Final = 5
-"""Nodes end a few rounds apart without any harm."""
+"""Absences up to this many rounds are ignored, since nodes normally finish a few rounds apart."""
 
 
 class Absences:
-    """Follows the records of one node, through all its starts."""
+    """Tracks absent neighbors from one node's log records, across restarts."""
 
     def __init__(self, neighbors: Iterable[str]) -> None:
         self._unmet, self._round = set(neighbors), 0
         self._absent, self._missed = set(self._unmet), Counter[str]()
-        """The neighbors that are not there, and the rounds trained without each."""
+        """The neighbors that are absent now, and the number of rounds trained without each."""
         self._heard: dict[str, int] = {}
-        """The latest round of each neighbor that a vector came from."""
+        """The round of the latest vector received from each neighbor."""
 
     def add(self, body: object) -> None:
-        """Takes the next record."""
+        """Updates the counts with the next log record."""
         match body:
             case schema.RoundFinished():
                 self._round = body.round
@@ -47,12 +50,12 @@ class Absences:
 
     @property
     def spoil_result(self) -> bool:
-        """Whether a neighbor never came, or left for good long before the end of its training."""
+        """Whether a neighbor never connected, or left for good long before it finished training."""
         short, left = (1 - _WRONG) * self._round, self._absent.intersection(self._gone(_WRONG))
         return bool(self._unmet) or any(self._heard.get(peer, 0) < short for peer in left)
 
     def warnings(self) -> list[str]:
-        """Returns what the generator lacks at the end."""
+        """Returns a warning for each neighbor whose images the final generator lacks."""
         hint = "`p2pgan study` waits for sites, and keeps what they have contributed"
         never = f"{names_text(self._unmet)} never took part, and the generator lacks those images"
         lines = [never] * bool(self._unmet) + [

@@ -1,8 +1,9 @@
-"""A daemon in the background of a user's program.
+"""Runs a daemon in the background of a user's program.
 
-It runs in a fork, which has the program's modules and images without pickling them, and its own
-interpreter lock, random generators and threads. Neither CUDA nor autograd beside an accelerator
-survives a fork, so there it runs in threads. Either way one pipe carries orders down and news up.
+The daemon runs in a forked process, which inherits the program's modules and images without
+pickling and has its own interpreter lock, random generators and threads. Neither CUDA nor autograd
+survives a fork on a machine with an accelerator, so there the daemon runs in threads. In both cases
+one pipe carries requests to the daemon and reports back from it.
 """
 
 import atexit
@@ -29,11 +30,11 @@ from p2pgan.protocol import events as ev
 from p2pgan.run.experiment import Experiment
 
 LOOK_S: Final = 0.1
-"""Interval at which each side checks that the other is alive."""
+"""Interval at which the daemon checks that its node and the parent program are still alive."""
 
 
 def can_fork() -> bool:
-    """Whether a fork of this process can train."""
+    """Returns whether a forked copy of this process would be able to train."""
     is_free = sys.platform == "linux" and not multiprocessing.current_process().daemon
     return is_free and not torch.accelerator.device_count()
 
@@ -42,8 +43,8 @@ class Background:
     """The program's handle on a daemon, which stops gracefully when the program ends.
 
     Args:
-        say: receives its messages, in another thread.
-        beside: is entered once the daemon is forked, and left before it counts as ended.
+        say: callback for the daemon's messages; it is called in another thread.
+        beside: a context manager that is entered after the fork, and exited before `ended` is set.
     """
 
     def __init__(
@@ -81,7 +82,7 @@ class Background:
 
     def stop(self) -> None:
         """Stops the daemon gracefully and waits for it. Ctrl-C during the wait aborts it."""
-        if os.getpid() != self._owner:  # a fork inherits what is done at exit
+        if os.getpid() != self._owner:  # a forked child inherits the `atexit` handlers
             return
         try:
             self._order(ev.StopRequested(reason="stopped"))
@@ -91,7 +92,7 @@ class Background:
             raise
 
     def _order(self, wish: ev.Event) -> None:
-        with suppress(OSError):  # it has ended
+        with suppress(OSError):  # the daemon has already ended
             self._pipe.send(wish)
 
     def _listen(self) -> None:
@@ -100,13 +101,13 @@ class Background:
                 if isinstance(news, P2PGanError):
                     self.error = news
                 elif isinstance(news, str):
-                    with suppress(OSError, ValueError):  # a closed stderr stops no node
+                    with suppress(OSError, ValueError):  # a closed stderr must not stop the node
                         self._say(news)
                 else:
                     self.address, self.control = news
                     self.started.set()
         except (EOFError, OSError):
-            self.error = _failure(self._plan, "a process that has died")
+            self.error = _failure(self._plan, "the node's process died unexpectedly")
         self._runner.join()
         self._pipe.close()
         self._beside.close()
@@ -116,7 +117,7 @@ class Background:
 
 
 class _Daemon:
-    """The other end of the pipe. It sends lines, its addresses, an error, and `None` at last."""
+    """The daemon's end of the pipe. It sends messages, its addresses, any error, then `None`."""
 
     def __init__(self, plan: NodePlan, experiment: Experiment, pipe: Connection) -> None:
         self._plan, self._experiment, self._pipe = plan, experiment, pipe
@@ -126,7 +127,10 @@ class _Daemon:
         self._parent: int | None = None
 
     def run_forked(self, parent: int) -> None:
-        """Leaves Ctrl-C to the program. SIGTERM or the program's death stops the node."""
+        """Runs the daemon in a forked process.
+
+        Ctrl-C is left to the parent program. SIGTERM or the parent's death stops the node.
+        """
         self._parent = parent
         signal.set_wakeup_fd(-1)
         for number in signal.valid_signals():
@@ -162,9 +166,9 @@ class _Daemon:
             run_node(self._plan, self._send, self._experiment, steering=self._steered)
         except P2PGanError as error:
             self._send(error)
-        except Exception as error:  # noqa: BLE001 - the program has to hear of any end
+        except Exception as error:  # noqa: BLE001 - the program must learn of every failure
             self._send(traceback.format_exc().rstrip())
-            self._send(_failure(self._plan, f"`{error!r}`"))
+            self._send(_failure(self._plan, f"the node failed with an internal error: `{error!r}`"))
 
     @contextmanager
     def _steered(self, loop: NodeLoop) -> Iterator[None]:
@@ -181,10 +185,9 @@ class _Daemon:
             self._pipe.send(news)
 
 
-def _failure(plan: NodePlan, got: str) -> P2PGanError:
+def _failure(plan: NodePlan, message: str) -> P2PGanError:
     return P2PGanError(
-        expected="a node that ends in good order",
-        got=got,
+        message=message,
         at=f"node `{plan.node}` of run `{plan.run}`",
-        hint="`resume=True` goes on from its last checkpoint",
+        hint="`resume=True` continues from its last checkpoint",
     )

@@ -22,7 +22,7 @@ ANSWER_TIMEOUT_S: Final = 3.0
 
 
 GAPS_TOLD: Final = 20
-"""Broken links listed in a status; `peers` lists all."""
+"""Maximum number of broken links that a status lists; the `peers` request lists all of them."""
 
 
 class StatusRequest(msgspec.Struct, frozen=True, tag="status"):
@@ -41,19 +41,19 @@ class ScoresRequest(msgspec.Struct, frozen=True, tag="scores"):
 
 
 class PauseRequest(msgspec.Struct, frozen=True, tag="pause"):
-    """Pause the training."""
+    """Asks the node to pause training."""
 
 
 class ResumeRequest(msgspec.Struct, frozen=True, tag="resume"):
-    """Resume the training."""
+    """Asks the node to resume training."""
 
 
 class CheckpointRequest(msgspec.Struct, frozen=True, tag="checkpoint"):
-    """Save soon."""
+    """Asks the node to save a checkpoint as soon as it can."""
 
 
 class StopRequest(msgspec.Struct, frozen=True, tag="stop"):
-    """Stop gracefully, as on SIGTERM."""
+    """Asks the node to stop gracefully, as SIGTERM does."""
 
 
 Wish = PauseRequest | ResumeRequest | CheckpointRequest | StopRequest
@@ -84,13 +84,13 @@ class StatusAnswer(msgspec.Struct, frozen=True, kw_only=True, tag="status"):
     """Handshakes that failed, by reason."""
     malformed: int
     save_problem: str
-    """Why the last checkpoint could not be saved; empty: it could."""
+    """The reason why the last checkpoint could not be saved; empty if it was saved."""
     records_lost: int
     """Lines of the log that could not be written."""
     is_paused: bool
     is_degraded: bool
     is_encrypted: bool
-    """Whether all connections are encrypted, and callers known by their keys."""
+    """Whether all connections are encrypted and callers are authenticated by their keys."""
     turned_away: int
     """Callers rejected for an unknown key."""
     alive: int | None = None
@@ -101,13 +101,13 @@ class StatusAnswer(msgspec.Struct, frozen=True, kw_only=True, tag="status"):
     local_health: int | None = None
     """Lifeguard's local health score, from 0 (best) to 8."""
     gaps: tuple[str, ...] = ()
-    """A sentence for each link that lacks a direction, up to `GAPS_TOLD`."""
+    """One sentence for each link that fails in at least one direction, up to `GAPS_TOLD`."""
     relayed: int = 0
     """Circuits relayed for other nodes."""
     relayed_bytes: int = 0
     active_view: int | None = None
     passive_view: int | None = None
-    """Sizes of partial views. A node that has those cannot count the members."""
+    """Sizes of the partial membership views. A node that uses them cannot count all members."""
 
 
 class PeerRow(msgspec.Struct, frozen=True, kw_only=True):
@@ -128,7 +128,7 @@ class PeerRow(msgspec.Struct, frozen=True, kw_only=True):
     inward: str | None = None
     relay: str | None = None
     reason: str | None = None
-    """As in the record `link_changed`; `None` where the peer is not called."""
+    """The link's routes, as in a `link_changed` record; `None` if we do not connect to the peer."""
 
 
 class PeersAnswer(msgspec.Struct, frozen=True, kw_only=True, tag="peers"):
@@ -150,7 +150,7 @@ class ScoresAnswer(msgspec.Struct, frozen=True, kw_only=True, tag="scores"):
     nodes_all: int | None = None
     images_all: int | None = None
     scorer: str = ""
-    """Says what `fid` and `ms` are called."""
+    """Name of the scorer, which determines the labels of `fid` and `ms`."""
 
 
 class Granted(msgspec.Struct, frozen=True, kw_only=True, tag="granted"):
@@ -187,7 +187,7 @@ encode = msgspec.json.encode
 
 
 def decode_request(body: bytes) -> Request | Refused:
-    """Decodes a request; a malformed one yields the refusal to send back."""
+    """Decodes a request, or returns the `Refused` answer to send back if it is malformed."""
     try:
         return _requests.decode(body)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
@@ -198,17 +198,17 @@ def request(address: str, question: Request, timeout_s: float = ANSWER_TIMEOUT_S
     """Sends a request to a node and returns its answer.
 
     Raises:
-        TransportError: if it is gone, or does not answer in time.
-        RemoteProtocolError: if it answers something else.
+        TransportError: if the node is not running or does not answer in time.
+        RemoteProtocolError: if the node refuses the request or its answer is malformed.
     """
     try:
         answer = _answers.decode(ask(address, encode(question), timeout_s))
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
-        answer = Refused(error="no answer of a p2pgan node")
+        answer = Refused(error="the answer could not be decoded")
     if isinstance(answer, Refused):
         raise RemoteProtocolError(
-            expected="an answer of a node of this version",
-            got=answer.error,
+            message=f"the control request failed: {answer.error}",
+            hint="use the same version of p2pgan as the node",
             at=f"control socket `{address}`",
         )
     return answer
@@ -276,7 +276,7 @@ def scores_answer(statistics: PeerMachineStatistics, scorer: str = "") -> Scores
 
 
 def event_of(wish: Wish) -> ev.Event:
-    """The machine's event for a request."""
+    """Returns the state machine event that carries out a control request."""
     match wish:
         case PauseRequest():
             return ev.PauseRequested()

@@ -26,22 +26,22 @@ from p2pgan.errors import TransportError
 
 # Only its owner can reach a control socket.
 #
-# The socket can stop the node, so it lies in a private folder: `p2pgan` under `$XDG_RUNTIME_DIR`,
-# or else under the temporary folder. A folder of another user is never used.
+# The socket can stop the node, so it is kept in a private folder: `p2pgan` under
+# `$XDG_RUNTIME_DIR`, or else under the temporary folder. Another user's folder is never used.
 
 SCHEME: Final = "ipc://"
 
 PATH_BYTES_MAX: Final = 107 if sys.platform == "linux" else 103
-"""Size of `sun_path` less the terminator; it is shorter on macOS and BSD."""
+"""Maximum length of a socket path: the size of `sun_path` without its terminating zero."""
 
 OWNER_ONLY: Final = 0o700
 
 CONNECT_S: Final = 1.0
-"""A socket whose queue is full does not refuse; its node answers late, if at all."""
+"""Connection timeout. A socket with a full queue blocks a connection instead of refusing it."""
 
 
 def new_address() -> str:
-    """An unused address for this process's control socket.
+    """Returns an unused address for this process's control socket.
 
     Raises:
         TransportError: if there is no private folder.
@@ -51,7 +51,7 @@ def new_address() -> str:
         name = folder / f"{os.getpid()}-{secrets.token_hex(4)}.sock"
         try:
             if len(os.fsencode(name)) > PATH_BYTES_MAX:
-                raise OSError(f"`{folder}` is too long for a socket")
+                raise OSError(f"the path `{folder}` is too long for a socket")
             _make_private(folder)
         except OSError as error:
             problems.append(str(error))
@@ -59,10 +59,10 @@ def new_address() -> str:
         _sweep(folder)
         return f"{SCHEME}{name}"
     raise TransportError(
-        expected="a folder of our own for the control socket",
+        message=f"cannot create a private folder for the control socket: {'; '.join(problems)}",
         got="; ".join(problems),
         at=tempfile.gettempdir(),
-        hint="let XDG_RUNTIME_DIR name a folder that is yours alone",
+        hint="set XDG_RUNTIME_DIR to a folder with a short path that only you can access",
     )
 
 
@@ -74,24 +74,25 @@ def check_alive(address: str) -> None:
     """Checks that a node listens at a control address.
 
     Raises:
-        TransportError: at once, if none does.
+        TransportError: if no node listens there; the check does not wait for one.
     """
     if not address.startswith(SCHEME):
         raise TransportError(
             expected=f"a control address of this machine, such as `{SCHEME}/run/user/1000/…`",
             got=f"`{address}`",
             at="--control",
-            hint="control from elsewhere needs keys, and this socket has none: use `ssh`"
+            hint="nodes cannot be controlled over the network; log in to the machine with `ssh`"
             if address.startswith("tcp://")
-            else "as the node has printed it, or `--run DIR` for all nodes of a run",
+            else "use the address that the node printed, or `--run DIR` for all nodes of a run",
         )
     problem = _problem(Path(path_of(address)))
     if problem is not None:
         raise TransportError(
-            expected="a node that runs",
-            got="one that is gone" if _is_gone(problem) else problem.strerror or str(problem),
+            message="the node is no longer running"
+            if _is_gone(problem)
+            else f"cannot reach the node: {problem.strerror or problem}",
             at=f"control socket `{address}`",
-            hint="" if _is_gone(problem) else "ask as the user that it runs as",
+            hint="" if _is_gone(problem) else "run this command as the user who started it",
         )
 
 
@@ -111,7 +112,7 @@ def _folders() -> Iterator[Path]:
         warnings.simplefilter("ignore")  # a missing runtime folder is expected
         runtime = platformdirs.user_runtime_path()
     with suppress(OSError):
-        if runtime.stat().st_uid == os.getuid():  # else its owner could exchange what lies in it
+        if runtime.stat().st_uid == os.getuid():  # another owner could swap the folder's contents
             yield runtime / "p2pgan"
     yield Path(tempfile.gettempdir()) / f"p2pgan-{os.getuid()}"
 
@@ -120,20 +121,23 @@ def _make_private(folder: Path) -> None:
     """Creates the folder with mode 0700, or verifies an existing one.
 
     Raises:
-        OSError: if another user owns it, or it is no folder.
+        OSError: if another user owns it or it is not a folder.
     """
     with suppress(FileExistsError):
         folder.mkdir(mode=OWNER_ONLY)
-    found = folder.lstat()  # a link leads wherever its owner likes
-    if not stat.S_ISDIR(found.st_mode) or found.st_uid != os.getuid():
-        raise PermissionError(f"`{folder}` is not ours")
-    if stat.S_IMODE(found.st_mode) != OWNER_ONLY:
+    status = folder.lstat()  # a symbolic link could point anywhere
+    if not stat.S_ISDIR(status.st_mode) or status.st_uid != os.getuid():
+        raise PermissionError(f"`{folder}` is not a folder that belongs to you")
+    if stat.S_IMODE(status.st_mode) != OWNER_ONLY:
         folder.chmod(OWNER_ONLY)
 
 
 def _sweep(folder: Path) -> None:
-    """Removes sockets of processes that were killed. One that is not listening yet has a process,
-    and one of another process namespace listens."""
+    """Removes the sockets of killed processes.
+
+    A socket is removed only if its process is gone and nothing listens on it. A new socket does not
+    listen yet, and the owner of a live one may be in another process namespace.
+    """
     for path in folder.glob("*-*.sock"):
         pid = path.name.partition("-")[0]
         problem = None if not pid.isdigit() or _is_process(int(pid)) else _problem(path)
@@ -152,7 +156,7 @@ def _is_process(pid: int) -> bool:
 
 
 def _problem(path: Path) -> OSError | None:
-    """The error of a connection attempt, if any."""
+    """Tries to connect to a socket and returns the error, or `None` on success."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as asking:
         asking.settimeout(CONNECT_S)
         try:
@@ -167,25 +171,25 @@ def _is_gone(problem: OSError) -> bool:
 
 
 MAX_BYTES: Final = 65_536
-"""Largest request."""
+"""Maximum size of a request."""
 
 ANSWER_BYTES: Final = 16 << 20
-"""Largest answer: a row for each of some thousand peers."""
+"""Maximum size of an answer, enough for one row each for several thousand peers."""
 
 ASKERS_MAX: Final = 16
-"""Concurrent clients; a further one evicts the oldest."""
+"""Maximum number of concurrent clients; one more evicts the oldest."""
 
 DEAF_S: Final = 1.0
-"""Pause in accepting after the process ran out of descriptors."""
+"""Time for which no clients are accepted after the process has run out of descriptors."""
 
 READ_BYTES: Final = 4096
 
 
 class ControlSocket:
-    """The non-blocking server. It handles one request at a time and is not thread-safe.
+    """The non-blocking control server. It handles one request at a time and is not thread-safe.
 
     Raises:
-        TransportError: on construction, if there is no place for the socket.
+        TransportError: if the socket cannot be created.
     """
 
     def __init__(self) -> None:
@@ -206,21 +210,20 @@ class ControlSocket:
         except OSError as error:
             self.close()
             raise TransportError(
-                expected="a place for the control socket",
-                got=error.strerror or str(error),
+                message=f"cannot create the control socket: {error.strerror or error}",
                 at=f"`{self.address}`",
             ) from None
         self._listening.setblocking(False)
         self._selector.register(self._listening, selectors.EVENT_READ)
 
     def fileno(self) -> int:
-        """A descriptor that is readable when `look` has work (Linux and BSD)."""
-        found = self._selector.fileno()  # not all systems have one
-        assert isinstance(found, int)
-        return found
+        """Returns a descriptor that is readable when `look` has work to do (Linux and BSD)."""
+        descriptor = self._selector.fileno()  # not all systems have one
+        assert isinstance(descriptor, int)
+        return descriptor
 
     def look(self) -> bytes | None:
-        """Returns a complete request, if there is one. `answer` must follow."""
+        """Returns a complete request, if there is one. The caller must then call `answer`."""
         for key, _ in self._selector.select(0):
             source = key.fileobj
             assert isinstance(source, socket.socket)
@@ -267,7 +270,7 @@ class ControlSocket:
     def _accept(self) -> None:
         try:
             asker, _ = self._listening.accept()
-        except OSError:  # gone already, or no descriptor is left
+        except OSError:  # the client has left, or no descriptor is free
             self._selector.unregister(self._listening)
             self._deaf_until_s = time.monotonic() + DEAF_S
             return
@@ -278,14 +281,14 @@ class ControlSocket:
         self._selector.register(asker, selectors.EVENT_READ)
 
     def _is_whole(self, asker: socket.socket) -> bool:
-        said = self._askers[asker]
+        request = self._askers[asker]
         try:
             part = asker.recv(READ_BYTES)
         except OSError:
             self._forget(asker)
             return False
-        said += part
-        if len(said) > MAX_BYTES or not (said or part):  # too long, or a liveness probe
+        request += part
+        if len(request) > MAX_BYTES or not (request or part):  # too long, or a liveness probe
             self._forget(asker)
             return False
         return not part
@@ -331,13 +334,13 @@ def _told(address: str, timeout_s: float) -> Iterator[None]:
         raise _unanswered(address, timeout_s) from None
     except OSError as error:
         raise TransportError(
-            expected="a control address, as a node has printed it",
-            got=error.strerror or str(error),
+            message=f"cannot talk to the node's control socket: {error.strerror or error}",
+            hint="use the control address that the node printed",
             at=f"`{address}`",
         ) from None
 
 
 def _unanswered(address: str, timeout_s: float) -> TransportError:
     return TransportError(
-        expected=f"an answer within {timeout_s:g} s", got="none", at=f"control socket `{address}`"
+        message=f"the node did not answer within {timeout_s:g} s", at=f"control socket `{address}`"
     )

@@ -37,14 +37,13 @@ from p2pgan.run.start import commit, start_of, versions
 
 try:
     import fcntl
-except ImportError:  # Windows: there it is up to the user
+except ImportError:  # Windows has no `flock`, so folders are not locked there
     fcntl = None  # type: ignore[assignment]
 
 
 @contextmanager
 def node_lock(directory: RunDirectory, node: str) -> Iterator[None]:
-    """Locks a node's folder: two processes would share a log and overwrite each other's
-    checkpoints.
+    """Locks a node's folder, so that two processes cannot write to the same log and checkpoints.
 
     The kernel releases the lock when the process dies, but not while it is frozen. Locking the
     folder itself needs no file, so it works on a full disk. A file system without locks is not
@@ -74,17 +73,17 @@ def _lock(held: int, directory: RunDirectory, node: str) -> None:
     except BlockingIOError:
         pid = _latest_pid(directory, node)
         raise RecordError(
-            expected=f"no other process that is node `{node}` of the run",
-            got="one" if pid is None else f"one, by its log process {pid}",
+            message=f"node `{node}` is already running"
+            + ("" if pid is None else f" as process {pid}"),
             at=str(directory.node_events(node).parent),
-            hint="stop it first; one that is frozen ends when it is killed (`kill -9 PID`)",
+            hint="stop that process first; if it is frozen, end it with `kill -9 PID`",
         ) from None
     except OSError:  # a file system without locks
         pass
 
 
 def _latest_pid(directory: RunDirectory, node: str) -> int | None:
-    """The process id of the latest start in a node's log."""
+    """Returns the process id that the node's log gives for its latest start."""
     pid = None
     with suppress(RecordError):
         for record in skimmed([directory.node_events(node)]):
@@ -94,15 +93,15 @@ def _latest_pid(directory: RunDirectory, node: str) -> int | None:
 
 
 TOLD_KEYS: Final = 3
-"""Differing settings that an error lists."""
+"""Maximum number of differing settings that an error message lists."""
 
 
 def run_name(experiment: Experiment) -> str:
-    """The default name of a run: equal settings and overlays give equal names."""
+    """Returns the default name of a run; equal settings and overlays give equal names."""
     config, overlay = experiment.config, experiment.overlay
     edges = sorted(map(sorted, overlay.graph.edges))
     settings = common_settings(config)
-    settings.pop("classes", None)  # so that other classes are refused as such, not as another run
+    settings.pop("classes", None)  # a class mismatch gets its own error, not a new run name
     common = repr((settings, overlay.nodes, edges))
     digest = hashlib.blake2b(common.encode(), digest_size=4).hexdigest()
     dataset = experiment.data_name
@@ -112,7 +111,7 @@ def run_name(experiment: Experiment) -> str:
 def share_directory(
     experiment: Experiment, path: Path, run: str, node: str, *, resume: bool = False
 ) -> RunDirectory:
-    """Creates the run directory of a node started by hand, or joins that of the same run.
+    """Creates the run directory for a manually started node, or reuses that of the same run.
 
     Args:
         resume: whether the node continues the log of an earlier start.
@@ -135,7 +134,7 @@ def share_directory(
 
 
 def _follow_addresses(given: Overlay, directory: RunDirectory) -> None:
-    """Takes over addresses that changed in the overlay file, since machines may move."""
+    """Copies changed addresses from the user's overlay file into the stored one."""
     stored = overlay_files.read(directory.overlay_json)
     listed = {node: given.address(node) for node in {*given.nodes} & {*stored.nodes}}
     moved = {node: at for node, at in listed.items() if at and at != stored.address(node)}
@@ -146,10 +145,10 @@ def _follow_addresses(given: Overlay, directory: RunDirectory) -> None:
 def join_directory(
     experiment: Experiment, directory: RunDirectory, run: str, node: str, *, resume: bool
 ) -> RunDirectory:
-    """Creates a newcomer's run directory, or joins its run's directory on this machine.
+    """Creates the run directory for a joining node, or reuses the run's local directory.
 
     Raises:
-        RecordError: as `share_directory`.
+        RecordError: if the directory holds another run, or the node's log contradicts `resume`.
     """
     if resume:
         RunDirectory.open(directory.path)
@@ -158,10 +157,9 @@ def join_directory(
     name = read_tables(directory.run_toml).get(RUN_TABLE, {}).get("name")
     if name != run:
         raise RecordError(
-            expected=f"run `{run}`",
-            got=f"run `{name}`",
+            message=f"the directory belongs to run `{name}`, not to run `{run}`",
             at=str(directory.run_toml),
-            hint="choose another place with `--out`",
+            hint="choose another directory with `--out`",
         )
     _check_log(directory, node, resume=resume)
     if resume:
@@ -170,21 +168,19 @@ def join_directory(
 
 
 def _check_log(directory: RunDirectory, node: str, *, resume: bool) -> None:
-    """A resuming node must have a log, and a new one must not."""
+    """Raises `RecordError` if a resuming node has no log, or a new node already has one."""
     log = directory.node_events(node)
     if resume and not is_there(log):
         raise RecordError(
-            expected=f"the log of node `{node}`, to go on in",
-            got="none",
+            message=f"cannot resume node `{node}`: it has no log here",
             at=str(log),
             hint="start it without `--resume`, or name its run directory with `--out`",
         )
     if is_there(log) and not resume:
         raise RecordError(
-            expected=f"no log of node `{node}` yet",
-            got="one",
+            message=f"node `{node}` already has a log here",
             at=str(log),
-            hint="choose another place with `--out`, or go on in it with `--resume`",
+            hint="continue that run with `--resume`, or choose another directory with `--out`",
         )
 
 
@@ -206,7 +202,7 @@ def _write_run_toml(experiment: Experiment, directory: RunDirectory, run: str) -
 
 
 def _is_in_the_making(directory: RunDirectory) -> bool:
-    """Whether the directory holds only files that a starting node writes first."""
+    """Returns whether another node has created the directory or is creating it right now."""
     if directory.run_toml.is_file():
         return True
     first = directory.overlay_json.name
@@ -225,53 +221,53 @@ def _check_same_run(config: RunConfig, directory: RunDirectory, run: str) -> Non
     unlike = sorted(key for key in ours if ours[key] != theirs.get(key))
     if name == run and not unlike:
         if config.model != there.model:
-            optional.saved_runs.Run.open(
-                directory.path, config.model
-            )  # refuses own networks that are not the run's
+            # Raises if the user-defined networks differ from the run's.
+            optional.saved_runs.Run.open(directory.path, config.model)
         return
     raise RecordError(
-        expected=f"run `{run}` with the same settings{_listed(unlike, ours)}",
-        got=f"run `{name}`{_listed(unlike, theirs)}",
+        message=f"the directory holds run `{name}`{_listed(unlike, theirs)}, but this is run "
+        f"`{run}`{_listed(unlike, ours)}",
         at=at,
-        hint="choose another place with `--out`, or the same settings and `--run`",
+        hint="choose another directory with `--out`, or use the same settings and `--run` name",
     )
 
 
 def _listed(keys: Sequence[str], settings: Mapping[str, object]) -> str:
-    """The first few of some settings, as the tail of a sentence."""
-    told = [f"`{key} = {settings.get(key)}`" for key in keys[:TOLD_KEYS]]
-    more = len(keys) - len(told)
-    return "".join([": ", ", ".join(told), f" and {more} more" if more else ""]) if told else ""
+    """Returns the first few settings as " with `key = value`, ...", for an error message."""
+    shown = [f"`{key} = {settings.get(key)}`" for key in keys[:TOLD_KEYS]]
+    more = len(keys) - len(shown)
+    return f" with {', '.join(shown)}{f' and {more} more' if more else ''}" if shown else ""
 
 
 def find_run(runs: Path, node: str | None, given: Mapping[str, Any]) -> RunDirectory | None:
     """Finds the run under `runs` in which a node was started before, by its log and settings.
 
     Args:
-        node: `None` matches a run with exactly one log.
+        node: the node's id; `None` matches any run with exactly one log.
         given: the user's settings, which the run must have.
     Raises:
         RecordError: if several runs match.
     """
-    found = [
+    matches = [
         RunDirectory(path)
         for path in (sorted(runs.iterdir()) if runs.is_dir() else [])
         if _was_started(RunDirectory(path), node) and _has(RunDirectory(path), given)
     ]
-    as_long = [
+    same_length = [
         one
-        for one in found
+        for one in matches
         if stored_config(one).iterations == resumed_config(one, given).iterations
     ]
-    found = as_long or found  # a shorter run is trained on only if no run has that total
-    if len(found) > 1:
+    # Extend a shorter run only if no run has the requested number of iterations.
+    matches = same_length or matches
+    if len(matches) > 1:
         raise RecordError(
-            expected=f"one run that node `{node}` was in",
-            got=", ".join(f"`{directory.path}`" for directory in found),
+            message="several runs could be resumed: "
+            + ", ".join(f"`{directory.path}`" for directory in matches),
             at=str(runs),
-            hint="name one with `--out`",
+            hint="choose one with `--out`",
         )
-    return found[0] if found else None
+    return matches[0] if matches else None
 
 
 def _was_started(directory: RunDirectory, node: str | None) -> bool:
@@ -290,11 +286,11 @@ def _has(directory: RunDirectory, given: Mapping[str, Any]) -> bool:
 def resumed_config(
     directory: RunDirectory, given: Mapping[str, Any], *, has_its_overlay: bool = False
 ) -> RunConfig:
-    """The stored configuration of a run, with the changes that resuming allows.
+    """Returns the stored configuration of a run, with the changes that resuming allows.
 
     Args:
-        given: the user's settings. Waiting, computing and scoring may change, and `iterations` may
-            grow.
+        given: the user's settings. Timeouts, compute and scoring settings may change, and
+            `iterations` may grow.
         has_its_overlay: whether the overlay must be the one in `run.toml`.
     Raises:
         ConfigError: if `run.toml` is invalid or another setting differs.
@@ -305,7 +301,7 @@ def resumed_config(
     if not has_its_overlay and "overlay" not in given and directory.overlay_json.is_file():
         tables["overlay"] = str(directory.overlay_json)
     was, asked = config_from(tables, at=at), dict(given.get("privacy", {}))
-    if was.privacy.noise and "epsilon" in asked:  # `run.toml` has the noise that follows from it
+    if was.privacy.noise and "epsilon" in asked:  # `run.toml` stores the noise derived from epsilon
         given = {**given, "privacy": {"budget": asked.pop("epsilon")} | asked}
     if isinstance(given.get("model"), str):
         given = {**given, "model": as_stored(given["model"], was.model)}
@@ -319,17 +315,17 @@ def resumed_config(
         unlike.append("start_from")
     if was.md.logarithm != wanted.md.logarithm:
         unlike.append("md.logarithm")
-    # Another split would test on training images. Nodes that share a directory may differ in it.
+    # A different split would put training images into the test set. Nodes that share a directory
+    # may each have their own split.
     if was.site != wanted.site and (has_its_overlay or len(directory.event_files()) == 1):
         unlike.append("site")
     if has_its_overlay and was.overlay != wanted.overlay:
         unlike.insert(0, "overlay")
     if unlike:
         raise ConfigError(
-            expected="the settings of the run that goes on",
-            got=f"other values of {', '.join(f'`{key}`' for key in unlike)}",
+            message=f"cannot change {', '.join(f'`{key}`' for key in unlike)} when resuming",
             at=f"--resume {directory}",
-            hint="leave them out: they are in its `run.toml`"
+            hint="leave these settings out to use the values in the run's `run.toml`"
             + (
                 f"; `-i` is the new total, {was.iterations} or more"
                 if "iterations" in unlike
@@ -337,15 +333,14 @@ def resumed_config(
             ),
         )
     if wanted.model != was.model:
-        optional.saved_runs.Run.open(
-            directory.path, wanted.model
-        )  # refuses own networks that are not the run's
+        # Raises if the user-defined networks differ from the run's.
+        optional.saved_runs.Run.open(directory.path, wanted.model)
     if directory.start.is_file() and wanted.start_from == was.start_from:
         return replace(wanted, start_from=str(directory.start))
     return wanted
 
 
 def name_of(directory: RunDirectory) -> str:
-    """The run's name in its logs, even if the directory was renamed."""
+    """Returns the name that the run uses in its logs, even if its directory was renamed."""
     name = read_tables(directory.run_toml).get(RUN_TABLE, {}).get("name")
     return name if isinstance(name, str) else directory.path.name

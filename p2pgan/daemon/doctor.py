@@ -38,26 +38,29 @@ TESTED: Final[Mapping[str, str]] = {
 
 FILES: Final = 64
 FILES_PER_NEIGHBOR: Final = 16
-"""Descriptors of a node, generously: log, sockets, event loop; a connection each way, its monitor,
-and as many again while it reconnects."""
+"""Generous estimates of the file descriptors that a node needs.
+
+`FILES` covers the log, the sockets and the event loop. Each neighbor needs a connection in each
+direction and a monitor, and as many again while it reconnects.
+"""
 
 FREE_BYTES: Final = 1 << 30
-"""Far more than a node's log and two checkpoints need, since runs pile up."""
+"""Recommended free disk space. It far exceeds a log and two checkpoints, since runs pile up."""
 
 PROBE_BYTES: Final = 8 << 20
-"""About a checkpoint of the MNIST MLP."""
+"""Size of the test write, about that of a checkpoint of the MNIST MLP."""
 
 SLOW_WRITE_S: Final = 1.0
-"""A slower save takes a visible share of the training time."""
+"""A test write that takes longer causes a warning, since saving would slow the training."""
 
 SHUT: Final[Mapping[HandshakeResult, str]] = {
     "welcome": "",
-    "unknown_key": "it does not know our key",
-    "unlike": "one of the two has keys, and the other has none",
-    "other_key": "it has another key than we know of it",
-    "silent": "it does not say whether it lets us in",
+    "unknown_key": "it does not know this node's key",
+    "unlike": "only one of the two nodes uses keys",
+    "other_key": "its key differs from the public key stored here",
+    "silent": "it does not answer the handshake",
 }
-"""The problem behind each handshake result."""
+"""The message for each handshake result; empty for success."""
 
 Verdict = Literal["ok", "warning", "failed"]
 
@@ -75,7 +78,7 @@ def machine(out: Path, data_dir: Path, neighbors: int) -> Iterator[Finding]:
 
     Args:
         out: where runs are written, or its nearest folder that exists.
-        neighbors: how many a node will have.
+        neighbors: the number of neighbors that a node will have.
     """
     yield from _versions()
     yield from _sockets()
@@ -104,14 +107,14 @@ def _versions() -> Iterator[Finding]:
 
 
 def _numbers(text: str) -> tuple[int, ...]:
-    """`2.13.0+cpu` as numbers that compare."""
+    """Converts a version such as `2.13.0+cpu` to a tuple of numbers for comparison."""
     plain = text.partition("+")[0].split(".")
     return tuple(int(part) for part in plain if part.isdigit())
 
 
 def _sockets() -> Iterator[Finding]:
     able = capabilities()
-    hint = "install a pyzmq wheel of the registry"
+    hint = "install the pyzmq wheel from PyPI"
     yield _judged("ipc", able.has_ipc, "supported" if able.has_ipc else "missing in libzmq", hint)
     yield _judged(
         "curve", able.has_curve, "supported" if able.has_curve else "missing in libzmq", hint
@@ -130,7 +133,7 @@ def _threads() -> Finding:
 
 
 def _files(neighbors: int) -> Finding:
-    """A node raises the limit as far as it may."""
+    """Checks the hard limit on open files; a node raises its soft limit to that by itself."""
     import resource
 
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -139,7 +142,7 @@ def _files(neighbors: int) -> Finding:
         "open files",
         most == resource.RLIM_INFINITY or most >= needed,
         f"{most} allowed, {needed} needed for {neighbors} neighbors",
-        f"`ulimit -H -n {needed}` as root, or LimitNOFILE={needed} in a unit",
+        f"run `ulimit -H -n {needed}` as root, or set LimitNOFILE={needed} in the systemd unit",
     )
 
 
@@ -152,11 +155,11 @@ def _disk(out: Path) -> Finding:
     except OSError as error:
         return Finding(
             check="disk", verdict="failed", found=f"`{folder}`: {error.strerror or error}",
-            hint="choose another place with `--out`",
+            hint="choose another directory with `--out`",
         )  # fmt: skip
-    found = f"`{folder}`: {free / 2**30:.1f} GiB free, 8 MiB safe in {1000 * took_s:.0f} ms"
+    found = f"`{folder}`: {free / 2**30:.1f} GiB free, 8 MiB written in {1000 * took_s:.0f} ms"
     is_fine = free >= FREE_BYTES and took_s <= SLOW_WRITE_S
-    hint = "" if is_fine else "free some room, or choose another place with `--out`"
+    hint = "" if is_fine else "free some space, or choose another directory with `--out`"
     return Finding(check="disk", verdict="ok" if is_fine else "warning", found=found, hint=hint)
 
 
@@ -180,12 +183,12 @@ def _data(data_dir: Path) -> Finding:
     )
 
 
-# -- a node's place in an overlay ------------------------------------------------------------------
+# -- a node and its neighbors ----------------------------------------------------------------------
 
 
 @dataclass(frozen=True, kw_only=True)
 class Place:
-    """The node of an overlay that the doctor stands in for."""
+    """The addresses and keys of the node that `p2pgan doctor` checks and temporarily acts as."""
 
     node: str
     address: str | None
@@ -215,44 +218,46 @@ class Place:
 
 
 def keys(place: Place | None) -> Finding:
-    """Whether a node knows its neighbors by their keys."""
+    """Checks that the node has the public keys of all its neighbors."""
     if place is None or place.keys is None:
         return Finding(
             check="keys", verdict="warning", found="none",
-            hint="`p2pgan keys new` makes them: without, a node can listen on this machine only",
+            hint="create them with `p2pgan keys new`; without keys, only local nodes can connect",
         )  # fmt: skip
     missing = [peer for peer in place.neighbors if place.keys.key_of(peer) is None]
     if missing:
         return Finding(
-            check="keys", verdict="warning", found=f"none of {', '.join(missing)}",
+            check="keys", verdict="warning", found=f"missing for {', '.join(missing)}",
             hint=f"put their public keys into {place.keys.folder}",
         )  # fmt: skip
-    return Finding(check="keys", verdict="ok", found=f"of all {len(place.neighbors)} neighbors")
+    return Finding(
+        check="keys", verdict="ok", found=f"found for all {len(place.neighbors)} neighbors"
+    )
 
 
 def stand_in(place: Place) -> tuple[Finding, Transport | None]:
     """Binds the node's address, unless a node listens there already."""
     check = f"address of {place.node}"
     if place.address is None:
-        return Finding(check=check, verdict="failed", found="none in the overlay"), None
-    said: list[str] = []
+        return Finding(check=check, verdict="failed", found="not in the overlay"), None
+    remarks: list[str] = []
     try:
-        transport = Transport(place.address, {}, say=said.append, keys=place.keys)
+        transport = Transport(place.address, {}, say=remarks.append, keys=place.keys)
     except TransportError as error:
         problem = reach(place.address, 1.0)
         if problem:
             return Finding(check=check, verdict="failed", found=str(error)), None
         found = f"{place.address}: a node answers there"
         return Finding(check=check, verdict="ok", found=found), None
-    if said:
-        found = said[0].removeprefix("warning: ")
+    if remarks:
+        found = remarks[0].removeprefix("warning: ")
         return Finding(check=check, verdict="warning", found=found), transport
     return Finding(check=check, verdict="ok", found=f"{transport.address} can be bound"), transport
 
 
 @contextmanager
 def attended(transport: Transport | None) -> Iterator[None]:
-    """Serves the stand-in in a thread, so that other doctors can test their keys against it."""
+    """Serves a stand-in for the node in a thread, so that neighbors can test their keys on it."""
     is_over = threading.Event()
 
     def attend(stand_in: Transport) -> None:
@@ -274,8 +279,10 @@ def attended(transport: Transport | None) -> Iterator[None]:
 
 
 def neighbor(place: Place, peer: str, timeout_s: float) -> Finding:
-    """Checks that a neighbor or its stand-in answers. It may not be started yet, so silence only
-    warns."""
+    """Checks that a neighbor or its stand-in answers.
+
+    No answer is only a warning, since the neighbor may not have been started yet.
+    """
     address = place.neighbors[peer]
     check = f"neighbor {peer}"
     if address is None:
@@ -287,32 +294,33 @@ def neighbor(place: Place, peer: str, timeout_s: float) -> Finding:
             check=check,
             verdict="warning" if shut else "ok",
             found=f"{address}: {shut or 'reachable'}",
-            hint="compare the key files of the two" if shut else "",
+            hint="compare the key files of both nodes" if shut else "",
         )
     return Finding(
         check=check, verdict="warning", found=f"{address}: {problem}",
-        hint="start it, or `p2pgan doctor --listen` there; behind a firewall it has to call us",
+        hint="start it, or run `p2pgan doctor --listen` on its machine; "
+        "if it is behind a firewall, it must be able to connect to this node",
     )  # fmt: skip
 
 
 def _shut(place: Place, peer: str, address: str, timeout_s: float) -> str:
-    """Why a reachable neighbor rejects us; empty if it accepts us."""
+    """Returns the reason why the handshake with a reachable neighbor fails, or an empty string."""
     theirs = place.keys.key_of(peer) if place.keys is not None else None
     if place.keys is not None and theirs is None:
-        return "we do not have its key"
+        return "its public key is missing here"
     pair = CurveKeys(place.keys.own, theirs) if place.keys is not None and theirs else None
     return SHUT[welcome_of(address, timeout_s, pair)]
 
 
 def reach(address: str, timeout_s: float) -> str:
-    """Why no node can be reached at a `tcp://` address; empty if one can."""
+    """Returns the reason why no node answers at a `tcp://` address, or an empty string."""
     try:
         parts = urlsplit(address)
         host, port = parts.hostname, parts.port
     except ValueError:
         host = port = None
     if not address.startswith("tcp://") or host is None or port is None:
-        return "no `tcp://HOST:PORT`"
+        return "the address is not of the form `tcp://HOST:PORT`"
     try:
         greeting = greeting_of(host_of(numeric(address, timeout_s)) or host, port, timeout_s)
     except TransportError as error:

@@ -26,22 +26,23 @@ NO_WAY_S: Final = 30.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Gap:
-    """A link that has lacked a direction for longer than routing takes."""
+    """A link that has been down in one or both directions for longer than rerouting takes."""
 
     is_one_way: bool
-    """Whether the other direction works, so that one node gives and gets nothing."""
+    """Whether one direction still works, so that one node sends but receives nothing."""
     text: str
 
 
 class Reach:
     """Tracks the routes of all links and finds changes worth logging.
 
-    Two direct routes are the default, and the machine itself logs a link that has just ended.
+    A link that is direct in both directions is the default and is not logged. The state machine
+    itself logs a link that has just ended.
     """
 
     def __init__(self) -> None:
         self._since_s: dict[str, tuple[int, float]] = {}
-        """Each link's number of working directions, and since when."""
+        """The number of working directions of each link, and the time when it last changed."""
         self._told: dict[str, LinkChanged] = {}
         self.gaps: list[Gap] = []
 
@@ -81,13 +82,13 @@ LOOP_SILENCE_S: Final = 10.0
 
 STARTING: Final = frozenset(phase.value for phase in (Phase.IDLE, Phase.GATHERING))
 ENDING: Final = frozenset(phase.value for phase in (Phase.SAVING, Phase.LEAVING, Phase.CLOSED))
-"""Phases before and after a node takes part."""
+"""Phases before and after a node takes part in the run."""
 
 Standing = Literal["starting", "taking part", "ending"]
 
 
 def standing(phase: str) -> Standing:
-    """Reduces a phase to the three states that monitors know."""
+    """Maps a phase to one of the three states that monitoring reports."""
     if phase in STARTING:
         return "starting"
     return "ending" if phase in ENDING else "taking part"
@@ -98,21 +99,21 @@ class Entrance:
     """The state of a node's authentication."""
 
     is_encrypted: bool = False
-    """Whether all connections are encrypted, and callers known by their keys."""
+    """Whether all connections are encrypted and callers are authenticated by their keys."""
     turned_away: int = 0
     """Callers rejected for an unknown key."""
 
 
 OPEN: Final = Entrance()
-"""The entrance of a node without keys."""
+"""The authentication state of a node without keys."""
 
 VECTOR: Final = "vector_"
-"""Prefix of the kinds of all vector records."""
+"""Prefix shared by the kinds of all log records about vectors."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Health:
-    """A node at one moment; times are of the loop's clock."""
+    """A snapshot of a node's health. Times are read from the event loop's clock."""
 
     at_s: float
     uptime_s: float
@@ -122,33 +123,33 @@ class Health:
     vector_bytes: Mapping[str, int]
     """Bytes of vectors so far, by kind of record."""
     dropped: Mapping[str, int]
-    """Vectors dropped so far, by a closed set of reasons."""
+    """Number of vectors dropped so far, by reason; the set of reasons is fixed."""
     saved_s: float | None
     """Time of the latest checkpoint."""
     entrance: Entrance = OPEN
     gaps: tuple[Gap, ...] = ()
-    """Links that lack a direction."""
+    """Links that are down in at least one direction."""
     is_diverged: bool = False
     scorer: str = ""
-    """Says what the scores are called."""
+    """Name of the scorer, which determines the names of the metrics."""
 
     def problem(self, now: float) -> str:
-        """Why the node is unhealthy; empty if it is healthy."""
+        """Returns the reason why the node is unhealthy, or an empty string."""
         silent_s = now - self.at_s
         if silent_s > LOOP_SILENCE_S:
-            return f"the loop has not turned for {silent_s:.0f} s"
+            return f"the event loop has been stuck for {silent_s:.0f} s"
         if self.is_diverged:
             return "the training has diverged"
         return "the training hangs" if self.statistics.is_degraded else ""
 
     @property
     def standing(self) -> Standing:
-        """Whether it takes part in the run."""
+        """Whether the node is starting, taking part in the run, or ending."""
         return standing(self.statistics.phase)
 
 
 Watcher = Callable[[Health], None]
-"""Receives each snapshot in the loop's thread, so it must be quick and must not raise."""
+"""A callback for health snapshots. It runs in the loop's thread: it must be quick, not raise."""
 
 
 @dataclass(slots=True)
@@ -183,7 +184,7 @@ class Observed:
         now: float,
         begun_s: float,
     ) -> Health:
-        """An immutable snapshot."""
+        """Returns an immutable snapshot of the totals."""
         return Health(
             at_s=now,
             uptime_s=now - begun_s,

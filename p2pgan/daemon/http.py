@@ -1,4 +1,4 @@
-"""`/healthz`, `/readyz` and `/metrics` over HTTP.
+"""Serves `/healthz`, `/readyz` and `/metrics` over HTTP.
 
 Separate threads serve the latest `Health`, so a slow client never delays the loop. There is no
 authentication: the server is off by default and reveals no more than the log.
@@ -24,7 +24,7 @@ from p2pgan.daemon.health import VECTOR, Health
 from p2pgan.errors import TransportError
 
 READERS_MAX: Final = 8
-"""Concurrent requests; further ones are rejected."""
+"""Maximum number of concurrent requests; further ones are rejected."""
 
 REQUEST_S: Final = 5.0
 """Deadline for a whole request and its answer."""
@@ -36,10 +36,10 @@ TEXT: Final = ("Content-Type", "text/plain; charset=utf-8")
 
 
 class HealthServer:
-    """The HTTP server of one node; `tell` is a `Watcher`.
+    """The HTTP server of one node. Register its `tell` method as a `Watcher` of the loop.
 
     Args:
-        address: `HOST:PORT`, or `PORT` for this machine only; port 0: any that is free.
+        address: `HOST:PORT`, or just `PORT` to serve this machine only. Port 0 picks a free port.
     Raises:
         ConfigError: if the address is malformed.
         TransportError: if it cannot be bound.
@@ -56,8 +56,8 @@ class HealthServer:
             self._server = _server(host, port, self._answer, clock)
         except OSError as error:
             raise TransportError(
-                expected="an address of this machine that is free",
-                got=error.strerror or str(error),
+                message=f"cannot start the HTTP server: {error.strerror or error}",
+                hint="choose a free port and an address of this machine",
                 at=f"daemon.http, `{address}`",
             ) from None
         self._thread = threading.Thread(
@@ -102,7 +102,10 @@ class HealthServer:
 
 
 def _unready(health: Health | None) -> str:
-    """A neighbor that is gone leaves a node ready; one that is heard one way only does not."""
+    """Returns the reason why the node is not ready, or an empty string.
+
+    A link that works in only one direction makes a node unready; an absent neighbor does not.
+    """
     if health is None:
         return ""
     if health.standing == "taking part":
@@ -121,7 +124,7 @@ def _say(start: StartResponse, status: str, line: str) -> Iterable[bytes]:
 
 
 class _Metrics(Collector):
-    """The latest health as Prometheus reads it."""
+    """A Prometheus collector for the latest health snapshot."""
 
     def __init__(self, latest: Callable[[], Health | None]) -> None:
         self._latest = latest
@@ -134,47 +137,47 @@ class _Metrics(Collector):
 
 
 def _gauges(health: Health) -> Iterator[Metric]:
-    told = health.statistics
+    stats = health.statistics
     values: list[tuple[str, str, float | None]] = [
-        ("round", "Rounds finished.", told.round),
-        ("iterations", "Iterations made.", told.iterations),
-        ("iterations_wanted", "Iterations of the whole run.", told.iterations_total),
-        ("uptime_seconds", "Since the loop began.", health.uptime_s),
-        ("degraded", "1: the training shows no sign of life.", told.is_degraded),
-        ("diverged", "1: the generator is no longer finite.", health.is_diverged),
-        ("paused", "1: the training is paused.", told.is_paused),
+        ("round", "Rounds finished.", stats.round),
+        ("iterations", "Iterations finished.", stats.iterations),
+        ("iterations_wanted", "Iterations planned for the whole run.", stats.iterations_total),
+        ("uptime_seconds", "Seconds since the event loop started.", health.uptime_s),
+        ("degraded", "1 if the training thread has stalled.", stats.is_degraded),
+        ("diverged", "1 if the generator's values are no longer finite.", health.is_diverged),
+        ("paused", "1 if the training is paused.", stats.is_paused),
         (
             "encrypted",
-            "1: all connections are encrypted, and callers known by their keys.",
+            "1 if all connections are encrypted and callers are authenticated.",
             health.entrance.is_encrypted,
         ),
-        ("held_bytes", "Vectors in memory that are not mixed yet.", told.held_bytes),
-        ("waiting_vectors", "Vectors received and not yet mixed.", told.waiting),
-        ("unacknowledged_vectors", "Vectors sent and not yet acknowledged.", told.unacknowledged),
-        ("saved_age_seconds", "Since the last checkpoint; absent before the first.", _age(health)),
+        ("held_bytes", "Bytes of vectors held in memory until mixed.", stats.held_bytes),
+        ("waiting_vectors", "Vectors received and not yet mixed.", stats.waiting),
+        ("unacknowledged_vectors", "Vectors sent and not yet acknowledged.", stats.unacknowledged),
+        ("saved_age_seconds", "Seconds since the last checkpoint, if there is one.", _age(health)),
         *(
-            (title.lower(), f"{title} when it was scored last.", getattr(told.scores, name, None))
+            (title.lower(), f"The latest {title} score.", getattr(stats.scores, name, None))
             for name, title in titles_of(health.scorer).items()
         ),
         (
             "local_health_score",
-            "Lifeguard's score of the node's own senses, from 0, the best, to 8.",
-            told.members.local_health if told.members else 0,
+            "Lifeguard's local health score, from 0 (best) to 8 (worst).",
+            stats.members.local_health if stats.members else 0,
         ),
     ]
     for name, text, value in values:
         if value is not None:
             yield GaugeMetricFamily(f"p2pgan_{name}", text, value=float(value))
-    phase = GaugeMetricFamily("p2pgan_phase", "1 for where the node stands.", labels=["phase"])
-    phase.add_metric([told.phase], 1)
+    phase = GaugeMetricFamily("p2pgan_phase", "1 for the node's current phase.", labels=["phase"])
+    phase.add_metric([stats.phase], 1)
     yield phase
-    if told.members is not None:
+    if stats.members is not None:
         members = GaugeMetricFamily("p2pgan_members", "Members by state.", labels=["state"])
         for state in ("alive", "suspects", "dead", "left"):
-            members.add_metric([state], getattr(told.members, state))
+            members.add_metric([state], getattr(stats.members, state))
         yield members
     peers = GaugeMetricFamily("p2pgan_peers", "Neighbors by state.", labels=["state"])
-    states = [peer.state for peer in told.peers]
+    states = [peer.state for peer in stats.peers]
     for state in sorted({"ready", *states}):
         peers.add_metric([state], states.count(state))
     yield peers
@@ -200,19 +203,19 @@ def _counters(health: Health) -> Iterator[Metric]:
     failed = health.records.get("checkpoint_failed", 0)
     yield CounterMetricFamily("p2pgan_saves", "Checkpoints saved.", value=saves)
     yield CounterMetricFamily("p2pgan_save_failures", "Checkpoints that failed.", value=failed)
-    told = health.statistics
+    stats = health.statistics
     yield CounterMetricFamily(
-        "p2pgan_malformed", "Messages that are none.", value=float(told.malformed)
+        "p2pgan_malformed", "Malformed messages received.", value=float(stats.malformed)
     )
     refusals = CounterMetricFamily(
         "p2pgan_refusals", "Handshakes refused, by reason.", labels=["reason"]
     )
-    for reason, times in told.refusals.items():
+    for reason, times in stats.refusals.items():
         refusals.add_metric([reason], times)
     yield refusals
     yield CounterMetricFamily(
         "p2pgan_turned_away",
-        "Callers that were not let in, since the node does not know their keys.",
+        "Callers rejected because the node does not know their keys.",
         value=float(health.entrance.turned_away),
     )
 
@@ -222,14 +225,14 @@ def _age(health: Health) -> float | None:
 
 
 class _Quiet(WSGIRequestHandler):
-    """Writes no line per request."""
+    """A request handler that does not log requests."""
 
     def log_message(self, format: str, *args: object) -> None:
         del format, args
 
 
 class _Server(ThreadingMixIn, WSGIServer):
-    """A bounded number of client threads, each with a deadline."""
+    """A WSGI server with a bounded number of client threads, each with a deadline."""
 
     daemon_threads = True
     block_on_close = False
@@ -261,7 +264,7 @@ class _Server(ThreadingMixIn, WSGIServer):
         now = self._clock()
         for request, until_s in self._until_s.copy().items():
             if until_s <= now:
-                with suppress(OSError):  # gone in this moment
+                with suppress(OSError):  # the client has just disconnected
                     request.shutdown(socket.SHUT_RDWR)
 
     def process_request_thread(self, request: Any, client_address: Any) -> None:
@@ -281,6 +284,6 @@ class _Server6(_Server):
 
 
 def _server(host: str, port: int, answer: WSGIApplication, clock: Callable[[], float]) -> _Server:
-    made = (_Server6 if ":" in host else _Server)((host, port), clock)
-    made.set_app(answer)
-    return made
+    server = (_Server6 if ":" in host else _Server)((host, port), clock)
+    server.set_app(answer)
+    return server

@@ -1,4 +1,7 @@
-"""Joining a running run. Any member can describe the run and is not needed afterwards."""
+"""Joins a run that is in progress.
+
+Any member can describe the run to a newcomer, and that member is not needed afterwards.
+"""
 
 import re
 import secrets
@@ -42,18 +45,18 @@ WORD_S: Final = 3.0
 
 @dataclass(frozen=True, kw_only=True)
 class Newcomer:
-    """A joining node and the run's description that it received."""
+    """A joining node, with the description of the run (its charter) that a member sent."""
 
     node: str
     charter: Charter
     base: Overlay
     """The overlay that the run began with."""
     since: int
-    """Its rank in the order of joining."""
+    """The node's position in the order of joining."""
 
     @property
     def is_worker(self) -> bool:
-        """Whether the run has a coordinator."""
+        """Whether the run has a coordinator, which makes the newcomer a worker."""
         return COORDINATOR in self.base.nodes
 
 
@@ -66,10 +69,9 @@ def ask(address: str, timeout_s: float = ASK_S, keys: Keyring | None = None) -> 
     """
     if address.startswith("tcp://") and (problem := optional.doctor.reach(address, timeout_s)):
         raise TransportError(
-            expected="a member of a run that listens there",
-            got=problem,
+            message=f"cannot reach a member of the run: {problem}",
             at=f"`{address}`",
-            hint="does the member run, and does it listen there?",
+            hint="check that the member is running and listens at this address",
         )
     with conversation(address, timeout_s, keys) as say:
 
@@ -77,11 +79,11 @@ def ask(address: str, timeout_s: float = ASK_S, keys: Keyring | None = None) -> 
             answer = say(inquire)
             if isinstance(answer, Refuse):
                 raise RemoteProtocolError(
-                    expected="an invitation",
-                    got=answer.text,
+                    message=f"the member refused the request to join: {answer.text}",
                     at=f"`{address}`",
-                    hint="a last step or `membership.joins=false` closes a run; where there is a "
-                    "coordinator, only that lets others in",
+                    hint="a run with a final step (`--final`) or with `membership.joins=false` "
+                    "admits no newcomers; if it has a coordinator, join at the coordinator's "
+                    "address",
                 )
             if not isinstance(answer, Invitation):
                 raise RemoteProtocolError(
@@ -93,10 +95,10 @@ def ask(address: str, timeout_s: float = ASK_S, keys: Keyring | None = None) -> 
 
 
 def newcomer(charter: Charter, node: str | None) -> Newcomer:
-    """Places this node among the charter's members.
+    """Returns this node as a newcomer to the run that the charter describes.
 
     Args:
-        node: our id; `None`: the host's name and some random letters.
+        node: this node's id; `None` uses the host name plus some random characters.
     Raises:
         ConfigError: if a live member has that id.
         OverlayError: if the charter's overlay is invalid.
@@ -108,28 +110,28 @@ def newcomer(charter: Charter, node: str | None) -> Newcomer:
     ours = known.get(name)
     if ours is not None and ours.state == "alive" and ours.boot:
         raise ConfigError(
-            expected="an id that nobody has",
-            got=f"`{name}`, which is there",
+            message=f"the run already has a live node `{name}`",
             at="--id",
-            hint="choose another one, or wait until the others have noticed that it is gone",
+            hint="choose another id, or wait until the other nodes notice that this one has "
+            "stopped",
         )
     since = ours.since if ours else 1 + max((row.since for row in charter.members), default=0)
     return Newcomer(node=name, charter=charter, base=base, since=since)
 
 
 def any_name() -> str:
-    """A fresh id: the host's name and some random letters."""
+    """Returns a new node id: the host name plus some random characters."""
     host = re.sub(r"[^A-Za-z0-9.-]", "-", socket.gethostname())[:64] or "node"
     return f"{host}-{secrets.token_hex(2)}"
 
 
 def settings_of(charter: Charter) -> dict[str, Any]:
-    """The settings that all nodes of the run share, as tables."""
+    """Returns the settings that all nodes of the run share, as TOML tables."""
     tables = as_continued(tables_of(charter.config, "the run's settings"))
     common = {key: value for key, value in tables.items() if key not in LOCAL_KEYS}
     score = tables.get("score")
     if tables.get("dataset") == OWN and isinstance(score, dict) and "scorer" in score:
-        common["score"] = {"scorer": score["scorer"]}  # the handshake refuses any other
+        common["score"] = {"scorer": score["scorer"]}  # the handshake requires the same scorer
         if score.get("all_sites") is True:
             common["score"]["all_sites"] = True
     members = tables.get("membership")
@@ -137,13 +139,13 @@ def settings_of(charter: Charter) -> dict[str, Any]:
         shared = ("views", "active", "passive")
         common["membership"] = {key: members[key] for key in shared if key in members}
         common["score"] = {**common.get("score", {}), "shared": False}
-    elif len(charter.members) >= TABLE_NODES_MAX:  # where `auto` would take partial views
+    elif len(charter.members) >= TABLE_NODES_MAX:  # `auto` would choose partial views here
         common["membership"] = {"views": "table"}
     return common
 
 
 def own_settings(directory: RunDirectory) -> dict[str, Any]:
-    """A newcomer's local settings from its first start; empty if it shares its directory."""
+    """Returns a newcomer's local settings from its first start; empty in a shared directory."""
     is_own = not directory.overlay_json.exists() and len(directory.event_files()) == 1
     if not is_own or not directory.run_toml.is_file():
         return {}
@@ -157,9 +159,9 @@ def settle(
     """Writes the newcomer's overlay file and returns the configuration that names it.
 
     Args:
-        member: the address that was asked; a worker calls its coordinator there.
+        member: the address that the newcomer contacted; a worker reaches its coordinator there.
     Raises:
-        OverlayError: if the disk refuses.
+        OverlayError: if the file cannot be written.
     """
     path = overlay_file(directory, newcomer.node)
     path.parent.mkdir(parents=True, exist_ok=True)
@@ -173,12 +175,12 @@ def settle(
 
 
 def overlay_file(directory: RunDirectory, node: str) -> Path:
-    """The path of a newcomer's own overlay file. Founding nodes have none."""
+    """Returns the path of a newcomer's own overlay file. The run's initial nodes have none."""
     return directory.node_events(node).with_name("overlay.json")
 
 
 def grown(newcomer: Newcomer) -> Overlay:
-    """The overlay with all nodes that ever joined, the newcomer last, and their addresses."""
+    """Returns the overlay of all nodes that ever joined, with addresses; the newcomer is last."""
     rows: dict[str, Member] = {row.node: row for row in newcomer.charter.members}
     joined = {row.node: row.since for row in rows.values() if row.since}
     if newcomer.since:
@@ -188,36 +190,42 @@ def grown(newcomer: Newcomer) -> Overlay:
         overlay = star_now(newcomer.base, COORDINATOR, order)
     else:
         overlay = overlay_now(newcomer.base, order, ())
-        if SCHEDULE in newcomer.base.graph.graph:  # which has no place for newcomers
+        if SCHEDULE in newcomer.base.graph.graph:  # a fixed schedule cannot include newcomers
             overlay.graph.graph[SCHEDULE] = "epidemic:1"
     return overlay.with_addresses(_usable(rows.values(), overlay))
 
 
 def _usable(rows: Iterable[Member], overlay: Overlay) -> dict[str, str]:
-    """Valid, distinct addresses of live members. A former member's address may have been reused."""
-    found: dict[str, str] = {}
-    there = [row for row in rows if row.state not in ("dead", "left")]
-    for row in sorted(there, key=lambda row: row.incarnation, reverse=True):
+    """Returns the valid, distinct addresses of live members.
+
+    Former members are skipped, since their addresses may have been reused.
+    """
+    addresses: dict[str, str] = {}
+    live = [row for row in rows if row.state not in ("dead", "left")]
+    for row in sorted(live, key=lambda row: row.incarnation, reverse=True):
         with suppress(OverlayError):
             address = check_address(row.address, row.node)
-            if row.node in overlay.nodes and address not in found.values():
-                found[row.node] = address
-    return found
+            if row.node in overlay.nodes and address not in addresses.values():
+                addresses[row.node] = address
+    return addresses
 
 
 def own_folder(out: Path | None, charter: Charter) -> RunDirectory:
-    """A newcomer's run directory: `out`, or the run's name under `runs/`."""
+    """Returns a newcomer's run directory: `out`, or else the run's name under `runs/`."""
     if out is None:
-        check_node_id(charter.run, at="the run's name, as a member says it; see `--out`")
+        check_node_id(
+            charter.run, at="the run name that the member sent; choose a directory with `--out`"
+        )
     return RunDirectory(out or Path("runs") / charter.run)
 
 
 def place_beside(member: str) -> str:
-    """A newcomer's default address: the interface that leads to the member, at the usual port or
-    else any free one.
+    """Returns the default address at which a newcomer listens.
+
+    It uses the interface that leads to `member`, with the usual port or else any free port.
 
     Raises:
-        ConfigError: if the member cannot be looked up.
+        ConfigError: if the member's host name cannot be resolved.
     """
     try:
         parts = urlsplit(numeric(member, LOOKUP_S))
@@ -233,11 +241,12 @@ def place_beside(member: str) -> str:
             except OSError:
                 port = "*"
     except (OSError, TransportError) as error:
+        reason = error.got if isinstance(error, TransportError) else error.strerror or str(error)
         raise ConfigError(
-            expected="a member that can be looked up, or an address to listen at",
-            got=error.got if isinstance(error, TransportError) else error.strerror or str(error),
+            message=f"cannot find the network interface that leads to the member: {reason}",
             at="--join",
-            hint="such as `--address tcp://10.0.0.9:5550`: members connect to it",
+            hint="check the member's address, or set this node's own, such as `--address "
+            "tcp://10.0.0.9:5550`",
         ) from None
     return f"tcp://[{host}]:{port}" if ":" in host else f"tcp://{host}:{port}"
 
@@ -245,10 +254,10 @@ def place_beside(member: str) -> str:
 def classes_of_neighbors(overlay: str, node: str, keys: Keyring | None) -> tuple[str, ...]:
     """Asks a node's neighbors in an overlay file for the run's classes; empty if none answers."""
     with suppress(OverlayError):
-        found = overlay_files.read(file_of(overlay))
-        for neighbor in found.neighbors(node):
+        graph = overlay_files.read(file_of(overlay))
+        for neighbor in graph.neighbors(node):
             with suppress(TransportError, RemoteProtocolError, ConfigError):
-                charter = ask(found.address(neighbor) or "", WORD_S, keys)
+                charter = ask(graph.address(neighbor) or "", WORD_S, keys)
                 if names := settings_of(charter).get("classes"):
                     return tuple(names)
     return ()

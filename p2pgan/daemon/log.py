@@ -1,4 +1,4 @@
-"""A daemon's log: writes its records, and prints the news and advice among them."""
+"""Writes a daemon's log records, and prints notable events and advice for the user."""
 
 import os
 from collections.abc import Iterable
@@ -24,16 +24,16 @@ MEETINGS: Final = (schema.PeerJoined, schema.VectorReceived)
 """Records that prove contact with a neighbor."""
 
 SUSPICIONS_BORNE: Final = 3
-"""False suspicions before the advice is printed; one false death is enough."""
+"""Number of false suspicions after which `ADVICE` is printed; one false death also suffices."""
 
 ADVICE: Final = (
-    "warning: `{}` was taken for gone while its connection stood: the link is too slow for the "
-    "probes of `membership.preset=lan` (hint: start all nodes with `--set membership.preset=wan`)"
+    "warning: `{}` was suspected of failure although still connected: the link is too slow for "
+    "`membership.preset=lan` (hint: start all nodes with `--set membership.preset=wan`)"
 )
 
 
 class Log:
-    """Writes the machine's records and prints the notable ones."""
+    """Writes the state machine's records to the log and prints the notable ones."""
 
     def __init__(self, writer: RecordWriter, directory: RunDirectory, say: Say) -> None:
         self._writer, self._directory, self._say = writer, directory, say
@@ -41,7 +41,7 @@ class Log:
         self._saved, self.is_site = "", False
         self._slow: SlowLinks | None = None
         self.has_met = False
-        """Whether any peer has been there."""
+        """Whether this process has been in contact with any peer."""
         self.absences = Absences(())
 
     def __call__(self, record: Record) -> None:
@@ -68,7 +68,7 @@ class Log:
             self._say(f"warning: {error}")  # a full disk does not stop the training
 
     def begin(self, plan: NodePlan, experiment: Experiment, resumption: Resumption | None) -> None:
-        """Writes the first record of this start."""
+        """Writes the records that open the log each time the node starts."""
         if plan.config.membership.preset in ("auto", "lan"):
             self._slow = SlowLinks()
         if resumption is None:
@@ -85,7 +85,7 @@ class Log:
         self._write(restored, clock=0)
 
     def expect(self, neighbors: Iterable[str], plan: NodePlan, experiment: Experiment) -> None:
-        """Follows the absences of a peer's neighbors, if they have images that it lacks."""
+        """Tracks absent neighbors, which matter if they hold images that this node lacks."""
         is_peer = experiment.system.is_owner(plan.node) and plan.node != COORDINATOR
         self.absences, self.is_site = Absences(neighbors), is_peer and bool(experiment.images_told)
         for record in earlier_records(plan) if self.is_site else ():
@@ -111,12 +111,15 @@ class Log:
 
 
 def had_met(plan: NodePlan) -> bool:
-    """Whether an earlier start of the node has met a peer."""
+    """Returns whether the node was in contact with a peer before it was restarted."""
     return any(isinstance(record.body, MEETINGS) for record in earlier_records(plan))
 
 
 class SlowLinks:
-    """Detects probes that are too fast for the network, by suspects that stayed connected."""
+    """Detects that the failure detector's timeouts are too short for the network.
+
+    The sign is a peer that is suspected of failure and recovers without having disconnected.
+    """
 
     def __init__(self) -> None:
         self._connected: set[str] = set()

@@ -1,4 +1,4 @@
-"""The loop of a daemon: sockets, timers and the training thread around one machine.
+"""The daemon's event loop, which drives a state machine with sockets, timers and training.
 
 Only the loop's thread touches the sockets and the machine. Every input becomes an event, and
 `p2pgan.node.host` carries out the machine's instructions in order. About once a second the loop
@@ -28,17 +28,17 @@ from p2pgan.record.schema import PeerRefused
 from p2pgan.types import Net
 
 POLL_MAX_S: Final = 1.0
-"""The longest wait; signals and the trainer wake the loop earlier."""
+"""Maximum time that one poll waits; signals and the trainer wake the loop earlier."""
 
 LINKS_S: Final = 1.0
 """Interval between checks of the links."""
 
 HEALTH_S: Final = 0.5
-"""Least interval between health snapshots, unless the node's standing changes."""
+"""Minimum interval between health snapshots, unless the node's state changes."""
 
 
 class NodeLoop:
-    """Runs one machine until it says `Close`."""
+    """Runs one state machine until it issues a `Close` instruction."""
 
     def __init__(
         self,
@@ -88,15 +88,15 @@ class NodeLoop:
         write: Callable[[Net, bytes], bytes] = lambda net, data: data,
         differences: "optional.differences.Differences | None" = None,
     ) -> None:
-        """As `Host.provide`."""
+        """Forwards its arguments to `Host.provide`."""
         self._host.provide(snapshot, seal, voice, write, differences)
 
     def name_scores(self, scorer: str) -> None:
-        """Lets answers and metrics tell what the scores are."""
+        """Sets the scorer's name, which labels the scores in control answers and metrics."""
         self._scorer = scorer
 
     def overhear(self, through: Callable[[EventHandler], EventHandler]) -> None:
-        """As `Host.overhear`."""
+        """Wraps the state machine's event handler; see `Host.overhear`."""
         self._host.overhear(through)
 
     def settle_by(self, settle: Callable[[], None]) -> None:
@@ -104,15 +104,15 @@ class NodeLoop:
         self._settle = settle
 
     def count_lost(self, records_lost: Callable[[], int]) -> None:
-        """Sets the counter of unwritten records that a status reports."""
+        """Sets the callback that counts unwritten log records for the status answer."""
         self._records_lost = records_lost
 
     def lend(self, librarian: "optional.remote_logs.LogServer") -> None:
-        """Serves remote readers of the log; without a server they get no answer."""
+        """Sets the server for remote log requests; without one, they get no answer."""
         self._log_server = librarian
 
     def watch(self, watcher: Watcher) -> None:
-        """Adds a receiver of health snapshots."""
+        """Registers a callback for health snapshots."""
         self._watchers.append(watcher)
 
     def wish(self, event: ev.Event) -> None:
@@ -128,8 +128,8 @@ class NodeLoop:
         self._host.feed([started])
         self._publish_health()
         while self._host.ended is None:
-            found = self._poll()
-            self._host.feed(found)
+            events = self._poll()
+            self._host.feed(events)
             for done in self._trainer.outcomes():
                 self._host.take(done)
             self._host.feed(self._due())
@@ -142,11 +142,13 @@ class NodeLoop:
         return self._host.ended
 
     def relay_on(self, most_s: float, say: Callable[[str], None]) -> None:
-        """After the machine has closed, keeps relaying until the circuits close, `most_s` passes or
-        a request arrives."""
+        """Keeps relaying for other nodes after the state machine has closed.
+
+        Returns when the last circuit closes, `most_s` has passed or a request arrives.
+        """
         if not self._transport.relayed[0]:
             return
-        say(f"done; relaying for neighbors that still train, for {most_s:g} s at most")
+        say(f"done; relaying for up to {most_s:g} s more, since neighbors are still training")
         self._timers.clear()
         until_s = self._clock() + most_s
         while self._transport.relayed[0] and not self._wishes and self._clock() < until_s:
@@ -172,12 +174,16 @@ class NodeLoop:
             self._host.note(link)
 
     def _publish_health(self) -> None:
-        now, told = self._clock(), self._health
+        now, previous = self._clock(), self._health
         if not self._watchers:
             return
         stands = standing(self._machine.phase.value)
         state = stands, self._observed.is_diverged
-        if told and (told.standing, told.is_diverged) == state and now < told.at_s + HEALTH_S:
+        if (
+            previous
+            and (previous.standing, previous.is_diverged) == state
+            and now < previous.at_s + HEALTH_S
+        ):
             return
         statistics = self._machine.statistics()
         entrance = self._transport.entrance
@@ -193,7 +199,7 @@ class NodeLoop:
         self._record(record)
 
     def _is_of_former_process(self, record: Record) -> bool:
-        """Whether the machine refuses a restarted peer's last call, which has ended."""
+        """Returns whether the record only refuses a closed connection of a peer that restarted."""
         match record.body:
             case PeerRefused(peer=peer, reason="identity_taken", by="us"):
                 return self._transport.has_hung_up(peer)
@@ -202,14 +208,14 @@ class NodeLoop:
     def _poll(self) -> list[ev.Event]:
         due = [at_s - self._clock() for at_s in self._timers.values()]
         events = []
-        for found in self._transport.poll(min([POLL_MAX_S, *due])):
-            if isinstance(found, ControlRequest):
-                self._transport.answer_control(self._answer(found))
-            elif isinstance(found, ev.Received) and isinstance(found.message, ReadLog):
+        for item in self._transport.poll(min([POLL_MAX_S, *due])):
+            if isinstance(item, ControlRequest):
+                self._transport.answer_control(self._answer(item))
+            elif isinstance(item, ev.Received) and isinstance(item.message, ReadLog):
                 if self._log_server is not None:
-                    self._log_server.ask(found.route, found.caller, found.message)
+                    self._log_server.ask(item.route, item.caller, item.message)
             else:
-                events.append(found)
+                events.append(item)
         return events
 
     def _serve_log(self) -> None:
@@ -260,7 +266,7 @@ class NodeLoop:
         return msgspec.structs.replace(status, gaps=gaps, relayed=relayed, relayed_bytes=size)
 
     def _take(self, wish: ev.Event) -> str:
-        """Queues a control request, or returns the machine's objection to it."""
+        """Queues a control request, or returns the reason why the state machine declines it."""
         reason = "" if isinstance(wish, ev.StopRequested) else self._machine.objection(wish)
         if not reason:
             self._wishes.append(wish)

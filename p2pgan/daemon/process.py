@@ -1,4 +1,4 @@
-"""One daemon process, from a plan to an exit status."""
+"""Runs one daemon process, from its `NodePlan` to its exit status."""
 
 import os
 import secrets
@@ -47,26 +47,26 @@ from p2pgan.types import COORDINATOR
 
 EXIT_DONE: Final = 0
 EXIT_INTERRUPTED: Final = 130
-"""Status of an aborted node; a graceful stop is `EXIT_DONE`."""
+"""Exit status of an aborted node; a graceful stop gives `EXIT_DONE`."""
 
 _DIVERGED: Final = "diverged"
 
 EXIT_ALONE: Final = 3
-"""Status of a node that finished without a neighbor whose images it needs, or without any."""
+"""Exit status of a node that finished alone, or without a neighbor whose images it needs."""
 
 ABORTED: Final = "aborted"
 """The stop reason after a second interrupt."""
 
 SECRET_BITS: Final = 256
-"""Size of the seed of private batches and noise: twice a stream's state."""
+"""Size of the secret seed for private batches and noise, twice a random stream's state size."""
 
 MEGABYTE: Final = 1_000_000
 
 RECORDS_AT_ONCE: Final = 100
-"""Records buffered at most; no single event produces as many."""
+"""Maximum number of buffered log records; no single event produces that many."""
 
 TRAINER_CLOSE_S: Final = 1.0
-"""How long an ending node waits for its training thread, which is done unless it was aborted."""
+"""Time that an ending node waits for its training thread, which is idle unless aborted."""
 
 
 Told = TypeVar("Told")
@@ -85,9 +85,10 @@ def run_node(
 
     Args:
         say: prints messages for the user; its `OSError`s are ignored.
-        experiment: `plan.config`, if it is prepared already.
+        experiment: the experiment prepared from `plan.config`; `None` prepares it here.
         reached: called at each step of saving, in the training thread.
-        steering: what stops the node; `None`: the process's signals.
+        steering: a context that delivers stop requests to the loop; `None` uses the process's
+            signals.
     Raises:
         P2PGanError: if the node cannot start, or fails.
     """
@@ -124,7 +125,7 @@ def _run_locked(
     ended: Ended | None = None
     try:
         with (
-            watchers(plan.config.daemon.http, plan.environment, say) as told,
+            watchers(plan.config.daemon.http, plan.environment, say) as health_watchers,
             RecordWriter(
                 directory.node_events(plan.node),
                 plan.run,
@@ -149,7 +150,7 @@ def _run_locked(
             loop.lend(log_server)
             loop.count_lost(lambda: writer.lost)
             loop.watch(partial(_stop_if_diverged, plan, experiment, loop))
-            for watcher in told:
+            for watcher in health_watchers:
                 loop.watch(watcher)
             say(_ready_line(plan, transport))
             with steering(loop):
@@ -159,7 +160,7 @@ def _run_locked(
     finally:
         _close(trainer, transport, ended)
     if tape.problem:
-        say(f"warning: the tape for `p2pgan logs replay` ends before the node: {tape.problem}")
+        say(f"warning: the recording for `p2pgan logs replay` is incomplete: {tape.problem}")
     if parts.neighbors and ended.reason == "finished" and _lacks_others(plan, log, say):
         return EXIT_ALONE
     return _status(ended, plan, say)
@@ -168,19 +169,22 @@ def _run_locked(
 def _stop_if_diverged(
     plan: NodePlan, experiment: Experiment, loop: NodeLoop, health: Health
 ) -> None:
-    """A worker may recover with its coordinator's next model. No other node can."""
+    """Stops a diverged node, except a worker, which the coordinator's next model may fix."""
     is_worker = experiment.algorithm.has_coordinator and plan.node != COORDINATOR
     if health.is_diverged and not is_worker and health.standing != "ending":
         loop.wish(ev.StopRequested(reason=_DIVERGED))
 
 
 def _lacks_others(plan: NodePlan, log: Log, say: Say) -> bool:
-    """Says what a finished node's generator lacks, and returns whether that makes it wrong."""
+    """Warns about missing neighbors, and returns whether their absence invalidates the result."""
     if not (log.has_met or had_met(plan)):
-        say("warning: no neighbor was ever there: the generator knows this node's images alone")
+        say("warning: no neighbor ever connected, so the generator learned only this node's images")
         return True
     if log.is_site and plan.config.final != "agree":
-        say("each site's generator differs a little; `--final agree` or a study ends with one")
+        say(
+            "each site's generator differs a little; for a shared one, use `--final agree` or a "
+            "study"
+        )
     for line in log.absences.warnings() if log.is_site else ():
         say(f"warning: {line}")
     return log.is_site and log.absences.spoil_result
@@ -204,7 +208,7 @@ def with_secret(experiment: Experiment) -> Experiment:
 
 
 def _close(trainer: Trainer, transport: Transport, ended: Ended | None) -> None:
-    """An abort waits neither for the training thread nor for unsent messages."""
+    """Closes the trainer and the transport; after an abort, it waits for neither."""
     if ended is not None and ended.reason == ABORTED:
         trainer.close(0.0)
         transport.close(linger_ms=0)
@@ -251,7 +255,8 @@ def _signals(loop: NodeLoop) -> Iterator[None]:
         stopping = True
 
     numbers = [signal.SIGINT, signal.SIGTERM]
-    numbers += [signal.SIGHUP] * (signal.getsignal(signal.SIGHUP) != signal.SIG_IGN)  # by `nohup`
+    # `nohup` ignores it.
+    numbers += [signal.SIGHUP] * (signal.getsignal(signal.SIGHUP) != signal.SIG_IGN)
     before = {number: signal.signal(number, on_signal) for number in numbers}
     try:
         yield
@@ -271,20 +276,24 @@ def _status(ended: Ended, plan: NodePlan, say: Say) -> int:
     at = f"node `{plan.node}` of run `{plan.run}`"
     if ended.reason == "refused":
         raise RemoteProtocolError(
-            expected="a place in the run", got=ended.failure, at=at, hint=ended.hint
+            message=f"the run refused this node: {ended.failure}", at=at, hint=ended.hint
         )
     if isinstance(ended.error, P2PGanError):
         raise ended.error
     if ended.error is not None:
         say("".join(traceback.format_exception(ended.error)).rstrip())
         raise P2PGanError(
-            expected="work without a fault", got=f"`{ended.failure}`", at=at, hint="see above"
+            message=f"the node failed with an internal error: `{ended.failure}`",
+            at=at,
+            hint="see the traceback above",
         )
-    if ended.failure:  # nothing broke here; the others are gone
-        error = TransportError(expected="a run that goes on", got=ended.failure, at=at)
-        raise error.changed(message=ended.failure, hint=ended.hint)
+    if ended.failure:  # this node is fine, but the nodes it needs are gone
+        raise TransportError(message=ended.failure, at=at, hint=ended.hint)
     if ended.reason == _DIVERGED:
-        hint = "start again with a lower `train.learning_rate`; `--checkpoint best` still samples"
+        hint = (
+            "start again with a lower `train.learning_rate`, "
+            "or sample from this run with `--checkpoint best`"
+        )
         raise P2PGanError(message="the training has diverged", at=at, hint=hint)
     if ended.reason in ("interrupted", "terminated"):
         say("continue with the same command and `--resume`")

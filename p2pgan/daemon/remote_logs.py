@@ -1,4 +1,4 @@
-"""Reading logs over the network: the server in a node, and the client that mirrors a run.
+"""Transfers logs over the network: the server in a node, and the client that mirrors a run.
 
 The server reads and compresses in its own thread, so neither a slow disk nor an eager reader delays
 the node. Readers name an offset; the server only caches the latest few positions.
@@ -38,14 +38,14 @@ LOOK_S: Final = 3.0
 """Pause before retrying an absent node, and between checks for new members."""
 
 PLAIN_MAX: Final = 1_048_576
-"""Bytes that one answer may unpack to; a node sends a thirtieth."""
+"""Maximum decompressed size of one answer; an honest node sends a thirtieth of that."""
 
 MARK: Final = "copied-from.txt"
 """A file that marks a run directory as a copy and lists the addresses asked."""
 
 try:
     import fcntl
-except ImportError:  # Windows: there it is up to the user
+except ImportError:  # Windows has no `flock`, so copies are not locked there
     fcntl = None  # type: ignore[assignment]
 
 Ask = Callable[[Message], Message]
@@ -55,7 +55,7 @@ class Mirror:
     """Copies the logs of one run, given the addresses of one or more members.
 
     Args:
-        keys: ours, and those of the members; `None`: the run has none.
+        keys: our key pair and the members' public keys; `None` if the run has no keys.
     """
 
     def __init__(
@@ -72,16 +72,18 @@ class Mirror:
         """Copies the logs as they are now.
 
         Args:
-            out: run directory, new or of an earlier copy; `None`: `runs/NAME-copy`.
+            out: a new directory or an earlier copy; `None` uses `runs/NAME-copy`.
         Raises:
-            P2PGanError: if a named node is absent or refuses, the folder is no copy, or a write
-                fails. Other absent nodes only cause warnings.
+            P2PGanError: if a named node is unreachable or refuses, the folder holds something other
+                than a copy, or a write fails. Other unreachable nodes only cause warnings.
         """
         charter = self._charter()
         with self._conversation(self._named[0]) as say:
             run = _part(say, 0, self._named[0]).run
         if out is None:
-            check_node_id(run, at="the run's name, as a member says it; see `--out`")
+            check_node_id(
+                run, at="the run name that the member sent; choose a directory with `--out`"
+            )
         self._run, self._directory = run, RunDirectory(out or Path("runs") / f"{run}-copy")
         self._check_ours()
         self._surround(charter)
@@ -95,7 +97,7 @@ class Mirror:
         return self._directory
 
     def follow(self) -> None:
-        """Keeps copying, new members included, until `close`."""
+        """Keeps copying the logs, including those of new members, until `close` is called."""
         while not self._closing.is_set():
             for address in [*self._named, *self._others(self._charter())]:
                 if address not in self._followed:
@@ -110,7 +112,7 @@ class Mirror:
         self._closing.set()
 
     def _charter(self) -> Charter | None:
-        """The charter of the first named member that gives one."""
+        """Returns the run's description from the first named member that provides it."""
         for address in self._named:
             try:
                 charter = joining.ask(address, ANSWER_S, self._keys)
@@ -129,14 +131,13 @@ class Mirror:
         return [address for address in known if address not in self._named]
 
     def _check_ours(self) -> None:
-        """Refuses a folder that is no copy: appending could corrupt a local node's log."""
+        """Marks the folder as a copy. Any other contents are refused, to protect local logs."""
         path = self._directory.path
         if path.exists() and not (path / MARK).is_file() and any(path.iterdir()):
             raise RecordError(
-                expected="a new folder, or an earlier copy",
-                got="one with something else in it",
+                message="the folder is not empty and is not an earlier copy of the logs",
                 at=str(path),
-                hint="choose another place with `--out`",
+                hint="choose another directory with `--out`",
             )
         write_text_atomic(path / MARK, "".join(f"{address}\n" for address in self._named))
 
@@ -150,31 +151,31 @@ class Mirror:
             write_text_atomic(directory.overlay_json, charter.overlay)
 
     def _keep_reading(self, address: str) -> None:
-        told = ""
+        last_error = ""
         while not self._closing.is_set():
             try:
                 self._read(address, is_followed=True)
             except P2PGanError as error:
-                if str(error) != told:
-                    told = str(error)
-                    self._tell(f"warning: {told}")
+                if str(error) != last_error:
+                    last_error = str(error)
+                    self._tell(f"warning: {last_error}")
                 self._closing.wait(LOOK_S)
 
     def _read(self, address: str, *, is_followed: bool) -> None:
-        """Appends the missing part of a node's log; if followed, until `close`."""
+        """Appends the missing part of a node's log; with `is_followed`, until `close` is called."""
         with self._conversation(address) as say:
             first = _part(say, 0, address)
             if first.run != self._run:
-                raise _unlike(f"a node of run `{self._run}`", f"one of `{first.run}`", address)
+                raise _unlike(f"the node belongs to run `{first.run}`, not `{self._run}`", address)
             known = self._nodes.get(address, first.node)
-            if first.node != known:  # it would write into the log of another
-                raise _unlike(f"node `{known}`", f"one that says it is `{first.node}`", address)
+            if first.node != known:  # otherwise it could write into another node's log
+                raise _unlike(f"node `{known}` claims to be `{first.node}`", address)
             log = self._directory.node_events(first.node)
             while not self._closing.is_set():
                 begin = log.stat().st_size if log.exists() else 0
                 part = _part(say, begin, address)
                 if part.begin != begin:
-                    raise _unlike("the log that was copied before", "a shorter one", address)
+                    raise _unlike("the node's log is shorter than the earlier copy", address)
                 if part.data:
                     _append(log, begin, _unpacked(part, address))
                 elif is_followed:
@@ -187,8 +188,8 @@ def _part(say: Ask, begin: int, address: str) -> LogPart:
     answer = say(ReadLog(clock=0, begin=begin))
     if isinstance(answer, LogPart):
         return answer
-    told = answer.text if isinstance(answer, Refuse) else f"`{type(answer).__name__}`"
-    raise _unlike("some of the node's log", told, address)
+    reason = answer.text if isinstance(answer, Refuse) else f"`{type(answer).__name__}`"
+    raise _unlike(f"the node did not send its log: {reason}", address)
 
 
 def _unpacked(part: LogPart, address: str) -> bytes:
@@ -199,13 +200,16 @@ def _unpacked(part: LogPart, address: str) -> bytes:
     except zlib.error:
         data = b""
     if not data or not unpacking.eof:
-        raise _unlike("some of the node's log", "other bytes", address)
+        raise _unlike("the node sent log data that is corrupt or too large", address)
     return data
 
 
 def _append(log: Path, begin: int, data: bytes) -> None:
-    """Appends at `begin`, unless another reader has: a node may have two addresses, and a dashboard
-    may follow a run that `logs fetch` copies."""
+    """Appends data at offset `begin`, unless another reader has already done so.
+
+    That can happen if a node has two addresses, or if a dashboard and `logs fetch` copy the same
+    run.
+    """
     try:
         log.parent.mkdir(parents=True, exist_ok=True)
         with log.open("ab") as file:
@@ -216,24 +220,26 @@ def _append(log: Path, begin: int, data: bytes) -> None:
                 file.write(data)
     except OSError as error:
         raise RecordError(
-            expected="a log that can be written", got=error.strerror or str(error), at=str(log)
+            message=f"cannot write the copied log: {error.strerror or error}",
+            got=error.strerror or str(error),
+            at=str(log),
         ) from None
 
 
-def _unlike(expected: str, got: str, address: str) -> RemoteProtocolError:
-    return RemoteProtocolError(expected=expected, got=got, at=f"`{address}`")
+def _unlike(message: str, address: str) -> RemoteProtocolError:
+    return RemoteProtocolError(message=message, at=f"`{address}`")
 
 
 EVERYBODY: Final = "*"
 
 WAITING_MAX: Final = 16
-"""Queued requests; a reader without an answer asks again."""
+"""Maximum number of queued requests; a reader whose request is dropped asks again."""
 
 READERS_MAX: Final = 16
-"""Cached positions; other readers cost a scan from the start."""
+"""Maximum number of cached read positions; any other reader costs a scan from the start."""
 
 PLAIN_BYTES: Final = 32_768
-"""Log bytes per answer, which compress to a tenth."""
+"""Uncompressed log bytes per answer; they compress to about a tenth."""
 
 
 @dataclass(frozen=True)
@@ -251,7 +257,7 @@ class LogServer:
 
     Args:
         readers: the nodes that may read it, or `*`.
-        wake: is called when there is an answer, in another thread.
+        wake: called from another thread when an answer is ready.
     """
 
     def __init__(
@@ -279,7 +285,7 @@ class LogServer:
             return
 
     def answers(self) -> Iterator[tuple[bytes, Message]]:
-        """The finished answers with their routes."""
+        """Yields the finished answers with their routes."""
         while not self._answers.empty():
             yield self._answers.get()
 
@@ -297,17 +303,17 @@ class LogServer:
         while (question := self._asked.get()) is not None:
             try:
                 begin, data = self.part(question.begin)
-            except (OSError, zlib.error):  # the disk may come back
+            except (OSError, zlib.error):  # the read error may be temporary
                 begin, data = question.begin, b""
             part = LogPart(clock=0, node=self._node, run=self._run, begin=begin, data=data)
             self._answers.put((question.route, part))
             self._wake()
 
     def part(self, begin: int) -> tuple[int, bytes]:
-        """An offset and the compressed bytes there; the log's end if `begin` lies beyond it.
+        """Returns `begin` and the compressed log data there, or the log's end if that is earlier.
 
         Raises:
-            OSError, zlib.error: if it cannot be read.
+            OSError, zlib.error: if the log cannot be read.
         """
         place = self._place_at(begin)
         data = place.take(begin)
@@ -320,7 +326,7 @@ class LogServer:
         return begin, packed if data else b""
 
     def _place_at(self, begin: int) -> "_Place":
-        """A cached position that covers `begin`, or a new one at the start."""
+        """Returns a cached position that covers `begin`, or a new one at the start of the log."""
         there = (place for place in self._places if place.begin <= begin <= place.end)
         place = next(there, None) or _Place(Lines(self._log))
         self._places = [other for other in self._places if other is not place][1 - READERS_MAX :]
@@ -334,16 +340,16 @@ class _Place:
     def __init__(self, lines: Lines) -> None:
         self._lines = lines
         self.begin = 0
-        """Bytes of the log before those that are held."""
+        """Offset in the log of the first buffered byte."""
         self._held = b""
 
     @property
     def end(self) -> int:
-        """How much of the log was read."""
+        """Offset in the log after the last byte that was read."""
         return self.begin + len(self._held)
 
     def take(self, begin: int) -> bytes:
-        """Bytes from there on; empty: there are none yet. `begin` is not before `self.begin`."""
+        """Returns the bytes available from `begin` on, which must not be before `self.begin`."""
         while self.end < begin + PLAIN_BYTES:
             chunk = self._lines.take()
             if chunk is None:
@@ -354,6 +360,6 @@ class _Place:
         return self._held[begin - self.begin :][:PLAIN_BYTES]
 
     def _let_go(self, begin: int) -> None:
-        """Keeps as much before `begin` as may be asked for again."""
+        """Drops old bytes, but keeps `PLAIN_BYTES` before `begin` in case a reader retries."""
         gone = min(max(0, begin - self.begin - PLAIN_BYTES), len(self._held))
         self._held, self.begin = self._held[gone:], self.begin + gone

@@ -1,4 +1,4 @@
-"""A daemon's plan, and what it starts with: checkpoint, keys, known members and sockets."""
+"""Defines `NodePlan` and gathers what a daemon starts with: checkpoint, keys, members, sockets."""
 
 import secrets
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -33,7 +33,7 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.types import COORDINATOR
 
 CONTACTS: Final = 8
-"""Members that a newcomer calls beside its neighbors, at most."""
+"""Maximum number of members that a newcomer connects to in addition to its neighbors."""
 
 HUB_HINT: Final = (
     "`p2pgan overlay new complete --nodes 5 --hub --address-base tcp://127.0.0.1:5550 --out "
@@ -46,10 +46,10 @@ Say = Callable[[str], None]
 
 @dataclass(frozen=True, kw_only=True)
 class NodePlan:
-    """What one daemon is to run, as plain data that can be sent to another process."""
+    """The inputs of one daemon, as plain data that can be sent to another process."""
 
     config: RunConfig
-    """Resolved or not; its overlay names a file or a family."""
+    """The run's configuration, resolved or not. Its overlay names a file or a graph family."""
     node: str
     run: str
     directory: Path
@@ -58,15 +58,15 @@ class NodePlan:
     overlay_file: Path
     """The overlay with all addresses."""
     address: str | None = None
-    """Where to listen, if not at the overlay's address."""
+    """The address to listen at, if it differs from the one in the overlay."""
     advertised: str | None = None
     """The address announced to newcomers, if it differs."""
     newcomer: Newcomer | None = None
     """Set if the node joins a running run."""
     contact: str = ""
-    """The address at which a newcomer has asked."""
+    """The address of the member that a newcomer first contacted."""
     is_insecure: bool = False
-    """Whether it may listen without keys where other machines can call it."""
+    """Whether the node may listen without keys at an address that other machines can reach."""
     environment: Mapping[str, str] = field(default_factory=dict)
     """Environment variables, for systemd's notifications."""
     resume: bool = False
@@ -79,7 +79,7 @@ def check_addresses(
     """Checks that a node and all its neighbors have addresses.
 
     Raises:
-        ConfigError: naming the first that has none.
+        ConfigError: if a node has no address; it names the first such node.
     """
     for name in (*([] if address else [node]), *neighbors_of(experiment, overlay, node)):
         _address(overlay, name)
@@ -88,15 +88,15 @@ def check_addresses(
 def place_of(
     plan: NodePlan, experiment: Experiment, keys: Keyring | None, reached: Reached, say: Say
 ) -> NodePlace:
-    """The node's identity and files, with the checkpoint that it resumes from."""
+    """Returns the node's identity and files, with the checkpoint that it resumes from."""
     checkpoint = RunDirectory(plan.directory).checkpoint(plan.node)
     resumption = None
     if restores_checkpoint(plan, experiment):
         resumption = Resumption.newest(checkpoint, experiment.model)
         if resumption is None:
-            say(f"warning: no checkpoint at {checkpoint}: the run begins anew")
+            say(f"warning: no checkpoint at {checkpoint}, so training starts from the beginning")
         elif resumption.passed_over:
-            say(f"warning: goes on from {resumption.path}: {resumption.passed_over}")
+            say(f"warning: resuming from {resumption.path}: {resumption.passed_over}")
     remove_parts(checkpoint.parent)
     return NodePlace(
         node=plan.node,
@@ -110,12 +110,12 @@ def place_of(
 
 
 def restores_checkpoint(plan: NodePlan, experiment: Experiment) -> bool:
-    """Whether the node resumes from a checkpoint; workers get their state from the coordinator."""
+    """Returns whether the node resumes from a checkpoint; workers get the coordinator's state."""
     return plan.resume and experiment.system.is_owner(plan.node)
 
 
 def keyring_of(plan: NodePlan, overlay: Overlay, say: Say) -> Keyring | None:
-    """The node's keys, if any. A newcomer trusts no keys in an overlay that a member sent."""
+    """Returns the node's keyring, if any. A newcomer ignores keys in the overlay it was sent."""
     folder = folder_of(plan.config.keys, RunDirectory(plan.directory).keys)
     if folder is None:
         return None
@@ -123,7 +123,7 @@ def keyring_of(plan: NodePlan, overlay: Overlay, say: Say) -> Keyring | None:
 
 
 def known_members(plan: NodePlan, experiment: Experiment, overlay: Overlay) -> KnownMembers:
-    """The members known at the start."""
+    """Returns the members that the node knows at startup."""
     shared = told_settings(experiment.config)
     address = plan.advertised or _new_address(plan, overlay)
     new = plan.newcomer
@@ -142,15 +142,18 @@ def known_members(plan: NodePlan, experiment: Experiment, overlay: Overlay) -> K
 
 
 def _contacts(plan: NodePlan, new: Newcomer) -> list[str]:
-    """The member that a newcomer has asked, which can be called if its neighbors cannot; the oldest
-    few, if that member goes by another address."""
+    """Returns the members that a newcomer can connect to if its neighbors are unreachable.
+
+    That is the member it first contacted or, if no member lists that address, the few oldest
+    members.
+    """
     alive = [row for row in new.charter.members if row.state == "alive" and row.node != plan.node]
     asked = [row for row in alive if row.address == plan.contact]
     return [row.node for row in asked or sorted(alive, key=lambda row: row.since)[:CONTACTS]]
 
 
 def earlier_records(plan: NodePlan) -> Iterator[LogRecord]:
-    """The log of a resuming node, as far as it is readable."""
+    """Yields the readable records of a resuming node's existing log."""
     if plan.resume:
         with suppress(RecordError):
             yield from read(RunDirectory(plan.directory).node_events(plan.node))
@@ -162,7 +165,7 @@ def open_transport(
     neighbors = {peer: _address(overlay, peer) for peer in peers}
     address = plan.address or _address(overlay, plan.node)
     check_exposure(address, has_keys=keys is not None, is_insecure=plan.is_insecure)
-    if keys is None and plan.is_insecure:  # else a transport without keys stays closed
+    if keys is None and plan.is_insecure:  # otherwise a transport without keys only listens locally
         places = places_of(address, may_be_open=True)
         if places.remark:
             say(f"warning: {places.remark}")
@@ -177,8 +180,11 @@ def _as_bytes(keys: Keyring | None) -> NodeKeys | None:
 
 
 def _new_address(plan: NodePlan, overlay: Overlay) -> str:
-    """The address to announce if it changed since the first start, else empty. A node that has
-    always differed from the overlay is behind a router or proxy."""
+    """Returns the node's address if it has changed since the first start, or an empty string.
+
+    An address that has always differed from the overlay's is not announced, since the node is then
+    behind a router or proxy.
+    """
     address = plan.address or overlay.address(plan.node)
     if not address or is_wildcard(address) or address.endswith((":*", ":0")):
         return ""
@@ -190,8 +196,7 @@ def _address(overlay: Overlay, node: str) -> str:
     address = overlay.address(node)
     if address is None:
         raise ConfigError(
-            expected=f"an address of node `{node}`",
-            got="none",
+            message=f"node `{node}` has no address",
             at=f"overlay `{overlay.name}`",
             hint=HUB_HINT
             if node == COORDINATOR

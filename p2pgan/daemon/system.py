@@ -1,4 +1,4 @@
-"""The operating systems on which daemons run."""
+"""Checks that the operating system can run daemons."""
 
 import sys
 

@@ -1,4 +1,4 @@
-"""The training thread: one job at a time, so that the loop never blocks.
+"""Runs jobs one at a time in a training thread, so that the event loop never blocks.
 
 The loop owns the sockets and the machine; this thread owns the networks. Each job returns an event
 and, if needed, a snapshot of the networks, so the loop never reads them while they change.
@@ -26,8 +26,7 @@ SLICE_S: Final = 0.5
 THREAD_NAME: Final = "trainer"
 
 OTHER_WORK: Final = 12
-"""Factor on the stall limit for jobs that are not sliced, such as scoring and building the
-networks."""
+"""Multiplier of the stall limit for unsliced jobs, such as scoring and building the networks."""
 
 TURN_MAX_S: Final = 2.0
 """A longer gap between the loop's checks means that the process was suspended or starved."""
@@ -41,16 +40,16 @@ class Heartbeat(NamedTuple):
 
     at_s: float
     patience: int
-    """Factor on the stall limit until the next one."""
+    """Multiplier of the stall limit that applies until the next heartbeat."""
 
 
 class Trainer:
     """Runs jobs in a thread of its own.
 
     Args:
-        make_work: builds the networks; called in the thread, which is theirs.
-        wake: called (in the thread) when an outcome is there.
-        stalled_s: silence during training that counts as a stall.
+        make_work: builds the networks. It is called in the training thread, which owns them.
+        wake: called in the training thread when a job has finished.
+        stalled_s: the time without a heartbeat after which training counts as stalled.
     """
 
     def __init__(
@@ -66,7 +65,7 @@ class Trainer:
         """The heartbeat at the loop's latest check."""
         self._looked_s = -math.inf
         self._silence_s = 0.0
-        """Its age, less the time in which the loop did not run."""
+        """The age of that heartbeat, excluding time during which the loop did not run."""
         self._jobs: queue.SimpleQueue[Job | None] = queue.SimpleQueue()
         self._outcomes: queue.SimpleQueue[JobDone] = queue.SimpleQueue()
         self._stop = threading.Event()
@@ -83,7 +82,7 @@ class Trainer:
         self._stop.set()
 
     def is_stalled(self) -> bool:
-        """Whether the thread is busy and has been silent for too long.
+        """Returns whether the thread is busy and has given no heartbeat for too long.
 
         Call it in every turn of the loop.
         """
@@ -99,15 +98,17 @@ class Trainer:
         return sign is not None and self._silence_s > sign.patience * self._stalled_s
 
     def outcomes(self) -> list[JobDone]:
-        """Jobs that have ended since the last call."""
+        """Returns the results of the jobs that have ended since the last call."""
         ended = []
         while not self._outcomes.empty():
             ended.append(self._outcomes.get())
         return ended
 
     def close(self, timeout_s: float) -> None:
-        """Ends the thread after its current slice or job; it is left behind if that takes longer
-        (it is a daemon thread, and dies with the process)."""
+        """Ends the thread after its current slice or job, waiting at most `timeout_s`.
+
+        A thread that takes longer is left running; as a daemon thread, it dies with the process.
+        """
         self._stop.set()
         self._jobs.put(None)
         self._thread.join(timeout_s)
@@ -130,7 +131,7 @@ class Trainer:
             self._wake()
 
     def _train(self, work: NodeWork, job: do.Train) -> JobDone:
-        """Trains in slices of about `SLICE_S`, whose lengths follow from how long they take."""
+        """Trains in slices, adapting their iteration counts so that each takes about `SLICE_S`."""
         begun_s, done, losses = time.monotonic(), 0, (0.0, 0.0)
         while done < job.iterations and not self._stop.is_set():
             count = min(self._slice, job.iterations - done)
@@ -150,7 +151,7 @@ class Trainer:
         return trained(work, event)
 
     def _resize(self, count: int, took_s: float) -> None:
-        """At most doubles, so that one quick slice does not make a long one."""
+        """Adapts the slice size. It at most doubles, so one fast slice cannot cause a long one."""
         fitting = int(count * SLICE_S / max(took_s, 1e-6))
         self._slice = max(1, min(fitting, 2 * max(count, self._slice)))
 

@@ -1,4 +1,4 @@
-"""The receivers of a node's health: systemd (sd_notify(3)) and the optional HTTP server.
+"""Reports a node's health to systemd (sd_notify(3)) and to the optional HTTP server.
 
 Notifications are datagrams to `NOTIFY_SOCKET`, if it is set. The loop feeds the watchdog only while
 the node is healthy, so systemd also restarts a node whose training hangs.
@@ -21,7 +21,7 @@ STARTING_US: Final = 120_000_000
 
 
 class Notifier:
-    """Reports a node's state to systemd; `tell` is a `Watcher`.
+    """Reports a node's state to systemd. Register its `tell` method as a `Watcher` of the loop.
 
     Args:
         pid: defaults to this process's; a watchdog meant for another process is ignored.
@@ -69,7 +69,10 @@ class Notifier:
             self._send("STOPPING=1")
 
     def _life(self, health: Health) -> list[str]:
-        """A node is ready once it listens: the peers that it awaits may be started after it."""
+        """Returns the `READY` or `STOPPING` notification, if one is due.
+
+        A node is ready as soon as it listens, since the peers it waits for may be started after it.
+        """
         if not self._is_ready:
             self._is_ready = True
             return ["READY=1"]
@@ -99,12 +102,12 @@ class Notifier:
 
 
 def _status(health: Health) -> str:
-    told = health.statistics
-    ready = sum(peer.state == "ready" for peer in told.peers)
-    degraded = ", degraded" if told.is_degraded else ""
+    stats = health.statistics
+    ready = sum(peer.state == "ready" for peer in stats.peers)
+    degraded = ", degraded" if stats.is_degraded else ""
     return (
-        f"{told.phase}{degraded}: round {told.round}, {told.iterations} of "
-        f"{told.iterations_total} iterations, {ready} of {len(told.peers)} peers"
+        f"{stats.phase}{degraded}: round {stats.round}, {stats.iterations} of "
+        f"{stats.iterations_total} iterations, {ready} of {len(stats.peers)} peers"
     )
 
 

@@ -1,1 +1,1 @@
-"""One node under any clock: its assembly (`roles`), its host, its wire, its work and its files."""
+"""Assembles, hosts and saves a single node, for both daemons and virtual-time simulations."""

@@ -58,7 +58,7 @@ from p2pgan.types import COORDINATOR
 
 
 class _FlGan:
-    """The parts that set FL-GAN's coordinator and workers apart."""
+    """Builds the FL-GAN-specific parts of a coordinator or a worker."""
 
     def __init__(self, experiment: Experiment, place: NodePlace) -> None:
         self.experiment, self.place = experiment, place
@@ -97,7 +97,7 @@ class _FlGan:
         return of_networks(self.experiment, self.place)
 
     def coordinator_work(self) -> tuple[Callable[[], NodeWork], Snapshot]:
-        """Built at once, because workers get the model before the first job."""
+        """Builds the coordinator's work now, since workers need the model before its first job."""
         plain = AsyncModelWork if self.experiment.algorithm.staleness else ModelWork
         work = (MaskedModelWork if self._config.secure else plain)(self.experiment, self.place)
         return work.in_this_thread, work.snapshot()
@@ -109,7 +109,7 @@ class _FlGan:
 
 
 class _MdGan:
-    """The parts that set MD-GAN's coordinator and workers apart."""
+    """Builds the MD-GAN-specific parts of a coordinator or a worker."""
 
     def __init__(self, experiment: Experiment, place: NodePlace) -> None:
         self.experiment, self.place = experiment, place
@@ -164,13 +164,13 @@ _SYSTEMS: Final[Mapping[str, type[_System]]] = {"federated": _FlGan, "split": _M
 
 
 def machine_inputs(plan: Experiment, place: NodePlace, known: KnownMembers | None) -> MachineInputs:
-    """Returns the settings of a coordinator's or a worker's machine."""
+    """Returns the settings for the state machine of a coordinator or a worker."""
     role = _coordinator if place.node == COORDINATOR else _worker
     return role(_SYSTEMS[plan.algorithm.system](plan, place), known)
 
 
 def work_of(plan: Experiment, place: NodePlace) -> tuple[Callable[[], NodeWork], Snapshot]:
-    """Returns the builder of a node's work, and the networks that it may send before any job."""
+    """Returns a factory for a node's work, and the networks it may send before its first job."""
     sides = _SYSTEMS[plan.algorithm.system](plan, place)
     return sides.coordinator_work() if place.node == COORDINATOR else (sides.worker_work, {})
 
@@ -183,7 +183,8 @@ def _worker(system: _System, known: KnownMembers | None) -> MachineInputs:
     has_bytes = isinstance(system, _MdGan) and config.md.images == "bytes"
     settings = WorkerSettings(
         identity=identity_of(experiment, place),
-        neighbors=(COORDINATOR,) if since else neighbors,  # which tells a newcomer of the others
+        # The coordinator introduces the other workers.
+        neighbors=(COORDINATOR,) if since else neighbors,
         address=known.address if known is not None else "",
         since=since,
         is_again=known is not None and since > 0 and not known.is_new,

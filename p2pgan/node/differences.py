@@ -1,7 +1,8 @@
-"""A peer's side of sparse gossip, between its machine and `p2pgan.compression.copies`.
+"""Connects a peer's state machine to the sparse gossip codec, `p2pgan.compression.copies`.
 
-The machine sees messages as bytes. Here they are made for each neighbor, checked, and turned into
-whole vectors for the mixer. An acknowledgment's `reason` tells the sender which copy is kept.
+The state machine treats messages as opaque bytes. This module encodes them for each neighbor,
+checks incoming ones, and expands those into full vectors for the mixer. The `reason` field of an
+acknowledgment tells the sender which copy of its networks the receiver keeps.
 """
 
 from collections.abc import Mapping
@@ -25,24 +26,28 @@ from p2pgan.types import Net
 
 
 class Differences:
-    """The copies of one node, for all its groups of networks."""
+    """Holds one node's reference copies for sparse gossip, for each group of networks."""
 
     def __init__(self, plan: RunPlan, check: Inspection) -> None:
-        """`check` inspects whole vectors."""
+        """Creates empty copies. `check` is the norm check to apply to decoded, full vectors."""
         self._check = check
         self._copies = {nets: plan.copies(nets) for nets in plan.algorithm.groups}
         self._waiting: dict[tuple[str, Nets], Decoded] = {}
         """The latest message of each sender, until it is mixed."""
         self._receipt = "", ""
-        """The exchange that was accepted last, and what to tell its sender."""
+        """The id of the last accepted exchange, and the receipt to send to its sender."""
         self.snapshot: Mapping[Net, bytes] = {}
-        """Our networks; the host keeps it current."""
+        """The node's current networks; the host keeps them up to date."""
 
     def encode(self, peer: str, nets: Nets) -> bytes:
         return self._copies[nets].encode(peer, self._own(nets))
 
     def inspect(self, arrival: Arrival, round: int) -> str:
-        """The `Inspection` of the node. A copy is kept only once it has passed."""
+        """Decodes and checks an arrival, and returns the reason to refuse it, or an empty string.
+
+        This is the node's `Inspection`. The copy of the sender's networks is updated only if the
+        check passes.
+        """
         if arrival.purpose != "mix":
             return self._check(arrival, round)
         copies = self._copies[arrival.nets]
@@ -62,7 +67,7 @@ class Differences:
         return ""
 
     def translated(self, order: do.Instruction) -> do.Instruction:
-        """An instruction of the machine as the host is to obey it."""
+        """Adapts an instruction for the host: adds receipts to acks and expands sparse vectors."""
         exchange, receipt = self._receipt
         match order:
             case do.Reply(message=VectorAck(accepted=True) as ack) if ack.exchange == exchange:
@@ -77,7 +82,7 @@ class Differences:
         return order
 
     def see(self, event: ev.Event) -> None:
-        """Follows receipts, refusals and broken links."""
+        """Updates the copies when a peer acknowledges or refuses a message, or its link breaks."""
         for copies in self._copies.values():
             match event:
                 case ev.Answered(message=VectorAck(accepted=True, reason=receipt)):
@@ -88,7 +93,7 @@ class Differences:
                     copies.forget(event.peer)
 
     def whole(self, mix: do.Mix) -> do.Mix:
-        """The mix with float32 vectors in the place of messages."""
+        """Returns `mix` with its sparse messages replaced by full float32 vectors."""
 
         def vector(arrival: Arrival) -> Arrival:
             message = self._waiting[arrival.peer, arrival.nets]

@@ -1,6 +1,7 @@
-"""The host feeds events to a node's machine and carries out its instructions in order.
+"""Feeds events to a node's state machine and carries out its instructions in order.
 
-Daemons and virtual time share it. They differ only in the wire, worker and timers that they supply.
+Daemons and virtual-time simulations share this code. Each is a "shell" that supplies its own wire,
+worker and timers.
 """
 
 from collections import deque
@@ -22,16 +23,16 @@ from p2pgan.record.schema import Body, Evaluated, PeerRefused, Traffic
 from p2pgan.types import Net
 
 REDIAL: Final = "redial"
-"""The host's own timer, which the machine never sees."""
+"""Name of the host's own retry timer, which the state machine never sees."""
 
 REDIAL_S: Final = 5.0
 """Pause before a failed dial is retried."""
 
 LEAVING: Final = (do.Send, do.Reply, do.SendVector, do.Resend, do.Close)
-"""Instructions visible to other nodes."""
+"""Instructions whose effects are visible to other nodes."""
 
 Recorder = Callable[[do.Record], None]
-"""Where the machine's records go."""
+"""A callback that receives the state machine's log records."""
 
 
 class Wire(Protocol):
@@ -47,10 +48,10 @@ class Wire(Protocol):
         """Queues a vector, and returns the exchange id of the one that it replaces, if any."""
 
     def reply(self, route: bytes, message: Message) -> None:
-        """Answers a caller, if it is still there and reads."""
+        """Sends a reply to a caller, if it is still connected and reading."""
 
     def credit(self, peer: str, answer: Credit | VectorAck) -> None:
-        """Notes that a peer has received data, which opens the window."""
+        """Records that a peer has received data, which frees space in the send window."""
 
     def forget(self, peer: str) -> None:
         """Empties the queue of a broken link."""
@@ -74,7 +75,7 @@ class Worker(Protocol):
 
 @dataclass(frozen=True, kw_only=True)
 class Surroundings:
-    """The services that a shell supplies to a host."""
+    """The services that a daemon or a simulation supplies to a `Host`."""
 
     network: Wire
     worker: Worker
@@ -82,15 +83,17 @@ class Surroundings:
     """Deadlines by name; the shell removes a timer when it fires."""
     record: Recorder
     clock: Callable[[], float]
-    """Monotonic seconds."""
+    """Returns the time in seconds on a monotonic clock."""
     chunk_bytes: int
     settle: Callable[[], None] = lambda: None
-    """Flushes the records. Called before sending anything that may follow from them, such as an
-    acknowledgment."""
+    """Flushes the log records.
+
+    It is called before sending anything that depends on them, such as an acknowledgment.
+    """
 
 
 class SentVector(NamedTuple):
-    """A vector that may be needed again, as it was sent."""
+    """A sent vector that is kept, in its encoded form, in case it is needed again."""
 
     order: do.SendVector
     data: bytes
@@ -98,23 +101,23 @@ class SentVector(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True)
 class Ended:
-    """How a node ended."""
+    """The reason why a node ended, with any failure details."""
 
     reason: str
     failure: str = ""
     hint: str = ""
     error: BaseException | None = None
-    """What the work raised, if that was the failure."""
+    """The exception that a job raised, if that caused the failure."""
 
 
 class Forger(Protocol):
-    """Replaces the vectors of a hostile node."""
+    """Replaces the outgoing vectors of a simulated attacker with forged ones."""
 
     def hear(self, arrivals: Sequence[Arrival]) -> None:
-        """Vectors of others are about to be mixed."""
+        """Observes the vectors of other nodes just before they are mixed."""
 
     def tell(self, order: do.SendVector, data: bytes) -> bytes:
-        """A forgery of the same length as the honest vector."""
+        """Returns a forged vector of the same length as the honest one in `data`."""
 
 
 class EventHandler(Protocol):
@@ -128,18 +131,18 @@ def carry(event: ev.Event, network: Wire) -> None:
     if type(event) is ev.Received:
         chunk = event.message
         if type(chunk) is Chunk and chunk.asks:
-            came = Credit(clock=chunk.clock, exchange=chunk.exchange, bytes=chunk.end)
-            network.reply(event.route, came)
+            credit = Credit(clock=chunk.clock, exchange=chunk.exchange, bytes=chunk.end)
+            network.reply(event.route, credit)
     elif type(event) is ev.Answered:
         if isinstance(event.message, (VectorAck, Credit)):
             network.credit(event.peer, event.message)
     elif type(event) is ev.LinkDown:
-        # What the machine sends from now on is for the next link.
+        # Discard the old link's queue; whatever the state machine sends next is for a new link.
         network.forget(event.peer)
 
 
 class Host:
-    """Runs one machine until it says `Close`."""
+    """Runs one state machine until it issues a `Close` instruction."""
 
     def __init__(self, machine: EventHandler, around: Surroundings) -> None:
         self._machine = machine
@@ -153,19 +156,19 @@ class Host:
         self._joined: dict[Nets, bytes] = {}
         """Encoded networks of the snapshot, cached for all receivers."""
         self._images = b""
-        """Generated images as they are sent."""
+        """The latest generated images, encoded for sending."""
         self._kept: dict[str, SentVector] = {}
         self._undialled: dict[str, str] = {}
-        """Addresses of peers that could not be dialled."""
+        """Addresses of the peers whose last connection attempt failed."""
         self._refused: set[str] = set()
-        """Peers that could not be dialled at some time."""
+        """Peers whose connection failure has already been logged."""
         self._beside: tuple[Body, ...] = ()
-        """Records that go with the next scores."""
+        """Records to log after the next scores."""
         self._is_single = False
         self._clock = 0
         """Lamport time of the latest record."""
         self._error: BaseException | None = None
-        """The latest job's exception; a failed save amid the run is not fatal."""
+        """The latest job's exception. It need not be fatal: a run survives a failed save."""
         self._has_written = False
         """Whether records may be unflushed."""
         self.ended: Ended | None = None
@@ -179,7 +182,7 @@ class Host:
         write: Callable[[Net, bytes], bytes] = lambda net, data: data,
         differences: "optional.differences.Differences | None" = None,
     ) -> None:
-        """Takes the fields of `NodeParts` that sending and saving need; `voice` is its attacker."""
+        """Sets the parts of `NodeParts` that sending and saving need. `voice` is its `attacker`."""
         self._snapshot, self._seal, self._attacker, self._encode = snapshot, seal, voice, write
         self._differences = differences
         self._joined.clear()
@@ -190,11 +193,11 @@ class Host:
 
     @property
     def snapshot(self) -> Mapping[Net, bytes]:
-        """The networks that are sent now; empty where none is sent as it is."""
+        """The networks that the node currently sends; empty if its role packs its own payloads."""
         return self._snapshot
 
     def complete(self, mix: do.Mix) -> do.Mix:
-        """Adds to a `Mix` the sent vectors that it refers to, and makes differences whole."""
+        """Returns `mix` with sparse messages expanded and the kept vectors it refers to added."""
         return self._with_kept(mix if self._differences is None else self._differences.whole(mix))
 
     def _with_kept(self, mix: do.Mix) -> do.Mix:
@@ -214,7 +217,7 @@ class Host:
         self._events.append(done.event)
 
     def feed(self, events: Iterable[ev.Event] = ()) -> None:
-        """Feeds the machine all events, and those that its instructions give rise to."""
+        """Feeds the events to the state machine, then any events that its instructions cause."""
         self._events.extend(events)
         while self._events and self.ended is None:
             event = self._events.popleft()
@@ -230,7 +233,7 @@ class Host:
                 if self._differences is not None:
                     instruction = self._differences.translated(instruction)
                 self._obey(instruction)
-            if type(event) is ev.ScoringDone:  # there may have been no scores
+            if type(event) is ev.ScoringDone:  # log them even if no scores were logged
                 self._write_beside()
         self._settle()
 
@@ -240,8 +243,11 @@ class Host:
             self._around.settle()
 
     def _obey(self, instruction: do.Instruction) -> None:
-        """Carries out an instruction. The frequent ones come first, and by their exact type: a
-        `case` that fails costs several times as much."""
+        """Carries out an instruction.
+
+        Frequent ones are tested first and by exact type, since a failed `case` costs several times
+        as much.
+        """
         if type(instruction) is do.Record:
             self._write(instruction)
         elif type(instruction) is do.Reply:
@@ -272,10 +278,11 @@ class Host:
                 self._dial(instruction.peer, instruction.address)
             case do.HangUp():
                 self._undialled.pop(instruction.peer, None)
-                self._refused.discard(instruction.peer)  # partial views call ever new peers
+                # With partial views, this set would grow forever.
+                self._refused.discard(instruction.peer)
                 around.network.hang_up(instruction.peer)
             case do.Save():
-                # Sealed now: by the time that it is saved, more may have been drawn.
+                # Capture the random streams now, since they may advance before the save runs.
                 around.worker.give(do.Save(state=self._seal(instruction.state)))
             case do.StopTraining():
                 around.worker.stop_training()
@@ -289,11 +296,14 @@ class Host:
             case _ if isinstance(instruction, Job):
                 around.worker.give(instruction)
             case _:
-                raise AssertionError(f"an instruction without an arm: {instruction}")
+                raise AssertionError(f"unhandled instruction: {instruction}")
 
     def _dial(self, peer: str, address: str) -> None:
-        """Connects to a peer. A bad address or a local limit is not fatal: the peer counts as
-        absent until a retry succeeds."""
+        """Connects to a peer, and schedules a retry if that fails.
+
+        A bad address or a local limit is not fatal: the peer counts as absent until a retry
+        succeeds.
+        """
         self._undialled.pop(peer, None)
         try:
             self._around.network.dial(peer, address)
@@ -310,8 +320,11 @@ class Host:
             self._dial(peer, address)
 
     def _write(self, record: do.Record) -> None:
-        """Logs a record. Adds the traffic after each round and before the stop, and samples after
-        scores."""
+        """Logs a record, along with the records that accompany it.
+
+        Traffic is logged after each round and before the stop record. Samples are logged after
+        scores.
+        """
         self._has_written, self._clock = True, record.clock
         if record.kind == "node_stopped":
             self._write_traffic(record.fields["rounds"], record.clock)
@@ -330,7 +343,7 @@ class Host:
             self.note(body)
 
     def note(self, body: Body) -> None:
-        """Logs a record of the shell's, at the machine's latest Lamport time."""
+        """Logs a record from outside the state machine, at the machine's latest Lamport time."""
         self._has_written = True
         self._around.record(do.Record.of(body, self._clock))
 
@@ -356,7 +369,7 @@ class Host:
                 del self._kept[instruction.exchange]
 
     def _own(self, nets: Nets) -> bytes:
-        """Our encoded networks, concatenated; our images if `nets` is empty."""
+        """Returns our encoded networks, concatenated, or our images if `nets` is empty."""
         if not nets:
             return self._images
         if nets not in self._joined:

@@ -1,4 +1,4 @@
-"""The jobs of a training thread, and the event that each one ends with."""
+"""Defines the jobs of a training thread, and maps each job's result to an event."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -13,7 +13,7 @@ from p2pgan.record.schema import Recognition, SamplesSaved
 from p2pgan.types import Net
 
 Judging = do.Judge | do.Adopt | do.Describe | do.Score | do.Save
-"""Jobs of scoring, voting and saving."""
+"""The jobs for scoring, voting and saving."""
 
 Federated = do.Pack | do.Average
 Masked = do.Mask | do.Relay | do.Unmask
@@ -29,7 +29,7 @@ class NodeScores:
     fid: float | None = None
     ms: float | None = None
     samples: int
-    """Number of generated images; 0: there is no reference to score against."""
+    """Number of generated images; 0 if there is no reference to score against."""
     epsilon: float | None = None
     """The privacy budget spent; `None` without differential privacy."""
     fid_all: float | None = None
@@ -37,11 +37,11 @@ class NodeScores:
     images_all: int | None = None
     """Number of images in those statistics."""
     saved: SamplesSaved | None = None
-    """Images that were saved with it."""
+    """The record of the sample images saved during this scoring, if any."""
     recognition: Recognition | None = None
-    """The discriminator's results by class, with `score.discriminators`."""
+    """The discriminator's results by class, if `score.discriminators` is on."""
     is_single: bool = False
-    """Whether they are the loss and accuracy of a single network."""
+    """Whether the scores are the loss and accuracy of a single network rather than of a GAN."""
     metrics: dict[str, float | None] | None = None
 
     @property
@@ -62,7 +62,7 @@ class Criticised(NamedTuple):
 class NodeWork:
     """The operations on a node's networks, called only from the training thread.
 
-    Each role implements those that its machine asks for.
+    Each role implements only the methods that its state machine needs.
     """
 
     def train(self, iterations: int) -> tuple[float, float]:
@@ -70,24 +70,26 @@ class NodeWork:
         self._cannot(iterations)
 
     def is_news(self) -> bool:
-        """Whether, after a round, the networks have moved far enough to be sent again."""
+        """Returns whether the networks have changed enough after a round to be sent again."""
         return True
 
     def snapshot(self) -> Mapping[Net, bytes]:
-        """Copies of the networks as exchanged, in little-endian float32; empty if the role packs
-        what it sends."""
+        """Returns copies of the networks in their exchange layout, as little-endian float32.
+
+        The result is empty if the role sends its payload through `pack` instead.
+        """
         return {}
 
     def images(self) -> bytes:
-        """Generated images to send after this round, if any."""
+        """Returns the generated images to send after this round, if any."""
         return b""
 
     def mix(self, order: do.Mix) -> Mapping[str, float]:
-        """Mixes arrivals in, and returns their weights by exchange id."""
+        """Mixes received vectors into the networks, and returns their weights by exchange id."""
         self._cannot(order)
 
     def judge(self, arrival: Arrival) -> float:
-        """Scores another node's generator on the local shard; less is better."""
+        """Scores another node's generator on the local shard; lower is better."""
         self._cannot(arrival)
 
     def adopt(self, arrival: Arrival) -> None:
@@ -95,11 +97,11 @@ class NodeWork:
         self._cannot(arrival)
 
     def describe(self) -> bytes:
-        """Statistics of the local test images, for the sum over all nodes."""
+        """Returns the statistics of the local test images, to be summed over all nodes."""
         self._cannot()
 
     def learn_of(self, totals: Sequence[do.Total]) -> None:
-        """Takes the summed statistics of all test images as a second reference for scores."""
+        """Stores the summed statistics of all nodes' test images as a second scoring reference."""
         self._cannot(totals)
 
     def score(self) -> NodeScores:
@@ -110,7 +112,7 @@ class NodeWork:
         self._cannot(state)
 
     def pack(self) -> tuple[bytes, int]:
-        """A copy of the payload to send, and its count of images or steps."""
+        """Returns a copy of the payload to send, and its number of images or optimizer steps."""
         self._cannot()
 
     def average(self, updates: Sequence[Arrival]) -> Mapping[str, float]:
@@ -118,7 +120,7 @@ class NodeWork:
         self._cannot(updates)
 
     def mask(self, relayed: Arrival) -> tuple[bytes, int]:
-        """A worker's step of secure aggregation: its answer, and the number of clipped values.
+        """Runs a worker's secure aggregation step; returns its answer and clipped value count.
 
         Raises:
             RemoteProtocolError: if the request must not be answered.
@@ -126,7 +128,7 @@ class NodeWork:
         self._cannot(relayed)
 
     def relay(self, answers: Sequence[Arrival]) -> Mapping[str, bytes]:
-        """The coordinator's step of secure aggregation: the next message for each worker.
+        """Runs the coordinator's secure aggregation step; returns each worker's next message.
 
         Raises:
             RemoteProtocolError: if the answers cannot yield a sum.
@@ -134,7 +136,7 @@ class NodeWork:
         self._cannot(answers)
 
     def unmask(self, updates: Sequence[Arrival], shares: Sequence[Arrival]) -> Mapping[str, float]:
-        """As `average`, of masked updates.
+        """Computes the next model from masked updates, and returns their weights by exchange id.
 
         Raises:
             RemoteProtocolError: if the sum cannot be unmasked or is unusable.
@@ -142,7 +144,7 @@ class NodeWork:
         self._cannot(updates, shares)
 
     def generate(self, slots: Sequence[int]) -> tuple[bytes, ...]:
-        """The batches for the discriminators in these slots, in order."""
+        """Returns the encoded batches for the discriminators in these slots, in order."""
         self._cannot(slots)
 
     def learn(self, feedback: Sequence[do.Feedback]) -> Sequence[int]:
@@ -162,33 +164,33 @@ class NodeWork:
         self._cannot(arrival)
 
     def _cannot(self, *asked: object) -> NoReturn:
-        raise AssertionError(f"{type(self).__name__} was asked for {asked}, which others do")
+        raise AssertionError(f"{type(self).__name__} does not implement this job: {asked}")
 
 
 @dataclass(slots=True, kw_only=True)
 class JobDone:
-    """A job's end, as an event for the machine."""
+    """The result of a job: an event for the state machine, and data for the host."""
 
     event: ev.Event
     snapshot: Mapping[Net, bytes] = field(default_factory=dict, repr=False)
-    """The networks as they are sent from now on; empty: they have not changed."""
+    """The networks to send from now on; empty if they have not changed."""
     images: bytes = field(default=b"", repr=False)
-    """Generated images to send from now on; empty: unchanged."""
+    """The generated images to send from now on; empty if they have not changed."""
     error: BaseException | None = None
-    """What the job raised, if it failed."""
+    """The exception that the job raised, if it failed."""
     beside: tuple[SamplesSaved | Recognition, ...] = ()
-    """Records that go with the scores that it has made."""
+    """Records to log after the job's scores."""
     is_single: bool = False
-    """As in `NodeScores`."""
+    """Whether the scores are those of a single network; see `NodeScores.is_single`."""
 
 
 def trained(work: NodeWork, event: ev.TrainingDone) -> JobDone:
-    """The result of a `Train` job, which the shell has run itself."""
+    """Returns the result of a `Train` job, which the daemon or simulator has run itself."""
     return JobDone(event=event, snapshot=work.snapshot(), images=work.images())
 
 
 def perform(work: NodeWork, job: Job) -> JobDone:
-    """Does a job other than training."""
+    """Runs any job except training, and returns its result."""
     match job:
         case do.Train():
             raise AssertionError("training is sliced by the shell")
@@ -224,7 +226,7 @@ def perform(work: NodeWork, job: Job) -> JobDone:
 
 
 def _masked(work: NodeWork, job: Masked) -> JobDone:
-    """Invalid input from other nodes yields an objection or a failed sum."""
+    """Runs a secure aggregation job. Invalid input becomes an objection or a `SumFailed` event."""
     try:
         match job:
             case do.Mask():
@@ -293,7 +295,7 @@ def _judging(work: NodeWork, job: Judging) -> JobDone:
 
 
 def _saving(work: NodeWork, job: do.Save) -> JobDone:
-    """A failed save becomes an event; the machine decides whether it ends the run."""
+    """Saves a checkpoint. A failure becomes an event, and the machine decides if it is fatal."""
     try:
         path = work.save(job.state)
     except CheckpointError as error:

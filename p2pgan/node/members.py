@@ -1,4 +1,4 @@
-"""A machine's membership settings: known members, the mended overlay, and admission."""
+"""Builds a node's membership settings: known members, overlay repair, and admission."""
 
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, replace
@@ -28,32 +28,35 @@ from p2pgan.run.plan import RunPlan
 from p2pgan.seeds import stream
 
 GAP_NODES_MAX: Final = 200
-"""Largest overlay whose spectral gap is recomputed at every change, in milliseconds."""
+"""Maximum overlay size at which the spectral gap is recomputed on every membership change.
+
+Up to this size, that takes only milliseconds.
+"""
 
 VIEWS_KEPT: Final = 64
-"""Cached overlays: in virtual time many nodes see the same changes."""
+"""Number of cached overlays. In a simulation, many nodes see the same membership changes."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class KnownMembers:
-    """What a node knows of the members when it starts."""
+    """The membership information that a node has when it starts."""
 
     base: Overlay
     """The overlay that the run began with, with addresses."""
     config: str = ""
-    """The shared settings as TOML, for newcomers; empty: inquiries are refused."""
+    """The shared settings as TOML, to send to newcomers. If empty, their inquiries are refused."""
     members: tuple[Member, ...] = ()
-    """Later members, and those of which more is known than the overlay says."""
+    """Members that joined later, and those about which more is known than the overlay says."""
     address: str = ""
-    """Where others reach us; empty: where we listen."""
+    """The address at which others reach this node; empty means its listening address."""
     since: int = 0
-    """This node's `Member.since`."""
+    """This node's position in the order of joining; 0 for an initial node."""
     is_new: bool = False
     """Whether the node has just joined and needs a member's networks."""
     anchors: tuple[str, ...] = ()
-    """As in `OverlaySettings`."""
+    """Members that the node keeps dialing even if they are gone or are not its neighbors."""
     views: "Views | None" = None
-    """Shared by the nodes of a simulation; `None`: the node computes its own."""
+    """An overlay cache that a simulation's nodes share; with `None`, the node creates its own."""
 
 
 class Views:
@@ -88,10 +91,11 @@ class Views:
 
 
 def timing_of(config: MembershipConfig, auto: Literal["off", "local", "lan"]) -> Timing | None:
-    """The failure detector's timing; `None` if it is off.
+    """Returns the failure detector's timing, or `None` if failure detection is off.
 
     Args:
-        auto: the preset that `auto` stands for in this shell; partial views are never `off`.
+        auto: the preset to use if the configured one is `auto`. With partial views, `off` becomes
+            `lan`.
     """
     usual = "lan" if auto == "off" and config.views == "partial" else auto
     preset = usual if config.preset == "auto" else config.preset
@@ -112,7 +116,7 @@ def shuffled(rng: np.random.Generator, peers: Sequence[str]) -> Sequence[str]:
 def around_of(
     design: RunPlan, seat: NodePlace, company: KnownMembers, timing: Timing, views: Views
 ) -> OverlaySettings:
-    """A peer's membership settings; `views` must have the members' base overlay."""
+    """Returns a peer's membership settings. `views` must be built on `company.base`."""
     has_last_step = design.config.final != "none"
     settings = MembershipSettings(
         members=_rows(seat, company),
@@ -134,7 +138,7 @@ def around_of(
 def arrivals_of(
     design: RunPlan, seat: NodePlace, company: KnownMembers | None
 ) -> "optional.coordinator_settings.JoinSettings | str":
-    """A coordinator's settings for admitting workers, or the reason why it admits none."""
+    """Returns a coordinator's settings for admitting workers, or the reason why it admits none."""
     config = design.config
     if company is None or not company.config:
         return ""
@@ -152,14 +156,14 @@ def arrivals_of(
 
 
 def links_workers(plan: RunPlan) -> bool:
-    """Whether workers connect to each other: MD-GAN's pass discriminators on, or copies of them."""
+    """Returns whether workers connect to each other, as in MD-GAN to pass on discriminators."""
     return plan.algorithm.system == "split"
 
 
 def _charter_of(place: NodePlace, known: KnownMembers) -> Callable[[Sequence[Member]], bytes]:
-    """A function that encodes the run's charter for a list of members."""
+    """Returns a function that encodes the run's description (charter) for a list of members."""
 
-    @lru_cache(maxsize=1)  # it is asked for in many parts
+    @lru_cache(maxsize=1)  # a newcomer requests it in many parts
     def charter_of(members: tuple[Member, ...]) -> bytes:
         overlay = nodelink.render(known.base).decode()
         return Charter(
@@ -170,18 +174,18 @@ def _charter_of(place: NodePlace, known: KnownMembers) -> Callable[[Sequence[Mem
 
 
 def known_to(place: NodePlace) -> Callable[[str], bool]:
-    """A test of whether a node's key is known; always true without keys."""
+    """Returns a predicate for whether a node's key is known; it is always true without keys."""
     return lambda node: place.keys is None or place.keys.public_of(node) is not None
 
 
 def _rows(place: NodePlace, known: KnownMembers) -> tuple[Member, ...]:
-    """All known members, this node included."""
+    """Returns all known members, including this node."""
     rows = {
         node: Member(node=node, address=known.base.address(node) or "") for node in known.base.nodes
     }
     rows |= {row.node: row for row in known.members}
     ours = rows.get(place.node, Member(node=place.node, since=known.since))
-    # A newcomer that comes back may listen elsewhere than the members remember.
+    # A newcomer that rejoins may listen at a different address than the members remember.
     address = known.address or ("" if known.since else ours.address)
     rows[place.node] = msgspec.structs.replace(
         ours, boot=place.boot, address=address, state="alive"

@@ -1,4 +1,4 @@
-"""Which runs have partial views, and what a node's views and charter begin with."""
+"""Decides whether a run uses partial membership views, and builds a node's initial views."""
 
 import hashlib
 import heapq
@@ -33,24 +33,24 @@ from p2pgan.run.plan import RunPlan
 from p2pgan.seeds import stream
 
 INVITED: Final = 8
-"""Members in a charter: the one that is asked, and some to fall back on."""
+"""Number of members listed for a newcomer: the one it contacted, and some fallbacks."""
 
 
 def has_partial_views(plan: RunPlan) -> bool:
-    """Whether a run's membership, if it has one, is by partial views.
+    """Returns whether the run tracks members by partial views rather than by a full table.
 
     Raises:
-        ConfigError: if their sizes are set for a run with a table.
+        ConfigError: if view sizes are set for a run that uses a full table.
     """
     if _takes_views(plan):
         return True
     for key in VIEW_SIZES:
         if (size := getattr(plan.config.membership, key)) != getattr(MembershipConfig(), key):
             raise ConfigError(
-                expected="no size of a view, since this run has a table of all members",
-                got=f"`{size}`",
+                message=f"a view size ({size}) has no effect, since each node of this run tracks "
+                "all members",
                 at=f"membership.{key}",
-                hint="set `membership.views=partial`",
+                hint="leave it out, or set `membership.views=partial`",
             )
     return False
 
@@ -59,7 +59,7 @@ def _takes_views(plan: RunPlan) -> bool:
     config = plan.config
     if config.membership.views != "auto" or len(plan.nodes) <= TABLE_NODES_MAX:
         return config.membership.views == "partial"
-    # So many nodes share no statistics, whatever `score.shared` says.
+    # A run this large shares no test statistics, regardless of `score.shared`.
     tried = msgspec.structs.replace(
         config,
         membership=msgspec.structs.replace(config.membership, views="partial"),
@@ -71,10 +71,11 @@ def _takes_views(plan: RunPlan) -> bool:
 def with_partial_views(
     settings: PeerSettings, plan: RunPlan, place: NodePlace, known: KnownMembers, timing: Timing
 ) -> PeerSettings:
-    """A peer's settings with its first views.
+    """Returns a peer's settings with its initial partial views added.
 
-    A founder begins with its neighbors in the overlay, and random founders as its passive view. A
-    newcomer begins with the members of its charter, the first of which is its contact.
+    An initial node starts with its overlay neighbors as its active view, and random initial nodes
+    as its passive view. A newcomer starts with the members it was sent, the first of which is its
+    contact.
     """
     config, base, us = plan.config.membership, known.base, place.node
     rng = stream(plan.config.seed, us, "probes")
@@ -109,7 +110,7 @@ def with_partial_views(
 
 
 def _rank(node: str, other: str) -> bytes:
-    """A hash of an edge, so that both ends tend to keep the same ones of too many."""
+    """Returns an edge's hash, so that two nodes with too many edges tend to keep the same ones."""
     return hashlib.blake2b("\x1f".join(sorted((node, other))).encode(), digest_size=8).digest()
 
 
@@ -122,10 +123,10 @@ def _is_valid(contact: Contact) -> bool:
 
 
 def _charter_of(run: str, config: str) -> Callable[[Sequence[Member]], bytes]:
-    """A function that encodes the charter for a node's rows, its own first."""
+    """Returns a function that encodes the run's charter for a member list, this node first."""
     # A newcomer sees too few members for `auto` to decide.
-    told = merge(tables_of(config, "the run's settings"), nested("membership.views", "partial"))
-    settings = tomli_w.dumps(told)
+    tables = merge(tables_of(config, "the run's settings"), nested("membership.views", "partial"))
+    settings = tomli_w.dumps(tables)
 
     @lru_cache(maxsize=1)
     def charter_of(members: tuple[Member, ...]) -> bytes:

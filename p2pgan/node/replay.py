@@ -1,6 +1,6 @@
 """Replays a tape: rebuilds the machine, feeds it the events, and compares the instructions.
 
-The daemon's own code builds the machine. Only the results of its callbacks come from the tape.
+The daemon's own code builds the state machine. Only its callbacks' results come from the tape.
 """
 
 from collections import deque
@@ -54,10 +54,10 @@ from p2pgan.run.systems import system_of
 from p2pgan.text.wording import natural
 
 STORY_EVENTS: Final = 12
-"""Events that are shown before the one that differs."""
+"""Number of events shown before the one at which a replay differs."""
 
 SHOWN_CHARACTERS: Final = 200
-"""The length at which an event or instruction is cut in an error."""
+"""Length at which an event or instruction is truncated in an error message."""
 
 
 class Played(NamedTuple):
@@ -68,9 +68,9 @@ class Played(NamedTuple):
     events: int
     instructions: int
     lasted_s: float
-    """From the first event to the last."""
+    """Time from the first event to the last."""
     ended: str
-    """Why the tape ends before its node; empty: it does not, or the node was killed."""
+    """The reason why recording stopped early; empty if it did not, or if the node was killed."""
 
     def __str__(self) -> str:
         counts = f"{self.instructions:,} instructions are the same after {self.events:,} events"
@@ -82,11 +82,11 @@ class Played(NamedTuple):
 
 
 def play_run(directory: RunDirectory, node: str | None = None) -> Iterator[Played]:
-    """Plays all tapes of a run, or those of one node, one after the other.
+    """Replays all tapes of a run, or those of one node, one after the other.
 
     Raises:
-        RecordError: if there is none.
-        CheckFailed, RecordError: as `play`.
+        RecordError: if there is no tape, or one cannot be read.
+        CheckFailed: if a replay differs from its tape.
     """
     folders = sorted((directory.path / "nodes").glob("*"), key=lambda path: natural(path.name))
     if node is not None:
@@ -94,26 +94,25 @@ def play_run(directory: RunDirectory, node: str | None = None) -> Iterator[Playe
     tapes = [tape for folder in folders for tape in tapes_of(folder)]
     if not tapes:
         raise RecordError(
-            expected="a tape of what a daemon was told, `nodes/<id>/machine.tape`",
-            got="none",
+            message="there is no recording (`nodes/<id>/machine.tape`) to replay",
             at=str(folders[0] if node is not None else directory.path),
-            hint="daemons write one with `--set daemon.tape_mb=100`",
+            hint="to record one, start the daemons with `--set daemon.tape_mb=100`",
         )
     yield from map(play, tapes)
 
 
 def play(path: Path) -> Played:
-    """Plays a tape.
+    """Replays one tape and checks that the state machine gives the same instructions.
 
     Raises:
-        CheckFailed: at the first event whose instructions differ, with what came before it.
+        CheckFailed: at the first event whose instructions differ; it lists the preceding events.
         RecordError: if the file cannot be read, or was written by another version.
     """
     parts = read(path)
-    birth = next(parts, None)
-    if not isinstance(birth, TapeHeader):
-        raise RecordError(expected="a tape, with its head", got="none", at=str(path))
-    player = _Player(path, birth)
+    header = next(parts, None)
+    if not isinstance(header, TapeHeader):
+        raise RecordError(message="the tape is empty or has no header", at=str(path))
+    player = _Player(path, header)
     for part in parts:
         if isinstance(part, End):
             return player.played(part.reason)
@@ -123,10 +122,10 @@ def play(path: Path) -> Played:
 
 
 def read(path: Path) -> Iterator[TapePart]:
-    """The parts of a tape. A last one that was cut short, since the node was killed, is left out.
+    """Yields the parts of a tape, skipping a last part that a killed node left incomplete.
 
     Raises:
-        RecordError: while iterating, if the file cannot be read, or holds something else.
+        RecordError: during iteration, if the file cannot be read or is not a tape.
     """
     decoder = msgspec.msgpack.Decoder(TapeHeader | TapeStep | End)
     number = 0
@@ -140,16 +139,19 @@ def read(path: Path) -> Iterator[TapePart]:
                 yield decoder.decode(data)
     except OSError as error:
         raise RecordError(
-            expected="a tape that can be read", got=error.strerror or str(error), at=str(path)
+            message=f"cannot read the tape: {error.strerror or error}",
+            got=error.strerror or str(error),
+            at=str(path),
         ) from None
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
         raise RecordError(
-            expected="a tape of this version", got=str(error), at=f"{path}: part {number}"
+            message=f"the tape is damaged or from another version: {error}",
+            at=f"{path}: part {number}",
         ) from None
 
 
 class _QuestionError(Exception):
-    """The machine calls a callback that the tape does not have at this point."""
+    """The state machine called a callback that the tape does not record at this point."""
 
 
 class _Player:
@@ -161,7 +163,7 @@ class _Player:
                 expected=f"a tape of version {VERSION}",
                 got=f"`{birth.version}`",
                 at=str(path),
-                hint=f"play it with p2pgan {birth.made_by.get('p2pgan', '')}, which wrote it",
+                hint=f"replay it with p2pgan {birth.made_by.get('p2pgan', '')}, which wrote it",
             )
         self._path, self._birth = path, birth
         self._is_older = "revision" not in birth.config
@@ -178,7 +180,7 @@ class _Player:
         )
 
     def play(self, step: TapeStep) -> None:
-        """Feeds an event to the machine."""
+        """Feeds one recorded event to the state machine and checks its instructions."""
         self._events += 1
         self._begun_s = step.now if self._begun_s is None else self._begun_s
         self._lasted_s = step.now - self._begun_s
@@ -190,17 +192,18 @@ class _Player:
             if not is_same(expected, got) and not (self._is_older and _extends(got, expected)):
                 raise self._failed(step, in_short(expected), in_short(got))
         if self._asked:
-            raise self._failed(step, f"a question for `{self._asked[0][0]}`", "none")
+            raise self._failed(step, f"a call of the callback `{self._asked[0][0]}`", "none")
         self._instructions += len(given)
         self._story.append(step)
 
     def _given(self, step: TapeStep) -> tuple[Sequence[Plain], str]:
-        """The machine's instructions, as they would be on a tape, or what it raises."""
+        """Returns the machine's instructions in tape form, and the text of any error it raised."""
         try:
             event = event_of(step.event)
         except (ValueError, TypeError) as error:
             at = f"{self._path}: event {self._events}"
-            raise RecordError(expected="a tape of this version", got=str(error), at=at) from None
+            message = f"the tape is damaged or from another version: {error}"
+            raise RecordError(message=message, at=at) from None
         try:
             answers = self._machine.handle(event, step.now)
         except (AssertionError, P2PGanError, _QuestionError) as error:
@@ -210,10 +213,12 @@ class _Player:
         return given, ""
 
     def _answer(self, name: str, find_out: Callable[[], Any]) -> Any:
-        """The recorded result of a callback."""
+        """Returns the recorded result of a callback instead of running it."""
         del find_out
         if not self._asked or self._asked[0][0] != name:
-            raise _QuestionError(f"the machine asks for `{name}`, which it did not")
+            raise _QuestionError(
+                f"the machine called `{name}`, which the tape does not record here"
+            )
         return self._asked.popleft()[1]
 
     def _failed(self, step: TapeStep, expected: str, got: str) -> CheckFailed:
@@ -231,7 +236,7 @@ class _Player:
 
 
 def _as_logged(instruction: Plain) -> Plain:
-    """Removes the fields of a `Record` that never reach the log; versions differ in them."""
+    """Removes the fields of a `Record` that are never logged, since they vary between versions."""
     match instruction:
         case ["Record", kind, dict(fields), clock]:
             logged = {name: value for name, value in fields.items() if value is not None}
@@ -242,9 +247,10 @@ def _as_logged(instruction: Plain) -> Plain:
 
 
 def _extends(new: Any, old: Any) -> bool:
-    """Whether a plain value is that of an older version, but for added fields that are empty."""
+    """Returns whether `new` equals an older version's `old`, apart from added empty fields."""
     if isinstance(new, bytes) and isinstance(old, bytes) and new != old:
-        with suppress(msgspec.DecodeError, UnicodeDecodeError):  # else it is no saved state
+        # The bytes may not be a saved state.
+        with suppress(msgspec.DecodeError, UnicodeDecodeError):
             new, old = msgspec.msgpack.decode(new), msgspec.msgpack.decode(old)
     if isinstance(new, list) and isinstance(old, list):
         new, old = dict(enumerate(new)), dict(enumerate(old))
@@ -256,7 +262,7 @@ def _extends(new: Any, old: Any) -> bool:
 
 
 def _hint(made_by: Mapping[str, str]) -> str:
-    """Names the versions that differ from the recording, which may explain a mismatch."""
+    """Returns a hint that names the recorded library versions that differ from the installed."""
     unlike = [
         f"{name} {version}" for name, version in made_by.items() if versions().get(name) != version
     ]
@@ -280,7 +286,7 @@ def machine(birth: TapeHeader, ask: Ask) -> Machine:
 
 
 def _experiment(birth: TapeHeader, overlay: Overlay) -> Experiment:
-    """The experiment without its images, which machines never see."""
+    """Rebuilds a tape's experiment without its images, which state machines never see."""
     config = msgspec.convert(as_replayed(birth.config), RunConfig)
     pair, chosen = model_of(config), algorithm(config.algorithm)
     data = without_images(birth.data, pair.image_shape).dataset
@@ -295,7 +301,7 @@ def _experiment(birth: TapeHeader, overlay: Overlay) -> Experiment:
 
 
 def _resumption(birth: TapeHeader, experiment: Experiment) -> Resumption | None:
-    """The saved state that the machine resumed from, with placeholder networks."""
+    """Returns the saved state that the machine resumed from, with placeholder networks."""
     if birth.sealed is None:
         return None
     nothing = Checkpoint(
@@ -329,14 +335,14 @@ def _overlay(text: str) -> Overlay:
 
 
 def line_of(step: TapeStep) -> str:
-    """A step as one line of text."""
+    """Formats a tape step as one line of text."""
     answers = "; ".join(map(in_short, step.answers)) or step.error
     line = f"  {step.now:12.6f} s  {in_short(step.event)}"
     return f"{line} -> {answers}" if answers else line
 
 
 def in_short(value: Plain | None) -> str:
-    """An event or instruction as text, without empty fields."""
+    """Formats an event or instruction as text, leaving out empty fields."""
     if value is None:
         return "no further instruction"
     name, *fields = value

@@ -1,4 +1,4 @@
-"""The summary of a run of daemons or in virtual time, from its logs and checkpoints alone."""
+"""Summarizes a daemon run or a virtual-time run, using only its logs and checkpoints."""
 
 from collections import Counter
 from collections.abc import Collection
@@ -31,17 +31,17 @@ def sum_up(
     busy_s: float | None = None,
     counted: Collection[str] | None = None,
 ) -> dict[str, Any]:
-    """The content of `summary.json`.
+    """Returns the content of `summary.json`.
 
-    It adds `least_iterations`, those of the slowest node, and `unaccounted`, the vectors with no
-    logged outcome that did not die with a process.
+    Besides the usual keys it has `least_iterations`, the iterations of the slowest node, and
+    `unaccounted`, the number of vectors that have no logged outcome and were not lost in a crash.
 
     Args:
-        wall_s: seconds that the run took, start-up and all.
-        busy_s: seconds of it spent on training and exchanging; `None`: the log tells.
-        counted: the nodes whose networks count in the consensus; `None`: all honest ones.
+        wall_s: the run's duration in seconds, including startup.
+        busy_s: seconds spent on training and exchanging; `None` takes them from the logs.
+        counted: the nodes included in the consensus distance; `None` means all honest nodes.
     Raises:
-        RecordError, CheckpointError: for logs and networks that cannot be read.
+        RecordError, CheckpointError: if a log or a checkpoint cannot be read.
     """
     logged, history = read_summary(directory)
     if design.attackers:
@@ -53,7 +53,7 @@ def sum_up(
     outcome = Outcome(
         rounds=logged.rounds,
         iterations=logged.iterations,
-        # A coordinator's iterations are its workers', and do not count twice.
+        # A coordinator reports its workers' iterations, which must not be counted twice.
         node_iterations=sum(node.iterations for node in logged.nodes if node.node != COORDINATOR),
         standing=Standing(
             scores=[(node.fid, node.ms) for node in logged.counted],
@@ -76,10 +76,10 @@ def sum_up(
         kinds=measure(directory).kinds,
         history=history,
     )
-    told = summary(directory, design, outcome)
+    base = summary(directory, design, outcome)
     return {
-        **told,
-        "warnings": [*told["warnings"], *gate_warnings(logged.too_large)],
+        **base,
+        "warnings": [*base["warnings"], *gate_warnings(logged.too_large)],
         "least_iterations": min(
             (node.iterations for node in standing if node.node != COORDINATOR), default=0
         ),
@@ -88,16 +88,19 @@ def sum_up(
 
 
 def epsilon_of(design: RunPlan, directory: RunDirectory) -> float | None:
-    """The largest ε in the nodes' ledgers; `None` if there are none."""
-    found = [read_ledger(ledger_beside(directory.checkpoint(node))) for node in design.nodes]
+    """Returns the largest ε in the nodes' privacy ledgers, or `None` if there are none."""
+    ledgers = [read_ledger(ledger_beside(directory.checkpoint(node))) for node in design.nodes]
     delta = design.config.privacy.delta
-    return max((epsilon(spent, delta) for spent in found if spent), default=None)
+    return max((epsilon(spent, delta) for spent in ledgers if spent), default=None)
 
 
 def last_step(design: RunPlan, directory: RunDirectory, rounds: int) -> LastStep | None:
-    """The outcome of the last step after `rounds` of training; `None` if no node completed it."""
+    """Returns the outcome of the final step (`--final`), or `None` if no node completed it.
+
+    `rounds` is the number of training rounds that came before that step.
+    """
     step = design.config.final
-    if step == "none":  # which spares a pass over the log
+    if step == "none":  # skip the pass over the logs
         return None
     scores: dict[str, tuple[float | None, float | None]] = {}
     origins: list[str] = []
@@ -128,10 +131,10 @@ def last_step(design: RunPlan, directory: RunDirectory, rounds: int) -> LastStep
 def consensus(
     design: RunPlan, directory: RunDirectory, counted: Collection[str] | None = None
 ) -> dict[Net, float]:
-    """Consensus distance of the saved networks; empty unless every node that counts has saved.
+    """Returns the consensus distance of the saved networks; empty if a counted node has none.
 
-    With a coordinator there is one generator. FL-GAN's workers have no model of their own between
-    rounds; MD-GAN's discriminators differ, and have a distance if they are of one architecture.
+    A run with a coordinator has only one generator. FL-GAN's workers keep no model between rounds.
+    MD-GAN's discriminators differ, and have a distance if they share an architecture.
     """
     nets = design.system.consensus_nets
     if not nets:
@@ -153,10 +156,10 @@ def consensus(
 
 
 def quality(design: RunPlan, directory: RunDirectory) -> dict[str, Quality]:
-    """Quality measures of the selected nodes that have a checkpoint."""
+    """Returns the quality metrics of the nodes selected for measuring that have a checkpoint."""
     if not design.config.score.final_samples:
         return {}
-    assert isinstance(design, Experiment), "quality of what is no network"
+    assert isinstance(design, Experiment), "quality needs real networks and data"
     measured = design.system.owners(design.scoring.measured_nodes)
     saved = {node: directory.checkpoint(node) for node in measured}
     return {

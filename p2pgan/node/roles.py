@@ -1,7 +1,7 @@
 """Assembles a node for its role: a peer, or the coordinator or a worker of FL-GAN or MD-GAN.
 
-Here the rules of `p2pgan.mixing` and their random streams are handed to the protocol machine, which
-imports neither. Daemons and virtual time build their nodes with the same function.
+This module passes the rules of `p2pgan.mixing` and their random streams to the protocol's state
+machine, which imports neither. Daemons and virtual-time simulations both call `assemble`.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -54,7 +54,7 @@ Snapshot = Mapping[Net, bytes]
 
 @dataclass(frozen=True, kw_only=True)
 class NodeParts:
-    """All that a shell needs to run one start of a node."""
+    """Everything that a daemon or a simulation needs to run a node once."""
 
     machine: Machine
     neighbors: tuple[str, ...]
@@ -72,11 +72,11 @@ class NodeParts:
     restored: Resumption | None = None
     """The checkpoint that the node resumes from."""
     differences: "optional.differences.Differences | None" = None
-    """The copies of sparse gossip."""
+    """The reference copies for sparse gossip, if the run uses it."""
 
 
 class MachineInputs(NamedTuple):
-    """A machine's settings, and `NodeParts.seal` for the streams that they draw from."""
+    """A state machine's settings, and the `NodeParts.seal` function for their random streams."""
 
     settings: NodeSettings
     seal: Callable[[bytes], bytes] = lambda state: state
@@ -97,9 +97,9 @@ def assemble(
         experiment: the run. A plan without images suffices for a peer with a `row`.
         overlay: includes the coordinator, if there is one.
         seat: the node's identity and files.
-        company: the members known at the start; `None`: no failure detection and no newcomers.
+        company: the members known at the start; `None` disables failure detection and joining.
         listen: adapts the settings before the machine is built, as a tape or a simulator needs.
-        row: a peer's row in a shared cohort; `None`: it gets a cohort of its own.
+        row: a peer's row in a shared cohort; with `None`, it gets a cohort of its own.
     """
     settings, seal = machine_inputs(experiment, overlay, seat, company)
     make_work, snapshot = _work_of(experiment, seat, row)
@@ -123,7 +123,10 @@ def assemble(
 def machine_inputs(
     experiment: RunPlan, overlay: Overlay, seat: NodePlace, company: KnownMembers | None = None
 ) -> MachineInputs:
-    """The settings of a node's machine. They need no images, so a replay can rebuild them."""
+    """Returns the settings of a node's state machine.
+
+    They need no images, so a replay can rebuild them.
+    """
     if experiment.system.hubs:
         return optional.coordinated.machine_inputs(_with_data(experiment), seat, company)
     return _peer(experiment, overlay, seat, company)
@@ -143,7 +146,7 @@ def _with_data(plan: RunPlan) -> Experiment:
 
 
 def neighbors_of(design: RunPlan, overlay: Overlay, node: str) -> tuple[str, ...]:
-    """The nodes that a node connects to, in the run's order."""
+    """Returns the nodes that a node connects to, in the run's order."""
     if not design.system.hubs:
         exchanges = design.algorithm.groups or design.config.final != "none"
         return overlay.neighbors(node) if exchanges else ()
@@ -154,13 +157,13 @@ def neighbors_of(design: RunPlan, overlay: Overlay, node: str) -> tuple[str, ...
 
 
 def check_algorithm(experiment: Experiment) -> None:
-    """Raises a `ConfigError` for settings that daemons cannot run, and for a wrong own draw."""
+    """Raises `ConfigError` if daemons cannot run the settings, or a custom peer draw is invalid."""
     compatibility.check(experiment.config, "daemons", experiment.algorithm)
     check_own_draw(experiment)
 
 
 def whole_overlay(design: RunPlan) -> Overlay:
-    """The overlay with the coordinator, if any, and its address and key from the overlay file."""
+    """Returns the overlay including any coordinator, with its address and key from the file."""
     return design.system.with_hubs(design.overlay)
 
 
@@ -170,7 +173,7 @@ def sealed_with(streams: Sequence[np.random.Generator], state: bytes) -> bytes:
 
 
 def identity_of(plan: RunPlan, place: NodePlace) -> Identity:
-    """Returns what a node says of itself in a handshake."""
+    """Returns the identity that a node presents in a handshake."""
     return Identity(
         node=place.node,
         run=place.run,
@@ -210,7 +213,7 @@ def _peer(
 
 
 EXCHANGES: Final = {one.merging: one.traits.trade for one in ALGORITHMS.values() if not one.swapped}
-"""The kind of exchange for each kind of merging."""
+"""Maps each way of merging networks to the kind of exchange that it needs."""
 
 
 class PeerDraws(NamedTuple):
@@ -225,7 +228,7 @@ class PeerDraws(NamedTuple):
 
 
 def peer_draws(design: RunPlan, seat: NodePlace) -> PeerDraws:
-    """A peer's streams, at their saved positions if it resumes."""
+    """Returns a peer's random streams, at their saved positions if it resumes."""
     seed, node = design.config.seed, seat.node
     draws = PeerDraws(stream(seed, node, "draws"), stream(seed, node, "judges"))
     if seat.resumption is not None:
@@ -236,7 +239,7 @@ def peer_draws(design: RunPlan, seat: NodePlace) -> PeerDraws:
 def peer_settings(
     design: RunPlan, overlay: Overlay, seat: NodePlace, draws: PeerDraws
 ) -> PeerSettings:
-    """The settings of a peer's machine, without membership."""
+    """Returns the settings of a peer's state machine, without membership."""
     config, exchange = design.config, design.config.exchange
     rng, resumption = draws.targets, seat.resumption
 
@@ -276,7 +279,7 @@ def peer_settings(
 
 
 def _own(plan: RunPlan, node: str) -> OwnSettings | None:
-    """The settings of a user's algorithm."""
+    """Returns the settings of a user-defined algorithm, or `None` for a built-in one."""
     chosen = plan.algorithm
     if chosen.own is None:
         return None
@@ -285,7 +288,7 @@ def _own(plan: RunPlan, node: str) -> OwnSettings | None:
 
 
 def sum_settings(plan: RunPlan, place: NodePlace, *, ways: int) -> SumSettings | None:
-    """The settings for summing statistics of test images, if nodes share them."""
+    """Returns the settings for summing test image statistics, if the nodes share them."""
     if not plan.sums_bytes:
         return None
     is_hub = place.node == COORDINATOR
@@ -319,7 +322,7 @@ def _swap(plan: RunPlan, rng: np.random.Generator) -> SwapSettings:
 def _last_step(
     plan: RunPlan, overlay: Overlay, node: str, rng: np.random.Generator
 ) -> LastStepSettings | None:
-    """The settings of the last step; a single node has none."""
+    """Returns the settings of the final step, or `None` if there is none or only one node."""
     config = plan.config
     if config.final == "none" or len(overlay.nodes) == 1:
         return None

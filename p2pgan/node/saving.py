@@ -1,4 +1,4 @@
-"""A node's files: checkpoints and resuming from them, sample images, and the privacy ledger."""
+"""Manages a node's files: checkpoints, sample images and the privacy ledger."""
 
 import itertools
 from bisect import bisect_right
@@ -29,7 +29,7 @@ from p2pgan.seeds import go_to, position
 
 
 class SealedState(msgspec.Struct, frozen=True, kw_only=True):
-    """The loop's part of a checkpoint: the machine's state and its streams' positions."""
+    """The state machine's part of a checkpoint: its state and its random streams' positions."""
 
     machine: bytes
     draws: tuple[str, ...]
@@ -39,16 +39,16 @@ class SealedState(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class WorkState(msgspec.Struct, frozen=True, kw_only=True):
-    """The work's part of a checkpoint: its streams' positions and its counters."""
+    """The training thread's part of a checkpoint: its random streams' positions and counters."""
 
     sealed: bytes
     streams: tuple[str, ...] = ()
     steps: int = 0
     """Adam's step count."""
     rounds: int = 0
-    """FL-GAN's finished rounds."""
+    """Number of finished FL-GAN rounds."""
     memory: Memory = Memory()
-    """A peer's training state, except the moments, which are stored as tensors."""
+    """A peer's training state, except Adam's moments, which are stored as tensors."""
 
     def encode(self) -> bytes:
         return msgspec.msgpack.encode(self)
@@ -63,7 +63,7 @@ class Resumption:
     kept: WorkState
     sealed: SealedState
     passed_over: str = ""
-    """Why the newest checkpoint was skipped, if it was."""
+    """The reason why the newest checkpoint was skipped; empty if it was used."""
 
     @classmethod
     def newest(cls, path: Path, model: Model) -> "Resumption | None":
@@ -96,35 +96,34 @@ class Resumption:
         """Decodes the state in a checkpoint, which need not be on disk.
 
         Raises:
-            CheckpointError: if it holds no node's state.
+            CheckpointError: if the checkpoint holds no node state.
         """
         try:
             kept = msgspec.msgpack.decode(checkpoint.state, type=WorkState)
             sealed = msgspec.msgpack.decode(kept.sealed, type=SealedState)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
             raise CheckpointError(
-                expected="a checkpoint to go on from",
-                got="one without a node's state",
+                message="cannot resume from this checkpoint: it holds no node state",
                 at=str(path),
-                hint="simulations and workers do not keep what a daemon goes on from",
+                hint="checkpoints of simulations and of workers cannot be resumed by a daemon",
             ) from None
         return cls(path=path, checkpoint=checkpoint, kept=kept, sealed=sealed)
 
 
 def _with_way_out(error: CheckpointError, path: Path) -> CheckpointError:
-    """Adds the hint for a node without a readable checkpoint."""
-    there = " and ".join(str(file) for file in (path, previous_of(path)) if file.is_file())
+    """Adds a hint on how to start over to the error for an unreadable checkpoint."""
+    files = " and ".join(str(file) for file in (path, previous_of(path)) if file.is_file())
     hints = [error.hint] if error.hint else []
-    return error.changed(hint="; ".join([*hints, f"move {there} away to begin anew"]))
+    return error.changed(hint="; ".join([*hints, f"move {files} away to start over"]))
 
 
 def previous_of(path: Path) -> Path:
-    """The path of the checkpoint before this one."""
+    """Returns the path at which the previous checkpoint is kept."""
     return path.with_suffix(f".previous{path.suffix}")
 
 
 def positions(streams: Sequence[np.random.Generator]) -> tuple[str, ...]:
-    """The positions of random streams."""
+    """Returns the positions of random streams, for `set_positions`."""
     return tuple(map(position, streams))
 
 
@@ -139,14 +138,15 @@ def set_positions(streams: Sequence[np.random.Generator], kept: Sequence[str]) -
             go_to(generator, where)
     except ValueError:
         raise CheckpointError(
-            expected=f"the positions of {len(streams)} streams", got="others", at="checkpoint"
+            message=f"the saved random state does not fit the node's {len(streams)} random streams",
+            at="checkpoint",
         ) from None
 
 
 # -- sample images ---------------------------------------------------------------------------------
 
 COLUMNS: Final = 8
-"""Images in a row."""
+"""Number of images in each row of a sample sheet."""
 
 
 def save_samples(
@@ -154,10 +154,10 @@ def save_samples(
 ) -> SamplesSaved | None:
     """Writes a sheet of a generator's images for fixed noise under `folder/samples`.
 
-    A failed write is ignored, since a picture is worth less than the training.
+    A failed write is ignored, since a missing picture should not stop the training.
 
     Returns:
-        The record to log; `None` if nothing was saved.
+        The record to log, or `None` if nothing was saved.
     """
     images_KCHW = design.samples(vector_P, node)
     if images_KCHW is None:
@@ -172,7 +172,7 @@ def save_samples(
 
 
 def _write(folder: Path, iterations: int, png: bytes) -> Path:
-    """Writes without overwriting: mixing can change a generator at the same iteration."""
+    """Writes a sheet without overwriting: mixing can give one iteration several generators."""
     folder.mkdir(parents=True, exist_ok=True)
     for number in itertools.count(1):
         path = folder / (f"{iterations}.png" if number == 1 else f"{iterations}-{number}.png")
@@ -181,29 +181,32 @@ def _write(folder: Path, iterations: int, png: bytes) -> Path:
             return path
         if path.read_bytes() == png:
             return path
-    raise AssertionError("numbers have no end")
+    raise AssertionError("unreachable: the count is endless")
 
 
 # -- the privacy ledger ----------------------------------------------------------------------------
 #
 # A killed node may have sent results that it had not saved. Resuming from its checkpoint would
-# forget those steps and overstate its privacy. So steps are booked on disk in advance, and a save
-# returns the unused ones.
+# forget those steps and overstate its privacy. So steps are reserved on disk in advance, and each
+# save releases the unused ones.
 
 AHEAD: Final = 200
-"""The most iterations booked at a time. A node that is killed pays for those that it did not make;
-each booking waits for the disk."""
+"""Maximum number of iterations reserved at a time.
+
+A killed node is charged for reserved iterations that it never ran, but each reservation waits for a
+disk write.
+"""
 
 NAME: Final = "privacy.json"
 
 
 def ledger_beside(checkpoint: Path) -> Path:
-    """The path of the ledger that belongs to a checkpoint."""
+    """Returns the path of the privacy ledger that belongs to a checkpoint."""
     return checkpoint.parent / NAME
 
 
 class Ledger:
-    """The privacy that one node has spent over all its starts."""
+    """Tracks the privacy budget that one node has spent, across restarts."""
 
     def __init__(self, experiment: Experiment, node: str, path: Path) -> None:
         """Continues the ledger at `path`, if there is one.
@@ -219,16 +222,19 @@ class Ledger:
         self._budget = budget or self._price.epsilon(self._shard, total) * (1 + 1e-9)
         self._ahead = min(AHEAD, total // 50)
         self.left = bisect_right(range(1, 2**40), self._budget, key=self._after)
-        """The iterations that the budget still covers. Without one, it is the cost of the run."""
+        """Number of iterations that the budget still covers.
+
+        If no budget is set, it defaults to the cost of the whole run.
+        """
 
     def _after(self, iterations: int) -> float:
         return optional.privacy.epsilon([*self._before, self._spending(iterations)], self._delta)
 
     def once(self, release: Tensor) -> Tensor:
-        """Returns the statistics that an earlier start has released, or else books and keeps these.
+        """Returns the statistics released before a restart, or else charges for and stores these.
 
         Raises:
-            CheckpointError: if the earlier ones are lost.
+            CheckpointError: if the earlier statistics are missing or damaged.
         """
         path = self._path.with_name("released.bin")
         if not self._before:
@@ -236,19 +242,20 @@ class Ledger:
             self.spend(1)
             self._before, self._used, self._booked = read_ledger(self._path), 0, 0
         if not path.is_file() or path.stat().st_size != 4 * len(release):
-            message, hint = "the released statistics are lost", "new ones would spend ε again"
+            message = "the file with the statistics that this node released is missing or damaged"
+            hint = "restore it; releasing new statistics would spend the privacy budget again"
             raise CheckpointError(message=message, at=str(path), hint=hint)
         return numbers(path.read_bytes())
 
     def spend(self, iterations: int) -> None:
-        """Books iterations before they are made.
+        """Charges iterations to the budget before they run.
 
         Raises:
-            CheckpointError: if the write fails; unbooked steps must not happen.
+            CheckpointError: if the write fails; no step may run without being recorded.
             ConfigError: if the budget does not cover them.
         """
         if iterations > self.left:
-            hint = "`--resume` with a larger `privacy.budget` grants more"
+            hint = "to train further, use `--resume` with a larger `privacy.budget`"
             message = f"the privacy budget of ε = {self._budget:.3g} is spent"
             raise ConfigError(message=message, at=str(self._path), hint=hint)
         self._used, self.left = self._used + iterations, self.left - iterations
@@ -256,13 +263,13 @@ class Ledger:
             self._book(self._used + min(self._ahead, self.left))
 
     def settle(self) -> None:
-        """Returns unused bookings; raises as `spend`."""
+        """Releases unused reservations. Raises `CheckpointError` if the write fails."""
         if self._booked > self._used:
             self._book(self._used)
 
     @property
     def epsilon(self) -> float:
-        """ε of all iterations that may have been made."""
+        """The ε spent on all iterations that may have run."""
         return self._after(self._used)
 
     def _book(self, iterations: int) -> None:
@@ -275,13 +282,13 @@ class Ledger:
 
 
 def ledger_of(design: RunPlan, node: str, checkpoint: Path) -> Ledger | None:
-    """A node's ledger; `None` without differential privacy or without images.
+    """Returns a node's ledger, or `None` without differential privacy or without images.
 
     Raises:
-        CheckpointError: if there is one that cannot be read.
+        CheckpointError: if the ledger cannot be read, or exists although privacy is now off.
     """
     if not design.config.privacy.is_on and (path := ledger_beside(checkpoint)).is_file():
-        message = "this node has trained with differential privacy, and cannot go on without"
+        message = "this node was trained with differential privacy and cannot resume without it"
         raise CheckpointError(message=message, at=str(path), hint="leave out `privacy.noise=0`")
     if not design.config.privacy.is_on or not isinstance(design, Experiment):
         return None
@@ -289,7 +296,7 @@ def ledger_of(design: RunPlan, node: str, checkpoint: Path) -> Ledger | None:
 
 
 def read_ledger(path: Path) -> "list[optional.privacy.Spending]":
-    """The entries of a ledger; empty if the file is missing.
+    """Returns the entries of a ledger, or an empty list if the file is missing.
 
     Raises:
         CheckpointError: if it cannot be read.
@@ -300,10 +307,10 @@ def read_ledger(path: Path) -> "list[optional.privacy.Spending]":
         return msgspec.json.decode(path.read_bytes(), type=list[optional.privacy.Spending])
     except (OSError, msgspec.DecodeError) as error:
         raise CheckpointError(
-            expected="what the images of this node were used for",
-            got=str(error),
+            message=f"cannot read the node's privacy ledger: {error}",
             at=str(path),
-            hint="without it nobody knows how private they still are; begin anew elsewhere",
+            hint="without it, the privacy already spent is unknown; restore the file, or start a "
+            "new run in another directory",
         ) from None
 
 
@@ -311,26 +318,26 @@ def write_checkpoint(path: Path, data: bytes, reached: Reached = unwatched) -> N
     """Writes a checkpoint atomically and keeps the previous one.
 
     Raises:
-        CheckpointError: if the disk refuses; the files that were there stay.
+        CheckpointError: if the write fails; existing files are left intact.
     """
     write_atomic(path, data, CheckpointError, previous=previous_of(path), reached=reached)
 
 
 @dataclass(frozen=True, kw_only=True)
 class NodePlace:
-    """A node's identity, keys and files for one start."""
+    """A node's identity, keys and files, valid until it restarts."""
 
     node: str
     run: str
     checkpoint: Path
     boot: str
-    """Tells this start of the node from all others."""
+    """A random id that distinguishes this start of the node from all others."""
     resumption: Resumption | None = None
-    """`None` for a fresh start."""
+    """The checkpoint to resume from; `None` for a fresh start."""
     random: Callable[[int], bytes] = urandom
-    """The source of secret bytes; all members know the run's seed."""
+    """The source of secret random bytes. The run's seed cannot serve, since all members know it."""
     keys: NodeKeys | None = None
-    """`None`: nodes trust the ids that callers claim."""
+    """The node's keys; with `None`, nodes trust the ids that callers claim."""
     write: Callable[[Path, bytes], None] = write_checkpoint
     """Writes a file atomically, or raises `CheckpointError`."""
 
@@ -338,7 +345,7 @@ class NodePlace:
         """Writes a checkpoint and returns its path.
 
         Raises:
-            CheckpointError: if the disk refuses; the file that was there stays.
+            CheckpointError: if the write fails; an existing file is left intact.
         """
         self.write(self.checkpoint, encode(checkpoint, model))
         return self.checkpoint

@@ -1,12 +1,12 @@
-"""Records the inputs and outputs of a daemon's machine, for `node.replay`.
+"""Records the inputs and outputs of a daemon's state machine on a tape, for `node.replay`.
 
-A tape begins with all that determines the machine: identity, settings, overlay and known members.
-Then each step holds an event, its time, the results of the machine's callbacks (digests, checks of
-numbers and keys), and the instructions. Networks and images are stored as their sizes, since no
-machine reads them; secret keys are not stored.
+A tape begins with everything that determines the machine: identity, settings, overlay and known
+members. Each step then holds an event, its time, the results of the machine's callbacks (digests,
+and checks of values and keys), and the instructions. For networks and images only the sizes are
+stored, since no machine reads them. Secret keys are not stored.
 
-A thread writes the file. If it falls behind or the tape is full, the tape ends: one with a gap
-could not be replayed.
+A thread writes the file. If it falls behind or the tape is full, recording stops, because a tape
+with a gap could not be replayed.
 """
 
 import itertools
@@ -57,7 +57,7 @@ ROUNDING: Final = 1e-9
 
 
 def plain(value: Any) -> Any:
-    """An event or instruction as values for msgpack, with sizes in place of its payload."""
+    """Converts an event or instruction to msgpack values, replacing its payload with sizes."""
     if isinstance(value, Value):
         fields = msgspec.structs.asdict(value).items()
         values = (_sizes(part) if name == value.PAYLOAD else plain(part) for name, part in fields)
@@ -70,7 +70,7 @@ def plain(value: Any) -> Any:
 
 
 def event_of(told: Plain) -> ev.Event:
-    """The inverse of `plain`, with zeros as payload. Missing last fields get their defaults.
+    """Rebuilds an event from `plain` form, with zeros as payload and defaults for missing fields.
 
     Raises:
         ValueError: if this version has no such event.
@@ -79,7 +79,7 @@ def event_of(told: Plain) -> ev.Event:
     kind = EVENTS.get(name)
     known = () if kind is None else _fields_of(name)
     if kind is None or len(values) > len(known) or any(f.required for f in known[len(values) :]):
-        raise ValueError(f"an event of another version, `{name}`")
+        raise ValueError(f"unknown event or fields: `{name}`")
     return kind(
         **{
             f.name: _zeros(value) if f.name == kind.PAYLOAD else msgspec.convert(value, f.type)
@@ -94,12 +94,12 @@ def _fields_of(event: str) -> Sequence[msgspec.structs.FieldInfo]:
 
 
 def names_of(name: str) -> Sequence[str]:
-    """The field names of an event or instruction; empty for an unknown one."""
+    """Returns the field names of an event or instruction; empty for an unknown one."""
     return _STRUCTS.get(name, Value).__struct_fields__
 
 
 def is_same(one: Any, other: Any) -> bool:
-    """Whether two plain values are equal within `ROUNDING`."""
+    """Returns whether two plain values are equal, with floats compared within `ROUNDING`."""
     if isinstance(one, float) and isinstance(other, float):
         both_nan = math.isnan(one) and math.isnan(other)
         return both_nan or math.isclose(one, other, rel_tol=ROUNDING, abs_tol=ROUNDING)
@@ -115,7 +115,7 @@ def _is_list(value: object) -> TypeGuard[Sequence[Any]]:
 
 
 def _sizes(value: Any) -> Any:
-    """Sizes in the place of bytes."""
+    """Replaces all byte strings in a value with their lengths."""
     if isinstance(value, bytes | memoryview):
         return len(value)
     if isinstance(value, Mapping):
@@ -124,10 +124,10 @@ def _sizes(value: Any) -> Any:
 
 
 def _zeros(value: Any) -> Any:
-    """Zeros of these sizes."""
+    """Replaces all lengths in a value with zero bytes; the inverse of `_sizes`."""
     if isinstance(value, int):
         if not 0 <= value <= MAX_VECTOR_BYTES:
-            raise ValueError(f"{value} bytes")
+            raise ValueError(f"invalid payload size: {value} bytes")
         return bytes(value)
     return tuple(map(_zeros, value)) if isinstance(value, list) else value
 
@@ -139,13 +139,13 @@ LENGTH_BYTES: Final = 4
 """The big-endian length prefix of each part."""
 
 WRITE_S: Final = 0.2
-"""The write interval, and so the most that a killed process loses."""
+"""Interval between writes, and so the longest stretch that a killed process loses."""
 
 WAITING_MAX_BYTES: Final = 33_554_432
-"""The buffer for a stalled disk."""
+"""Maximum size of the write buffer while the disk is stalled."""
 
 CLOSE_S: Final = 2.0
-"""How long an ending node waits for its disk."""
+"""Time that an ending node waits for the tape to be written."""
 
 T = TypeVar("T")
 Ask = Callable[[str, Callable[[], Any]], Any]
@@ -156,7 +156,7 @@ class TapedMembers(msgspec.Struct, frozen=True, kw_only=True):
     """A node's `KnownMembers` at its start."""
 
     base: str
-    """As node-link JSON."""
+    """The initial overlay as node-link JSON."""
     config: str
     members: tuple[Member, ...]
     address: str
@@ -170,7 +170,7 @@ class TapeHeader(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag
 
     version: int = VERSION
     made_by: dict[str, str]
-    """Versions of p2pgan and of what decides its numbers."""
+    """Versions of p2pgan and of the libraries that affect its results."""
     node: str
     run: str
     boot: str
@@ -178,12 +178,12 @@ class TapeHeader(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag
     data: str
     """Name of the data set."""
     overlay: str
-    """As node-link JSON; with a coordinator, that is one of its nodes."""
+    """The overlay as node-link JSON, including the coordinator if there is one."""
     known: TapedMembers | None
     sealed: bytes | None
     """The saved state that the machine resumed from, if any."""
     gives_sums: bool | None = None
-    """Whether the node contributes to the common sum; `None` if the run has none."""
+    """Whether the node contributes to the summed test statistics; `None` if the run sums none."""
 
     @classmethod
     def of(
@@ -224,7 +224,7 @@ class TapeStep(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag="
     asked: list[tuple[str, Any]]
     """Name and result of each callback."""
     answers: list[Plain]
-    """Its instructions, in order."""
+    """The instructions that the machine returned, in order."""
     error: str = ""
     """The exception, if the machine raised one."""
 
@@ -239,31 +239,31 @@ TapePart = TapeHeader | TapeStep | End
 
 
 def listening(settings: NodeSettings, ask: Ask) -> NodeSettings:
-    """The settings with every callback that a replay cannot repeat routed through `ask`."""
+    """Returns the settings with each callback that a replay cannot repeat routed through `ask`."""
 
     def inspect(arrival: Arrival, round: int) -> str:
         reason: str = ask("inspect", lambda: settings.inspect(arrival, round))
         return reason
 
-    heard = replace(
+    wrapped = replace(
         settings, inspect=inspect, new_digest=lambda: _Digest(settings.new_digest(), ask)
     )
-    if isinstance(heard, PeerSettings) and heard.encoded_max:
-        encode = heard.encode
-        heard = replace(heard, encode=lambda *to: _sized(ask, "encode", lambda: encode(*to)))
-    if heard.common is not None:
-        masks = _Masks(heard.common.masks, ask)
-        heard = replace(heard, common=replace(heard.common, masks=masks))
-    if isinstance(heard, CoordinatorSettings) and isinstance(heard.arrivals, JoinSettings):
-        arrivals = heard.arrivals
+    if isinstance(wrapped, PeerSettings) and wrapped.encoded_max:
+        encode = wrapped.encode
+        wrapped = replace(wrapped, encode=lambda *to: _sized(ask, "encode", lambda: encode(*to)))
+    if wrapped.common is not None:
+        masks = _Masks(wrapped.common.masks, ask)
+        wrapped = replace(wrapped, common=replace(wrapped.common, masks=masks))
+    if isinstance(wrapped, CoordinatorSettings) and isinstance(wrapped.arrivals, JoinSettings):
+        arrivals = wrapped.arrivals
 
         def is_let_in(node: str) -> bool:
             may_come: bool = ask("knows", lambda: arrivals.knows(node))
             return may_come
 
-        return replace(heard, arrivals=replace(arrivals, knows=is_let_in))
+        return replace(wrapped, arrivals=replace(arrivals, knows=is_let_in))
     if settings.around is None:
-        return heard
+        return wrapped
     membership = settings.around.membership
 
     def knows(node: str) -> bool:
@@ -271,19 +271,19 @@ def listening(settings: NodeSettings, ask: Ask) -> NodeSettings:
         return is_known
 
     around = replace(settings.around, membership=replace(membership, knows=knows))
-    return replace(heard, around=around)
+    return replace(wrapped, around=around)
 
 
 def _sized(ask: Ask, name: str, make: Callable[[], bytes]) -> bytes:
-    """Bytes of which only the size goes through `ask`; a replay gets zeros."""
-    made: list[bytes] = []
+    """Returns the bytes from `make`, passing only their size through `ask`; a replay gets zeros."""
+    results: list[bytes] = []
 
     def size() -> int:
-        made.append(make())
-        return len(made[0])
+        results.append(make())
+        return len(results[0])
 
-    found: int = ask(name, size)
-    return made[0] if made else bytes(found)
+    length: int = ask(name, size)
+    return results[0] if results else bytes(length)
 
 
 class _Digest:
@@ -296,46 +296,46 @@ class _Digest:
         self._digest.update(data)
 
     def digest(self) -> bytes:
-        found: bytes = self._ask("digest", self._digest.digest)
-        return found
+        digest: bytes = self._ask("digest", self._digest.digest)
+        return digest
 
 
 class _Masks:
-    """Masks whose results go through `ask`; of masked sums, only the size."""
+    """Wraps `Masks` so that results go through `ask`; for masked values, only the size does."""
 
     def __init__(self, masks: Masks, ask: Ask) -> None:
         self._masks, self._ask = masks, ask
 
     @property
     def public(self) -> bytes:
-        found: bytes = self._ask("public", lambda: self._masks.public)
-        return found
+        key: bytes = self._ask("public", lambda: self._masks.public)
+        return key
 
     def accepts(self, public: bytes, node: str = "") -> bool:
-        found: bool = self._ask("accepts", lambda: self._masks.accepts(public, node))
-        return found
+        is_accepted: bool = self._ask("accepts", lambda: self._masks.accepts(public, node))
+        return is_accepted
 
     def key(self, roster: Mapping[str, bytes], boot: str = "") -> bytes:
-        found: bytes = self._ask("key", lambda: self._masks.key(roster, boot))
-        return found
+        key: bytes = self._ask("key", lambda: self._masks.key(roster, boot))
+        return key
 
     def mask(self, words: bytes, roster: Mapping[str, bytes]) -> bytes:
         return _sized(self._ask, "mask", lambda: self._masks.mask(words, roster))
 
     def total(self, masked: Sequence[tuple[bytes, bytes]]) -> bytes:
-        found: bytes = self._ask("total", lambda: self._masks.total(masked))
-        return found
+        total: bytes = self._ask("total", lambda: self._masks.total(masked))
+        return total
 
     def learn(self, total: bytes) -> bytes:
-        found: bytes = self._ask("learn", lambda: self._masks.learn(total))
-        return found
+        learned: bytes = self._ask("learn", lambda: self._masks.learn(total))
+        return learned
 
 
 class Tape:
-    """Records one machine. Enter it before the first event, and leave it after the last.
+    """Records one state machine. Enter it before the first event, and exit it after the last.
 
     Args:
-        birth: makes the first part.
+        birth: returns the tape's header.
         most_bytes: the size limit; 0 turns recording off.
     """
 
@@ -357,7 +357,7 @@ class Tape:
 
     @property
     def problem(self) -> str:
-        """Why the tape ended early, or an empty string."""
+        """The reason why the tape ended early, or an empty string."""
         return "" if self._spool is None else self._spool.problem
 
     def settings(self, settings: NodeSettings) -> NodeSettings:
@@ -370,7 +370,7 @@ class Tape:
         return self if self._most_bytes else machine
 
     def handle(self, event: ev.Event, now: float) -> list[do.Instruction]:
-        """As `Machine.handle`."""
+        """Calls the wrapped `Machine.handle` and records the step."""
         assert self._machine is not None
         self._asked = []
         try:
@@ -390,15 +390,15 @@ class Tape:
         self, event: ev.Event, now: float, answers: list[do.Instruction], error: str = ""
     ) -> None:
         if self._spool is not None and not self._spool.problem:
-            told = [plain(answer) for answer in answers]
+            instructions = [plain(answer) for answer in answers]
             step = TapeStep(
-                now=now, event=plain(event), asked=self._asked, answers=told, error=error
+                now=now, event=plain(event), asked=self._asked, answers=instructions, error=error
             )
             self._spool.add(step)
 
 
 def told_of(error: Exception) -> str:
-    """An exception as `TapeStep.error` holds it."""
+    """Formats an exception for `TapeStep.error`."""
     return f"{type(error).__name__}: {error}"
 
 
@@ -412,12 +412,12 @@ class Spool:
         self._waiting = bytearray()
         self._is_closing = threading.Event()
         self.problem = ""
-        """Why it takes no more parts, or an empty string."""
+        """The reason why no more parts are accepted, or an empty string."""
         self._thread = threading.Thread(target=self._write, name="tape", daemon=True)
         self._thread.start()
 
     def add(self, part: TapePart) -> None:
-        """Takes the next part, unless the tape is over."""
+        """Queues a part for writing, unless the tape has ended."""
         data = self._framed(part)
         with self._lock:
             if self.problem:
@@ -430,7 +430,7 @@ class Spool:
             self._waiting += self._framed(End(reason=self.problem)) if self.problem else data
 
     def close(self) -> None:
-        """Writes what waits, unless the disk hangs."""
+        """Writes the queued parts, waiting at most `CLOSE_S` for the disk."""
         self._is_closing.set()
         self._thread.join(CLOSE_S)
 
@@ -456,13 +456,12 @@ class Spool:
 
 
 def tapes_of(folder: Path) -> list[Path]:
-    """A node's tapes, one per boot, oldest first."""
-    found = itertools.takewhile(Path.is_file, _names(folder))
-    return list(found)
+    """Returns a node's tapes, one for each start, oldest first."""
+    return list(itertools.takewhile(Path.is_file, _names(folder)))
 
 
 def next_tape(folder: Path) -> Path:
-    """The path for the tape of a new boot."""
+    """Returns the path for the tape of a new start."""
     return next(path for path in _names(folder) if not path.exists())
 
 

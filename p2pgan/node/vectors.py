@@ -1,4 +1,4 @@
-"""The numbers in vectors: encoding and decoding them, checking their norms, and forging them."""
+"""Encodes, decodes, checks and forges the values in the vectors that nodes exchange."""
 
 import math
 from collections.abc import Callable, Hashable, Sequence
@@ -38,7 +38,7 @@ class VectorEncoder:
 
 
 def written(coded_1B: Tensor) -> bytes:
-    """A copy of a codec's output as bytes."""
+    """Returns a copy of a codec's output as bytes."""
     return coded_1B.numpy().tobytes()
 
 
@@ -50,8 +50,8 @@ def read(codec: Codec, data: bytes | memoryview) -> Tensor:
 
 
 def part(design: RunPlan, arrival: Arrival, net: Net) -> Tensor:
-    """Decodes one network of an arrival, with moments if they travel, `(E,)`."""
-    if design.sparse:  # `Differences` has made float32 vectors of those that are mixed
+    """Decodes one network of an arrival into `(E,)`, with Adam's moments if they are sent."""
+    if design.sparse:  # `Differences` has already expanded mixed vectors to float32
         sizes = [design.codecs[other].values for other in arrival.nets]
         if len(arrival.data) == optional.md_parties.WORD_BYTES * sum(sizes):
             return torch.split(_row(arrival.data, "<f4")[0], sizes)[arrival.nets.index(net)]
@@ -61,15 +61,15 @@ def part(design: RunPlan, arrival: Arrival, net: Net) -> Tensor:
 
 
 def _row(data: bytes | memoryview, kind: str) -> Tensor:
-    """Bytes as a one-row matrix; copied, since tensors cannot be read-only."""
+    """Returns bytes as a one-row matrix; they are copied, since tensors cannot be read-only."""
     return torch.from_numpy(np.frombuffer(data, kind).copy())[None]
 
 
 # -- norm checks -----------------------------------------------------------------------------------
 #
-# A machine checks sizes and digests but never reads numbers; for those each role gets an
-# `Inspection` from here. The usual norms start from the run's initial networks, or from the node's
-# checkpoint.
+# A state machine checks sizes and digests but never reads values. For that, each role gets an
+# `Inspection` from here. The "usual" norms that it compares with start from the run's initial
+# networks, or from the node's checkpoint.
 
 NORM = "norm"
 NOT_FINITE = "not_finite"
@@ -78,7 +78,7 @@ MALFORMED = "malformed"
 
 MOMENTS_NORM: Final = 1.0
 FEEDBACK_NORM: Final = 0.1
-"""Least usual norms of moments and feedback; honest ones reach 12 and 1."""
+"""Lower bounds for the usual norms of moments and feedback; honest ones reach 12 and 1."""
 
 Piece = tuple[Hashable, Sequence[Segment]]
 """A part of a vector: the key under which its usual norms are tracked, and its segments."""
@@ -90,13 +90,15 @@ def inspection(
     read: Callable[[Arrival], np.ndarray] | None = None,
     age_max: int = 0,
 ) -> Inspection:
-    """A check that refuses unusually large vectors. The first of an unknown kind passes.
+    """Builds a check that refuses unusually large vectors.
+
+    The first vector of a kind passes if there is no initial norm to compare it with.
 
     Args:
         factor: the allowed multiple of the usual norm; 0 disables the check.
         pieces_of: splits a vector into pieces, with their initial norms.
         read: decodes a compressed vector, whose values are then checked for being finite.
-        age_max: the run's rounds, which cap the age that a sender claims.
+        age_max: the number of rounds in the run, which caps the round that a sender may claim.
     """
     usual: dict[Hashable, UsualNorms] = {}
 
@@ -127,7 +129,10 @@ def _gate(
     pieces_of: Callable[[Arrival], Sequence[Piece]],
     read: Callable[[Arrival], np.ndarray] | None = None,
 ) -> Inspection:
-    """The inspection of a run. Revision 1 has one factor for networks and moments, at any age."""
+    """Builds a run's norm check for incoming vectors.
+
+    Runs of revision 1 use one factor for networks and moments, regardless of the round.
+    """
     if plan.config.revision > 1:
         return inspection(plan.config.gate.norm, pieces_of, read, plan.rounds)
 
@@ -139,8 +144,11 @@ def _gate(
 
 
 def _stride(plan: RunPlan, net: Net) -> float:
-    """How far a round moves a value of a network: a random walk of Adam's steps, which are about
-    as long as the learning rate, and further where FL-GAN's coordinator goes beyond the mean."""
+    """Estimates how far one round of training moves a single weight.
+
+    The estimate is a random walk of Adam steps, each about as long as the learning rate. It is
+    scaled up if FL-GAN's coordinator steps beyond the mean.
+    """
     train = plan.config.train
     steps = plan.exchange_every * (train.discriminator_steps if net == "D" else 1)
     gain = plan.system.step_gain
@@ -148,7 +156,10 @@ def _stride(plan: RunPlan, net: Net) -> float:
 
 
 def of_networks(design: RunPlan, seat: NodePlace) -> Inspection:
-    """The check of peers and FL-GAN. A network has one usual norm for all purposes."""
+    """Builds the norm check for networks that peers and FL-GAN nodes receive.
+
+    A network has the same usual norm whatever it is sent for.
+    """
     own = design.first_vectors if seat.resumption is None else seat.resumption.checkpoint.vectors
     parts = {
         net: network_parts(
@@ -160,7 +171,10 @@ def of_networks(design: RunPlan, seat: NodePlace) -> Inspection:
 
 
 def of_updates(experiment: Experiment, seat: NodePlace) -> Inspection:
-    """The check of FL-GAN's coordinator. Deltas have no usual norm before the first arrive."""
+    """Builds the norm check for the updates that FL-GAN's coordinator receives.
+
+    Deltas have no usual norm until the first ones arrive.
+    """
     if experiment.sends_changes:
         return _of_changes(experiment)
     if experiment.config.fl.send == "weights":
@@ -170,7 +184,10 @@ def of_updates(experiment: Experiment, seat: NodePlace) -> Inspection:
 
 
 def _of_changes(plan: RunPlan) -> Inspection:
-    """The check of `p2pgan.run.updates`. The loss is behind the pieces, and need only be finite."""
+    """Builds the norm check for updates in the format of `p2pgan.run.updates`.
+
+    The loss comes after the checked pieces, and only has to be finite.
+    """
     pieces = []
     for net, network in plan.model.networks.items():
         stride, size = _stride(plan, net), network.parameters
@@ -186,7 +203,7 @@ def _of_changes(plan: RunPlan) -> Inspection:
 
 
 def _change_parts(plan: RunPlan, net: Net) -> list[Segment]:
-    """The segments of a delta of a network and its moments."""
+    """Returns the segments of a network's delta, including its moments."""
     size, values = plan.model.networks[net].size, plan.exchanged_size(net)
     if plan.config.revision == 1:
         return [Segment(values)]
@@ -195,7 +212,7 @@ def _change_parts(plan: RunPlan, net: Net) -> list[Segment]:
 
 
 def _of_written(plan: RunPlan, pieces_of: Callable[[Arrival], Sequence[Piece]]) -> Inspection:
-    """A check of networks in the run's encoding."""
+    """Builds a norm check for networks that are encoded with the run's codecs."""
 
     def read(arrival: Arrival) -> np.ndarray:
         return torch.cat([part(plan, arrival, net) for net in arrival.nets]).numpy()
@@ -204,19 +221,21 @@ def _of_written(plan: RunPlan, pieces_of: Callable[[Arrival], Sequence[Piece]]) 
 
 
 def of_feedback(parties: "optional.md_parties.Parties") -> Inspection:
-    """The check of MD-GAN's coordinator. Gradients have no usual norm before the first arrive, and
-    iterations count as rounds."""
+    """Builds the norm check for the feedback that MD-GAN's coordinator receives.
+
+    Gradients have no usual norm until the first ones arrive. Iterations count as rounds.
+    """
     payloads = optional.md_parties.Payloads.of(parties)
-    told = payloads.logit_values
-    values = payloads.feedback_bytes // optional.md_parties.WORD_BYTES - told
+    logits = payloads.logit_values
+    values = payloads.feedback_bytes // optional.md_parties.WORD_BYTES - logits
     parts = [Segment(values, varies=True, trained=FEEDBACK_NORM)]
-    if payloads.share < 1:  # positions follow
+    if payloads.share < 1:  # sparse feedback: the values are followed by their positions
         parts = [
             Segment(values // 2, varies=True, trained=FEEDBACK_NORM),
             Segment(values // 2, payloads.values * math.sqrt(values // 2)),
         ]
-    if told:
-        parts.insert(0, Segment(told, varies=True, trained=math.sqrt(told)))
+    if logits:
+        parts.insert(0, Segment(logits, varies=True, trained=math.sqrt(logits)))
     config = parties.config
     age_max = config.iterations if config.revision > 1 else 0
     inspect = inspection(config.gate.norm, lambda arrival: [("feedback", parts)], age_max=age_max)
@@ -224,8 +243,11 @@ def of_feedback(parties: "optional.md_parties.Parties") -> Inspection:
 
 
 def of_discriminators(parties: "optional.md_parties.Parties") -> Inspection:
-    """The check of MD-GAN's workers: discriminators, and generated images in [-1, 1] with their
-    labels. Where images are bytes, it alone checks that any of them is finite."""
+    """Builds the norm check for the discriminators and batches that MD-GAN's workers receive.
+
+    A batch holds generated images in [-1, 1] and their labels. If images are sent as bytes, this is
+    the only check that values are finite.
+    """
     payloads = optional.md_parties.Payloads.of(parties)
     largest = math.sqrt(2 * (payloads.values + payloads.labels * payloads.classes**2))
     batches = [Segment(2 * (payloads.values + payloads.labels), largest)]
@@ -258,22 +280,22 @@ def of_discriminators(parties: "optional.md_parties.Parties") -> Inspection:
 
 
 COUNT_MAX: Final = 2**24
-"""A module's counter grows with the age of its node, up to where float32 counts no further."""
+"""Upper bound for a module's integer counter, which grows until float32 loses integers."""
 
 
 def network_parts(
     network: Network, vector_P: Tensor, values: int, stride: float = 0.0
 ) -> list[Segment]:
-    """A segment with its initial norm for each tensor of a network, and for exchanged moments.
+    """Returns a segment with its initial norm for each tensor of a network and its moments.
 
-    Biases begin at 0 and soon do not: a tensor counts as if its numbers were as large as the
-    trained ones are on average, if that is more. Batch norm's running means and variances are of
-    activations, and count as if those were 1 at least.
+    Biases start at 0 but soon grow, so a tensor's norm is at least that of values as large as the
+    average trained value. Batch norm's running means and variances describe activations, so their
+    norm is at least that of values of 1.
 
     Args:
         vector_P: the initial weights.
         values: the exchanged length: P, or 3P with moments, and P more with tracking.
-        stride: how far a round moves a trained value; activations grow in proportion.
+        stride: the distance that one round moves a weight; activations grow in proportion.
     """
     usual = math.sqrt(float(vector_P[: network.parameters].square().mean()))
     parts = []
@@ -297,17 +319,16 @@ def network_parts(
 
 
 class Attacker:
-    """Forges a hostile peer's vectors on their way from the machine to the wire.
+    """Forges an attacking peer's vectors on their way from the state machine to the wire.
 
-    The rest of the node is an honest one. An attacker knows of other nodes only what it has
-    received.
+    The rest of the node behaves honestly. An attacker knows only what other nodes have sent it.
     """
 
     def __init__(self, design: RunPlan, node: str) -> None:
         self._plan, self._attack = design, design.config.attack
         self._rng = stream(design.config.seed, node, "attack")
         self._known: dict[Net, dict[str, torch.Tensor]] = {net: {} for net in self._attack.poisoned}
-        """The last vector of each peer."""
+        """The latest vector received from each peer, by network."""
 
     def hear(self, arrivals: Sequence[Arrival]) -> None:
         """Remembers received vectors, if the attack uses them."""
@@ -317,10 +338,10 @@ class Attacker:
                     self._known[net][arrival.peer] = part(self._plan, arrival, net)
 
     def tell(self, order: do.SendVector, data: bytes) -> bytes:
-        """A forgery of the same length as the honest vector."""
+        """Returns a forged vector of the same length as the honest one in `data`."""
         if not order.nets:  # images are poisoned by training, not here
             return data
-        told, begin = [], 0
+        parts, begin = [], 0
         for net in order.nets:
             codec = self._plan.codecs[net]
             end = begin + codec.bytes
@@ -328,9 +349,9 @@ class Attacker:
             if net in self._known:
                 forged_E = self._forged(net, read(codec, own), order.peer)
                 own = written(codec.encode(forged_E[None]))
-            told.append(own)
+            parts.append(own)
             begin = end
-        return b"".join(told)
+        return b"".join(parts)
 
     def _forged(self, net: Net, own_E: torch.Tensor, receiver: str) -> torch.Tensor:
         known = self._known[net]
@@ -339,6 +360,9 @@ class Attacker:
 
 
 def attacker_of(design: RunPlan, node: str) -> Attacker | None:
-    """The attacker of a hostile peer. Hostile workers lie in their work instead, which can tell
-    networks from feedback."""
+    """Returns the `Attacker` for a node, or `None` unless it is an attacking peer.
+
+    Attacking workers forge their payloads in their work instead, which can tell networks from
+    feedback.
+    """
     return Attacker(design, node) if node in design.system.peers(design.attackers) else None

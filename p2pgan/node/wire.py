@@ -1,4 +1,4 @@
-"""The part of a connection that daemons and virtual time share.
+"""Implements the connection logic that daemons and virtual-time simulations share.
 
 Messages become frames and wait in an outbox under flow control; received frames become events. Both
 directions are counted.
@@ -29,17 +29,21 @@ from p2pgan.protocol.messages import (
 from p2pgan.record.schema import Tally
 
 HIGH_WATER_MARK: Final = 64
-"""Messages that wait on a connection in one direction, beyond a node's own queue: times 256 KiB,
-16 MiB."""
+"""Maximum messages buffered per connection and direction, besides a node's own queue.
+
+With chunks of 256 KiB, that is 16 MiB.
+"""
 
 HEARTBEAT_MS: Final = 2_000
 HEARTBEAT_TIMEOUT_MS: Final = 15_000
-"""A silent connection is cut after so long. Shorter ones were seen to cut slow links in the middle
-of a frame; 15 s let 256 KiB through at 20 KB/s."""
+"""Time after which a silent connection is cut.
+
+Shorter timeouts cut slow links in the middle of a frame; 15 s lets 256 KiB through at 20 KB/s.
+"""
 
 RECONNECT_MS: Final = 100
 RECONNECT_MAX_MS: Final = 5_000
-"""Bounds of the backoff, so that a dead peer is not called ten times a second for ever."""
+"""Bounds of the reconnect backoff, so that a dead peer is not retried ten times a second."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -48,15 +52,15 @@ class NodeKeys:
 
     secret: bytes = field(repr=False)
     public_of: Callable[[str], bytes | None]
-    """A node's current public key, if known."""
+    """Returns a node's current public key, if it is known."""
 
 
 # -- flow control ----------------------------------------------------------------------------------
 #
-# A message waits behind all bytes that its connection has already taken. So the unconfirmed bytes
-# are limited to a window of about half a second. The receiver confirms with a vector's
-# acknowledgment, or with a `Credit` for a chunk that asks for one, as a chunk does after each half
-# window. Small vectors thus need no credit, and large ones two per window.
+# A message has to wait behind all bytes that its connection has already accepted. So unconfirmed
+# bytes are limited to a window of about half a second. The receiver confirms bytes by acknowledging
+# a vector, or by sending a `Credit` for a chunk that requests one. A chunk does that after each
+# half window, so small vectors need no credit and large ones two per window.
 #
 # The bytes confirmed between a chunk and its credit give the rate. The window doubles while the
 # rate allows, and shrinks to the rate when a chunk takes over half a second. A link with a longer
@@ -66,43 +70,43 @@ class NodeKeys:
 # lost chunk or credit therefore only pauses the link.
 
 WINDOW_S: Final = 0.5
-"""Target time in flight. Probes queue behind it, and time out after a second or more."""
+"""Target time in flight. Probes queue behind this data, and time out after a second or more."""
 
 START_WINDOW: Final = 1_048_576
-"""Two of the largest chunks, since most links are fast."""
+"""Initial window in bytes: two of the largest chunks, since most links are fast."""
 
 LEAST_WINDOW: Final = 65_536
-"""Fills a link of 128 KB/s; a smaller window is mostly headers and waiting."""
+"""Minimum window in bytes. It fills a 128 KB/s link; smaller ones are mostly overhead."""
 
 MOST_WINDOW: Final = 4_194_304
-"""Takes 4 ms at 1 GB/s, far longer than a turn of the loop."""
+"""Maximum window in bytes. It takes 4 ms at 1 GB/s, far longer than one loop iteration."""
 
 PIECES: Final = 2
-"""Least chunks per window, so that one arrives while another is in flight."""
+"""Minimum number of chunks per window, so that one arrives while another is in flight."""
 
 PATIENCE_S: Final = 15.0
-"""Initial timeout for credit: as long as a silent connection lives."""
+"""Initial timeout for credit, equal to the timeout of a silent connection."""
 
 LEAST_PATIENCE_S: Final = 2.0
 PATIENCE: Final = 4
 """The timeout for credit is this multiple of the last delay, and at least `LEAST_PATIENCE_S`."""
 
 MARKS_MAX: Final = 1024
-"""Chunks tracked for an answer; older ones are confirmed by the answers to later ones."""
+"""Maximum number of unconfirmed chunks tracked; answers to later chunks confirm older ones."""
 
 
 class Mark(msgspec.Struct, frozen=True):
-    """A chunk that will be answered."""
+    """A sent chunk for which a credit or an acknowledgment is expected."""
 
     chunk: Chunk
     sent: int
-    """Bytes of all vectors up to its end."""
+    """Total vector bytes sent on the connection, up to the end of this chunk."""
     sent_s: float
     credited: int
-    """Bytes confirmed when it was sent."""
+    """Total bytes that had been confirmed when this chunk was sent."""
 
     def is_meant(self, answer: Credit | VectorAck) -> bool:
-        """Whether an answer confirms this chunk; an acknowledgment confirms the last one."""
+        """Returns whether an answer confirms this chunk; an ack confirms a vector's last chunk."""
         chunk = self.chunk
         if chunk.exchange != answer.exchange:
             return False
@@ -121,10 +125,10 @@ class Flow:
     _sent: int = 0
     _credited: int = 0
     _asked: int = 0
-    """Bytes up to the end of the latest chunk that asks."""
+    """Total bytes sent up to the end of the latest chunk that requested credit."""
     _marks: list[Mark] = field(default_factory=list)
     _latest_s: float = 0.0
-    """When something was last sent or credited."""
+    """The time of the latest send or credit."""
     _patience_s: float = PATIENCE_S
 
     @property
@@ -133,11 +137,11 @@ class Flow:
         return self._sent - self._credited
 
     def size(self, most: int) -> int:
-        """The size of the next chunk, which is `most` on a fast link."""
+        """Returns the size of the next chunk, which is `most` on a fast link."""
         return min(most, self.window // PIECES)
 
     def has_room(self, size: int, now: float) -> bool:
-        """Whether so many bytes may be sent now."""
+        """Returns whether `size` bytes may be sent now; overdue bytes are written off first."""
         if not self.on_the_way or self.on_the_way + size <= self.window:
             return True
         if now < self.resumes_s:
@@ -148,11 +152,11 @@ class Flow:
 
     @property
     def resumes_s(self) -> float:
-        """When the bytes in flight are written off, unless credit arrives."""
+        """The time at which the bytes in flight are written off, unless credit arrives."""
         return self._latest_s + self._patience_s
 
     def asks(self, size: int) -> bool:
-        """Whether a chunk of so many bytes, sent next, asks for credit."""
+        """Returns whether the next chunk, of `size` bytes, should request credit."""
         heard = max(self._credited, self._asked)
         return self._sent + size - heard >= self.window // 2
 
@@ -168,7 +172,8 @@ class Flow:
     def credit(self, answer: Credit | VectorAck, now: float) -> None:
         """Confirms a chunk or vector, and all bytes before it.
 
-        An answer without a mark is of a former connection, given up, overtaken, or made up.
+        An answer that matches no mark is ignored. It belongs to an earlier connection, was written
+        off or overtaken, or is forged.
         """
         for place, mark in enumerate(self._marks):
             if mark.is_meant(answer):
@@ -181,8 +186,8 @@ class Flow:
         took_s = now - mark.sent_s
         usual_s = min(PATIENCE_S, PATIENCE * took_s)
         self._patience_s = max(LEAST_PATIENCE_S, usual_s)
-        came = mark.sent - mark.credited
-        fitting = came * WINDOW_S / took_s if took_s > 0 else MOST_WINDOW
+        confirmed = mark.sent - mark.credited
+        fitting = confirmed * WINDOW_S / took_s if took_s > 0 else MOST_WINDOW
         if took_s > WINDOW_S:
             self.window = int(min(self.window, max(LEAST_WINDOW, fitting)))
         elif fitting > self.window:
@@ -191,13 +196,13 @@ class Flow:
 
 # -- traffic by kind of message --------------------------------------------------------------------
 #
-# A chunk's kind is its vector's purpose, which tells models, batches and gossip apart.
+# Chunks are counted by their vector's purpose, which separates models, batches and gossip.
 
 CountedFrames = Sequence[bytes | memoryview]
 
 
 class _Count(msgspec.Struct, gc=False):
-    """A `Tally` that still grows."""
+    """A mutable `Tally`."""
 
     messages: int = 0
     payload_bytes: int = 0
@@ -207,8 +212,8 @@ class _Count(msgspec.Struct, gc=False):
 class Tallies:
     """Counts the traffic in both directions.
 
-    A vector in many chunks is one message, which counts with its last chunk; bytes count chunk by
-    chunk. What cannot be read as a message has no kind, and is not counted.
+    A vector counts as one message when its last chunk passes; its bytes are counted chunk by chunk.
+    Malformed messages have no kind and are not counted.
     """
 
     def __init__(self) -> None:
@@ -224,7 +229,7 @@ class Tallies:
         _add(self._sent, message, frames)
 
     def received(self, message: Message, frames: CountedFrames) -> None:
-        """Counts an incoming message, as `sent`."""
+        """Counts an incoming message; the arguments are those of `sent`."""
         _add(self._received, message, frames)
 
     def take(self) -> tuple[dict[str, Tally], dict[str, Tally]]:
@@ -238,10 +243,10 @@ PURPOSES: Final = frozenset(get_args(Purpose))
 
 
 def kind_of(message: Message) -> str:
-    """A chunk's purpose, or the name of any other message, such as `hello`.
+    """Returns a chunk's purpose, or the name of any other message, such as `hello`.
 
-    A message that is named as a vector's purpose, since it asks for such a vector, is an order: a
-    `move` is a discriminator on its way, and a `move_order` sends it there.
+    A message that requests a vector and shares its name with that vector's purpose gets the suffix
+    `_order`: `move` is a discriminator in transit, and `move_order` is the request to send it.
     """
     return message.purpose if type(message) is Chunk else _name_of(type(message))
 
@@ -272,28 +277,30 @@ def _tallies(counts: dict[str, _Count]) -> dict[str, Tally]:
 # -- the bounded queue of one peer -----------------------------------------------------------------
 
 Frames = list[bytes | memoryview]
-"""One message as the transport sends it."""
+"""The frames of one message, as the transport sends them."""
 
 CONTROL_QUEUE_MAX: Final = 1024
-"""Messages other than vectors that wait for one peer, at most 8 KiB each. The protocol has a
-handful in flight, and a round's votes: 20 messages for a thousand nodes."""
+"""Maximum number of non-vector messages queued for one peer, each of at most 8 KiB.
+
+The protocol has only a handful in flight, plus a round's votes (20 messages for a thousand nodes).
+"""
 
 TALK_QUEUE_MAX: Final = 64
-"""Queued membership messages. They go stale quickly, so the oldest are dropped."""
+"""Maximum queued membership messages. They go stale quickly, so the oldest are dropped."""
 
 
 @dataclass(slots=True)
 class QueuedVector:
-    """A vector on its way to the socket, chunk by chunk."""
+    """A queued vector, which is sent chunk by chunk."""
 
     exchange: str
     nets: Nets
     purpose: Purpose
     splitter: Splitter
     chunk_bytes: int
-    """Size of a chunk, where the link is fast enough."""
+    """The chunk size to use if the link is fast enough."""
     seal: Callable[[Chunk, memoryview], Frames]
-    """Makes the frames of a chunk that goes out now."""
+    """Encodes a chunk into frames at the moment it is sent."""
     is_begun: bool = False
 
 
@@ -329,7 +336,7 @@ class Outbox:
             self.items.append(frames)
 
     def push_talk(self, frames: Frames) -> None:
-        """Adds a message that overtakes the queue."""
+        """Queues a membership message, which is sent before all others."""
         self.talk.append(frames)
         del self.talk[:-TALK_QUEUE_MAX]
 
@@ -347,7 +354,7 @@ class Outbox:
         return None
 
     def next(self, now: float) -> Frames | None:
-        """The next frames to send; `None` if the queue is empty or awaits credit."""
+        """Returns the next frames to send, or `None` if the queue is empty or waits for credit."""
         self.under_way = None
         if self.talk:
             return self.talk.pop(0)
@@ -373,12 +380,12 @@ class Outbox:
         return vector.seal(chunk, payload)
 
     def credit(self, answer: Credit | VectorAck, now: float) -> None:
-        """As `Flow.credit`."""
+        """Passes a peer's confirmation on to the send window."""
         self.flow.credit(answer, now)
 
     @property
     def resumes_s(self) -> float | None:
-        """When to retry without credit; `None` if no vector awaits any."""
+        """The time at which to send again without credit; `None` if no vector waits for any."""
         is_held = not self.talk and self.items and isinstance(self.items[0], QueuedVector)
         return self.flow.resumes_s if is_held else None
 
@@ -398,8 +405,10 @@ def counted(message: Message, tallies: Tallies, payload: bytes | memoryview = b"
 
 
 def post(message: Message, outbox: Outbox, tallies: Tallies) -> None:
-    """Queues a message. Membership messages go first; others may refer to earlier ones and keep
-    their order."""
+    """Encodes and queues a message.
+
+    Membership messages go first. Others keep their order, since they may refer to earlier ones.
+    """
     frames = counted(message, tallies)
     if isinstance(message, Talk):
         outbox.push_talk(frames)
@@ -436,10 +445,10 @@ def received(
     """Decodes a caller's frames into an event.
 
     Args:
-        route: identifies its connection.
-        frames: without the route.
+        route: identifies the caller's connection.
+        frames: the message's frames, without the route.
         tallies: counts well-formed messages.
-        caller: the authenticated node; `None` without keys.
+        caller: the authenticated node, or `None` if nodes have no keys.
     """
     try:
         message, payload = decode(frames)
@@ -462,7 +471,7 @@ def answered(peer: str, frames: CountedFrames, tallies: Tallies) -> ev.Answered 
 
 
 def is_finite(payload: bytes | memoryview) -> bool:
-    """Whether the bytes, read as float32, have neither NaN nor infinity."""
+    """Returns whether the bytes, read as float32, contain neither NaN nor infinity."""
     whole = len(payload) - len(payload) % NET_WORD_BYTES
     if not whole:
         return True

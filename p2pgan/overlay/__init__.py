@@ -1,1 +1,1 @@
-"""The overlay: its graph, generators, analysis and drawing; file formats are in `formats/`."""
+"""Defines, generates, analyzes and draws the overlay, the graph that connects the nodes."""

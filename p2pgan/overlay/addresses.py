@@ -1,4 +1,4 @@
-"""Validation of node addresses and public keys in ZeroMQ's notation."""
+"""Validates node addresses and public keys in ZeroMQ's notation."""
 
 import re
 from collections.abc import Iterable
@@ -14,7 +14,7 @@ USUAL_PORT: Final = 5550
 _Z85: Final = (
     "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ.-:+=^!/*?&<>()[]{}@%$#"
 )
-"""Digits of Z85 (ZeroMQ RFC 32), in which five stand for four bytes."""
+"""The digits of the Z85 encoding (ZeroMQ RFC 32), in which five digits encode four bytes."""
 
 KEY_CHARS: Final = 40
 
@@ -45,7 +45,7 @@ def check_address(address: object, at: str) -> str:
 def check_place(address: str, at: str) -> str:
     """Returns the address if it can be bound: host `*` is any interface, port `*` or 0 any port.
 
-    ZeroMQ would take a port that is too large modulo 65536.
+    The port is checked here because ZeroMQ would silently reduce it modulo 65536.
 
     Raises:
         OverlayError: for any other address.
@@ -68,20 +68,20 @@ def _is_reachable(address: str) -> bool:
 
 
 def host_of(address: str) -> str | None:
-    """The host of a `tcp://` address, without brackets; `None` for other transports."""
+    """Returns the host of a `tcp://` address without brackets, or `None` for other transports."""
     if not address.startswith("tcp://"):
         return None
     return address.removeprefix("tcp://").rpartition(":")[0].strip("[]")
 
 
 def with_host(address: str, host: str) -> str:
-    """The same port at another host."""
+    """Returns the address with its host replaced."""
     port = address.rpartition(":")[2]
     return f"tcp://[{host}]:{port}" if ":" in host else f"tcp://{host}:{port}"
 
 
 def is_public_key(text: str) -> bool:
-    """Whether a text can be a CURVE key: 32 bytes in Z85."""
+    """Returns whether a text is a valid CURVE key: 32 bytes in Z85."""
     if len(text) != KEY_CHARS or not {*text} <= {*_Z85}:
         return False
     digits = [_Z85.index(letter) for letter in text]
@@ -133,7 +133,8 @@ def numbered_addresses(base: str, nodes: Iterable[str], at: str) -> dict[str, st
     last = first + len(nodes) - 1
     if tcp is None or first < 1 or last > PORT_MAX:
         raise OverlayError(
-            expected=f"an address `tcp://HOST:PORT` with {len(nodes)} ports up to {PORT_MAX}",
+            expected=f"an address `tcp://HOST:PORT` that leaves {len(nodes)} ports below "
+            f"{PORT_MAX + 1}",
             got=f"`{base}`",
             at=at,
         )

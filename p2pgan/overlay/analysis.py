@@ -1,4 +1,4 @@
-"""Graph statistics and mixing rates of an overlay: spectral gap, rumor spreading.
+"""Computes an overlay's graph statistics and mixing rates (spectral gap, rumor spreading).
 
 Shape letters: N nodes, T trials.
 """
@@ -22,26 +22,32 @@ if TYPE_CHECKING:
     from scipy.sparse import csr_array
 
 PUSH_TRIALS = 101
-"""Odd, so that the median is a whole number of rounds."""
+"""Number of rumor trials. It is odd, so that the median is a whole number of rounds."""
 
 PUSH_COST_MAX = 25_000_000
-"""Budget for the trials, in arcs and nodes of all (some seconds); larger overlays get fewer."""
+"""Cost limit for all trials, in arcs and nodes visited (a few seconds of work).
+
+Larger overlays get fewer trials.
+"""
 
 PUSH_TRIALS_MIN = 11
 
 PLAYED_NODES_MAX = 200
-"""Up to so many nodes a rumor's rounds are played, in all trials at once."""
+"""Maximum overlay size at which rumors are simulated round by round, all trials at once."""
 
 DENSE_NODES_MAX = 1000
-"""Up to so many nodes the gap is found among all eigenvalues."""
+"""Maximum overlay size at which the spectral gap is computed from all eigenvalues."""
 
 CONNECTIVITY_COST_MAX = 2_000_000
-"""Budget for node connectivity, in flows times edges (some seconds); above, it is skipped."""
+"""Cost limit for computing node connectivity, in flows times edges (a few seconds of work)."""
 
 
 @dataclass(frozen=True)
 class OverlayStats:
-    """What `p2pgan overlay stats` shows. `None`: undefined while disconnected, or left out."""
+    """The statistics that `p2pgan overlay stats` shows.
+
+    A value is `None` if it is undefined for a disconnected graph, or too costly to compute.
+    """
 
     name: str
     nodes: int
@@ -52,32 +58,32 @@ class OverlayStats:
     components: int
     connected: bool
     diameter: int | None
-    """Edges on the longest of all shortest paths."""
+    """Number of edges on the longest shortest path."""
     connectivity: int | None
-    """Fewest nodes whose removal disconnects the graph; skipped if too costly."""
+    """Minimum number of nodes whose removal disconnects the graph; `None` if too costly."""
     clustering: float
     """The average clustering coefficient."""
     spectral_gap: float
-    """Gap of the Metropolis-Hastings matrix: 1 mixes in one round, 0 never."""
+    """Spectral gap of the Metropolis-Hastings matrix: 1 mixes in one round, 0 never mixes."""
     push_rounds: float | None
-    """Median rounds for a pushed rumor to reach all nodes."""
+    """Median number of rounds until a pushed rumor reaches all nodes."""
     push_trials: int = PUSH_TRIALS
-    """Rumors of which that is the median."""
+    """Number of trials over which `push_rounds` is the median."""
     messages_per_round: float = 0.0
-    """Per node, if all average with all their neighbors."""
+    """Messages per node and round if every node averages with all its neighbors."""
     consensus_rounds: int | None = None
-    """Rounds of that until a thousandth of the distance from the mean is left, from any start."""
+    """Rounds of such averaging that shrink any distance from the mean to a thousandth."""
     consensus_is_exact: bool = False
-    """Whether nothing is left then."""
+    """Whether the nodes reach the exact mean after those rounds."""
     bounds: dict[str, Literal["at least", "at most"]] = field(default_factory=dict)
-    """The figures that are only bounds, since the exact ones would take too long."""
+    """The statistics that are only bounds, since their exact values would take too long."""
 
     def to_dict(self) -> dict[str, Any]:
         return dataclasses.asdict(self)
 
 
 def stats(overlay: Overlay, rng: np.random.Generator) -> OverlayStats:
-    """Statistics of an overlay, connected or not; `rng` drives the trials of `push_rounds`."""
+    """Returns the statistics of an overlay, connected or not. `rng` drives the rumor trials."""
     graph = overlay.graph
     degrees = [degree for _, degree in graph.degree]
     components = nx.number_connected_components(graph)
@@ -112,14 +118,14 @@ def stats(overlay: Overlay, rng: np.random.Generator) -> OverlayStats:
 
 
 def consensus_rounds(gap: float) -> int | None:
-    """The least `r` with `(1 - gap)^r <= LEFT`; `None` if there is none."""
+    """Returns the smallest `r` with `(1 - gap)^r <= LEFT`, or `None` if there is none."""
     if gap <= 0:
         return None
     return 1 if gap >= 1 else math.ceil(math.log(LEFT) / math.log1p(-gap))
 
 
 def overlay_gap(overlay: Overlay) -> Gap:
-    """The spectral gap of the Metropolis-Hastings matrix, for an overlay of any size."""
+    """Returns the spectral gap of the Metropolis-Hastings matrix, for an overlay of any size."""
     if len(overlay.nodes) <= DENSE_NODES_MAX:
         return Gap(spectral_gap(metropolis_hastings(overlay)))
     if not nx.is_connected(overlay.graph):
@@ -128,7 +134,7 @@ def overlay_gap(overlay: Overlay) -> Gap:
 
 
 def sparse_metropolis_hastings(overlay: Overlay) -> "csr_array":
-    """As `metropolis_hastings`, in memory that grows with the edges."""
+    """Returns the Metropolis-Hastings matrix in sparse form; see `metropolis_hastings`."""
     from scipy.sparse import diags_array
 
     w_NN = structure.adjacency(overlay)
@@ -138,7 +144,9 @@ def sparse_metropolis_hastings(overlay: Overlay) -> "csr_array":
 
 
 def metropolis_hastings(overlay: Overlay) -> npt.NDArray[np.float64]:
-    """The mixing matrix `W[i, j] = 1 / (1 + max(d_i, d_j))` along edges, the rest on the diagonal.
+    """Returns the Metropolis-Hastings mixing matrix of an overlay.
+
+    `W[i, j] = 1 / (1 + max(d_i, d_j))` for each edge, and the diagonal fills each row up to 1.
 
     Returns:
         Shape (N, N), float64, symmetric, doubly stochastic, in node order.
@@ -149,7 +157,7 @@ def metropolis_hastings(overlay: Overlay) -> npt.NDArray[np.float64]:
 
 
 def metropolis_hastings_of(neighbors: Sequence[Sequence[int]]) -> npt.NDArray[np.float64]:
-    """As `metropolis_hastings`, from the indices of each node's neighbors."""
+    """Returns the Metropolis-Hastings matrix, given the indices of each node's neighbors."""
     degrees = [len(peers) for peers in neighbors]
     w_NN = np.zeros((len(degrees), len(degrees)))
     for i, peers in enumerate(neighbors):
@@ -160,12 +168,13 @@ def metropolis_hastings_of(neighbors: Sequence[Sequence[int]]) -> npt.NDArray[np
 
 
 def spectral_gap(w_NN: npt.NDArray[np.float64]) -> float:
-    """`1 - |λ₂|`, by the second largest absolute eigenvalue; rounding below 0 is cut off.
+    """Returns `1 - |λ₂|`, where λ₂ is the eigenvalue with the second largest magnitude.
 
     Args:
-        w_NN: row-stochastic matrix, shape (N, N); symmetric ones are solved as such.
+        w_NN: a row-stochastic matrix, shape (N, N). Symmetric ones use the symmetric solver.
     Returns:
-        From 0 (the nodes never agree, as when disconnected) to 1 (they agree in one round; N = 1).
+        A value from 0 (the nodes never agree, as when disconnected) to 1 (they agree in one round,
+        or N = 1). Values within rounding error of 0 become 0.
     """
     if len(w_NN) == 1:
         return 1.0
@@ -176,15 +185,16 @@ def spectral_gap(w_NN: npt.NDArray[np.float64]) -> float:
 
 
 def steady_distance(w_NN: npt.NDArray[np.float64]) -> float:
-    """The steady-state consensus distance, right after mixing, of nodes that keep moving.
+    """Returns the steady-state consensus distance, right after mixing, of moving nodes.
 
-    In each round every node takes a step of length 1 in a direction of its own, and all mix by the
-    same matrix. Then `sqrt(1/n Σ λ² / (1 - λ²))` over all eigenvalues but the first.
+    In each round every node takes a step of length 1 in an independent direction, and all mix with
+    the same matrix. The distance is then `sqrt(1/n Σ λ² / (1 - λ²))`, summed over all eigenvalues
+    but the first.
 
     Args:
         w_NN: symmetric, doubly stochastic, shape (N, N).
     Returns:
-        In steps; infinity if the nodes never agree.
+        The distance in step lengths; infinity if the nodes never agree.
     Source: Xiao, Boyd and Kim 2007, whose steady-state mean-square deviation is `Σ 1 / (1 - λ²)`:
     of all nodes together, and after the step instead of before it.
     """
@@ -198,10 +208,10 @@ def steady_distance(w_NN: npt.NDArray[np.float64]) -> float:
 def push_rounds(
     overlay: Overlay, rng: np.random.Generator, *, trials: int = PUSH_TRIALS
 ) -> float | None:
-    """Median rounds until a rumor from a random node reaches all nodes; `None` if disconnected.
+    """Returns the median rounds for a rumor to reach all nodes, or `None` if disconnected.
 
-    In each round, every informed node tells one uniformly drawn neighbor, which passes it on from
-    the next round.
+    The rumor starts at a random node. In each round, every informed node tells one uniformly drawn
+    neighbor, which passes it on from the next round.
 
     Source: the push rule of Frieze and Grimmett 1985, "The shortest-path problem for graphs with
     random arc-lengths", which studies the complete graph; here on any graph.
@@ -229,7 +239,7 @@ def push_rounds(
 
 
 def _connectivity(graph: nx.Graph, connected: bool) -> int | None:
-    """The node connectivity, unless computing it would take too long.
+    """Returns the node connectivity, or `None` if computing it would take too long.
 
     networkx runs one flow for each non-neighbor of a minimum-degree node, and one for each
     non-adjacent pair of its neighbors.

@@ -1,4 +1,4 @@
-"""The Base-(k+1) graph: any number of nodes reach their exact mean in about `2 log n` rounds.
+"""Builds the Base-(k+1) graph, on which n nodes reach their exact mean in about `2 log n` rounds.
 
 No node has more than k partners in a round. Source: Takezawa et al. 2023, *Beyond exponential
 graph*, algorithms 1 to 3, without the optional links between nodes that are idle in a round.
@@ -9,11 +9,15 @@ from collections.abc import Iterable, Sequence
 from itertools import permutations, zip_longest
 
 Rounds = list[list[tuple[int, int, float]]]
-"""For each round its messages: sender, receiver, and the sender's share in the receiver's mean."""
+"""The messages of each round, as (sender, receiver, sender's weight in the receiver's mean)."""
 
 
 def base_graph(count: int, k: int) -> Rounds:
-    """The shorter of two ways: by the digits of `count`, or of its part without small factors."""
+    """Returns the rounds of the Base-(k+1) graph on `count` nodes.
+
+    It takes the shorter of two constructions: one from the base-(k+1) digits of `count`, and one
+    that first splits off the factors of at most k + 1.
+    """
     nodes, smooth = range(count), math.prod(_factors(count, k))
     rest = count // smooth
     within = _side_by_side(_by_digits(nodes[i : i + rest], k) for i in range(0, count, rest))
@@ -22,17 +26,20 @@ def base_graph(count: int, k: int) -> Rounds:
 
 
 def _factors(count: int, k: int) -> list[int]:
-    """Factors of at most k + 1, the largest first; their product may be less than `count`."""
-    found = []
+    """Returns the factors of `count` up to k + 1, largest first; their product may be less."""
+    factors = []
     for factor in range(min(count, k + 1), 1, -1):
         while count % factor == 0:
-            found.append(factor)
+            factors.append(factor)
             count //= factor
-    return found
+    return factors
 
 
 def _hypercube(nodes: Sequence[int], k: int) -> Rounds:
-    """Each round averages the nodes whose places differ in one digit; there is no large factor."""
+    """Returns rounds that each average the nodes whose positions differ in one digit.
+
+    The number of nodes must have no prime factor above k + 1.
+    """
     rounds, stride = [], 1
     for factor in _factors(len(nodes), k):
         firsts = (i for i in range(len(nodes)) if i // stride % factor == 0)
@@ -43,10 +50,11 @@ def _hypercube(nodes: Sequence[int], k: int) -> Rounds:
 
 
 def _by_digits(nodes: Sequence[int], k: int) -> Rounds:
-    """A digit `a` of the count in base k + 1 is a group of `a` blocks, each a power of k + 1.
+    """Returns rounds that average any number of nodes, from its digits in base k + 1.
 
-    Every group first averages within itself. Then, largest first, a group trades with all later
-    nodes until each of its blocks has the mean of all, and the blocks average within themselves.
+    A digit `a` stands for a group of `a` blocks, whose size is a power of k + 1. Every group first
+    averages within itself. Then, largest first, a group exchanges with all later nodes until each
+    of its blocks has the overall mean, and the blocks average within themselves.
     """
     if math.prod(_factors(len(nodes), k)) == len(nodes):
         return _hypercube(nodes, k)
@@ -69,6 +77,6 @@ def _by_digits(nodes: Sequence[int], k: int) -> Rounds:
 
 
 def _side_by_side(parts: Iterable[Rounds]) -> Rounds:
-    """The rounds of disjoint nodes, at the same time."""
+    """Merges the rounds of disjoint sets of nodes, so that they run at the same time."""
     rounds = zip_longest(*parts, fillvalue=())
     return [[message for part in together for message in part] for together in rounds]

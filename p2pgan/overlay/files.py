@@ -30,12 +30,12 @@ __all__ = [
 ]
 
 FILE_BYTES_MAX = 64 * 1024 * 1024
-"""Larger files are refused unread: a complete overlay of 1,000 nodes takes some 20 MB."""
+"""Maximum size of an overlay file. A complete overlay of 1,000 nodes takes about 20 MB."""
 
 
 @dataclass(frozen=True)
 class Format:
-    """A file format; `parse` is `None` for those that are only written."""
+    """An overlay file format. `parse` is `None` if the format can only be written."""
 
     suffixes: tuple[str, ...]
     render: Callable[[Overlay], bytes]
@@ -61,7 +61,7 @@ FORMATS: Mapping[str, Format] = {
     "dot": Format((".dot", ".gv"), _on_demand("dot", "render"), None),
     "cytoscape": Format((".cyjs",), _on_demand("cytoscape", "render"), nodelink.parse),
 }
-"""Every format by the name that `--format` takes."""
+"""All formats, by the name that `--format` takes."""
 
 _ONLY_READ: Mapping[str, Callable[[bytes, str], RawGraph]] = {
     **dict.fromkeys((".csv", ".tsv", ".ncol", ".mtx"), _on_demand("edgelist", "parse")),
@@ -85,8 +85,8 @@ def read(path: str | os.PathLike[str], *, undirected: bool = False) -> Overlay:
     directions.
 
     Raises:
-        OverlayError: if the file is missing, too large, of an unknown or unreadable format,
-            malformed, or no valid overlay; it names the file and the place in it.
+        OverlayError: if the file is missing, too large, malformed, in a format that cannot be read,
+            or not a valid overlay. The error names the file and the position in it.
     """
     path = Path(path)
     plain = path.with_suffix("") if path.suffix.lower() == ".gz" else path
@@ -106,23 +106,22 @@ def _parser(suffix: str, at: str) -> Callable[[bytes, str], RawGraph]:
     parsers = {suffix: form.parse for suffix, form in _by_suffix().items()} | {**_ONLY_READ}
     if suffix in (".xlsx", ".xls", ".ods", ".numbers"):
         hint = "save the sheet as CSV"
-        raise OverlayError(expected="an overlay in text", got="a workbook", at=at, hint=hint)
+        raise OverlayError(message="cannot read a spreadsheet workbook", at=at, hint=hint)
     if suffix not in parsers:
         readable = [known for known, parse in parsers.items() if parse]
-        raise unknown_name(OverlayError, "a suffix of overlay files", suffix, readable, at)
+        raise unknown_name(OverlayError, "an overlay file suffix", suffix, readable, at)
     parse = parsers[suffix]
     if parse is None:
         raise OverlayError(
-            expected="a format that can be read",
-            got=f"`{suffix}`, which is only written",
+            message=f"`{suffix}` files can be written but not read",
             at=at,
-            hint="keep the overlay as `.json`",
+            hint="save the overlay as `.json`",
         )
     return parse
 
 
 def _is_of_run(path: Path) -> bool:
-    """Whether this is a run's overlay, whose ids must keep the spelling of its logs."""
+    """Returns whether this is a run's overlay, whose ids must stay spelled as in its logs."""
     beside = (path.with_name(name) for name in ("run.toml", "events.jsonl"))
     return path.name == "overlay.json" and any(map(Path.exists, beside))
 
@@ -160,10 +159,10 @@ def write(overlay: Overlay, path: str | os.PathLike[str], format: str | None = N
 
 
 def render(overlay: Overlay, format: str) -> bytes:
-    """The file content that `write` would store.
+    """Returns the file content that `write` would store.
 
     Raises:
-        OverlayError: as `write`.
+        OverlayError: for an unknown format, or an attribute or id that the format cannot hold.
     """
     if format not in FORMATS:
         raise unknown_name(OverlayError, "a format", format, FORMATS, "--format")
@@ -172,24 +171,24 @@ def render(overlay: Overlay, format: str) -> bytes:
 
 def _rendered(overlay: Overlay, format: Format) -> bytes:
     if format is FORMATS["gexf"] and "schedule" in overlay.graph.graph:
-        expected, hint = "a format that holds the overlay's schedule", "write `.json`"
-        raise OverlayError(expected=expected, got="GEXF", at=f"overlay `{overlay.name}`", hint=hint)
+        message, hint = "GEXF cannot store the overlay's schedule", "write `.json` instead"
+        raise OverlayError(message=message, at=f"overlay `{overlay.name}`", hint=hint)
     return format.render(overlay)
 
 
 def from_node_link(tables: object, at: str = "overlay") -> Overlay:
-    """Validates a node-link dictionary from `to_node_link`, networkx or any JSON.
+    """Builds an overlay from a node-link dictionary, such as `to_node_link` or networkx gives.
 
     Raises:
-        OverlayError: if it is malformed or no valid overlay.
+        OverlayError: if the dictionary is malformed or is not a valid overlay.
     """
     return _overlay(nodelink.parts_of(tables, at), "overlay", at)
 
 
 def ready() -> dict[str, Path]:
-    """The overlay files that come with p2pgan, by the name to ask for them."""
+    """Returns the paths of the overlay files that ship with p2pgan, by name."""
     package = Path(__file__).parents[1]
-    # An installed package has them inside; a checkout beside it.
+    # The folder is inside an installed package, and next to the package in a checkout.
     folder = next(
         (f for f in (package / "topologies", package.parent / "topologies") if f.is_dir()), package
     )
@@ -197,7 +196,7 @@ def ready() -> dict[str, Path]:
 
 
 def is_overlay_file(spec: str) -> bool:
-    """Whether a text looks like the path of an overlay file, existing or not."""
+    """Returns whether a text looks like the path of an overlay file, existing or not."""
     path = Path(spec)
     return (
         path.suffix.lower() in {*_by_suffix(), *_ONLY_READ} or path.name != spec or path.is_file()
@@ -205,10 +204,10 @@ def is_overlay_file(spec: str) -> bool:
 
 
 def format_of(path: Path) -> str:
-    """The format of a file's suffix: a key of `FORMATS`.
+    """Returns the key of `FORMATS` that belongs to a file's suffix.
 
     Raises:
-        OverlayError: if it has another suffix.
+        OverlayError: if no writable format has that suffix.
     """
     wanted = _format_of(path)
     return next(name for name, form in FORMATS.items() if form is wanted)
@@ -222,12 +221,10 @@ def _format_of(path: Path) -> Format:
     known = _by_suffix()
     suffix = path.suffix.lower()
     if suffix in _ONLY_READ:
-        got, hint = f"`{suffix}`, which is only read", "write `.json` or `.edges`"
-        raise OverlayError(
-            expected="a format that can be written", got=got, at=str(path), hint=hint
-        )
+        message = f"`{suffix}` files can be read but not written"
+        raise OverlayError(message=message, at=str(path), hint="write `.json` or `.edges` instead")
     if suffix not in known:
-        raise unknown_name(OverlayError, "a suffix of overlay files", suffix, known, str(path))
+        raise unknown_name(OverlayError, "an overlay file suffix", suffix, known, str(path))
     return known[suffix]
 
 
@@ -239,20 +236,19 @@ def _bytes(path: Path) -> bytes:
             with gzip.open(path) as file:
                 data = file.read(FILE_BYTES_MAX + 1)
     except (EOFError, zlib.error) as error:
-        raise OverlayError(expected="a whole gzip file", got=str(error), at=str(path)) from None
+        raise OverlayError(message=f"the gzip file is damaged: {error}", at=str(path)) from None
     except OSError as error:
-        raise _unusable(error, "a readable overlay file", path) from None
+        reason = error.strerror or str(error)
+        raise OverlayError(
+            message=f"cannot read the overlay file: {reason}", at=str(path)
+        ) from None
     if max(size, len(data)) > FILE_BYTES_MAX:
         raise OverlayError(
             expected=f"an overlay file of at most {FILE_BYTES_MAX} bytes",
-            got="more when it is unpacked" if data else f"{size} bytes",
+            got="more than that after decompression" if data else f"{size} bytes",
             at=str(path),
         )
     return data
-
-
-def _unusable(error: OSError, expected: str, path: Path) -> OverlayError:
-    return OverlayError(expected=expected, got=error.strerror or str(error), at=str(path))
 
 
 def _overlay(parts: RawGraph, name: str, at: str) -> Overlay:

@@ -1,7 +1,8 @@
-"""The overlay, the graph of which nodes may talk to each other, and its validation.
+"""Defines and validates the overlay, the graph that says which nodes may talk to each other.
 
-A thin frozen value around a networkx graph. Node ids are text, the order of the nodes is that of
-the file or generator and decides every index (row `i` of a matrix `[N, P]` is `nodes[i]`).
+`Overlay` is a thin, frozen wrapper around a networkx graph. Node ids are strings. The nodes keep
+the order of the file or generator, which determines every index (row `i` of a matrix `[N, P]`
+belongs to `nodes[i]`).
 """
 
 import json
@@ -28,23 +29,23 @@ from p2pgan.text.notes import note
 Attributes = Mapping[str, Any]
 
 ID_LENGTH_MAX = 64
-"""Characters of a node id: it names a directory of the run and travels in every message."""
+"""Maximum length of a node id, which names a directory and is sent in every message."""
 
 NUMERIC = frozenset({"weight", "latency_s", "latency_ms", "bandwidth_mbps"})
-"""Attributes of edges that are numbers, also where a file has them as text."""
+"""Edge attributes that are numbers, even if a file stores them as text."""
 
 _OWN: Mapping[str, tuple[str, Callable[[object, str], str]]] = {
     "address": ("an address", check_address),
     "public_key": ("a public key", check_public_key),
 }
-"""Attributes that no two nodes share, and what checks them."""
+"""Attributes that must be unique among nodes, each with a description and its validator."""
 
 _ID_REFUSED = re.compile(r"^\.|^\s|\s$|[/\\]")
 
 _OF_ONE_DIRECTION = frozenset(
     {"id", "label", "name", "shared name", "shared_name", "SUID", "color", "selected"}
 )
-"""How editors name and draw an edge; its two directions need not agree on that."""
+"""Attributes that editors use to name and draw an edge; they may differ by direction."""
 
 
 @dataclass(frozen=True)
@@ -75,22 +76,22 @@ class RawGraph:
     edges: Iterable[RawEdge]
     directed: bool = False
     ignores_directions: bool = False
-    """Whether an edge in one direction is taken for both, with a note."""
+    """Whether a one-way edge counts for both directions, with a warning."""
 
 
 def composed(text: str) -> str:
-    """Accents as one character with their letter (NFC); macOS stores them apart."""
+    """Returns the text in Unicode NFC form; macOS stores accents apart from their letters."""
     return unicodedata.normalize("NFC", text)
 
 
 def take_apart(graph: nx.Graph, at: str) -> RawGraph:
-    """The parts of any networkx graph; multigraphs give each parallel edge."""
+    """Converts any networkx graph to a `RawGraph`, including a multigraph's parallel edges."""
     parts = _parts_once(graph, at)
     return replace(parts, edges=list(parts.edges))
 
 
 def _parts_once(graph: nx.Graph, at: str) -> RawGraph:
-    """As `take_apart`, with edges that are made while they are read, and so only once."""
+    """Converts a networkx graph to a `RawGraph` whose edges can be iterated only once."""
     return RawGraph(
         attributes=graph.graph,
         nodes=[RawNode(node, data, f"{at}: node `{node}`") for node, data in graph.nodes.items()],
@@ -108,16 +109,15 @@ def assemble(parts: RawGraph, at: str) -> nx.Graph:
     A repeated edge, in either direction, must have equal attributes and counts once.
 
     Raises:
-        OverlayError: for no nodes, an id that is no id or comes twice, an edge to an unknown node
-            or to itself, a repeated edge with other attributes, a one-way edge in a directed graph,
-            an attribute that JSON cannot hold, or an address or public key that cannot be one or
-            comes twice.
+        OverlayError: if there are no nodes; if an id, address or public key is invalid or repeated;
+            if an edge leads to an unknown node or to itself, is repeated with other attributes, or
+            is one-way in a directed graph; or if JSON cannot hold an attribute.
     """
     graph = nx.Graph()
     graph.graph.update(_checked_attributes(parts.attributes, at))
     _add_nodes(graph, parts.nodes)
     if not graph:
-        raise OverlayError(expected="at least one node", got="an empty graph", at=at)
+        raise OverlayError(message="the overlay has no nodes", at=at)
     arcs = _add_edges(graph, parts.edges)
     if parts.directed:
         _check_symmetric(arcs, is_lenient=parts.ignores_directions)
@@ -131,8 +131,7 @@ def _add_nodes(graph: nx.Graph, nodes: Iterable[RawNode]) -> None:
         node = _checked_id(part.id, part.at)
         if node in places:
             raise OverlayError(
-                expected="node ids that differ as text",
-                got=f"`{node}` again (first at {places[node]})",
+                message=f"the node id `{node}` appears twice (first at {places[node]})",
                 at=part.at,
             )
         places[node] = part.at
@@ -143,15 +142,14 @@ def _add_nodes(graph: nx.Graph, nodes: Iterable[RawNode]) -> None:
             own = check(attributes[name], part.at)
             if owners.setdefault(own, node) != node:
                 raise OverlayError(
-                    expected=f"{what} of the node's own",
-                    got=f"`{own}`, which is that of node `{owners[own]}`",
+                    message=f"nodes `{owners[own]}` and `{node}` share {what}: `{own}`",
                     at=part.at,
                 )
         graph.add_nodes_from([(node, attributes)])
 
 
 def _add_edges(graph: nx.Graph, edges: Iterable[RawEdge]) -> dict[tuple[str, str], str]:
-    """Adds the edges; returns the place of each as it was written, from source to target."""
+    """Adds the edges, and returns the location of each one by its (source, target) as written."""
     arcs: dict[tuple[str, str], str] = {}
     ids = {composed(node): node for node in graph}
     for part in edges:
@@ -160,19 +158,18 @@ def _add_edges(graph: nx.Graph, edges: Iterable[RawEdge]) -> dict[tuple[str, str
         )
         if source == target:
             raise OverlayError(
-                expected="an edge between two nodes",
-                got=f"a self loop at `{source}`",
+                message=f"node `{source}` has an edge to itself",
+                hint="remove this self loop",
                 at=part.at,
             )
         attributes = _checked_attributes(part.attributes, part.at, ("source", "target"))
         if graph.has_edge(source, target) and _differ(graph.edges[source, target], attributes):
             first = arcs.get((source, target)) or arcs[target, source]
             raise OverlayError(
-                expected=f"the attributes of this edge as at {first}: "
-                f"`{dict(graph.edges[source, target])}`",
-                got=f"`{attributes}` for `{source}` - `{target}`",
+                message=f"the edge `{source}` - `{target}` is repeated with attributes "
+                f"`{attributes}`, but has `{dict(graph.edges[source, target])}` at {first}",
                 at=part.at,
-                hint="an overlay has one undirected edge between two nodes",
+                hint="list the edge once, or give both entries the same attributes",
             )
         arcs.setdefault((source, target), part.at)
         graph.add_edges_from([(source, target, attributes)])
@@ -183,11 +180,11 @@ def _check_symmetric(arcs: Mapping[tuple[str, str], str], *, is_lenient: bool) -
     for (source, target), at in arcs.items():
         if (target, source) not in arcs:
             if is_lenient:
-                note("directions of edges are ignored: neighbors talk both ways", at)
+                note("edge directions are ignored, since neighbors talk both ways", at)
                 return
             raise OverlayError(
-                expected="an undirected graph, or each edge in both directions",
-                got=f"a directed edge `{source}` -> `{target}` without its reverse",
+                message=f"the directed edge `{source}` -> `{target}` has no reverse, but an "
+                "overlay must be undirected",
                 at=at,
                 hint="`p2pgan overlay convert IN OUT.json --undirected` ignores directions",
             )
@@ -209,7 +206,7 @@ def _known_end(graph: nx.Graph, ids: Mapping[str, str], end: object, at: str) ->
 
 
 def is_id(text: str) -> bool:
-    """Whether a text is a valid node id."""
+    """Returns whether a text is a valid node id."""
     fits = text.isprintable() and not _ID_REFUSED.search(text)
     return fits and 1 <= len(text) <= ID_LENGTH_MAX
 
@@ -219,7 +216,7 @@ def _checked_id(given: object, at: str) -> str:
         return str(given)
     raise OverlayError(
         expected=f"a node id of 1 to {ID_LENGTH_MAX} printable characters, "
-        "no slash and no dot or space at its start",
+        "without a slash, a leading dot, or a space at either end",
         got=f"`{json_text(given)}`",
         at=at,
     )
@@ -231,9 +228,9 @@ def _checked_attributes(
     for name, value in attributes.items():
         try:
             if not isinstance(name, str):
-                raise TypeError(f"the name {name!r} is no text")
+                raise TypeError(f"the name {name!r} is not a string")
             if name in reserved:
-                raise ValueError("node-link JSON needs the name for itself")
+                raise ValueError("node-link JSON reserves this name")
             json.dumps({name: value}, allow_nan=False, ensure_ascii=False).encode()
         except (TypeError, ValueError, RecursionError) as error:
             raise OverlayError(
@@ -245,7 +242,7 @@ def _checked_attributes(
 
 
 def json_text(value: object) -> str:
-    """A value as JSON for an error, shortened; its type's name where JSON cannot hold it."""
+    """Returns a value as short JSON for an error message, or its type name if that fails."""
     try:
         text = json.dumps(value)
     except (TypeError, ValueError, RecursionError):
@@ -263,7 +260,7 @@ class Overlay:
     Any networkx graph may be given; ids become text, and the graph is copied, checked and frozen.
 
     Raises:
-        OverlayError: on construction, for what `assemble` refuses.
+        OverlayError: if the graph is invalid; see `assemble`.
     """
 
     name: str
@@ -277,17 +274,17 @@ class Overlay:
 
     @cached_property
     def nodes(self) -> tuple[str, ...]:
-        """Ids in the order of the file or generator."""
+        """The node ids, in the order of the file or generator."""
         return tuple(self.graph.nodes)
 
     @property
     def description(self) -> str:
-        """The overlay's purpose in one line, or empty."""
+        """A one-line description of the overlay, or an empty string."""
         return str(self.graph.graph.get("description", ""))
 
     @property
     def family(self) -> str:
-        """The specification that generated it, such as `watts-strogatz:4,0.1`, or empty."""
+        """The specification that generated the overlay, such as `watts-strogatz:4,0.1`, if any."""
         return str(self.graph.graph.get("family", ""))
 
     @cached_property
@@ -295,7 +292,7 @@ class Overlay:
         return {node: index for index, node in enumerate(self.nodes)}
 
     def neighbors(self, node: str) -> tuple[str, ...]:
-        """The peers that `node` may talk to, in node order.
+        """Returns the peers that `node` may talk to, in node order.
 
         Raises:
             OverlayError: if there is no such node; the hint is the nearest id.
@@ -305,11 +302,11 @@ class Overlay:
 
     @cached_property
     def adjacency(self) -> Mapping[str, frozenset[str]]:
-        """The neighbors of every node. All nodes of a simulation share it."""
+        """The neighbors of every node. All nodes of a simulation share this mapping."""
         return {node: frozenset(self.graph[node]) for node in self.nodes}
 
     def neighbor_indices(self) -> tuple[tuple[int, ...], ...]:
-        """For each node in order, the ascending indices of its neighbors into `nodes`."""
+        """Returns, for each node in order, the sorted indices of its neighbors in `nodes`."""
         return self._neighbor_indices
 
     @cached_property
@@ -318,10 +315,10 @@ class Overlay:
         return tuple(tuple(sorted(map(index, self.graph[node]))) for node in self.nodes)
 
     def edge_numbers(self, name: str) -> dict[tuple[str, str], float]:
-        """An attribute of every edge, such as `latency_s`, by its ends in either order.
+        """Returns a numeric attribute, such as `latency_s`, of every edge in both directions.
 
         Raises:
-            OverlayError: if an edge has none, or one that is no number.
+            OverlayError: if an edge lacks the attribute or it is not a number.
         """
         numbers: dict[tuple[str, str], float] = {}
         for source, target, attributes in self.graph.edges(data=True):
@@ -336,7 +333,7 @@ class Overlay:
         return numbers
 
     def address(self, node: str) -> str | None:
-        """Where `node` listens, such as `tcp://10.0.0.3:5550`; `None` if the overlay says nothing.
+        """Returns a node's address, such as `tcp://10.0.0.3:5550`, or `None` if it has none.
 
         Raises:
             OverlayError: if there is no such node.
@@ -347,15 +344,15 @@ class Overlay:
 
     @cached_property
     def public_keys(self) -> Mapping[str, str]:
-        """The nodes' CURVE keys, by id, as far as the overlay gives them."""
+        """The CURVE public keys that the overlay lists, by node id."""
         keys = self.graph.nodes(data="public_key")
         return {node: key for node, key in keys if key is not None}
 
     def with_addresses(self, addresses: Mapping[str, str]) -> "Overlay":
-        """The same overlay with these addresses; nodes that are not named keep theirs.
+        """Returns a copy with these addresses; nodes that are not named keep theirs.
 
         Raises:
-            OverlayError: for an unknown node, or an address that cannot be one or comes twice.
+            OverlayError: for an unknown node, or an invalid or repeated address.
         """
         graph = nx.Graph(self.graph)
         for node, address in addresses.items():
@@ -364,7 +361,7 @@ class Overlay:
         return Overlay(self.name, graph)
 
     def first(self, count: int) -> "Overlay":
-        """The subgraph on the first `count` nodes, with all edges among them.
+        """Returns the subgraph on the first `count` nodes, with all edges among them.
 
         Raises:
             OverlayError: if `count` is below 1 or above the number of nodes.
@@ -374,44 +371,45 @@ class Overlay:
             raise OverlayError(expected="at least 1 node", got=f"`{count}`", at=at)
         if count > len(self.nodes):
             raise OverlayError(
-                expected=f"an overlay of at least {count} nodes",
-                got=f"{len(self.nodes)} nodes",
+                message=f"{count} nodes were requested, but the overlay has only {len(self.nodes)}",
                 at=at,
-                hint=f"ask for {len(self.nodes)} nodes or fewer, or take a larger overlay",
+                hint=f"ask for {len(self.nodes)} nodes or fewer, or use a larger overlay",
             )
         if count == len(self.nodes):
             return self
         kept = self.nodes[:count]
         graph = nx.Graph()
-        # A part of a ring is no ring: what described the whole no longer holds.
+        # The original description no longer applies: a part of a ring is not a ring.
         graph.graph["description"] = f"The first {count} nodes of {self.name}."
         graph.add_nodes_from((node, self.graph.nodes[node]) for node in kept)
         graph.add_edges_from(self.graph.subgraph(kept).edges(data=True))
         return Overlay(self.name, graph)
 
     def without(self, node: str) -> "Overlay":
-        """The subgraph on all other nodes, perhaps in several pieces.
+        """Returns the subgraph without `node`, which may be disconnected.
 
         Raises:
-            OverlayError: if there is no such node, or no other.
+            OverlayError: if there is no such node, or it is the only one.
         """
         self._check_known(node)
         if len(self.nodes) == 1:
             raise OverlayError(
-                expected="other nodes", got=f"`{node}` alone", at=f"overlay `{self.name}`"
+                message=f"the overlay has no nodes besides `{node}`", at=f"overlay `{self.name}`"
             )
         graph = nx.Graph(self.graph)
         graph.remove_node(node)
         return Overlay(self.name, graph)
 
     def with_hub(self, hub: str, about: Mapping[str, Any] | None = None) -> "Overlay":
-        """A star of the same nodes around a new node `hub`, whose attributes are `about`.
+        """Returns a star of the same nodes around a new node `hub`, with attributes `about`.
 
         Raises:
             OverlayError: if a node has that id already.
         """
         if hub in self._index:
-            raise OverlayError(expected=f"no node `{hub}`", got="one", at=f"overlay `{self.name}`")
+            raise OverlayError(
+                message=f"the overlay already has a node `{hub}`", at=f"overlay `{self.name}`"
+            )
         graph = nx.Graph()
         graph.graph["description"] = f"The nodes of {self.name} around `{hub}`."
         graph.add_node(hub, **(about or {}))
@@ -420,7 +418,7 @@ class Overlay:
         return Overlay(self.name, graph)
 
     def components(self) -> list[tuple[str, ...]]:
-        """The connected components, each in node order, sorted by their first nodes."""
+        """Returns the connected components, each in node order, sorted by their first nodes."""
         pieces = (sorted(piece, key=self._index.__getitem__) for piece in self._pieces())
         return sorted(map(tuple, pieces), key=lambda piece: self._index[piece[0]])
 
@@ -429,17 +427,18 @@ class Overlay:
         return pieces
 
     def check_connected(self) -> None:
-        """Requires a path between any two nodes.
+        """Checks that there is a path between any two nodes.
 
         Raises:
-            OverlayError: if not; it names the components, shortened where they are many or long.
+            OverlayError: if the overlay is disconnected; it lists the components, shortened if
+                needed.
         """
         components = self.components()
         if len(components) > 1:
-            again = "draw with another seed, " if self.family else ""
+            again = "try another seed, " if self.family else ""
             raise OverlayError(
-                expected="a connected overlay",
-                got=f"{len(components)} components: {_shortened_components(components)}",
+                message=f"the overlay is not connected; it has {len(components)} components: "
+                f"{_shortened_components(components)}",
                 at=f"overlay `{self.name}`",
                 hint=f"{again}add edges, or pass `--allow-disconnected`",
             )

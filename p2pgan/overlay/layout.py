@@ -1,4 +1,4 @@
-"""Node positions and edge curves for drawing an overlay.
+"""Computes node positions and edge curves for drawing an overlay.
 
 A family with a natural form (circle, star, grid) keeps it; other graphs are laid out by stress
 majorization.
@@ -26,38 +26,38 @@ if TYPE_CHECKING:
 Points = npt.NDArray[np.float64]
 
 Form = Literal["circle", "star", "grid", "torus", "free"]
-"""How the nodes are arranged."""
+"""The kind of arrangement of the nodes."""
 
 Bend = list[list[float]]
-"""No point: a straight edge. One: its control point. Two: the tips of a stub at each end."""
+"""An edge's shape: no point if straight, one control point, or the tips of two stubs."""
 
 NODE_SHARE: Final[dict[Form, float]] = {
     "circle": 0.36, "star": 0.36, "grid": 0.29, "torus": 0.29, "free": 0.25,
 }  # fmt: skip
-"""Greatest radius of a node, as a share of `gap`; less where edges pass between nodes."""
+"""Maximum node radius as a fraction of `gap`; smaller where edges pass between nodes."""
 
 PULL: Final = 0.6
-"""Share of the way to the center by which the control points of the longest chords move."""
+"""Fraction of the way to the center by which the longest chords' control points are moved."""
 
 STUB: Final = 0.65
-"""Length of a stub of a torus, in steps of its grid."""
+"""Length of the stubs that stand for a torus's wraparound edges, in grid steps."""
 
 DODGING_MAX: Final = 2000
-"""With more edges, all stay straight: routing would delay the drawing."""
+"""Maximum number of edges that are bent around nodes; routing more would be too slow."""
 
 _SWERVES: Final = (0.0, 0.1, -0.1, 0.2, -0.2, 0.35, -0.35, 0.5, -0.5)
-"""Sideways offsets of a control point that are tried, in lengths of the edge."""
+"""The sideways offsets to try for a control point, as fractions of the edge's length."""
 
 
 def kd_tree(where_N2: Points) -> Any:
-    """A nearest-neighbor index. SciPy loads slowly, and a circle is drawn without it."""
+    """Returns a nearest-neighbor index. SciPy is imported late, since circles do not need it."""
     from scipy.spatial import KDTree
 
     return KDTree(where_N2)
 
 
 def gap(where_N2: Points) -> float:
-    """Side of the largest squares around the nodes that do not overlap; infinite for one node."""
+    """Returns the side of the largest non-overlapping squares around the nodes (inf for one)."""
     return float(kd_tree(where_N2).query(where_N2, k=[2], p=np.inf)[0].min())
 
 
@@ -76,27 +76,27 @@ def bends(form: Form, where_N2: Points, ends_E22: Points, center: float = 0.0) -
 
 
 def curves(ends_22: Points, bend: Bend) -> list[Points]:
-    """Start, control point and end of each piece of an edge."""
+    """Returns the start, control point and end of each piece of an edge."""
     if len(bend) == 2:
         return [np.linspace(end, tip, 3) for end, tip in zip(ends_22, bend, strict=True)]
     return [np.array([ends_22[0], bend[0] if bend else ends_22.mean(axis=0), ends_22[1]])]
 
 
 def along(curve_32: Points, count: int) -> Points:
-    """`count` points on a curve, shape (K, 2); for several curves, (E, K, 2)."""
+    """Returns `count` points on a curve, shape (K, 2), or (E, K, 2) for several curves."""
     t_K = np.linspace(0, 1, count)
     return np.column_stack([(1 - t_K) ** 2, 2 * t_K * (1 - t_K), t_K**2]) @ curve_32
 
 
 def _inward(ends_E22: Points) -> Points:
-    """Control points of chords: longer ones bend deeper, so that they nest."""
+    """Returns the control points of chords; longer ones bend deeper, so that they nest."""
     length_E = np.linalg.norm(ends_E22[:, 1] - ends_E22[:, 0], axis=1)
     diameter_E = np.linalg.norm(ends_E22, axis=2).sum(axis=1)
     return np.asarray(ends_E22.mean(axis=1) * (1 - PULL * np.sqrt(length_E / diameter_E))[:, None])
 
 
 def _stubs(ends_22: Points, step: float) -> Bend:
-    """An edge around a torus leaves at both borders."""
+    """Returns the stub tips of a torus's wraparound edge, and no points for any other edge."""
     way_2 = ends_22[1] - ends_22[0]
     if np.abs(way_2).max() < 1.5 * step or np.abs(way_2).min() > 1e-6:
         return []
@@ -105,7 +105,7 @@ def _stubs(ends_22: Points, step: float) -> Bend:
 
 
 def _dodging(where_N2: Points, ends_E22: Points, radius: float) -> list[Bend]:
-    """For each edge the flattest curve among those that touch other nodes least."""
+    """Returns, for each edge, the flattest of the curves that touch other nodes least."""
     tree = kd_tree(where_N2)
     own_E2 = tree.query(ends_E22)[1]
     start_E2, end_E2 = ends_E22[:, 0], ends_E22[:, 1]
@@ -123,28 +123,32 @@ def _dodging(where_N2: Points, ends_E22: Points, radius: float) -> list[Bend]:
     return [[controls[best][edge].tolist()] if best else [] for edge, best in enumerate(best_E)]
 
 
-# --------------------------------------------------------------------------------------------------
-# Positions whose distances are those of the graph, as nearly as the plane allows.
+# Stress layout: positions whose distances match the graph's as closely as the plane allows.
 #
-# N nodes, K landmarks, S the places that are sought. The stress `Σ (|x_i - x_j| - d_ij)² / d_ij²`
-# over all pairs, with `d` in hops, is the energy of Kamada and Kawai 1989. It is made smaller by
-# majorization (Gansner, Koren and North 2004, Graph drawing by stress majorization, section 2),
-# which needs one factorization and then a product of matrices a step: 0.3 s for 1,000 nodes.
+# N nodes, K landmarks. The stress `Σ (|x_i - x_j| - d_ij)² / d_ij²` over all pairs, with `d` in
+# hops, is the energy of Kamada and Kawai 1989. It is minimized by majorization (Gansner, Koren and
+# North 2004, Graph drawing by stress majorization, section 2), which needs one factorization and
+# then one matrix product per step: 0.3 s for 1,000 nodes.
 
 LANDMARKS_MAX: Final = 1000
-"""Nodes laid out jointly, at cubic cost; the others are placed between them."""
+"""Maximum number of landmarks, which are laid out jointly at cubic cost.
+
+The other nodes are placed between them.
+"""
 
 HOPS_MAX: Final = 2_000_000
-"""Landmarks times nodes: a large graph gets fewer landmarks, down to the pivots."""
+"""Limit on landmarks times nodes. Large graphs get fewer landmarks, down to `PIVOTS_MAX`."""
 
 PIVOTS_MAX: Final = 50
-"""Nodes whose distances give the initial layout."""
+"""Maximum number of pivots, the nodes whose distances give the initial layout."""
 
 STEPS_MAX: Final = 40
 
 RELAXATION: Final = 1.5
-"""Steps of up to twice the length never make the stress larger either (de Leeuw and Heiser 1980),
-and fewer of them are needed."""
+"""Over-relaxation factor, which reduces the number of steps.
+
+Steps of up to twice the normal length never increase the stress (de Leeuw and Heiser 1980).
+"""
 
 STEP_MIN: Final = 0.003
 """Convergence threshold: the size of a step relative to the layout."""
@@ -154,7 +158,7 @@ Hops = npt.NDArray[np.float64]
 
 
 def least_stress(adjacency_NN: "csr_array") -> Places:
-    """A deterministic layout of a connected graph: shape (N, 2), centered, one unit per hop."""
+    """Returns a deterministic, centered layout of a connected graph: (N, 2), one unit per hop."""
     from scipy.sparse.csgraph import shortest_path
 
     count = adjacency_NN.shape[0]
@@ -176,17 +180,18 @@ def _spaced(count: int, most: int) -> npt.NDArray[np.intp]:
 
 
 def _start(hops_PN: Hops) -> Places:
-    """Pivot MDS (Brandes and Pich 2007): the plane in which the distances to some nodes vary most.
+    """Returns an initial layout by pivot MDS (Brandes and Pich 2007).
 
-    A small circle is added: symmetric graphs have nodes at the same distances from all pivots, and
-    nothing would ever part them.
+    It is the plane in which the distances to the pivots vary most. A small circle is added, because
+    symmetric graphs have nodes at equal distances from all pivots, which nothing else would
+    separate.
     """
     squares_NP = hops_PN.T**2
     centered_NP = squares_NP - squares_NP.mean(axis=0) - squares_NP.mean(axis=1, keepdims=True)
     centered_NP = -0.5 * (centered_NP + squares_NP.mean())
     _, vectors_PP = np.linalg.eigh(centered_NP.T @ centered_NP)
     plane_N2 = centered_NP @ vectors_PP[:, [-1, -2]]
-    # Either sign of an eigenvector is right: the largest part of each is made positive.
+    # An eigenvector's sign is arbitrary, so fix it by making its largest entry positive.
     largest_2 = np.abs(plane_N2).argmax(axis=0)
     plane_N2 *= np.sign(plane_N2[largest_2, [0, 1]]) + (plane_N2[largest_2, [0, 1]] == 0)
     plane_N2 *= hops_PN.max() / max(float(np.ptp(plane_N2, axis=0).max()), 1e-9)
@@ -196,7 +201,7 @@ def _start(hops_PN: Hops) -> Places:
 
 
 def _majorized(hops_KK: Hops, places_K2: Places) -> Places:
-    """Steps of `L_w x' = L_z(x) x`, with the Laplacians of section 2.2 of Gansner et al."""
+    """Iterates `L_w x' = L_z(x) x`, with the Laplacians of section 2.2 of Gansner et al."""
     from scipy.linalg import cho_factor, cho_solve
 
     count = len(hops_KK)
@@ -205,7 +210,7 @@ def _majorized(hops_KK: Hops, places_K2: Places) -> Places:
     np.fill_diagonal(near_KK, 0.0)
     laplacian_KK = -(near_KK.astype(np.float64) ** 2)
     np.fill_diagonal(laplacian_KK, -laplacian_KK.sum(axis=1))
-    factor = cho_factor(laplacian_KK + 1 / count)  # positions are free to move all together
+    factor = cho_factor(laplacian_KK + 1 / count)  # the offset pins the layout's center
     for _ in range(STEPS_MAX):
         pulls_KK = _lengths(places_K2, places_K2)
         np.divide(near_KK, pulls_KK, out=pulls_KK)
@@ -234,7 +239,7 @@ def _between(hops_KN: Hops, places_K2: Places, places_N2: Places) -> Places:
 
 
 def _lengths(one_N2: Places, other_K2: Places) -> npt.NDArray[np.float32]:
-    """Pairwise distances, never 0; in place and in float32, since they dominate the cost."""
+    """Returns pairwise distances, never 0; in place and in float32, as they dominate the cost."""
     one_N2, other_K2 = one_N2.astype(np.float32), other_K2.astype(np.float32)
     lengths_NK = (-2 * one_N2) @ other_K2.T
     lengths_NK += (one_N2**2).sum(axis=1)[:, None]
@@ -244,32 +249,32 @@ def _lengths(one_N2: Places, other_K2: Places) -> npt.NDArray[np.float32]:
 
 
 _ROOM = 0.6
-"""Gap between components, whose radii grow with the root of their sizes."""
+"""Gap between components, whose radii grow with the square root of their sizes."""
 
 _PUSHES_MAX = 400_000
-"""Steps times nodes in which crowded nodes are pushed apart."""
+"""Limit on steps times nodes when crowded nodes are pushed apart."""
 
 _GRID = re.compile(r"(?:grid|torus):(\d{1,9}),(\d{1,9})", re.ASCII)
 
 
 Positions = npt.NDArray[np.float64]
-"""Shape (N, 2), in a unit of its own, y upwards."""
+"""Node positions, shape (N, 2), in arbitrary units with y pointing up."""
 
 
 CIRCLE_MAX: Final = 60
-"""Random overlays of up to so many nodes lie on a circle, where no edge passes under a node."""
+"""Maximum size of a random overlay drawn on a circle, where no edge passes under a node."""
 
 _RANDOM: Final = ("random-regular", "erdos-renyi", "barabasi-albert")
 
 
 def star_around(nodes: Iterable[str]) -> Overlay:
-    """The coordinator, joined to each of the other nodes."""
+    """Returns a star with the coordinator as its hub and the other nodes around it."""
     workers = (node for node in nodes if node != COORDINATOR)
     return Overlay("star", nx.star_graph([COORDINATOR, *workers]))
 
 
 def form_of(overlay: Overlay) -> Form:
-    """How the nodes are arranged. The hub of a star is its first node."""
+    """Returns the kind of arrangement for an overlay. The hub of a star is its first node."""
     family = overlay.family.partition(":")[0]
     count = len(overlay.nodes)
     if overlay.nodes[0] == COORDINATOR or (family == "star" and count > 2):
@@ -284,7 +289,7 @@ def form_of(overlay: Overlay) -> Form:
 
 
 def positions(overlay: Overlay) -> Positions:
-    """Node positions, shape (N, 2), in node order."""
+    """Returns the node positions, shape (N, 2), in node order."""
     form, count, shape = form_of(overlay), len(overlay.nodes), sides(overlay)
     if form == "circle":
         return _circle(count)
@@ -297,7 +302,7 @@ def positions(overlay: Overlay) -> Positions:
 
 
 def sides(overlay: Overlay) -> tuple[int, int] | None:
-    """Rows and columns of a grid or torus; `None` unless they match the node count."""
+    """Returns the rows and columns of a grid or torus; `None` unless they match the node count."""
     written = _GRID.fullmatch(overlay.family)
     if written is None:
         return None
@@ -306,21 +311,21 @@ def sides(overlay: Overlay) -> tuple[int, int] | None:
 
 
 def square_around(where_N2: Positions) -> tuple[Positions, float]:
-    """A square with room for all nodes and their edges: its center, and half of its side."""
+    """Returns the center and half the side of a square that holds all nodes and edges."""
     low, high = where_N2.min(axis=0), where_N2.max(axis=0)
-    # A single node extends nowhere; the stubs of a torus reach half a step beyond its nodes.
+    # A single node has no extent. The stubs of a torus reach half a step beyond its nodes.
     return (low + high) / 2, 0.56 * max(float((high - low).max()), 1.0) + 0.06
 
 
 def shape_of_edges(overlay: Overlay) -> Callable[[Positions], list[Positions]]:
-    """A function from an edge's ends to its polylines: straight, a bent chord, or two stubs."""
+    """Returns a function from an edge's ends to its polylines: a line, a chord or two stubs."""
     form = form_of(overlay)
     where_N2 = positions(overlay) if form == "torus" else np.zeros((0, 2))
     return lambda ends: edge_lines(form, where_N2, ends[np.newaxis])
 
 
 def edge_lines(form: Form, where_N2: Positions, ends_E22: Positions) -> list[Positions]:
-    """The polylines of many edges with these end points."""
+    """Returns the polylines of the edges with these end points."""
     if form == "circle" and len(ends_E22):
         controls_E2 = _inward(ends_E22)
         return list(along(np.stack([ends_E22[:, 0], controls_E2, ends_E22[:, 1]], axis=1), 17))
@@ -345,7 +350,7 @@ def _apart(where_N2: Positions) -> Positions:
 
 
 def _circle(count: int) -> Positions:
-    """Clockwise from the top; two from left to right."""
+    """Returns points on the unit circle, clockwise from the top; two are placed left and right."""
     if count == 2:
         return np.array([[-1.0, 0.0], [1.0, 0.0]])
     angle_N = np.pi / 2 - 2 * np.pi * np.arange(count) / max(1, count)
@@ -369,7 +374,7 @@ def _by_pieces(overlay: Overlay) -> Positions:
 
 
 def _spread(overlay: Overlay, component: tuple[str, ...]) -> Mapping[str, Positions]:
-    """Positions within the unit square."""
+    """Returns the positions of a component's nodes, scaled to [-1, 1]."""
     from scipy.sparse import csr_array
 
     if len(component) == 1:

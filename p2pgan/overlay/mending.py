@@ -1,4 +1,4 @@
-"""The current overlay as members join and leave.
+"""Derives the current overlay as members join and leave.
 
 Every node applies this pure rule to its own view of the membership. Equal views give equal
 overlays, regardless of the order in which news arrived.
@@ -22,7 +22,7 @@ import networkx as nx
 from p2pgan.overlay.graph import Overlay, is_id
 
 LINKS_MIN: Final = 2
-"""Fewest links of a newcomer: with one, a single departure would isolate it."""
+"""Minimum number of links for a newcomer; with one, a single departure would isolate it."""
 
 Adjacency = dict[str, set[str]]
 """The neighbors of every node, in node order."""
@@ -31,10 +31,10 @@ Adjacency = dict[str, set[str]]
 def adjacency_now(
     base: Overlay, joined: Sequence[tuple[int, str]], gone: Collection[str], *, mend: bool = True
 ) -> Adjacency:
-    """The neighbors of each current member: base nodes first, then in order of arrival.
+    """Returns the neighbors of each current member: base nodes first, then newcomers in order.
 
     Args:
-        base: the overlay of the beginning.
+        base: the overlay that the run started with.
         joined: arrival rank and id of each newcomer; ids break ties. Invalid ids and those of the
             base are ignored.
         gone: departed members.
@@ -54,7 +54,7 @@ def adjacency_now(
 def overlay_now(
     base: Overlay, joined: Sequence[tuple[int, str]], gone: Collection[str], *, mend: bool = True
 ) -> Overlay:
-    """`adjacency_now` as an overlay that keeps the attributes of the base.
+    """Returns the result of `adjacency_now` as an overlay with the base's node and edge data.
 
     Raises:
         OverlayError: if no node is left.
@@ -69,7 +69,7 @@ def overlay_now(
 
 
 def star_now(base: Overlay, hub: str, joined: Sequence[tuple[int, str]]) -> Overlay:
-    """The star `base` with each newcomer joined to its hub; `joined` as for `adjacency_now`."""
+    """Returns the star `base` with each newcomer in `joined` (rank, id) linked to its hub."""
     graph = nx.Graph(base.graph)
     for _, node in sorted(joined):
         if is_id(node):
@@ -95,5 +95,5 @@ def _remove(links: Adjacency, node: str, *, mend: bool) -> None:
 
 
 def _rank(node: str, other: str) -> bytes:
-    """A hash of the two; the separator is in no id."""
+    """Returns a hash of two ids, joined by a separator that no id can contain."""
     return hashlib.blake2b(f"{node}\x1f{other}".encode(), digest_size=16).digest()

@@ -33,13 +33,13 @@ SUFFIXES = (".png", ".svg", ".pdf")
 
 _COLORS = ramp()
 _DEGREES_LISTED_MAX = 6
-"""Up to so many different degrees get an entry each in the legend; more get a colour bar."""
+"""Maximum number of distinct degrees listed in a legend; more get a color bar."""
 
 EDGES_DRAWN_MAX = 30_000
-"""Of more edges a random sample is drawn, and the title says so."""
+"""Maximum number of edges drawn. Beyond it a random sample is drawn, and the title says so."""
 
 _CROWD = 2000
-"""More nodes become dots without outlines, and pixels in SVG and PDF."""
+"""Node count above which nodes are drawn as plain dots, and rasterized in SVG and PDF."""
 
 _LABELLED_NODES_MAX = 64
 _LABEL_LENGTH_MAX = 6
@@ -50,15 +50,15 @@ _LINE_MAX = 50
 def draw(overlay: Overlay, path: str | os.PathLike[str]) -> None:
     """Draws an overlay into a PNG, SVG or PDF file, which is replaced if it exists.
 
-    Nodes are coloured by degree; they carry their ids where those fit. The same overlay gives the
-    same picture.
+    Nodes are colored by degree, and labeled with their ids if those fit. The same overlay always
+    gives the same picture.
 
     Raises:
         OverlayError: for another suffix, or if the file cannot be written.
     """
     path = Path(path)
     if path.suffix.lower() not in SUFFIXES:
-        raise unknown_name(OverlayError, "a suffix of pictures", path.suffix, SUFFIXES, str(path))
+        raise unknown_name(OverlayError, "a picture suffix", path.suffix, SUFFIXES, str(path))
     figure = overlay_figure(overlay)
     figure.suptitle("\n".join(_title_lines(str(figure.get_label()))), fontsize=9)
     write_atomic(path, rendered(figure, path.suffix.lower().removeprefix(".")), OverlayError)
@@ -66,7 +66,7 @@ def draw(overlay: Overlay, path: str | os.PathLike[str]) -> None:
 
 @styled()
 def overlay_figure(overlay: Overlay) -> Figure:
-    """The figure of `draw`, without a title."""
+    """Returns the figure that `draw` saves, without a title."""
     figure = new_figure(COLUMN_INCHES)
     figure.set_dpi(PRINT_DPI)
     axes = figure.add_subplot()
@@ -137,7 +137,7 @@ def _paint_nodes(axes: Axes, overlay: Overlay, where_N2: Positions) -> None:
 
 
 def _paint_crowd(axes: Axes, where_N2: Positions, degrees: Sequence[int], scale: Normalize) -> Any:
-    """Dots, those of hubs larger and on top."""
+    """Draws the nodes as dots, with high-degree nodes larger and on top."""
     order_N = np.argsort(degrees, kind="stable")
     degree_N, (x_N, y_N) = np.array(degrees)[order_N], where_N2[order_N].T
     area_N = np.minimum(20, 8000 / len(degrees) * np.maximum(1, degree_N / (degree_N.mean() or 1)))

@@ -23,17 +23,20 @@ from p2pgan.user_code import blamed, defined_at
 
 # Overlays from networkx graphs that a Python program passes in.
 #
-# Settings name it `graph:NAME-DIGEST`. It is kept in the user's cache, so that another process can
-# replay its run, or go on with its comparison.
+# Settings refer to such a graph as `graph:NAME-DIGEST`. It is stored in the user's cache, so that
+# another process can replay its run or resume its comparison.
 
 
 def overlay_of_graph(graph: object) -> Overlay:
-    """A serializable copy of a graph; or a schedule, of a list of graphs or a function for them.
+    """Builds an overlay from a networkx graph, or a schedule from a list of graphs.
+
+    `graph` may also be a function that returns or yields the graphs.
 
     The grid node `(0, 1)` becomes `0-1`. Attributes without a JSON form, such as sets, are dropped.
 
     Raises:
-        OverlayError: if it is no graph, two nodes get one id, or as `Overlay`.
+        OverlayError: if `graph` is none of these, two nodes get the same id, or the overlay is
+            invalid.
     """
     if callable(graph):
         with blamed("a function that makes graphs", defined_at(graph) or "overlay"):
@@ -50,15 +53,18 @@ def overlay_of_graph(graph: object) -> Overlay:
     copy.graph.update(_plain(graph.graph))
     for node, about in graph.nodes(data=True):
         if _id(node) in copy:
-            got = f"`{_id(node)}` twice"
-            raise OverlayError(expected="ids that differ as text", got=got, at="overlay")
+            message = f"two nodes have the same id `{_id(node)}` when converted to text"
+            raise OverlayError(message=message, at="overlay")
         copy.add_nodes_from([(_id(node), _plain(about))])
     copy.add_edges_from((_id(a), _id(b), _plain(about)) for a, b, about in graph.edges(data=True))
     return Overlay(str(graph.name or "graph"), copy)
 
 
 def _union(rounds: Sequence[nx.Graph]) -> nx.Graph:
-    """The graph of all rounds. An undirected edge is a message each way, with its `share`."""
+    """Returns the union of all rounds' graphs, with the rounds as its schedule.
+
+    An undirected edge becomes one message in each direction, weighted by its `share` attribute.
+    """
     union = nx.Graph(name="schedule", **{SCHEDULE: []})
     for graph in rounds:
         union.add_nodes_from(graph.nodes(data=True))
@@ -76,7 +82,7 @@ def keep(overlay: Overlay) -> str:
     """Stores an overlay in the user's cache and returns its name for settings.
 
     Raises:
-        OSError, OverlayError: if the disk refuses.
+        OSError, OverlayError: if the file cannot be written.
     """
     content = nodelink.render(overlay)
     label = re.sub(r"\W+", "_", overlay.name, flags=re.ASCII)[:32]
@@ -89,10 +95,10 @@ def keep(overlay: Overlay) -> str:
 
 
 def file_of(spec: str) -> str:
-    """The path of a graph that `keep` has named; any other specification as it is."""
-    if (found := re.fullmatch(r"graph:([\w-]+)", spec)) is None:
+    """Returns the path of a graph stored by `keep`, and any other specification unchanged."""
+    if (match := re.fullmatch(r"graph:([\w-]+)", spec)) is None:
         return spec
-    return str(user_cache_path("p2pgan", appauthor=False) / "overlays" / f"{found[1]}.json")
+    return str(user_cache_path("p2pgan", appauthor=False) / "overlays" / f"{match[1]}.json")
 
 
 def _id(node: object) -> str:
@@ -111,14 +117,14 @@ def _plain(attributes: Mapping[Any, Any]) -> dict[str, Any]:
 def resolve(
     spec: str, nodes: int | None, rng: np.random.Generator, *, allow_disconnected: bool
 ) -> Overlay:
-    """The overlay that `spec` names: a family, a ready file's name, or a path, tried in this order.
+    """Returns the overlay that `spec` names: a family, a built-in file or a path, in that order.
 
     Args:
         spec: such as `ring`, `watts-strogatz:4,0.1`, `small-world-50` or `my/overlay.json`.
-        nodes: number of nodes; a file with more gives its first ones. `None`: those of the file,
-            the product of a grid's sides, else 10.
-        rng: draws random families; files leave it alone.
-        allow_disconnected: accept an overlay in more than one piece.
+        nodes: the number of nodes; from a larger file, the first ones are taken. `None` means all
+            nodes of a file, the product of a grid's sides, or otherwise 10.
+        rng: draws random families; it is not used for files.
+        allow_disconnected: whether to accept a disconnected overlay.
     Raises:
         OverlayError: for an unknown name, an invalid family or file, a file with fewer
             nodes than asked for, or a disconnected overlay.
@@ -130,7 +136,7 @@ def resolve(
 
 
 def is_family(spec: str) -> bool:
-    """Whether a specification names a family, and no file."""
+    """Returns whether a specification names a family rather than a file."""
     return spec.partition(":")[0].strip() in generate.names()
 
 
@@ -140,7 +146,7 @@ def _found(spec: str, nodes: int | None, rng: np.random.Generator) -> Overlay:
         try:
             return generate.generate(spec, count, rng)
         except OverlayError as error:
-            hint = error.hint or "say other values or another family with `--overlay`"
+            hint = error.hint or "choose other values or another family with `--overlay`"
             raise error.changed(hint=hint) from None
     ready, spec = files.ready(), file_of(spec)
     if spec not in ready and not files.is_overlay_file(spec):

@@ -1,7 +1,8 @@
-"""Overlays that change by the round.
+"""Defines schedules: overlays whose active edges change from round to round.
 
-The graph has every edge that is ever used. Its attribute `schedule` says who sends to whom in each
-round: a name, or a list of rounds that repeats. So a schedule travels with its overlay, as data.
+The graph has every edge that is ever used. Its `schedule` attribute says who sends to whom in each
+round, either by name or as a list of rounds that repeats. A schedule is therefore plain data that
+is stored with its overlay.
 
 Shape letters: N nodes, M messages of a round, T trials.
 """
@@ -22,43 +23,44 @@ from p2pgan.seeds import EVERYONE, stream
 SCHEDULE: Final = "schedule"
 
 EQUAL: Final = 0.0
-"""In the place of a share: the receiver takes the plain mean of its own and all that come."""
+"""Placeholder weight that makes the receiver take the plain mean of its own and all arrivals."""
 
 LEFT: Final = 1e-3
-"""Consensus is reached once this share of the nodes' distance from their mean is left."""
+"""Consensus is reached once the nodes' distance from their mean has shrunk to this fraction."""
 
 MESSAGES_MAX: Final = 5_000_000
-"""Messages that `consensus` plays before it extrapolates."""
+"""Maximum number of messages that `consensus` simulates before it extrapolates."""
 
 ROUNDS_MAX: Final = 10_000
-"""Rounds of a listed schedule, and those that `consensus` plays."""
+"""Maximum number of rounds in a listed schedule, and in the simulation of `consensus`."""
 
 Round = Mapping[int, Mapping[int, float]]
-"""By sender and receiver, as indices: the sender's share in the receiver's mean."""
+"""The sender's weight in the receiver's mean, by sender index and then receiver index."""
 
 
 @dataclass(frozen=True)
 class Schedule:
-    """Who sends to whom in each round."""
+    """A schedule, which says who sends to whom in each round."""
 
     at: Callable[[int], Round]
-    """The round of that number, from 1."""
+    """Returns the messages of a round; rounds are numbered from 1."""
     period: int | None
-    """Rounds until it repeats; `None`: each is drawn anew."""
+    """Number of rounds after which the schedule repeats; `None` if each round is drawn at random.
+    """
     has_shares: bool = False
 
 
 def exponential(count: int) -> Rounds:
-    """In round t every node sends to the one `2^t` places on (Assran et al. 2019)."""
+    """Returns rounds in which node i sends to node `i + 2^t` in round t (Assran et al. 2019)."""
     hops = (2**t for t in range((count - 1).bit_length()))
     return [[(i, (i + hop) % count, EQUAL) for i in range(count)] for hop in hops]
 
 
 def schedule_of(overlay: Overlay, seed: int) -> Schedule | None:
-    """The overlay's schedule, if it has one.
+    """Returns the overlay's schedule, or `None` if it has none.
 
     Raises:
-        OverlayError: if it is malformed, or uses an edge that the graph lacks.
+        OverlayError: if the schedule is malformed, or uses an edge that the graph lacks.
     """
     given, count = overlay.graph.graph.get(SCHEDULE), len(overlay.nodes)
     if given is None:
@@ -76,7 +78,7 @@ def schedule_of(overlay: Overlay, seed: int) -> Schedule | None:
         raise _wrong(overlay, names, given)
     neighbors = [np.sort(np.array(around, dtype=np.int64)) for around in overlay.neighbor_indices()]
 
-    @lru_cache(maxsize=32)  # nodes in virtual time are at several rounds
+    @lru_cache(maxsize=32)  # simulated nodes may be in different rounds
     def drawn(round_: int) -> Round:
         rng = stream(seed, f"{EVERYONE}/{round_}", "overlay")
         return _epidemic(neighbors, number, rng) if number else _matching(neighbors, rng)
@@ -85,13 +87,13 @@ def schedule_of(overlay: Overlay, seed: int) -> Schedule | None:
 
 
 def _epidemic(neighbors: Sequence[np.ndarray], count: int, rng: np.random.Generator) -> Round:
-    """Every node sends to `count` random neighbors (EL-Local; de Vos et al. 2023)."""
+    """Draws a round: each node sends to `count` random neighbors (EL-Local; de Vos et al. 2023)."""
     drawn = (rng.permutation(around)[:count].tolist() for around in neighbors)
     return {node: dict.fromkeys(peers, EQUAL) for node, peers in enumerate(drawn)}
 
 
 def _matching(neighbors: Sequence[np.ndarray], rng: np.random.Generator) -> Round:
-    """In random order, each free node pairs up with a random free neighbor."""
+    """Draws a round: in random order, each free node pairs up with a random free neighbor."""
     is_free_N, pairs = np.ones(len(neighbors), dtype=bool), {}
     for node in rng.permutation(len(neighbors)).tolist():
         if is_free_N[node] and len(free := neighbors[node][is_free_N[neighbors[node]]]):
@@ -112,7 +114,7 @@ def _listed(overlay: Overlay, given: list[Any]) -> Rounds:
                 share = shares[0] if len(shares) == 1 else None
                 if not shares or (isinstance(share, int | float) and 0 < share <= 1):
                     return place[str(sender)], place[str(receiver)], share or EQUAL
-        expected = "`[SENDER, RECEIVER]` of the overlay's nodes, and perhaps a share in (0, 1]"
+        expected = "`[SENDER, RECEIVER]` with known node ids, plus an optional share in (0, 1]"
         raise _wrong(overlay, expected, message, round_)
 
     return [[read(message, r) for message in one] for r, one in enumerate(given, 1)]
@@ -128,9 +130,11 @@ def _repeated(overlay: Overlay, rounds: Rounds) -> Schedule:
             ends = [nodes[sender], nodes[receiver]]
             taken_N[receiver] += share
             if not overlay.graph.has_edge(*ends) or receiver in table.get(sender, ()):
-                raise _wrong(overlay, "messages along edges, none twice in a round", ends, round_)
+                raise _wrong(
+                    overlay, "messages along edges, each at most once a round", ends, round_
+                )
             if has_shares and not (share and taken_N[receiver] < 1 + 1e-9):
-                expected = "a share for every message or for none, at most 1 for a receiver in all"
+                expected = "shares on all messages or on none, summing to at most 1 per receiver"
                 raise _wrong(overlay, expected, ends, round_)
             table.setdefault(sender, {})[receiver] = share
         tables.append(table)
@@ -143,18 +147,21 @@ def _wrong(overlay: Overlay, expected: str, got: object, round_: int = 0) -> Ove
 
 
 class Consensus(NamedTuple):
-    """How fast a schedule averages."""
+    """The speed at which a schedule reaches consensus."""
 
     rounds: int | None
-    """Until `LEFT` of the distance is left; `None`: never."""
+    """Rounds until the distance from the mean shrinks to `LEFT`; `None` if it never does."""
     is_exact: bool
-    """Whether nothing is left then."""
+    """Whether the nodes have the exact mean after those rounds."""
     messages: float
-    """Per node and round."""
+    """Mean number of messages per node and round."""
 
 
 def consensus(schedule: Schedule, count: int, rng: np.random.Generator) -> Consensus:
-    """Averages random vectors by the schedule. A slow one is extrapolated from its second half."""
+    """Measures a schedule's speed by averaging random vectors with it.
+
+    For a slow schedule, the result is extrapolated from the second half of the simulated rounds.
+    """
     values_NT = rng.normal(size=(count, 16))
     distances, messages = [float(np.linalg.norm(values_NT - values_NT.mean(0)))], 0
     while distances[-1] > LEFT * distances[0] and len(distances) <= ROUNDS_MAX:

@@ -1,4 +1,4 @@
-"""The spectral gap of a large sparse mixing matrix, in time and memory near its size.
+"""Computes the spectral gap of a large sparse mixing matrix in near-linear time and memory.
 
 Shape letters: N nodes, K steps of Lanczos's iteration.
 """
@@ -15,33 +15,33 @@ if TYPE_CHECKING:
 Vector = npt.NDArray[np.float64]
 
 TOLERANCE: Final = 1e-5
-"""Greatest error of a gap that counts as found, as a share of it."""
+"""Maximum relative error at which a computed gap counts as exact."""
 
 LANCZOS_COST_MAX: Final = 4_000_000_000
-"""Steps times the values that each reads (some seconds); then the gap is only bounded."""
+"""Cost limit, in steps times values read (a few seconds); beyond it the gap is only bounded."""
 
 STEPS_BEFORE_FACTORING: Final = 200
 
 CYCLES_MAX: Final = 1000
-"""Edges beyond a tree's with which a factorization stays small."""
+"""Maximum number of edges beyond a spanning tree at which a factorization stays small."""
 
 FACTOR_COST_MAX: Final = 1_000_000_000
-"""Operations of a banded factorization."""
+"""Maximum number of operations for a banded factorization."""
 
 
 class Gap(NamedTuple):
-    """`1 - |λ₂|`; unless it is exact, the true one is at most that."""
+    """The spectral gap `1 - |λ₂|`. If it is not exact, `value` is an upper bound."""
 
     value: float
     is_exact: bool = True
 
 
 def sparse_gap(w_NN: "csr_array") -> Gap:
-    """The gap of a symmetric, doubly stochastic matrix of a connected graph of several nodes.
+    """Returns the gap of a symmetric, doubly stochastic matrix of a connected graph (N > 1).
 
-    Lanczos's iteration needs some `1 / sqrt(gap)` steps. The graphs with the least gaps, such as
-    rings and trees, are also those that factorize cheaply, and the inverse of `I - W` parts their
-    eigenvalues widely.
+    Lanczos iteration needs about `1 / sqrt(gap)` steps. The graphs with the smallest gaps, such as
+    rings and trees, are also cheap to factorize, so for them it runs on the inverse of `I - W`,
+    whose eigenvalues are well separated.
     """
     count = w_NN.shape[0]
     steps = max(STEPS_BEFORE_FACTORING, LANCZOS_COST_MAX // (w_NN.nnz + 5 * count + 20_000))
@@ -52,7 +52,7 @@ def sparse_gap(w_NN: "csr_array") -> Gap:
     if is_found or not is_thin:
         return Gap(max(0.0, 1 - largest), is_found)
     inverse, is_found = _largest(_inverse_laplacian(w_NN), count, 2 * STEPS_BEFORE_FACTORING, abs)
-    # By Gershgorin's circles, no eigenvalue is nearer to -1 than twice the least own weight.
+    # By Gershgorin's theorem, no eigenvalue is closer to -1 than twice the smallest diagonal entry.
     if is_found and 1 / inverse <= 2 * w_NN.diagonal().min():
         return Gap(1 / inverse)
     largest, is_found = _largest(w_NN.dot, count, steps, lambda value: 1 - value)
@@ -62,9 +62,10 @@ def sparse_gap(w_NN: "csr_array") -> Gap:
 def _largest(
     times: Callable[[Vector], Vector], count: int, steps: int, scale: Callable[[float], float]
 ) -> tuple[float, bool]:
-    """The largest absolute eigenvalue of a symmetric operator on vectors of mean 0, from below.
+    """Estimates from below the largest absolute eigenvalue of a symmetric operator.
 
-    No basis is kept: lost orthogonality repeats eigenvalues, but does not move the outer ones.
+    This is Lanczos iteration on vectors of mean 0. No basis is kept, since losing orthogonality
+    duplicates eigenvalues but does not move the extreme ones.
 
     Returns:
         The value, and whether its error is at most `TOLERANCE` times its `scale`.
@@ -93,7 +94,7 @@ def _largest(
 
 
 def _ends(alphas: list[float], betas: list[float]) -> list[tuple[float, float]]:
-    """The least and the greatest Ritz value as absolute values, each with its residual."""
+    """Returns the magnitudes of the smallest and largest Ritz values, each with its residual."""
     from scipy.linalg import eigh_tridiagonal
 
     ends = []
@@ -106,7 +107,7 @@ def _ends(alphas: list[float], betas: list[float]) -> list[tuple[float, float]]:
 
 
 def _is_thin(w_NN: "csr_array") -> bool:
-    """Whether the graph is nearly a tree, or has a narrow band in some order."""
+    """Returns whether the graph is nearly a tree, or can be ordered into a narrow band."""
     from scipy.sparse.csgraph import reverse_cuthill_mckee
 
     count = w_NN.shape[0]
@@ -118,7 +119,7 @@ def _is_thin(w_NN: "csr_array") -> bool:
 
 
 def _inverse_laplacian(w_NN: "csr_array") -> Callable[[Vector], Vector]:
-    """Solves `(I - W) x = b` for `b` of mean 0, holding the first node still."""
+    """Returns a solver of `(I - W) x = b` for `b` of mean 0, with the first node fixed at 0."""
     from scipy.sparse import eye_array
     from scipy.sparse.linalg import splu
 

@@ -1,4 +1,4 @@
-"""Diameter, clustering and the spread of a rumor, from a sparse adjacency matrix.
+"""Computes diameter, clustering and rumor spreading from a sparse adjacency matrix.
 
 Shape letters: N nodes, A arcs (an edge in one direction), D neighbors, G nodes of one degree.
 """
@@ -15,20 +15,20 @@ if TYPE_CHECKING:
     from scipy.sparse import csr_array
 
 SWEEPS: Final = 16
-"""Searches from single nodes, which bound the eccentricities of all others."""
+"""Number of single-source searches used to bound the eccentricities of all other nodes."""
 
 DIAMETER_COST_MAX: Final = 1_500_000_000
-"""Values that searches from the remaining nodes may read (some seconds)."""
+"""Cost limit for the searches from the remaining nodes, in values read (a few seconds)."""
 
 SOURCES_AT_ONCE: Final = 64
-"""A bit each."""
+"""Number of sources searched together, one for each bit of a 64-bit word."""
 
 ROWS_AT_ONCE: Final = 2000
-"""Of a product of matrices, which has many more entries than they."""
+"""Rows of a matrix product computed at a time, since it is much denser than its factors."""
 
 
 def adjacency(overlay: Overlay) -> "csr_array":
-    """Ones along the edges, shape (N, N), in node order."""
+    """Returns the sparse adjacency matrix, shape (N, N), in node order."""
     from scipy.sparse import csr_array
 
     peers = overlay.neighbor_indices()
@@ -38,10 +38,10 @@ def adjacency(overlay: Overlay) -> "csr_array":
 
 
 def diameter(adjacency_NN: "csr_array") -> tuple[int, bool]:
-    """The diameter of a connected graph, and whether it is exact; if not, it is at least that.
+    """Returns the diameter of a connected graph, and whether it is exact or only a lower bound.
 
-    A node is at most as eccentric as another plus their distance. Only those that may still exceed
-    the longest path found are searched from.
+    A node's eccentricity is at most another node's plus their distance. Searches start only from
+    nodes whose bound still exceeds the longest path found.
     """
     from scipy.sparse.csgraph import dijkstra
 
@@ -69,7 +69,7 @@ def diameter(adjacency_NN: "csr_array") -> tuple[int, bool]:
 
 
 def _farthest(adjacency_NN: "csr_array", sources: npt.NDArray[np.intp]) -> int:
-    """The greatest eccentricity of the sources, by one search with a bit for each."""
+    """Returns the largest eccentricity of the sources, using one search with a bit for each."""
     peers_A, starts_N = adjacency_NN.indices.astype(np.intp), adjacency_NN.indptr[:-1]
     seen_N = np.zeros(adjacency_NN.shape[0], np.uint64)
     seen_N[sources] = np.uint64(1) << np.arange(len(sources), dtype=np.uint64)
@@ -81,9 +81,10 @@ def _farthest(adjacency_NN: "csr_array", sources: npt.NDArray[np.intp]) -> int:
 
 
 def clustering(adjacency_NN: "csr_array") -> float:
-    """The average clustering coefficient.
+    """Returns the average clustering coefficient.
 
-    Edges point to the node of higher degree, so the pairs of a hub's neighbors are never listed.
+    Edges are directed toward the node of higher degree, so a hub's neighbor pairs are never
+    enumerated.
     """
     from scipy.sparse import triu
 
@@ -103,11 +104,12 @@ def clustering(adjacency_NN: "csr_array") -> float:
 
 
 def push_times(adjacency_NN: "csr_array", rng: np.random.Generator, trials: int) -> list[float]:
-    """Rounds until a pushed rumor has reached all nodes of a connected graph, in each trial.
+    """Returns each trial's number of rounds until a pushed rumor reaches all nodes.
 
-    No rounds are played, since a star takes `N ln N`. An informed node first tells its neighbors in
-    a random order, and waits a geometric time for each new one. With these delays as lengths, a
-    node is informed after its distance from the source.
+    The graph must be connected. Rounds are not simulated, since a star takes `N ln N` of them.
+    Instead, an informed node reaches its neighbors in a random order, with a geometric wait for
+    each new one. With these delays as edge lengths, a node is informed after its distance from the
+    source.
     """
     from scipy.sparse.csgraph import dijkstra
 

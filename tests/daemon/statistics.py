@@ -1,5 +1,9 @@
 """A node at one moment, for everything that shows it."""
 
+import dataclasses
+from typing import Any
+
+from p2pgan.daemon.health import Health, Observed
 from p2pgan.protocol.statistics import PeerMachineStatistics, PeerStatistics, ScoreStatistics
 
 STATISTICS = PeerMachineStatistics(
@@ -15,3 +19,9 @@ STATISTICS = PeerMachineStatistics(
         for peer, state in (("B", "ready"), ("C", "left"))
     ),
 )  # fmt: skip
+
+
+def health_of(**changes: Any) -> Health:
+    observed = Observed()
+    statistics = dataclasses.replace(STATISTICS, **changes)
+    return observed.health(statistics, now=100.0, begun_s=40.0)

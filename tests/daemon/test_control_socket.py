@@ -200,11 +200,11 @@ def test_a_link_or_a_file_in_its_place_is_refused(temporary: Path) -> None:
     """Both may be somebody else's, who waits for us to use them."""
     place = temporary / f"p2pgan-{os.getuid()}"
     place.symlink_to(temporary)
-    with pytest.raises(TransportError, match="not ours"):
+    with pytest.raises(TransportError, match="belongs to you"):
         control_socket.new_address()
     place.unlink()
     place.write_text("")
-    with pytest.raises(TransportError, match="not ours"):
+    with pytest.raises(TransportError, match="belongs to you"):
         control_socket.new_address()
 
 
@@ -213,7 +213,7 @@ def test_a_folder_of_somebody_else_is_refused(temporary: Path) -> None:
     place = temporary / f"p2pgan-{os.getuid()}"
     place.mkdir()
     os.chown(place, 65534, 65534)
-    with pytest.raises(TransportError, match="not ours"):
+    with pytest.raises(TransportError, match="belongs to you"):
         control_socket.new_address()
 
 
@@ -223,18 +223,18 @@ def test_who_listens_is_alive(listening: str) -> None:
 
 def test_who_was_killed_is_gone_and_so_is_who_never_was(temporary: Path) -> None:
     address = control_socket.new_address()
-    with pytest.raises(TransportError, match="one that is gone"):
+    with pytest.raises(TransportError, match="no longer running"):
         control_socket.check_alive(address)
     with socket.socket(socket.AF_UNIX) as killed:
         killed.bind(address.removeprefix("ipc://"))
-    with pytest.raises(TransportError, match="one that is gone"):
+    with pytest.raises(TransportError, match="no longer running"):
         control_socket.check_alive(address)
 
 
 def test_tcp_waits_for_keys() -> None:
-    with pytest.raises(TransportError, match="needs keys"):
+    with pytest.raises(TransportError, match="`ssh`"):
         control_socket.check_alive("tcp://127.0.0.1:5550")
-    with pytest.raises(TransportError, match="as the node has printed it"):
+    with pytest.raises(TransportError, match="`--run DIR`"):
         control_socket.check_alive("foo")
 
 

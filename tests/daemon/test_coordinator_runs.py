@@ -360,7 +360,7 @@ def test_a_coordinator_that_has_saved_nothing_begins_anew(tmp_path, restarted) -
     config = config_of(nodes=2, iterations=100, exchange_every=10, coordinator=limits)
     outcome = run(config, out, Once(30, restart))
     assert again[0].wait() == 0, again[0].output
-    assert "the run begins anew" in again[0].output
+    assert "warning: no checkpoint" in again[0].output
     assert list(outcome.failed) == [HUB]
     ends = [body.iterations for body in bodies(out, RoundFinished, HUB)]
     assert ends[-10:] == [*range(10, 101, 10)]

@@ -26,7 +26,7 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStarted
 from p2pgan.record.writer import RecordWriter
 from p2pgan.run.prepare import prepare
-from tests.daemon.test_process import addressed, experiment_of
+from tests.daemon.plans import addressed, experiment_of
 
 
 def started(runs: Path, node: str = "0", **settings: Any) -> RunDirectory:
@@ -74,7 +74,7 @@ def test_of_several_runs_one_has_to_be_named(tmp_path: Path) -> None:
 
 def test_other_settings_than_those_of_the_run_are_refused(tmp_path: Path) -> None:
     directory = started(tmp_path)
-    with pytest.raises(ConfigError, match="other values of `algorithm`"):
+    with pytest.raises(ConfigError, match="change `algorithm`"):
         resumed_config(directory, {"algorithm": "gossip-ind"})
     assert resumed_config(directory, {"daemon": {"wait_s": 1.0}}).daemon.wait_s == 1.0
 
@@ -96,7 +96,7 @@ def test_the_place_of_a_folder_is_no_part_of_a_name(tmp_path: Path) -> None:
 
 
 def test_a_run_goes_on_with_its_test_images(tmp_path: Path) -> None:
-    with pytest.raises(ConfigError, match="other values of `site`"):
+    with pytest.raises(ConfigError, match="change `site`"):
         resumed_config(started(tmp_path), {"site": {"together": "folder"}})
 
 
@@ -107,13 +107,13 @@ def test_only_who_has_a_log_can_go_on(tmp_path: Path, node: str) -> None:
     with pytest.raises(RecordError, match=r"a run directory, with a `run.toml`"):
         share_directory(experiment, path, "name", node, resume=True)
     directory = share_directory(experiment, path, "name", node)
-    with pytest.raises(RecordError, match=f"the log of node `{node}`.*without `--resume`"):
+    with pytest.raises(RecordError, match=f"node `{node}`.*without `--resume`"):
         share_directory(experiment, path, "name", node, resume=True)
     log = directory.node_events(node)
     log.parent.mkdir(parents=True)
     log.write_text("")
     share_directory(experiment, path, "name", node, resume=True)
-    with pytest.raises(RecordError, match="or go on in it with `--resume`"):
+    with pytest.raises(RecordError, match=r"already has a log.*`--resume`"):
         share_directory(experiment, path, "name", node)
 
 
@@ -138,11 +138,11 @@ def test_the_second_node_joins_the_directory_of_the_first(tmp_path: Path) -> Non
 @pytest.mark.parametrize(
     ("changes", "name", "message"),
     [
-        ({"seed": 5}, "name", "settings: `seed = 5`, got run `name`: `seed = 0` - at"),
+        ({"seed": 5}, "name", "`seed = 0`.*`seed = 5` - at"),
         (
             {"seed": 5, "train": TrainConfig(beta1=0.1, beta2=0.9), "partition": "by-class"},
             "name",
-            "`partition = by-class`, `seed = 5`, `train.beta1 = 0.1` and 1 more, got",
+            "`partition = by-class`, `seed = 5`, `train.beta1 = 0.1` and 1 more - at",
         ),
         ({}, "another", "run `name`"),
     ],
@@ -244,7 +244,7 @@ def test_a_frozen_process_is_named_and_a_killed_one_is_gone(directory: RunDirect
     log_start(directory, 1)
     log_start(directory, other.pid)
     os.kill(other.pid, signal.SIGSTOP)
-    told = f"process {other.pid} - at .*0 .hint: stop it first"
+    told = f"process {other.pid} - at .*0 .hint: .*kill -9"
     with pytest.raises(RecordError, match=told), node_lock(directory, "0"):
         pytest.fail("two are one node")
     other.kill()
@@ -256,7 +256,7 @@ def test_a_frozen_process_is_named_and_a_killed_one_is_gone(directory: RunDirect
 def test_other_nodes_of_the_run_do_not_matter(directory: RunDirectory, other) -> None:
     with node_lock(directory, "1"):
         pass
-    with pytest.raises(RecordError, match="got one - at"), node_lock(directory, "0"):
+    with pytest.raises(RecordError, match="running - at"), node_lock(directory, "0"):
         pytest.fail("two are one node")
 
 

@@ -126,13 +126,13 @@ def test_neighbors_are_asked_whether_they_know_our_key(tmp_path: Path) -> None:
         node="A", address=None, neighbors={"B": at, "C": at}, keys=Keyring(tmp_path / "A", "A")
     )
     assert doctor.keys(None).verdict == doctor.keys(a).verdict == "warning"
-    assert doctor.keys(a).found == "none of C"
+    assert doctor.keys(a).found == "missing for C"
     with doctor.attended(transport):
-        assert "does not know our key" in doctor.neighbor(a, "B", 30.0).found
-        assert "we do not have its key" in doctor.neighbor(a, "C", 30.0).found
+        assert "does not know this node" in doctor.neighbor(a, "B", 30.0).found
+        assert "key is missing" in doctor.neighbor(a, "C", 30.0).found
         shutil.copy(tmp_path / "A" / AUTHORIZED / "A.key", tmp_path / "B" / AUTHORIZED)
         while (found := doctor.neighbor(a, "B", 30.0)).verdict != "ok":
-            assert "does not know our key" in found.found
+            assert "does not know this node" in found.found
 
 
 def test_a_node_that_runs_already_is_no_fault() -> None:

@@ -20,13 +20,14 @@ import torch
 from p2pgan.daemon import process
 from p2pgan.config.daemon import DaemonConfig
 from p2pgan.node.saving import Resumption
-from tests.daemon.test_resume import experiment_of
-from tests.daemon.test_process import plan_of
+from p2pgan.config.training import ScoreConfig
+from tests.daemon.plans import experiment_of, plan_of
 
 torch.set_num_threads(1)
 folder, out = Path(sys.argv[1]), Path(sys.argv[2])
 daemon = DaemonConfig(wait_s=0.0, checkpoint_every=1)
-experiment = experiment_of(folder, iterations=10**8, exchange_every=10, daemon=daemon)
+score = ScoreConfig(samples=20, every=1)
+experiment = experiment_of(folder, iterations=10**8, exchange_every=10, daemon=daemon, score=score)
 plan = plan_of(experiment, folder)
 filler, told = folder / "filler", {"scores": 0, "failures": 0, "freed": 0}
 

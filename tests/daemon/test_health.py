@@ -1,21 +1,12 @@
 """What a loop tells of its node."""
 
-import dataclasses
-from typing import Any
-
 import pytest
 
-from p2pgan.daemon.health import LOOP_SILENCE_S, NO_WAY_S, ONE_WAY_S, Gap, Health, Observed, Reach
+from p2pgan.daemon.health import LOOP_SILENCE_S, NO_WAY_S, ONE_WAY_S, Gap, Observed, Reach
 from p2pgan.protocol.instructions import Record
 from p2pgan.protocol.phases import Phase
 from p2pgan.record.schema import LinkChanged
-from tests.daemon.statistics import STATISTICS
-
-
-def health_of(**changes: Any) -> Health:
-    observed = Observed()
-    statistics = dataclasses.replace(STATISTICS, **changes)
-    return observed.health(statistics, now=100.0, begun_s=40.0)
+from tests.daemon.statistics import STATISTICS, health_of
 
 
 @pytest.mark.parametrize(

@@ -16,7 +16,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from p2pgan.daemon.health import LOOP_SILENCE_S, Gap
 from p2pgan.daemon.http import READERS_MAX, REQUEST_S, HealthServer
 from p2pgan.errors import TransportError
-from tests.daemon.test_health import health_of
+from tests.daemon.statistics import health_of
 
 
 class Clock:

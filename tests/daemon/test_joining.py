@@ -114,7 +114,7 @@ def test_a_worker_is_joined_with_the_coordinator_alone(tmp_path: Path) -> None:
 
 
 def test_an_id_that_is_there_is_refused() -> None:
-    with pytest.raises(ConfigError, match=r"--id.*another one"):
+    with pytest.raises(ConfigError, match=r"--id.*another id"):
         joining.newcomer(charter(Member(node="1", boot="there")), "1")
 
 
@@ -145,7 +145,7 @@ def test_nobody_listens() -> None:
 def test_nobody_answers() -> None:
     """Whoever listens there admits nobody."""
     silent = Transport("tcp://127.0.0.1:*", {})
-    with pytest.raises(TransportError, match="does it admit newcomers"):
+    with pytest.raises(TransportError, match="admits newcomers"):
         joining.ask(silent.address, timeout_s=0.2)
     silent.close(0)
 

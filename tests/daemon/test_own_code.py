@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+import networkx as nx
 import pytest
 import torch
 from torch import nn
@@ -10,16 +11,26 @@ from typer.testing import CliRunner
 import p2pgan
 from p2pgan.cli.app import app
 from p2pgan.daemon import joining
+from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.gan.models import OWN_MODELS
 from p2pgan.run.results.saved import Run
 from tests.library.given import QUICK, pair
-from tests.library.test_node import ANY, graph  # noqa: F401
 
+ANY = "tcp://127.0.0.1:*"
 MODEL = "--model tests.library.given:pair"
 
 
 def other():
     return pair()[0], nn.Sequential(nn.Dropout(0.3), nn.Linear(64, 1))
+
+
+@pytest.fixture
+def graph():
+    held, ports = reserve_ports(2)
+    graph = nx.path_graph(2)
+    nx.set_node_attributes(graph, {i: f"tcp://127.0.0.1:{ports[i]}" for i in graph}, "address")
+    with held[0], held[1]:
+        yield graph
 
 
 @pytest.fixture(autouse=True)
@@ -28,7 +39,7 @@ def in_a_folder(tmp_path, monkeypatch):
 
 
 @pytest.fixture
-def member(graph):  # noqa: F811
+def member(graph):
     common = QUICK | {"overlay": graph, "model": pair, "iterations": 10**7, "out": "run"}
     with p2pgan.Node(0, **common) as first, p2pgan.Node(1, **common):
         yield first
@@ -41,7 +52,7 @@ def command(words):
         return CliRunner().invoke(app, words.split())
 
 
-def test_nodes_with_other_networks_refuse_each_other_and_both_say_why(graph, capsys, until):  # noqa: F811
+def test_nodes_with_other_networks_refuse_each_other_and_both_say_why(graph, capsys, until):
     common = QUICK | {"overlay": graph, "iterations": 10**7, "progress": False}
     with (
         p2pgan.Node(0, model=pair, out="a", **common) as a,
@@ -94,7 +105,7 @@ def test_a_node_with_dropout_resumes_to_the_bit(until):
     assert torch.equal(last.generator, whole.generator)
 
 
-def test_a_run_directory_holds_one_pair_of_networks(graph):  # noqa: F811
+def test_a_run_directory_holds_one_pair_of_networks(graph):
     common = QUICK | {"overlay": graph, "out": "run"}
     p2pgan.Node(0, model=pair, **common).start().stop()
     with pytest.raises(p2pgan.CheckpointError, match="networks"):

@@ -122,4 +122,4 @@ def test_a_node_that_has_met_nobody_says_so(tmp_path: Path, taps: dict[str, Wire
     brief = ("-i", "2", "--set", "score.samples=20", "--set", "daemon.wait_s=0")
     with node_start(*words, *brief, cwd=tmp_path) as process:
         assert process.wait() == 3
-    assert "no neighbor was ever there" in process.output
+    assert "warning: no neighbor" in process.output

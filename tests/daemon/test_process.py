@@ -19,7 +19,6 @@ import pytest
 
 from p2pgan.config.coordinator import CoordinatorConfig
 from p2pgan.config.daemon import DaemonConfig
-from p2pgan.config.run import RunConfig
 from p2pgan.config.training import PrivacyConfig, ScoreConfig
 from p2pgan.daemon import process
 from p2pgan.daemon.directory import node_lock
@@ -29,36 +28,8 @@ from p2pgan.node import roles
 from p2pgan.node.work.gossip import CohortWork
 from p2pgan.overlay import files as overlay_files
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
-
-CONFIG = RunConfig(
-    algorithm="standalone",
-    nodes=2,
-    iterations=6,
-    exchange_every=2,
-    device="cpu",
-    score=ScoreConfig(samples=20, every=0),
-)
-
-
-def experiment_of(tmp_path: Path, **changes: Any) -> Experiment:
-    return prepare(msgspec.structs.replace(CONFIG, **changes), tmp_path)
-
-
-def plan_of(experiment: Experiment, tmp_path: Path, **changes: Any) -> process.NodePlan:
-    overlay_file = tmp_path / "overlay.json"
-    overlay_files.write(experiment.overlay, overlay_file)
-    fields: dict[str, Any] = {
-        "config": experiment.config,
-        "node": "0",
-        "run": "test",
-        "directory": tmp_path,
-        "data_dir": tmp_path,
-        "overlay_file": overlay_file,
-        "address": "tcp://127.0.0.1:*",
-    }
-    return process.NodePlan(**{**fields, **changes})
+from tests.daemon.plans import CONFIG, addressed, experiment_of, plan_of
 
 
 def logged(tmp_path: Path) -> list[dict[str, Any]]:
@@ -218,7 +189,7 @@ def test_who_is_there_already_is_not_started_beside_itself(tmp_path: Path) -> No
     part = RunDirectory(tmp_path).checkpoint("0").with_name(".checkpoint.1.part")
     with node_lock(RunDirectory(tmp_path), "0"):
         part.touch()
-        with pytest.raises(RecordError, match="no other process that is node `0`"):
+        with pytest.raises(RecordError, match="node `0` is already running"):
             process.run_node(plan, lambda line: None, experiment)
     assert part.exists()
     assert process.run_node(plan, lambda line: None, experiment) == process.EXIT_DONE
@@ -285,7 +256,7 @@ def test_who_has_no_checkpoint_begins_anew_in_its_log(tmp_path, closed_address, 
     starts = [record for record in records if record["kind"] == "run_started"]
     assert [record.get("is_anew", False) for record in starts] == [False, node == "coordinator"]
     assert [record["seq"] for record in records] == list(range(len(records)))
-    assert sum("begins anew" in line for line in said) == (node == "coordinator")
+    assert sum("no checkpoint" in line for line in said) == (node == "coordinator")
 
 
 def test_a_full_disk_keeps_nobody_from_starting_again(
@@ -346,19 +317,10 @@ def test_every_start_has_a_secret_of_its_own() -> None:
     assert first != second
 
 
-def addressed(tmp_path, **addresses):
-    """A gossip pair whose sockets lie in a folder."""
-    changes = {"algorithm": "gossip", "daemon": DaemonConfig(wait_s=0.0, drain_s=0.0)}
-    places = {"0": "ipc://zero", "1": "ipc://one", **addresses}
-    overlay = experiment_of(tmp_path).overlay.with_addresses(places)
-    overlay_files.write(overlay, tmp_path / "given.json")
-    return experiment_of(tmp_path, overlay=str(tmp_path / "given.json"), **changes)
-
-
 def test_a_node_that_never_met_a_neighbor_says_so_however_often_it_starts(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     for resume in (False, True):
         said = []
         plan = plan_of(addressed(tmp_path), tmp_path, resume=resume)
         assert process.run_node(plan, said.append) == process.EXIT_ALONE
-        assert "no neighbor was ever there" in said[-1]
+        assert "no neighbor" in said[-1]

@@ -234,7 +234,7 @@ def test_a_member_speaks_for_itself_alone(elsewhere: Elsewhere, tmp_path: Path) 
     elsewhere.answers["tcp://b:1"] = lambda _: part(node="a", data=lines)
     told: list[str] = []
     assert copied(tmp_path / "copy", told=told)["a"] == elsewhere.logs["tcp://a:1"].read_text()
-    assert "one that says it is `a`" in told[0]
+    assert "claims to be `a`" in told[0]
 
 
 def test_who_is_read_twice_at_a_time_is_copied_once(elsewhere: Elsewhere, tmp_path: Path) -> None:
@@ -258,5 +258,5 @@ def test_a_log_that_began_anew_is_no_continuation(elsewhere: Elsewhere, tmp_path
     copied(tmp_path / "copy")
     elsewhere.logs["tcp://a:1"].write_text("{}\n")
     elsewhere.answers["tcp://a:1"] = elsewhere._lending(elsewhere.logs["tcp://a:1"])
-    with pytest.raises(RemoteProtocolError, match="a shorter one"):
+    with pytest.raises(RemoteProtocolError, match="shorter"):
         copied(tmp_path / "copy")

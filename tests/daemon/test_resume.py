@@ -19,7 +19,7 @@ from p2pgan.record.schema import CheckpointFailed, CheckpointRestored, Checkpoin
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
 from tests.daemon.logs import bodies
-from tests.daemon.test_process import plan_of
+from tests.daemon.plans import plan_of
 from tests.node.seats import contents
 
 CONFIG = RunConfig(
@@ -89,7 +89,7 @@ def test_who_cannot_read_its_last_checkpoint_takes_the_one_before(tmp_path: Path
     said: list[str] = []
     again = dataclasses.replace(plan, resume=True)
     assert process.run_node(again, said.append, experiment) == process.EXIT_DONE
-    assert f"goes on from {previous_of(path)}" in said[0]
+    assert f"from {previous_of(path)}" in said[0]
     (restored,) = bodies(tmp_path, CheckpointRestored)
     assert restored.path == "nodes/0/checkpoint.previous.safetensors"
     assert restored.iterations == 80

@@ -10,7 +10,7 @@ from p2pgan.daemon import process, startup
 from p2pgan.errors import ConfigError
 from p2pgan.node import roles
 from p2pgan.overlay import files as overlay_files
-from tests.daemon.test_process import addressed, experiment_of, plan_of
+from tests.daemon.plans import addressed, experiment_of, plan_of
 
 
 def test_a_neighbor_without_an_address_is_named(tmp_path: Path) -> None:
@@ -29,7 +29,7 @@ def test_without_its_address_a_coordinator_cannot_be_found(tmp_path: Path) -> No
     assert overlay.nodes == ("coordinator", "0", "1")
     with pytest.raises(ConfigError, match=r"overlay new complete .* --hub") as caught:
         startup.check_addresses(experiment, overlay, "0", "tcp://127.0.0.1:*")
-    assert caught.value.expected == "an address of node `coordinator`"
+    assert "node `coordinator`" in caught.value.message
 
 
 def test_the_overlay_s_file_says_where_the_coordinator_is(tmp_path: Path) -> None:

@@ -4,7 +4,7 @@ import pytest
 
 from p2pgan.daemon.watchers import watchers
 from p2pgan.errors import ConfigError
-from tests.daemon.test_health import health_of
+from tests.daemon.statistics import health_of
 
 
 def test_http_is_off_unless_wanted() -> None:

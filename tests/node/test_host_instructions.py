@@ -248,7 +248,7 @@ def test_traffic_follows_a_round_and_precedes_the_last_word() -> None:
 
 
 def test_an_instruction_that_nobody_knows_is_a_fault_of_ours() -> None:
-    with pytest.raises(AssertionError, match="without an arm"):
+    with pytest.raises(AssertionError, match="unhandled instruction"):
         Around([do.Instruction()]).feed(EVENT)
 
 

@@ -155,5 +155,5 @@ def test_a_disk_that_is_full_is_told_and_not_raised() -> None:
 @pytest.mark.parametrize(("job", "event", "is_sent"), CASES, ids=lambda v: type(v).__name__)
 def test_work_that_is_another_node_s_is_a_bug(job: Job, event: ev.Event, is_sent: bool) -> None:
     del event, is_sent
-    with pytest.raises(AssertionError, match="NodeWork was asked for"):
+    with pytest.raises(AssertionError, match="NodeWork does not implement"):
         perform(NodeWork(), job)

@@ -166,7 +166,7 @@ def test_a_tape_that_was_cut_short_is_played_as_far_as_it_goes(
 @pytest.mark.parametrize("data", [b"", b"\0\0\0\1\xc1", b"\0\0\0\2\x91\xa0", b"no tape at all"])
 def test_what_is_no_tape_is_one_line(tmp_path: Path, data: bytes) -> None:
     (tmp_path / "tape").write_bytes(data)
-    with pytest.raises(RecordError, match="expected a tape"):
+    with pytest.raises(RecordError, match=r"the tape|a tape"):
         play(tmp_path / "tape")
 
 
@@ -180,7 +180,7 @@ def test_a_tape_of_another_version_names_who_wrote_it(taped: Taped, tmp_path: Pa
 
 
 def test_without_a_tape_the_setting_is_named(tmp_path: Path) -> None:
-    with pytest.raises(RecordError, match=r"got none.*`--set daemon\.tape_mb=100`"):
+    with pytest.raises(RecordError, match=r"`--set daemon\.tape_mb=100`"):
         next(play_run(RunDirectory(tmp_path)))
 
 

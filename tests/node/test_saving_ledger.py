@@ -134,7 +134,7 @@ def test_a_node_whose_budget_is_spent_trains_no_more(tmp_path):
         weights.append(work.row.cohort.vectors["D"].clone())
     assert all(weights[0].equal(later) for later in weights[1:])
     assert not weights[0][0].equal(plan.first_vectors["D"])
-    with pytest.raises(CheckpointError, match="cannot go on without"):
+    with pytest.raises(CheckpointError, match=r"privacy.noise=0"):
         ledger_of(prepare(config, tmp_path), "0", place.checkpoint)
 
 
@@ -150,5 +150,5 @@ def test_statistics_are_released_once_whatever_restarts(tmp_path):
     assert tables[0].equal(tables[1])
     assert [entry.steps for entry in read_ledger(ledger_beside(place.checkpoint))] == [1]
     (tmp_path / "released.bin").unlink()
-    with pytest.raises(CheckpointError, match="released statistics are lost"):
+    with pytest.raises(CheckpointError, match=r"released.bin"):
         CohortWork(plan, place, own_cohort(plan, "0"))

@@ -68,7 +68,7 @@ def test_numbered_addresses_count_ports_up_in_node_order() -> None:
     "base", ["tcp://host:65535", "tcp://host", "tcp://host:0", "ipc:///tmp/x", "host:5550"]
 )
 def test_numbered_addresses_need_ports_enough(base: str) -> None:
-    with pytest.raises(OverlayError, match="with 2 ports up to 65535") as caught:
+    with pytest.raises(OverlayError, match=r"2 ports.*65536") as caught:
         numbered_addresses(base, ["a", "b"], "--address-base")
     assert base in caught.value.got
     assert caught.value.at == "--address-base"

@@ -17,6 +17,7 @@ from p2pgan.overlay.analysis import (
 )
 from p2pgan.overlay.generate import generate
 from p2pgan.overlay.graph import Overlay
+from tests.overlay.rumors import naive_rounds
 
 
 def rng(seed: int = 0) -> np.random.Generator:
@@ -90,16 +91,6 @@ def test_the_gap_of_an_asymmetric_matrix() -> None:
     lazy = (np.eye(3) + cycle) / 2  # eigenvalues (1 + ω) / 2, of absolute value 1/2
     assert spectral_gap(cycle) == 0.0
     assert spectral_gap(lazy) == pytest.approx(0.5)
-
-
-def naive_rounds(overlay: Overlay, start: int, draws: np.random.Generator) -> int:
-    peers = overlay.neighbor_indices()
-    knows = {start}
-    rounds = 0
-    while len(knows) < len(peers):
-        knows |= {int(draws.choice(peers[teller])) for teller in sorted(knows)}
-        rounds += 1
-    return rounds
 
 
 @pytest.mark.parametrize("spec", ["ring", "star", "complete"])

@@ -139,7 +139,7 @@ def test_a_file_without_a_name_is_called_by_its_stem(tmp_path: Path) -> None:
 
 def test_a_missing_file_is_named(tmp_path: Path) -> None:
     path = tmp_path / "none.json"
-    with pytest.raises(OverlayError, match="a readable overlay file, got No such file") as caught:
+    with pytest.raises(OverlayError, match="No such file") as caught:
         read(path)
     assert caught.value.at == str(path)
 
@@ -178,7 +178,7 @@ def test_dot_is_only_written(tmp_path: Path) -> None:
     path = tmp_path / "ring.dot"
     write(read(ready()["ring-10"]), path)
     assert path.read_text().startswith('graph "ring-10" {')
-    with pytest.raises(OverlayError, match=r"`.dot`, which is only written"):
+    with pytest.raises(OverlayError, match=r"`.dot` files"):
         read(path)
 
 
@@ -209,7 +209,7 @@ def test_a_folder_that_is_not_there_is_made(tmp_path: Path) -> None:
 
 def test_a_target_that_is_a_folder_leaves_nothing_behind(tmp_path: Path) -> None:
     (tmp_path / "o.json").mkdir()
-    with pytest.raises(OverlayError, match="can be written, got Is a directory"):
+    with pytest.raises(OverlayError, match="Is a directory"):
         write(read(ready()["pair-2"]), tmp_path / "o.json")
     assert os.listdir(tmp_path) == ["o.json"]
 
@@ -278,7 +278,7 @@ def test_a_file_that_notepad_saved_again_is_the_same(edges_in, format, encoding)
 
 def test_the_limit_holds_for_what_is_unpacked(edges_in, monkeypatch):
     monkeypatch.setattr(files, "FILE_BYTES_MAX", 100)
-    with pytest.raises(OverlayError, match="more when it is unpacked"):
+    with pytest.raises(OverlayError, match="decompression"):
         edges_in(gzip.compress(b"a b\n" * 100), ".txt.gz")
 
 

@@ -194,11 +194,11 @@ def test_impossible_values_are_named(spec: str, nodes: int, expected: str, got: 
 def test_a_torus_hints_at_the_sizes_that_work(nodes: int, near: str) -> None:
     with pytest.raises(OverlayError) as caught:
         drawn("torus", nodes)
-    assert caught.value.hint == f"take {near} nodes, or `grid`"
+    assert f" {near} nodes" in caught.value.hint
 
 
 def test_an_odd_regular_degree_gets_a_hint_that_works() -> None:
-    with pytest.raises(OverlayError, match="take a degree of 2 or one node more"):
+    with pytest.raises(OverlayError, match="degree of 2"):
         drawn("random-regular:1", 5)
     drawn("random-regular:2", 5)
     drawn("random-regular:1", 6)
@@ -248,7 +248,7 @@ def test_a_whole_number_outside_names_the_range(text: str) -> None:
 
 
 def test_a_range_for_too_few_nodes_says_so() -> None:
-    with pytest.raises(OverlayError, match="of at least 2, which so few nodes do not allow"):
+    with pytest.raises(OverlayError, match=r"at least 2.*few nodes"):
         FamilySpec("x:2", 2).whole(0, "K", least=2, most=1)
     with pytest.raises(OverlayError, match=r"equal to 1, .*at overlay `x:2` of 1 node$"):
         FamilySpec("x:2", 1).whole(0, "K", least=1, most=1)

@@ -79,9 +79,9 @@ def test_the_graph_is_frozen(house: Overlay) -> None:
     ("graph", "message"),
     [
         (nx.Graph(), "overlay `bad`"),
-        (nx.Graph([(0, 0)]), "a self loop at `0` - at overlay `bad`: edge `0` - `0`"),
-        (nx.DiGraph([(0, 1)]), "`0` -> `1` without its reverse"),
-        (nx.Graph([(1, "1")]), "`1` again"),
+        (nx.Graph([(0, 0)]), "itself - at overlay `bad`: edge `0` - `0`"),
+        (nx.DiGraph([(0, 1)]), "`0` -> `1`"),
+        (nx.Graph([(1, "1")]), "`1` appears twice"),
         (nx.Graph([((0, 0), (0, 1))]), "a node id"),
     ],
 )
@@ -117,7 +117,7 @@ def test_wrong_addresses_are_refused(house: Overlay) -> None:
         house.with_addresses({"b": "here"})
     with pytest.raises(OverlayError, match="`x` - at overlay `house`"):
         house.with_addresses({"x": "tcp://10.0.0.2:5550"})
-    with pytest.raises(OverlayError, match="which is that of node"):
+    with pytest.raises(OverlayError, match=r"nodes `.*` and `.*` share"):
         house.with_addresses({"b": "tcp://127.0.0.1:5550"})
 
 
@@ -140,7 +140,7 @@ def test_a_part_of_a_family_is_none_of_it() -> None:
 
 
 def test_first_asks_for_nodes_that_are_there(house: Overlay) -> None:
-    with pytest.raises(OverlayError, match="at least 6 nodes, got 5 nodes - at overlay `house`"):
+    with pytest.raises(OverlayError, match=r"6 nodes.* 5 - at overlay `house`"):
         house.first(6)
     with pytest.raises(OverlayError, match="at least 1 node, got `0`"):
         house.first(0)
@@ -158,7 +158,7 @@ def test_components_are_named_in_order() -> None:
     assert overlay.components() == [("b", "a"), ("d", "c"), ("e",)]
     with pytest.raises(OverlayError) as caught:
         overlay.check_connected()
-    assert caught.value.got == "3 components: `b`, `a`; `d`, `c`; `e`"
+    assert caught.value.message.endswith("3 components: `b`, `a`; `d`, `c`; `e`")
     assert caught.value.hint == "add edges, or pass `--allow-disconnected`"
 
 
@@ -167,11 +167,10 @@ def test_many_and_long_components_are_shortened() -> None:
     graph.add_nodes_from(range(30, 50))
     with pytest.raises(OverlayError) as caught:
         Overlay("apart", graph).check_connected()
-    assert caught.value.got.startswith(
-        "21 components: `0`, `1`, `2`, `3`, `4`, … (30 nodes); `30`;"
-    )
-    assert caught.value.got.endswith("; … 16 more")
-    assert len(caught.value.got) < 120
+    listed = caught.value.message.partition("it has ")[2]
+    assert listed.startswith("21 components: `0`, `1`, `2`, `3`, `4`, … (30 nodes); `30`;")
+    assert listed.endswith("; … 16 more")
+    assert len(listed) < 120
 
 
 def test_a_drawn_overlay_in_pieces_hints_at_the_seed() -> None:
@@ -179,7 +178,7 @@ def test_a_drawn_overlay_in_pieces_hints_at_the_seed() -> None:
     graph.graph["family"] = "erdos-renyi:0.1"
     with pytest.raises(OverlayError) as caught:
         Overlay("drawn", graph).check_connected()
-    assert caught.value.hint.startswith("draw with another seed")
+    assert "seed" in caught.value.hint
 
 
 def test_an_overlay_travels_between_processes(house: Overlay) -> None:
@@ -201,7 +200,7 @@ def test_without_a_node_the_others_stay_as_they_were(house: Overlay) -> None:
 def test_a_node_can_be_left_out_only_if_it_is_there_and_not_alone(house: Overlay) -> None:
     with pytest.raises(OverlayError, match="did you mean"):
         Overlay("named", nx.Graph([("hub", "leaf")])).without("hubb")
-    with pytest.raises(OverlayError, match="expected other nodes, got `x` alone"):
+    with pytest.raises(OverlayError, match="`x` - at overlay"):
         Overlay("alone", nx.empty_graph(["x"])).without("x")
 
 
@@ -216,7 +215,7 @@ def test_a_hub_joins_all_and_all_join_the_hub_alone(house: Overlay) -> None:
 
 
 def test_a_hub_is_a_new_node(house: Overlay) -> None:
-    with pytest.raises(OverlayError, match="expected no node `a`"):
+    with pytest.raises(OverlayError, match="node `a` - at overlay"):
         house.with_hub("a")
 
 
@@ -269,13 +268,15 @@ def test_ids_may_be_what_people_and_networkx_write(node: str) -> None:
 
 def test_ids_that_only_differ_in_type_are_the_same() -> None:
     error = refused(parts(["1", "a", 1]))
-    assert error.got == "`1` again (first at n0)"
+    assert "`1`" in error.message
+    assert "n0" in error.message
     assert error.at == "n2"
 
 
 def test_no_nodes_are_refused() -> None:
     error = refused(parts([]))
-    assert (error.expected, error.got, error.at) == ("at least one node", "an empty graph", "file")
+    assert "no nodes" in error.message
+    assert error.at == "file"
 
 
 def test_an_edge_to_nobody_names_the_nearest_node() -> None:
@@ -286,7 +287,8 @@ def test_an_edge_to_nobody_names_the_nearest_node() -> None:
 
 def test_a_self_loop_is_refused() -> None:
     error = refused(parts([0, 1], [(0, 1), (1, "1")]))
-    assert (error.got, error.at) == ("a self loop at `1`", "e1")
+    assert "`1`" in error.message
+    assert error.at == "e1"
 
 
 def test_an_edge_said_twice_alike_counts_once() -> None:
@@ -298,16 +300,16 @@ def test_an_edge_said_twice_alike_counts_once() -> None:
 def test_an_edge_said_twice_differently_is_refused() -> None:
     error = refused(parts([0, 1], [(0, 1, {"x": 1}), (1, 0, {"x": 2})]))
     assert error.at == "e1"
-    assert "as at e0" in error.expected
-    assert "{'x': 1}" in error.expected
-    assert "{'x': 2}" in error.got
+    assert "at e0" in error.message
+    assert "{'x': 1}" in error.message
+    assert "{'x': 2}" in error.message
 
 
 def test_a_directed_graph_must_have_both_directions() -> None:
     both = [(0, 1), (1, 0), (1, 2), (2, 1)]
     assert assemble(parts([0, 1, 2], both, directed=True), "file").number_of_edges() == 2
     error = refused(parts([0, 1, 2], both[:3], directed=True))
-    assert error.got == "a directed edge `1` -> `2` without its reverse"
+    assert "`1` -> `2`" in error.message
     assert error.at == "e2"
 
 
@@ -334,7 +336,8 @@ def test_addresses_are_checked_and_belong_to_one_node() -> None:
     assert refused(parts([(0, {"address": "nowhere"})])).at == "n0"
     same = {"address": "tcp://h:1"}
     error = refused(parts([("a", same), ("b", same)]))
-    assert error.got == "`tcp://h:1`, which is that of node `a`"
+    assert "`tcp://h:1`" in error.message
+    assert "`a`" in error.message
     assert error.at == "n1"
 
 

@@ -48,7 +48,7 @@ def test_a_file_in_this_folder_needs_no_slash(
 
 
 def test_too_few_nodes_in_a_file_are_an_error() -> None:
-    with pytest.raises(OverlayError, match="at least 6 nodes, got 5 nodes") as caught:
+    with pytest.raises(OverlayError, match=r"6 nodes.* 5 - at") as caught:
         resolved("complete-5", 6)
     assert caught.value.at == "overlay `complete-5`"
 

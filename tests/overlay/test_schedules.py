@@ -66,7 +66,7 @@ def test_functions_and_directed_graphs_with_shares(tmp_path):
     files.write(overlay_of_graph(rounds), tmp_path / "mine.json")
     schedule = schedule_of(files.read(tmp_path / "mine.json"), 0)
     assert [schedule.at(r) for r in (2, 3)] == [{1: {2: 0.5}, 2: {1: 0.5}}, {0: {1: 0.25}}]
-    with pytest.raises(OverlayError, match="holds the overlay's schedule"):
+    with pytest.raises(OverlayError, match=r"GEXF.*schedule"):
         files.write(overlay_of_graph(rounds), tmp_path / "mine.gexf")
     with pytest.raises(ConfigError, match="ZeroDivision"):
         overlay_of_graph(lambda: 1 / 0)

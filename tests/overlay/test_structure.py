@@ -5,7 +5,7 @@ import pytest
 from p2pgan.overlay import structure
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.structure import adjacency, clustering, diameter, push_times
-from tests.overlay.test_analysis import naive_rounds
+from tests.overlay.rumors import naive_rounds
 
 GRAPHS = [
     nx.empty_graph(1),

@@ -1,1 +1,1 @@
-"""All use of ZeroMQ: sockets, keys, authentication, limits and relays, behind `Transport`."""
+"""Wraps ZeroMQ behind `Transport`: sockets, keys, authentication, limits and relays."""

@@ -1,4 +1,4 @@
-"""Authentication of callers by their CURVE keys; the default is to deny.
+"""Authenticates callers by their CURVE keys, and denies access by default.
 
 ZeroMQ sends its requests to an in-process socket (ZAP, https://rfc.zeromq.org/spec/27). The node's
 loop answers them, so no second thread can die unnoticed. pyzmq's `Authenticator` accepts too much,
@@ -30,26 +30,29 @@ DENIED: Final = b"400"
 BROKEN: Final = b"500"
 
 STRANGERS_TOLD: Final = 16
-"""Unknown keys that are reported, so that a caller with ever new keys cannot fill the disk."""
+"""Maximum number of unknown keys reported, so that a stream of new keys cannot fill the disk."""
 
 CALLS_MAX: Final = 128
-"""Calls per key within `CALLS_S`; a rejected neighbor retries once a second."""
+"""Maximum number of connection attempts per key in `CALLS_S`.
+
+A rejected neighbor retries once a second, which stays below this limit.
+"""
 
 CALLS_S: Final = 60.0
 
 CONNECTIONS_MAX: Final = 8
-"""Connections per key: a neighbor has one, and its user's commands may add some."""
+"""Maximum connections per key. A neighbor has one, and its user's commands may add some."""
 
 
 class KnownKeys(Protocol):
-    """Who may call: a `Keyring`, or the members of a study."""
+    """The keys that may connect: a `Keyring`, or the members of a study."""
 
     @property
     def folder(self) -> object:
-        """Where a key belongs."""
+        """The folder for authorized keys, as named in warnings."""
 
     def node_of(self, key: str) -> str | None:
-        """The node with this public key, if it is authorized."""
+        """Returns the node with this public key, or `None` if the key is not authorized."""
 
 
 class Authenticator:
@@ -63,7 +66,7 @@ class Authenticator:
         say: Callable[[str], None],
         check_keys: Callable[[], None] = lambda: None,
     ) -> None:
-        """`check_keys` rereads the key files, before a caller with an unknown key is denied."""
+        """Opens the ZAP socket. `check_keys` rereads the key files before a key is denied."""
         self._check_keys = check_keys
         self._context, self._poller, self._keys, self._say = context, poller, keys, say
         self._told: set[str] = set()
@@ -90,7 +93,7 @@ class Authenticator:
         """Reopens the ZAP socket if it was closed. Until then all callers are rejected."""
         if self.socket.closed:
             self._poller.unregister(self.socket)
-            self._say("warning: nobody has answered who may call this node; from now on it does")
+            self._say("warning: the authentication socket was closed and has been reopened")
             self.socket = self._opened()
 
     def answer(self) -> None:
@@ -106,7 +109,10 @@ class Authenticator:
             self.socket.send_multipart([route, empty, *answer], zmq.NOBLOCK)
 
     def _judge(self, version: bytes, asked: list[bytes]) -> tuple[bytes, str]:
-        """The ZAP status, and the key if accepted. An internal error rejects only this caller."""
+        """Returns the ZAP status, and the key if it is accepted.
+
+        An internal error rejects only this caller.
+        """
         try:
             domain, address, _, mechanism, *credentials = asked
             if (version, domain, mechanism) != (VERSION, DOMAIN, b"CURVE"):
@@ -120,11 +126,14 @@ class Authenticator:
                 return (OK, key) if self._may_call(key) else (BUSY, "")
             self._tell(
                 key,
-                f"warning: a caller from {address.decode()} was turned away: nobody here has its "
-                f"key `{key}` (hint: whose is it? put it into {self._keys.folder} as `ID.key`)",
+                f"warning: a caller from {address.decode()} was turned away: its key `{key}` is "
+                "unknown (hint: if you trust its owner, save it as `ID.key` in "
+                f"{self._keys.folder})",
             )
         except Exception as fault:  # noqa: BLE001 - other callers still need answers
-            self._tell(repr(fault), f"warning: a caller was turned away by a fault: {fault!r}")
+            self._tell(
+                repr(fault), f"warning: a caller was turned away by an internal error: {fault!r}"
+            )
             return BROKEN, ""
         return DENIED, ""
 
@@ -141,10 +150,10 @@ class Authenticator:
             self._told.add(what)
             self._say(line)
 
-    # -- who is in ---------------------------------------------------------------------------------
+    # -- authenticated connections -----------------------------------------------------------------
 
     def caller(self, frame: zmq.Frame) -> str | None:
-        """A message's sender. If its key was revoked, cuts the connection and returns `None`."""
+        """Returns a message's sender, or `None` after disconnecting a sender with a revoked key."""
         key, descriptor = str(frame.get("User-Id")), frame.get(zmq.SRCFD)
         assert isinstance(descriptor, int)
         node = self._keys.node_of(key)
@@ -164,8 +173,7 @@ class Authenticator:
         self._callers.pop(descriptor, None)
 
     def ban(self, descriptor: int) -> str | None:
-        """Bans a connection's key for as long as machines refuse a peer; returns its node, if
-        known."""
+        """Bans a connection's key for `REFUSED_S` and returns the key's node, if known."""
         key = self._callers.pop(descriptor, None)
         if key is None:
             return None
@@ -173,7 +181,7 @@ class Authenticator:
         return self._keys.node_of(key)
 
     def cut_strangers(self) -> None:
-        """Cuts callers with revoked keys. Silent ones are cut at their first message."""
+        """Disconnects callers with revoked keys; those that have sent nothing go when they do."""
         for descriptor, key in list(self._callers.items()):
             if self._keys.node_of(key) is None:
                 del self._callers[descriptor]

@@ -1,7 +1,7 @@
-"""Requests and answers of any size between sites with keys, over the daemon's sockets.
+"""Exchanges requests and answers of any size between authenticated sites, over ZeroMQ.
 
-A message travels in pieces, each after a byte that says whether it is the first or the last, so
-that heartbeats get through on a slow link.
+A message is sent in pieces, so that heartbeats get through on a slow link. Each piece starts with a
+byte that says whether it is the first or the last.
 """
 
 import hashlib
@@ -22,7 +22,7 @@ from p2pgan.node.wire import HIGH_WATER_MARK
 
 _PIECE_BYTES: Final = 524_288
 MESSAGE_BYTES_MAX: Final = _PIECE_BYTES * (HIGH_WATER_MARK - 4)
-"""An answer must fit into the queue of one connection."""
+"""Maximum size of a message, since an answer must fit into the queue of one connection."""
 
 _FIRST, _LAST = 1, 2
 _TIMEOUT_S: Final = 15.0
@@ -36,7 +36,7 @@ def raw(key: str) -> bytes:
 
 
 def pair_of(secret: bytes) -> KeyPair:
-    """Returns the CURVE key pair that follows from a secret."""
+    """Derives a CURVE key pair from a secret."""
     text = z85.encode(hashlib.sha256(secret).digest())
     return KeyPair(zmq.curve_public(text).decode(), text.decode())
 
@@ -48,7 +48,10 @@ def _pieces(data: bytes) -> Iterator[bytes]:
 
 
 def _joined(buffer: bytearray, piece: bytes | memoryview, limit: int) -> bytes | None:
-    """Adds a piece, and returns the message once it is whole. One beyond `limit` arrives empty."""
+    """Appends a piece to `buffer` and returns the message once it is complete.
+
+    A message longer than `limit` is returned as empty bytes.
+    """
     if not piece or piece[0] & _FIRST:
         buffer.clear()
     buffer += piece[1:] if len(buffer) <= limit else b""
@@ -60,12 +63,12 @@ def _joined(buffer: bytearray, piece: bytes | memoryview, limit: int) -> bytes |
 
 
 class Desk:
-    """Answers callers whose keys it knows.
+    """A server that answers requests from callers with known keys.
 
     Args:
-        limit_of: the most bytes that the caller with a key may send; 0 turns it away.
-        answer: takes the caller's key, its host and its request.
-        say: takes the reasons for which callers were turned away.
+        limit_of: returns the maximum request size for a caller's key; 0 rejects the caller.
+        answer: returns the answer, given the caller's key, host and request.
+        say: callback for warnings about rejected callers.
     Raises:
         TransportError: if the address cannot be bound.
     """
@@ -97,7 +100,7 @@ class Desk:
             self._poller.register(socket, zmq.POLLIN)
 
     def node_of(self, key: str) -> str | None:
-        """Tells the authenticator whom to let in."""
+        """Returns `key` if it is authorized and `None` otherwise, for the authenticator."""
         return key if self._limit_of(raw(key)) else None
 
     def _turned_away(self, line: str) -> None:
@@ -132,13 +135,16 @@ class Desk:
 
 
 class RebuffError(TransportError):
-    """A call has failed in its handshake, as `result` says."""
+    """A connection failed during its handshake; `result` gives the reason."""
 
     result: HandshakeResult = "silent"
 
 
 class Line:
-    """A connection to one desk. It ends with a `TransportError` at any failure, or at `stop`."""
+    """A client connection to one `Desk`.
+
+    Requests raise `TransportError` on any failure, and when `stop` is set.
+    """
 
     def __init__(self, address: str, own: KeyPair, theirs: bytes, stop: threading.Event) -> None:
         self._address, self._stop, self._context = address, stop, sockets.new_context()

@@ -1,4 +1,4 @@
-"""A blocking client for a node that is no neighbor: for joining, reading logs and the doctor."""
+"""A blocking client for short exchanges with a node: joining, reading logs and `doctor`."""
 
 import socket
 import time
@@ -18,8 +18,11 @@ from p2pgan.protocol.frames import decode, encode
 from p2pgan.protocol.messages import Message
 
 HandshakeResult = Literal["welcome", "unknown_key", "unlike", "other_key", "silent"]
-"""Result of a handshake: accepted; our key is unknown; only one side has keys; the node's key is
-not the expected one; no answer."""
+"""The result of a handshake.
+
+In order: accepted; our key is unknown; only one side has keys; the node's key is not the expected
+one; no answer.
+"""
 
 VERDICTS: Final[dict[int, HandshakeResult]] = {
     zmq.EVENT_HANDSHAKE_SUCCEEDED: "welcome",
@@ -40,9 +43,9 @@ def conversation(
     """Connects to a node and yields a function that sends a message and returns the answer.
 
     Args:
-        timeout_s: for the handshake, and for each answer.
-        keys: ours, and the candidates for the node's.
-        node: the expected node; `None`: all known keys are tried in turn.
+        timeout_s: the timeout for the handshake and for each answer.
+        keys: our key pair and the public keys that the node may have.
+        node: the expected node; with `None`, all known keys are tried in turn.
     Raises:
         TransportError: if the address is malformed, or the node rejects us or times out.
         RemoteProtocolError: if an answer is malformed.
@@ -78,27 +81,27 @@ def welcome_of(address: str, timeout_s: float, keys: CurveKeys | None) -> Handsh
 
 
 def numeric(address: str, timeout_s: float) -> str:
-    """The first numeric address of a name at which a node answers, or else the first.
+    """Resolves an address, preferring the first IP address at which a node answers.
 
     Raises:
         TransportError: if the name does not resolve.
     """
-    found = look_up(address, timeout_s)
-    if not found.addresses:
+    resolved = look_up(address, timeout_s)
+    if not resolved.addresses:
         raise TransportError(
-            expected="a host that can be looked up",
-            got=found.problem,
+            message=f"cannot resolve the host name: {resolved.problem}",
+            got=resolved.problem,
             at=f"`{address}`",
             hint="check its spelling, or give its IP address",
         )
-    others = len(found.addresses) - 1
+    others = len(resolved.addresses) - 1
     share_s = timeout_s / (others + 2)
-    heard = (one for one in found.addresses if others and _wants_key(one, share_s) is not None)
-    return next(heard, found.addresses[0])
+    heard = (one for one in resolved.addresses if others and _wants_key(one, share_s) is not None)
+    return next(heard, resolved.addresses[0])
 
 
 def _pairs(keys: Keyring | None, node: str | None) -> Sequence[CurveKeys | None]:
-    """The keys to try for a node whose identity may be unknown."""
+    """Returns the keys to try for a node whose identity may be unknown."""
     if keys is None:
         return [None]
     known = (keys.key_of(node) for node in ([node] if node else sorted(keys.nodes())))
@@ -108,7 +111,7 @@ def _pairs(keys: Keyring | None, node: str | None) -> Sequence[CurveKeys | None]
 def knock(
     context: Context, address: str, timeout_s: float, tried: Sequence[CurveKeys | None]
 ) -> tuple[HandshakeResult, Connection | None]:
-    """Connects with one key after the other."""
+    """Tries each of the keys in turn, and returns the result and the connection, if any."""
     ends_s = time.monotonic() + timeout_s
     address = numeric(address, timeout_s)
     welcome: HandshakeResult = "other_key"
@@ -121,12 +124,12 @@ def knock(
         if welcome != "other_key":
             break
     if welcome == "other_key" and _wants_key(address, timeout_s) == (tried == [None]):
-        welcome = "unlike"  # it was faster to hang up than we to see that
+        welcome = "unlike"  # the node hung up before ZeroMQ reported the mismatch
     return welcome, None
 
 
 def _wants_key(address: str, timeout_s: float) -> bool | None:
-    """Whether the listener uses CURVE; `None` if it sends no greeting."""
+    """Returns whether the listener uses CURVE, or `None` if it sends no greeting."""
     parts = urlsplit(address)
     if parts.scheme != "tcp" or parts.hostname is None or parts.port is None:
         return None
@@ -137,8 +140,9 @@ def _wants_key(address: str, timeout_s: float) -> bool | None:
 
 
 def greeting_of(host: str, port: int, timeout_s: float) -> bytes:
-    """The ZMTP greeting at a port: 12 bytes, then 20 that name the mechanism (ZMTP 3.1, section
-    3.2). Empty if the listener is not ZeroMQ.
+    """Returns the ZMTP greeting at a port, or empty bytes if the listener is not ZeroMQ.
+
+    The greeting has 12 bytes, then 20 that name the mechanism (ZMTP 3.1, section 3.2).
 
     Raises:
         OSError: if the connection fails or times out.
@@ -168,35 +172,31 @@ def _verdict(connection: Connection, ends_s: float) -> HandshakeResult:
 def _shut(
     welcome: HandshakeResult, address: str, timeout_s: float, keys: Keyring | None
 ) -> TransportError:
-    """The error for a failed handshake."""
-    expected, got, hint = {
+    """Returns the error for a failed handshake."""
+    message, hint = {
         "unknown_key": (
-            "to be let in",
-            "a refusal of our key",
-            f"every member needs our public key, which is in {keys and keys.folder}",
+            "the node rejected our key",
+            f"give our public key, which is in {keys and keys.folder}, to every member",
         ),
         "other_key": (
-            "a member whose public key we have",
-            "another one",
+            "the node's key matches none of the public keys that we expect",
             f"put the public keys of all members into {keys and keys.folder}",
         ),
         "unlike": (
-            "a run with keys" if keys else "a run without keys",
-            "one without" if keys else "one with keys",
+            "this run does not use keys" if keys else "this run requires keys",
             "leave out `--keys`"
             if keys
-            else "`p2pgan keys new` makes a key: give it to the members, and start with `--keys`",
+            else "run `p2pgan keys new`, give the public key to the members, and use `--keys`",
         ),
-    }.get(welcome, ("", "", ""))
-    if not expected:
+    }.get(welcome, ("", ""))
+    if not message:
         return _silent(address, timeout_s)
-    return TransportError(expected=expected, got=got, at=f"`{address}`", hint=hint)
+    return TransportError(message=message, at=f"`{address}`", hint=hint)
 
 
 def _silent(address: str, timeout_s: float) -> TransportError:
     return TransportError(
-        expected=f"an answer within {timeout_s:g} s",
-        got="none",
+        message=f"no answer within {timeout_s:g} s",
         at=f"`{address}`",
-        hint="is a node of the run listening there, and does it admit newcomers?",
+        hint="check that a node of the run listens there and admits newcomers",
     )

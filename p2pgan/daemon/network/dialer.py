@@ -1,7 +1,8 @@
-"""The connections that a node opens: one DEALER to each peer, called until it answers.
+"""Manages a node's outgoing connections: one DEALER per peer, retried until the peer answers.
 
-ZeroMQ itself calls a single numeric address again and again. A peer with a host name, or with more
-than one address, is called from here: each number in turn, and the name is looked up at every pass.
+ZeroMQ retries a single numeric address by itself. For a peer with a host name or several addresses,
+this module does the retrying: it tries each IP address in turn, and resolves the name again on
+every pass.
 """
 
 import math
@@ -34,7 +35,7 @@ from p2pgan.node.wire import RECONNECT_MAX_MS, RECONNECT_MS, Frames, Outbox
 from p2pgan.protocol import events as ev
 
 AGAIN_S: Final = 1.0
-"""Pause after a rejected handshake; the peer may have got our key by then."""
+"""Pause before retrying a rejected handshake; the peer may have received our key by then."""
 
 REBUFFS_BORNE: Final = 3
 """Consecutive rejections before a warning."""
@@ -50,9 +51,9 @@ class PeerSocket:
     monitor_fd: int
     outbox: Outbox = field(default_factory=Outbox)
     unsent: Frames | None = None
-    """Frames that the socket did not take; they go first."""
+    """Frames that the socket did not accept; they are sent first next time."""
     is_watched: bool = False
-    """Whether the poller tells when the socket takes more."""
+    """Whether the poller is watching for the socket to become writable."""
     stream_fd: int | None = None
     """Descriptor of the TCP connection, while it is open."""
 
@@ -68,7 +69,7 @@ class PeerSocket:
                 return
 
     def write(self, frames: Frames) -> bool:
-        """Whether the socket took a message."""
+        """Sends a message and returns whether the socket accepted it."""
         try:
             self.connection.dealer.send_multipart(frames, zmq.NOBLOCK)
         except zmq.Again:
@@ -77,30 +78,30 @@ class PeerSocket:
 
     @property
     def has_more(self) -> bool:
-        """Whether something waits, for the socket or for credit."""
+        """Whether data is waiting for the socket or for credit."""
         return self.unsent is not None or self.outbox.has_items
 
 
 @dataclass(slots=True)
 class Target:
-    """A peer that we are to call, whether or not there is a connection."""
+    """The dialing state of a peer, whether or not it is connected."""
 
     addresses: tuple[str, ...]
-    """Where it may listen, the likeliest first."""
+    """The peer's possible addresses, the most likely first."""
     untried: list[str] = field(default_factory=list)
-    """Numeric addresses that are left of this pass."""
+    """IP addresses that have not been tried yet in this pass."""
     pause_s: float = RECONNECT_MS / 1000
     """Pause after this pass; it doubles each time."""
     rebuffs: int = 0
     """Consecutive rejected handshakes."""
     problem: str = ""
-    """Why there is no connection, if more is known than that nothing answers."""
+    """The reason why there is no connection; empty if there is simply no answer."""
     is_resting: bool = False
     """Whether calls are suspended, because a circuit reaches the peer."""
 
     @property
     def is_plain(self) -> bool:
-        """Whether ZeroMQ can be left to call again."""
+        """Whether the peer has a single numeric address, which ZeroMQ can retry by itself."""
         return len(self.addresses) == 1 and name_in(self.addresses[0]) is None
 
 
@@ -124,29 +125,29 @@ class Dialer:
         self._names: dict[int, str] = {}
         """The peer of each socket's and monitor's descriptor."""
         self._touched: dict[str, None] = {}
-        """Peers whose connections were used since they were last looked at."""
+        """Peers whose connections have been used since the last check."""
         self._again: dict[str, float] = {}
-        """When peers without a socket are called again."""
+        """The time of the next connection attempt for each peer without a socket."""
         self._is_short = False
-        """Whether the owner was told that descriptors do not suffice."""
+        """Whether the user has been warned that there are too few file descriptors."""
 
     def dial(self, peer: str, addresses: Iterable[str]) -> None:
-        """Calls a peer that was not called so far.
+        """Starts connecting to a new peer.
 
         Raises:
-            TransportError: if ZeroMQ does not take the address.
+            TransportError: if ZeroMQ rejects the address.
         """
         self.targets[peer] = Target(tuple(dict.fromkeys(addresses)))
         self._call(peer)
 
     def hang_up(self, peer: str) -> None:
-        """Closes our connection to a peer; what the socket took still leaves."""
+        """Closes our connection to a peer; messages that the socket accepted are still sent."""
         if self.targets.pop(peer, None) is not None:
             self._let_go(peer, LINGER_MS)
             self._resolver.keep(one for to in self.targets.values() for one in to.addresses)
 
     def rest(self, peer: str) -> None:
-        """Calls a peer no more until `hurry`."""
+        """Suspends connection attempts to a peer until `hurry` is called."""
         self.targets[peer].is_resting = True
         self._let_go(peer)
 
@@ -158,7 +159,10 @@ class Dialer:
             self._call_later(peer, 0.0)
 
     def try_elsewhere(self, peer: str) -> bool:
-        """Another node has answered: gives up the first address, unless it is the only one."""
+        """Drops a peer's first address, where the wrong node answered, and tries the others.
+
+        Returns `False`, and keeps the address, if it is the only one.
+        """
         target = self.targets[peer]
         target.problem = "another node answers there"
         if len(target.addresses) == 1:
@@ -177,7 +181,7 @@ class Dialer:
                 yield ev.LinkDown(peer=peer)
 
     def problem(self, peer: str) -> str:
-        """Why there is no connection to a peer, as text for the user."""
+        """Returns a message for the user that says why a peer is not connected."""
         target = self.targets[peer]
         return f"{target.addresses[0]}: {target.problem or 'no answer'}"
 
@@ -185,10 +189,10 @@ class Dialer:
         for peer in self.sockets.values():
             peer.connection.close(linger_ms)
 
-    # -- a turn of the loop ------------------------------------------------------------------------
+    # -- one iteration of the event loop -----------------------------------------------------------
 
     def attend(self) -> float:
-        """Makes due calls, sends queued data, and returns when to call again."""
+        """Makes due connection attempts, sends queued data, and returns when to call it again."""
         now = self._clock()
         for name in [name for name, at_s in self._again.items() if at_s <= now]:
             del self._again[name]
@@ -218,12 +222,12 @@ class Dialer:
                 self._poller.unregister(peer.connection.dealer)
 
     def write(self, name: str, frames: Frames) -> bool:
-        """Writes past the outbox; returns whether the socket took the message."""
+        """Sends a message, bypassing the outbox, and returns whether the socket accepted it."""
         self._touched[name] = None
         return name in self.sockets and self.sockets[name].write(frames)
 
     def half_heard(self) -> list[str]:
-        """Peers with unread answers that no descriptor will signal.
+        """Returns the peers with unread answers that no descriptor will signal.
 
         Polling descriptors is free, while asking a socket costs as much as reading a message. But
         `ZMQ_FD` is edge-triggered: input that arrives during a send, or is left unread, is not
@@ -234,7 +238,7 @@ class Dialer:
         return [peer.name for peer in there if has_message(peer.connection.dealer)]
 
     def signalled(self, ready: Mapping[Any, int]) -> list[str]:
-        """Peers whose descriptors are ready."""
+        """Returns the peers whose descriptors are ready."""
         return [self._names[source] for source in ready if source in self._names]
 
     def answers(self, name: str) -> list[Heard]:
@@ -242,47 +246,47 @@ class Dialer:
         if name not in self.sockets:
             return []
         self._touched[name] = None  # there may be more than are read at once
-        found = list(messages(self.sockets[name].connection.dealer))
-        for heard in found:
+        answers = list(messages(self.sockets[name].connection.dealer))
+        for heard in answers:
             self._intake.read(heard.descriptor, heard.size)
-        return found
+        return answers
 
     def changes(self, name: str, ready: Mapping[Any, int]) -> list[ev.LinkUp | ev.LinkDown]:
-        """Reads the monitor of a peer's connection."""
-        peer, found = self.sockets.get(name), list[ev.LinkUp | ev.LinkDown]()
+        """Reads a connection's monitor and returns its link events."""
+        peer, events = self.sockets.get(name), list[ev.LinkUp | ev.LinkDown]()
         if peer is None or peer.monitor_fd not in ready:
-            return found
+            return events
         target = self.targets[name]
         while name in self.sockets and has_message(peer.connection.monitor):
-            told = recv_monitor_message(peer.connection.monitor)
-            event = told["event"]
+            report = recv_monitor_message(peer.connection.monitor)
+            event = report["event"]
             if event == zmq.EVENT_CONNECTED:
-                peer.stream_fd = told["value"]
-                self._intake.opened(told["value"], name)
+                peer.stream_fd = report["value"]
+                self._intake.opened(report["value"], name)
             elif event == zmq.EVENT_HANDSHAKE_SUCCEEDED:
                 target = self.targets[name] = Target(target.addresses)
-                found.append(ev.LinkUp(peer=name))
+                events.append(ev.LinkUp(peer=name))
             elif event == zmq.EVENT_DISCONNECTED:
                 peer.stream_fd = None
-                self._intake.closed(told["value"])
-                found.append(ev.LinkDown(peer=name))
+                self._intake.closed(report["value"])
+                events.append(ev.LinkDown(peer=name))
             elif event == zmq.EVENT_CONNECT_RETRIED:
                 self._call_next(name)
             elif event != zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL or self._keys is not None:
                 self._rebuffed(name, REBUFFS[event])
-        return found
+        return events
 
     # -- calls -------------------------------------------------------------------------------------
 
     def _call(self, peer: str) -> None:
-        """Connects to a peer that has no socket, if that can be."""
+        """Connects to a peer that has no socket, if its key is known and descriptors suffice."""
         target, keys = self.targets[peer], None
         if self._keys is not None:
             theirs = self._keys.key_of(peer)
             if theirs is None:
                 target.problem = "its public key is missing here"
                 place = self._keys.folder / f"{peer}.key"
-                self._say(f"warning: `{peer}` is not called before its public key is at {place}")
+                self._say(f"warning: cannot connect to `{peer}` until its public key is at {place}")
                 return
             keys = CurveKeys(self._keys.own, theirs)
         if not has_room(len(self.sockets) + 1, len(self.targets)):
@@ -314,18 +318,21 @@ class Dialer:
         self.sockets[peer] = PeerSocket(peer, connection, *fds)
 
     def _call_next(self, peer: str) -> None:
-        """An address has failed: the next one at once, the next pass after a pause."""
+        """Schedules the next attempt: at once, or after a pause if all addresses have failed."""
         target = self.targets[peer]
         self._call_later(peer, 0.0 if target.untried else target.pause_s)
         if not target.untried:
             target.pause_s = min(2 * target.pause_s, RECONNECT_MAX_MS / 1000)
 
     def _rebuffed(self, peer: str, why: str) -> None:
-        """Redials after `AGAIN_S`. ZeroMQ never retries a refused handshake, and retries a broken
-        one ten times a second."""
+        """Schedules a retry after `AGAIN_S`, following a failed handshake.
+
+        ZeroMQ by itself never retries a refused handshake, and retries a broken one ten times a
+        second.
+        """
         target = self.targets[peer]
         target.rebuffs, target.problem = target.rebuffs + 1, why
-        if target.rebuffs == REBUFFS_BORNE:  # it may just have been busy
+        if target.rebuffs == REBUFFS_BORNE:  # a single failure may only mean that it was busy
             self._say(f"warning: no connection to `{peer}`: {why}")
         self._call_later(peer, AGAIN_S)
 

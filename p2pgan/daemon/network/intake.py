@@ -27,33 +27,45 @@ from p2pgan.daemon.network.sockets import cut, descriptors, received_bytes
 from p2pgan.node.wire import HIGH_WATER_MARK
 
 HELD_BYTES: Final = HIGH_WATER_MARK * 262_144
-"""Bound per connection, 16 MiB: a full queue of usual chunks. An honest peer has half of it in
-flight at most: a window of 4 MiB, and one that it has written off."""
+"""Maximum buffered bytes per connection (16 MiB), a full queue of default-sized chunks.
+
+An honest peer has at most half of that in flight: its 4 MiB window, plus one earlier window that it
+has given up on.
+"""
 
 TRUNK_SHARES: Final = 3
-"""A connection with several circuits may hold so many times that: their windows together can fill
-ZeroMQ's queue with the largest chunks, and the kernel's buffer behind it."""
+"""Multiple of `HELD_BYTES` allowed for a connection with several circuits.
+
+Their windows together can fill ZeroMQ's queue with the largest chunks, and then the kernel's
+buffer.
+"""
 
 LEAST_PEERS: Final = 4
-"""All connections together may hold `HELD_BYTES` per neighbor, counting at least this many. Opening
-more connections gains nothing."""
+"""Minimum neighbor count used for the total limit, which is `HELD_BYTES` per neighbor.
+
+An attacker therefore gains nothing by opening more connections.
+"""
 
 DRIFT_BYTES: Final = 65_536
-"""A smaller difference is headers, heartbeats or data about to be read."""
+"""Unread bytes up to this size are taken to be headers, heartbeats or data about to be read."""
 
 LOOK_S: Final = 1.0
 """Interval between checks while the process does not grow."""
 
 STRANGERS: Final = 0.25
-"""Share of all descriptors for callers that have not spoken yet. Neighbors take a fifth at most
-(`sockets.has_room`), so all of them can call at once."""
+"""Fraction of all descriptors allowed for callers that have not sent a message yet.
+
+Neighbors take at most a fifth (`sockets.has_room`), so all of them can connect at once.
+"""
 
 SILENT_S: Final = 30.0
-"""Time for a caller's first message. Honest ones say hello right after ZeroMQ's handshake."""
+"""Timeout for a caller's first message. Honest callers send `Hello` right after the handshake."""
 
 RUBBISH_MAX: Final = 64
-"""Malformed messages per caller. Machines refuse a neighbor after eight, but further ones cost time
-until the connection is cut."""
+"""Number of malformed messages after which a caller is disconnected.
+
+State machines refuse a neighbor after eight, but further messages still cost time.
+"""
 
 WATCH_S: Final = 0.1
 """Interval between checks of the process's size. At 500 MB/s it lets 50 MB in; fifty checks a
@@ -63,34 +75,36 @@ GROWTH_BYTES: Final = 4_194_304
 """Growth of the process that triggers an early check."""
 
 STATUS: Final = "/proc/self/statm"
-"""Linux's sizes of this process in pages; the second number is the resident one."""
+"""The Linux file with this process's memory sizes in pages; the second is the resident size."""
 
 
 @dataclass(slots=True)
 class Source:
-    """The accounts of one connection."""
+    """The counters of one connection."""
 
     peer: str = ""
     """The peer that we called; empty for an incoming connection."""
     route: bytes = b""
     """A caller's route, known from its first message."""
     read: int = 0
-    """Bytes read, plus forgiven overhead."""
+    """Bytes read so far, plus protocol overhead that is no longer counted as buffered."""
     is_stranger: bool = False
-    """Whether it is a caller that has said nothing yet, and may have no key."""
+    """Whether this is a caller that has not sent a message yet and may have no key."""
     since_s: float = math.inf
-    """When it was first looked at."""
+    """The time of the first check that saw this connection."""
     has_spoken: bool = False
-    """Whether a message was read since the last look."""
+    """Whether a message has been read since the last check."""
     rubbish: int = 0
-    """Messages that could not be read."""
+    """Number of malformed messages."""
     shares: int = 1
-    """How many times `HELD_BYTES` it may hold."""
+    """The multiple of `HELD_BYTES` that the connection may buffer."""
 
 
 class Intake:
-    """A node's connections by descriptor. Without the kernel's byte counts, none is cut for its
-    size."""
+    """Tracks the buffered data of a node's connections, by descriptor.
+
+    Where the kernel does not count received bytes, no connection is cut for its size.
+    """
 
     def __init__(self) -> None:
         self._connections: dict[int, Source] = {}
@@ -99,7 +113,7 @@ class Intake:
         self._size = resident_bytes()
         """Resident size of the process at the latest check."""
         self.watch_s = WATCH_S if self._size else LOOK_S
-        """How often `look` wants to be called."""
+        """The interval at which `look` should be called."""
         self._watched_s = self._looked_s = -math.inf
 
     def opened(self, descriptor: int, peer: str = "") -> None:
@@ -115,12 +129,12 @@ class Intake:
         """Counts a message that was read."""
         if descriptor is None:
             return
-        found = self._connections.get(descriptor)
-        if found is None:
+        source = self._connections.get(descriptor)
+        if source is None:
             self._early.add(descriptor)
             return
-        found.read += size
-        found.has_spoken, found.is_stranger, found.route = True, False, route
+        source.read += size
+        source.has_spoken, source.is_stranger, source.route = True, False, route
 
     def widen(self, descriptor: int | None) -> None:
         """Raises the bound of a connection with several circuits."""
@@ -128,13 +142,15 @@ class Intake:
             self._connections[descriptor].shares = TRUNK_SHARES
 
     def spoilt(self, descriptor: int | None) -> dict[int, Source]:
-        """Counts a malformed message. Past `RUBBISH_MAX`, cuts the sender and returns it as `look`
-        does."""
-        found = self._connections.get(descriptor) if descriptor is not None else None
-        if descriptor is None or found is None:
+        """Counts a malformed message, and disconnects the sender after `RUBBISH_MAX` of them.
+
+        Returns the connection by its descriptor if it was cut, as `look` does.
+        """
+        source = self._connections.get(descriptor) if descriptor is not None else None
+        if descriptor is None or source is None:
             return {}
-        found.rubbish += 1
-        if found.rubbish <= RUBBISH_MAX:
+        source.rubbish += 1
+        if source.rubbish <= RUBBISH_MAX:
             return {}
         cut(descriptor)
         return {descriptor: self._connections.pop(descriptor)}
@@ -146,8 +162,10 @@ class Intake:
         return now >= self._looked_s + LOOK_S or resident_bytes() > self._size + GROWTH_BYTES
 
     def look(self, now: float, neighbors: int) -> dict[int, Source]:
-        """If a check is due, cuts connections over their bound, and strangers that are silent or
-        too many, oldest first.
+        """Cuts connections that exceed their limits, if a check is due.
+
+        Strangers (callers that have not sent a message) are cut, oldest first, if they are too many
+        or stay silent.
 
         If the total is too large, strangers go first and then the largest. Otherwise many small
         connections without a key could get members cut and banned.
@@ -188,19 +206,20 @@ class Intake:
 
 
 def resident_bytes() -> int:
-    """The process's resident size; 0 where the system does not report it."""
+    """Returns the process's resident size, or 0 if the system does not report it."""
     with suppress(OSError), open(STATUS, "rb", buffering=0) as status:
         return int(status.read().split()[1]) * resource.getpagesize()
     return 0
 
 
 def _held(descriptor: int, connection: Source) -> int:
-    """Bytes that have come over a connection and were not read."""
+    """Returns the number of bytes that a connection has received but we have not read."""
     came, spoke = received_bytes(descriptor), connection.has_spoken
     if came is None:
         return 0
     held, connection.has_spoken = came - connection.read, False
-    # Negative: messages of the descriptor's previous connection were just read.
+    # The difference is negative if we just read messages from an earlier connection that had the
+    # same descriptor.
     if held < 0 or (spoke and held <= DRIFT_BYTES):
         connection.read = came
         return 0

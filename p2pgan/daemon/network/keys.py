@@ -1,10 +1,10 @@
-"""Key files: a node's own pair, and the public keys of those that it lets in.
+"""Reads and writes key files: a node's own pair, and the public keys of the peers it accepts.
 
-    KEYS/ID.key_secret             the pair of node ID, for its owner's eyes alone
+    KEYS/ID.key_secret             the key pair of node ID, readable only by its owner
     KEYS/authorized_keys/ID.key    the public key of node ID, for its peers
 
-Both are pyzmq certificates. Only a file's name says whose key it is. People hand keys out; nodes
-never send them.
+Both are pyzmq certificates. Only a file's name says whose key it is. Users distribute the keys
+themselves; nodes never send them.
 """
 
 import os
@@ -60,11 +60,10 @@ def check_new(folder: Path, node: str) -> None:
     for path in (_secret(folder, node), _public(folder, node)):
         if path.exists():
             raise ConfigError(
-                expected=f"no key of node `{node}` yet",
-                got="one",
+                message=f"node `{node}` already has a key",
                 at=str(path),
-                hint="choose another folder with `--out`, or remove both files first: whoever has "
-                "the old public key needs the new one",
+                hint="choose another folder with `--out`, or remove both key files first and give "
+                "the new public key to everyone who has the old one",
             )
 
 
@@ -72,7 +71,7 @@ def create(folder: Path, node: str) -> KeyPair:
     """Makes a key pair for a node, and writes both files.
 
     Raises:
-        ConfigError: as `check_new`, or if the disk refuses.
+        ConfigError: if a key exists, the id is invalid, or the files cannot be written.
     """
     check_new(folder, node)
     secret, public = _secret(folder, node), _public(folder, node)
@@ -80,14 +79,14 @@ def create(folder: Path, node: str) -> KeyPair:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         public.parent.mkdir(exist_ok=True)
         # The temporary folder is private, so the secret is never exposed.
-        with tempfile.TemporaryDirectory(dir=folder, prefix=".new-") as made:
-            written_public, written_secret = create_certificates(made, node)
+        with tempfile.TemporaryDirectory(dir=folder, prefix=".new-") as temporary:
+            written_public, written_secret = create_certificates(temporary, node)
             Path(written_secret).chmod(0o600)
             Path(written_secret).replace(secret)
             Path(written_public).replace(public)
     except OSError as error:
         raise ConfigError(
-            expected="a folder that can be written",
+            message=f"cannot write the key files: {error.strerror or error}",
             got=error.strerror or str(error),
             at=str(folder),
         ) from None
@@ -95,10 +94,10 @@ def create(folder: Path, node: str) -> KeyPair:
 
 
 def own_pair(folder: Path, node: str) -> KeyPair:
-    """The key pair of a node.
+    """Reads the key pair of a node.
 
     Raises:
-        ConfigError: if there is none, others can read it, or it is malformed.
+        ConfigError: if the file is missing, malformed or readable by other users.
     """
     path = _secret(folder, node)
     try:
@@ -109,29 +108,31 @@ def own_pair(folder: Path, node: str) -> KeyPair:
     except OSError as error:
         is_missing = isinstance(error, FileNotFoundError)
         raise ConfigError(
-            expected=f"the key pair of node `{node}`",
-            got="none" if is_missing else error.strerror or str(error),
+            message=f"node `{node}` has no key pair"
+            if is_missing
+            else f"cannot read the key pair of node `{node}`: {error.strerror or error}",
             at=str(path),
-            hint=f"`p2pgan keys new {shell_word(node)} --out {shell_word(folder)}` makes one"
+            hint=f"run `p2pgan keys new {shell_word(node)} --out {shell_word(folder)}`"
             if is_missing
             else "",
         ) from None
     if others:
         raise ConfigError(
-            expected="a secret key that nobody else can read",
-            got=f"mode {status.st_mode & 0o777:04o}",
+            message=f"other users can access the secret key (mode {status.st_mode & 0o777:04o})",
             at=str(path),
-            hint=f"`chmod 600 {path}`; if somebody may have read it, make a new one",
+            hint=f"run `chmod 600 {path}`; if somebody may have read the key, create a new one",
         )
     if pair is None or not pair.secret:
         raise ConfigError(
-            expected="a key pair as `p2pgan keys new` writes it", got="something else", at=str(path)
+            message="the file does not hold a valid key pair",
+            at=str(path),
+            hint="create one with `p2pgan keys new`",
         )
     return pair
 
 
 def folder_of(keys: str, run: Path) -> Path | None:
-    """The key folder that the setting `keys` stands for; `None`: no keys.
+    """Returns the key folder that the setting `keys` selects, or `None` for no keys.
 
     Args:
         run: the folder of the keys made for this run, which `auto` uses if it exists.
@@ -147,7 +148,7 @@ def provide(keys: str, run: Path, nodes: Iterable[str]) -> None:
     Args:
         keys, run: as for `folder_of`; `auto` creates missing keys.
     Raises:
-        ConfigError: as `create` and `own_pair`.
+        ConfigError: if a key cannot be created or read.
     """
     for node in nodes if keys == "auto" else ():
         if not _secret(run, node).exists():
@@ -160,7 +161,7 @@ def provide(keys: str, run: Path, nodes: Iterable[str]) -> None:
 
 
 def only_owner(folder: Path) -> str | None:
-    """The owner of the only key pair in a folder; `None` if there are more or none."""
+    """Returns the owner of a folder's only key pair, or `None` unless there is exactly one."""
     owners = [path.name.removesuffix(SECRET) for path in folder.glob(f"[!.]*{SECRET}")]
     return owners[0] if len(owners) == 1 else None
 
@@ -172,10 +173,10 @@ class Keyring:
     node; two equal keys shut out both nodes.
 
     Args:
-        folder: with the pair of the node, and `authorized_keys`.
+        folder: holds the node's key pair and the `authorized_keys` folder.
         listed: public keys that the overlay gives, by node.
     Raises:
-        ConfigError: as `own_pair`.
+        ConfigError: if the node's own key pair cannot be used; see `own_pair`.
     """
 
     def __init__(
@@ -197,11 +198,11 @@ class Keyring:
         self.look()
 
     def key_of(self, node: str) -> str | None:
-        """A node's public key, if known."""
+        """Returns a node's public key, if it is known."""
         return self._keys.get(node)
 
     def bytes_of(self, node: str) -> bytes | None:
-        """A node's public key as 32 bytes. Thread-safe."""
+        """Returns a node's public key as 32 bytes, if it is known. This method is thread-safe."""
         key = self.key_of(node)
         return None if key is None else bytes(z85.decode(key))
 
@@ -211,11 +212,11 @@ class Keyring:
         return bytes(z85.decode(self.own.secret))
 
     def node_of(self, key: str) -> str | None:
-        """The node with this public key, if it is authorized."""
+        """Returns the node with this public key, or `None` if the key is not authorized."""
         return self._nodes.get(key)
 
     def nodes(self) -> Collection[str]:
-        """All nodes with a known key, this one included."""
+        """Returns all nodes with a known key, including this one."""
         return self._keys.keys()
 
     def look(self) -> Collection[str]:
@@ -243,24 +244,24 @@ class Keyring:
         try:
             pair = _read(path)
         except OSError as error:
-            self._say(f"warning: a key that cannot be read - at {path}: {error.strerror}")
+            self._say(f"warning: cannot read a public key - at {path}: {error.strerror}")
             return
         if pair is None:
-            self._say(f"warning: no public key, so that `{node}` is shut out - at {path}")
+            self._say(f"warning: `{node}` is shut out: its key file is not valid - at {path}")
         self._files[node] = "" if pair is None else pair.public
 
     def _settle(self) -> Collection[str]:
         """Rebuilds the key tables and returns the nodes whose key changed."""
         before = self._keys
-        told = {**self._listed, **self._files, self._node: self.own.public}
+        keys = {**self._listed, **self._files, self._node: self.own.public}
         owners: dict[str, list[str]] = {}
-        for node, key in told.items():
+        for node, key in keys.items():
             owners.setdefault(key, []).append(node)
         owners.pop("", None)
         for key, nodes in owners.items():
             if len(nodes) > 1 and any(key != before.get(node) for node in nodes):
                 names = " and ".join(f"`{node}`" for node in nodes)
-                self._say(f"warning: {names} have one key, so that none of them is let in")
+                self._say(f"warning: {names} share the same key, so they are shut out")
         self._nodes = {
             key: self._node if self._node in nodes else nodes[0]
             for key, nodes in owners.items()
@@ -280,20 +281,20 @@ def _public(folder: Path, node: str) -> Path:
 
 
 def _stamps(folder: Path) -> dict[str, Stamp]:
-    """Stamps of a folder's public keys, by file name; empty if the folder is missing.
+    """Returns the stamps of a folder's public keys by file name; empty if the folder is missing.
 
-    It runs twice a second over all members, so it does nothing for a file but `stat`.
+    This runs twice a second for all members, so it only calls `stat` on each file.
     """
-    found: dict[str, Stamp] = {}
+    stamps: dict[str, Stamp] = {}
     with suppress(FileNotFoundError), os.scandir(folder) as entries:
         for entry in entries:
             if entry.name.endswith(PUBLIC):
                 try:
                     status = entry.stat()
-                except FileNotFoundError:  # it has just gone
+                except FileNotFoundError:  # the file was just removed
                     continue
-                found[entry.name] = status.st_mtime_ns, status.st_size, status.st_ino
-    return found
+                stamps[entry.name] = status.st_mtime_ns, status.st_size, status.st_ino
+    return stamps
 
 
 def _read(path: Path) -> KeyPair | None:
@@ -302,8 +303,8 @@ def _read(path: Path) -> KeyPair | None:
         text = decode(path.read_bytes(), str(path), ConfigError)
     except ConfigError:
         return None
-    found = dict(_KEY_LINE.findall(text))
-    pair = KeyPair(found.get("public", ""), found.get("secret", ""))
+    fields = dict(_KEY_LINE.findall(text))
+    pair = KeyPair(fields.get("public", ""), fields.get("secret", ""))
     if not is_public_key(pair.public) or not is_public_key(pair.secret or pair.public):
         return None
     if pair.secret and zmq.curve_public(pair.secret.encode()).decode() != pair.public:
@@ -323,16 +324,17 @@ def check_exposure(address: str, *, has_keys: bool, is_insecure: bool) -> None:
     if has_keys or is_insecure or is_local(address):
         return
     raise ConfigError(
-        expected="keys, where other machines can call the node",
-        got="none",
+        message="other machines could reach this address, but the node has no keys",
         at=f"address `{address}`",
-        hint="`p2pgan keys new` makes them, and `--keys FOLDER` takes them; `--insecure` lets "
-        "everybody in who can reach this machine",
+        hint="create keys with `p2pgan keys new` and pass `--keys FOLDER`, or use `--insecure` to "
+        "admit anyone who can reach this machine",
     )
 
 
 def is_local(address: str) -> bool:
-    """Whether only this machine reaches an address. What cannot be looked up, such as the name of a
-    network card, is taken to be open."""
-    found = look_up(address).addresses
-    return bool(found) and all(map(is_loopback, found))
+    """Returns whether only this machine can reach an address.
+
+    A name that cannot be resolved, such as that of a network interface, counts as public.
+    """
+    resolved = look_up(address).addresses
+    return bool(resolved) and all(map(is_loopback, resolved))

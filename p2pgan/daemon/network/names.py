@@ -1,8 +1,8 @@
 """Resolves host names for calling and listening, outside ZeroMQ and a node's loop.
 
-libzmq looks names up in its only I/O thread, where a silent name server stops every connection. So
-it is given numbers alone. The system's lookup cannot be interrupted: each runs in a thread that
-nothing waits for longer than a deadline.
+libzmq resolves names in its only I/O thread, where a silent name server would block every
+connection, so it is given only IP addresses. The system's lookup cannot be interrupted, so each one
+runs in its own thread and callers wait only until a deadline.
 """
 
 import ipaddress
@@ -16,10 +16,10 @@ from p2pgan.errors import TransportError
 from p2pgan.overlay.addresses import host_of, with_host
 
 LOOKUP_S: Final = 5.0
-"""After this a name server counts as silent. An answer that comes later is still taken."""
+"""Time after which a name server counts as not answering. A later answer is still used."""
 
 LOOKUPS_MAX: Final = 256
-"""Lookups under way at once; each holds a thread."""
+"""Maximum number of concurrent lookups; each needs a thread."""
 
 SILENT: Final = "no name server answers"
 
@@ -28,13 +28,13 @@ class Found(NamedTuple):
     """The result of resolving an address."""
 
     addresses: tuple[str, ...] = ()
-    """Numeric, IPv4 first."""
+    """The addresses with numeric hosts, IPv4 first."""
     problem: str = ""
-    """Why the latest lookup gave none."""
+    """The reason why the latest lookup found no address."""
 
 
 class Lookup(threading.Thread):
-    """A host's lookup in a thread, started at once."""
+    """A thread that resolves one host name. It starts when it is created."""
 
     def __init__(self, host: str) -> None:
         super().__init__(name="lookup", daemon=True)
@@ -45,12 +45,12 @@ class Lookup(threading.Thread):
 
     def run(self) -> None:
         try:
-            found = socket.getaddrinfo(self.host, None)
+            infos = socket.getaddrinfo(self.host, None)
         except (OSError, UnicodeError) as error:
             if not isinstance(error, OSError) or error.errno != socket.EAI_AGAIN:
                 self.problem = "the name is not known"
             return
-        numbers = dict.fromkeys(str(info[4][0]) for info in found)
+        numbers = dict.fromkeys(str(info[4][0]) for info in infos)
         self.numbers, self.problem = sorted(numbers, key=lambda number: ":" in number), ""
 
 
@@ -67,7 +67,7 @@ class Resolver:
         self._problems: dict[str, str] = {}
 
     def find(self, address: str) -> Found:
-        """The cached result for an address."""
+        """Returns the cached result for an address, and starts a lookup to refresh it."""
         host = name_in(address)
         if host is None:
             return Found((address,))
@@ -77,7 +77,7 @@ class Resolver:
         return _found(address, self._numbers.get(host, ()), self._problems.get(host, ""))
 
     def keep(self, addresses: Iterable[str]) -> None:
-        """Forgets the names of all other addresses."""
+        """Drops all cached names except those in `addresses`."""
         if self._problems:
             for host in self._problems.keys() - map(host_of, addresses):
                 del self._problems[host]
@@ -106,19 +106,19 @@ def look_up(address: str, timeout_s: float | None = None) -> Found:
 
 
 def name_in(address: str) -> str | None:
-    """The host of an address, if it is a name."""
+    """Returns the host of an address if it is a name, and `None` otherwise."""
     host = host_of(address)
     return host if host not in (None, "*") and _number_in(address) is None else None
 
 
 def is_loopback(address: str) -> bool:
-    """Whether a numeric address leads to this machine alone."""
+    """Returns whether a numeric address can only be reached from this machine."""
     number = _number_in(address)
     return host_of(address) is None if number is None else number.is_loopback
 
 
 def is_wildcard(address: str) -> bool:
-    """Whether an address stands for all interfaces, so that no other machine can call it."""
+    """Returns whether an address means "all interfaces", so that peers cannot connect to it."""
     number = _number_in(address)
     return host_of(address) == "*" if number is None else number.is_unspecified
 
@@ -138,13 +138,13 @@ class Places(NamedTuple):
     """The addresses to bind."""
 
     addresses: tuple[str, ...]
-    """Numeric; those that this machine has are bound."""
+    """Numeric addresses; only those that belong to this machine are bound."""
     remark: str = ""
-    """A warning, if they are not what the name suggests."""
+    """A warning for the user if the addresses are not what the name suggests."""
 
 
 def places_of(address: str, *, may_be_open: bool) -> Places:
-    """Where to listen so that peers who call an address get through.
+    """Returns the addresses to bind, so that peers that connect to `address` get through.
 
     Args:
         may_be_open: whether other machines may call the node: it has keys, or is `--insecure`.
@@ -154,22 +154,23 @@ def places_of(address: str, *, may_be_open: bool) -> Places:
     name = name_in(address)
     if name is None or name in (interface for _, interface in socket.if_nameindex()):
         return Places((address,))
-    found = look_up(address)
+    resolved = look_up(address)
     everywhere = (with_host(address, "*"),)
-    if found.problem == SILENT and may_be_open:
+    if resolved.problem == SILENT and may_be_open:
         return Places(everywhere, f"{SILENT} for `{name}`: listening on all interfaces")
-    if found.problem:
+    if resolved.problem:
         raise TransportError(
-            expected="an address of this machine",
-            got=f"`{name}`: {found.problem}",
+            message=f"cannot listen at `{name}`: {resolved.problem}",
             at=f"`{address}`",
             hint="`--address tcp://0.0.0.0:PORT` listens on all interfaces",
         )
     is_meant_local = "localhost" in name.lower() or name == "ip6-loopback"
-    if is_meant_local or not all(map(is_loopback, found.addresses)):
-        return Places(found.addresses)
-    # Debian's /etc/hosts has a machine's own name at 127.0.1.1.
+    if is_meant_local or not all(map(is_loopback, resolved.addresses)):
+        return Places(resolved.addresses)
+    # Debian's /etc/hosts maps a machine's own name to 127.0.1.1.
     hidden = f"`{name}` is a loopback address here, which other machines cannot reach"
     if may_be_open:
         return Places(everywhere, f"{hidden}: listening on all interfaces")
-    return Places(found.addresses, f"{hidden} (hint: with `--keys` it listens on all interfaces)")
+    return Places(
+        resolved.addresses, f"{hidden} (hint: with `--keys` it listens on all interfaces)"
+    )

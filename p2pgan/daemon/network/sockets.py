@@ -38,25 +38,27 @@ Context = zmq.Context["zmq.Socket[bytes]"]
 Socket = zmq.Socket[bytes]
 
 LINGER_MS: Final = 1_000
-"""How long a closing socket may still send: the last acknowledgments are on their way."""
+"""Time for which a closing socket keeps sending, so that the last acknowledgments get out."""
 
 HANDSHAKE_MS: Final = 5_000
 """Timeout of ZeroMQ's handshake."""
 
 CONNECT_TIMEOUT_MS: Final = 5_000
-"""An address that swallows packets is given up and tried again."""
+"""Timeout after which a connection attempt that gets no response is retried."""
 
 MESSAGES_AT_ONCE: Final = 64
 """Messages read from one socket before the others get their turn."""
 
 
 BACKLOG: Final = 1024
-"""Callers that may wait to be accepted: all workers of a coordinator call at once."""
+"""Size of the accept queue. It is large because all workers of a coordinator connect at once."""
 
 
 def new_context() -> Context:
-    """A context with as many sockets as descriptors. ZeroMQ's default is 1,023, and a neighbor
-    takes three."""
+    """Returns a context that allows as many sockets as the process has descriptors.
+
+    ZeroMQ's default is 1,023 sockets, and each neighbor takes three.
+    """
     context: Context = zmq.Context()
     most = context.get(zmq.SOCKET_LIMIT)
     context.set(zmq.MAX_SOCKETS, int(min(most, descriptors())))
@@ -78,7 +80,7 @@ class Connection(NamedTuple):
 
 
 DOMAIN: Final = b"p2pgan"
-"""Without a ZAP domain, ZeroMQ accepts every caller that no authenticator refuses."""
+"""The ZAP domain. Without one, ZeroMQ accepts every caller that no authenticator refuses."""
 
 
 class Listening(NamedTuple):
@@ -100,10 +102,10 @@ def listen(
 
     Args:
         context: needs an `Authenticator` if there is a key.
-        own: our key pair; `None`: no encryption and no authentication.
+        own: our key pair, or `None` for no encryption and no authentication.
         others: further addresses of the same name and port, such as that of the other IP family.
     Raises:
-        TransportError: if one is in use, or none is this machine's.
+        TransportError: if an address is in use, or none belongs to this machine.
     """
     bound = context.socket(zmq.ROUTER)
     _configure(bound)
@@ -118,7 +120,7 @@ def listen(
     listening = Listening(bound, _arrivals(context, bound))
     bound.setsockopt(zmq.BACKLOG, BACKLOG)
     errors = []
-    for place in (*reversed(others), address):  # the last is the socket's `endpoint`
+    for place in (*reversed(others), address):  # the last one bound becomes `endpoint`
         try:
             _bind(bound, place)
         except zmq.ZMQError as error:
@@ -130,7 +132,7 @@ def listen(
 
 
 def _bind(bound: Socket, address: str) -> None:
-    """`*` is all interfaces of both families. All binds of a socket have one port."""
+    """Binds one more address, on the socket's existing port. `*` covers both IPv4 and IPv6."""
     if host_of(address) not in dict(socket.if_nameindex()).values():
         address = next(iter(look_up(address).addresses), address)
     if before := endpoint(bound):
@@ -140,7 +142,7 @@ def _bind(bound: Socket, address: str) -> None:
 
 
 def _arrivals(context: Context, bound: Socket) -> Socket:
-    """A monitor of accepted and closed connections.
+    """Returns a monitor socket that reports accepted and closed connections.
 
     Its queue is unbounded: a full monitor would block ZeroMQ's thread, even on close.
     """
@@ -165,8 +167,11 @@ REBUFFS: Final[Mapping[int, str]] = {
     zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL: "one side has keys and the other has none",
     zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL: "it has another key than we know of it, or is busy",
 }
-"""How handshakes fail, by ZeroMQ's event. After the first two ZeroMQ never tries again; after the
-third it does so ten times a second, for ever."""
+"""The message for each kind of failed handshake, by ZeroMQ event.
+
+ZeroMQ never retries after the first two kinds. After the third it retries ten times a second,
+forever.
+"""
 
 LINK_EVENTS: Final = zmq.EVENT_CONNECTED | zmq.EVENT_HANDSHAKE_SUCCEEDED | zmq.EVENT_DISCONNECTED
 
@@ -182,16 +187,17 @@ def call(
     """Connects a DEALER to a peer. It reconnects by itself, except as `REBUFFS` says.
 
     Args:
-        address: where it listens; numeric, or ZeroMQ's I/O thread waits for the name server.
-        keys: `None`: nothing is encrypted.
-        tells_retries: whether the monitor tells of each call that has failed.
+        address: the peer's address. It must be numeric, or a name lookup blocks ZeroMQ's I/O
+            thread.
+        keys: the CURVE keys, or `None` for no encryption.
+        tells_retries: whether the monitor reports each failed connection attempt.
     Raises:
-        TransportError: if ZeroMQ does not take the address, or has no descriptors left.
+        TransportError: if ZeroMQ rejects the address or has no descriptors left.
     """
-    made: list[Socket] = []
+    opened: list[Socket] = []
     try:
         dealer = context.socket(zmq.DEALER)
-        made.append(dealer)
+        opened.append(dealer)
         _configure(dealer)
         dealer.setsockopt(zmq.IMMEDIATE, 1)  # queue nothing for a peer that is not there
         dealer.setsockopt(zmq.RECONNECT_IVL, RECONNECT_MS)
@@ -204,11 +210,11 @@ def call(
             dealer.setsockopt(zmq.CURVE_SERVERKEY, keys.theirs.encode())
         events = LINK_EVENTS | (zmq.EVENT_CONNECT_RETRIED if tells_retries else 0)
         monitor = dealer.get_monitor_socket(functools.reduce(operator.or_, REBUFFS, events))
-        made.append(monitor)
-        has_message(monitor)  # it has none: from now on it signals
+        opened.append(monitor)
+        has_message(monitor)  # this first check arms the edge-triggered descriptor
         dealer.connect(address)
     except zmq.ZMQError as error:
-        for gone in reversed(made):
+        for gone in reversed(opened):
             gone.close(linger=0)
         raise _cannot_connect(peer, address, error) from None
     return Connection(dealer, monitor)
@@ -225,17 +231,17 @@ def _configure(made: Socket) -> None:
 
 
 def descriptor(made: Socket) -> int:
-    """The descriptor that signals a socket's events."""
-    found = made.getsockopt(zmq.FD)
-    assert isinstance(found, int)
-    return found
+    """Returns the file descriptor that signals a socket's events."""
+    fd = made.getsockopt(zmq.FD)
+    assert isinstance(fd, int)
+    return fd
 
 
 def endpoint(bound: Socket) -> str:
-    """Where a socket listens, with the port that was really bound."""
-    found = bound.getsockopt(zmq.LAST_ENDPOINT)
-    assert isinstance(found, bytes)
-    return found.rstrip(b"\0").decode()
+    """Returns the address at which a socket listens, with the port that was actually bound."""
+    address = bound.getsockopt(zmq.LAST_ENDPOINT)
+    assert isinstance(address, bytes)
+    return address.rstrip(b"\0").decode()
 
 
 # -- reading ---------------------------------------------------------------------------------------
@@ -258,14 +264,17 @@ class Heard(NamedTuple):
 
     @property
     def descriptor(self) -> int | None:
-        """The connection's descriptor, possibly closed by now. `None` for ZMTP 1.0 or garbage that
-        passes for it, which ZeroMQ accepts without keys."""
+        """The connection's descriptor, which may be closed by now.
+
+        It is `None` for ZMTP 1.0 and for garbage that looks like it, which ZeroMQ accepts when
+        there are no keys.
+        """
         try:
-            found = self.frame.get(zmq.SRCFD)
+            fd = self.frame.get(zmq.SRCFD)
         except zmq.ZMQError:
             return None
-        assert isinstance(found, int)
-        return found
+        assert isinstance(fd, int)
+        return fd
 
 
 def messages(source: Socket) -> Iterator[Heard]:
@@ -281,7 +290,7 @@ COPIED_BYTES: Final = 16_384
 """Smaller parts are copied, which costs less than keeping ZeroMQ's allocation."""
 
 PARTS_KEPT: Final = 5
-"""A route, an envelope, a header, a payload, and one that proves that there are too many."""
+"""Parts kept per message: route, envelope, header, payload, and one more to detect extras."""
 
 
 def hear(source: Socket) -> Heard:
@@ -297,7 +306,7 @@ def hear(source: Socket) -> Heard:
             return Heard(parts, part, size)
 
 
-# -- what can go wrong ---------------------------------------------------------------------------
+# -- diagnostics -----------------------------------------------------------------------------------
 
 
 class Capabilities(NamedTuple):
@@ -315,14 +324,13 @@ def capabilities() -> Capabilities:
 def _cannot_connect(peer: str, address: str, error: zmq.ZMQError) -> TransportError:
     is_full = error.errno in (errno.EMFILE, errno.ENFILE)
     return TransportError(
-        expected=f"a free file descriptor for neighbor `{peer}`"
+        message=f"no file descriptor is left for neighbor `{peer}`"
         if is_full
-        else f"an address of neighbor `{peer}`, such as `tcp://10.0.0.3:5550`",
-        got="none" if is_full else f"`{address}`",
+        else f"cannot connect to neighbor `{peer}` at `{address}`",
         at=error.strerror or "connect",
         hint="raise the limit of open files (`ulimit -n`)"
         if is_full
-        else "give every node an address in the overlay file",
+        else "give every node an address such as `tcp://10.0.0.3:5550` in the overlay file",
     )
 
 
@@ -330,12 +338,13 @@ def _cannot_bind(address: str, error: zmq.ZMQError) -> TransportError:
     taken = error.errno == zmq.EADDRINUSE
     anywhere = "'tcp://[::]:PORT'" if "[" in address else "tcp://0.0.0.0:PORT"
     return TransportError(
-        expected="an address of this machine that is free",
-        got="one in use" if taken else error.strerror or str(error),
+        message="the address is already in use"
+        if taken
+        else f"cannot listen at this address: {error.strerror or error}",
         at=f"`{address}`",
         hint="another process listens there: stop it, or choose another port"
         if taken
-        else f"`--address {anywhere}` listens on all interfaces, as is needed behind a router",
+        else f"`--address {anywhere}` listens on all interfaces, which is needed behind a router",
     )
 
 
@@ -351,7 +360,7 @@ INFO_BYTES: Final = 136
 """Size of `struct tcp_info` (linux/tcp.h) up to the end of `tcpi_bytes_received`."""
 
 RECEIVED: Final = slice(128, 136)
-"""Where `tcpi_bytes_received` lies, a u64: bytes of the stream, each once, since Linux 4.1."""
+"""Position of `tcpi_bytes_received`, a u64 that counts each stream byte once (Linux 4.1+)."""
 
 AT_ONCE: Final = struct.pack("ii", 1, 0)
 """`SO_LINGER` for a reset on close. Otherwise a blocked sender could wait for a minute."""
@@ -361,18 +370,18 @@ def cut(fd: int, port: int | None = None) -> None:
     """Shuts a connection down, which makes ZeroMQ discard its partial message.
 
     Args:
-        port: the local port that it must have; `None`: any.
+        port: cut the connection only if it has this local port; `None` matches any port.
     """
     with suppress(OSError), _borrowed(fd) as connection:
         local = connection.getsockname()
-        connection.getpeername()  # fails for a socket that listens, which must go on
+        connection.getpeername()  # raises for a listening socket, which must stay open
         if port in (None, local[1]):
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, AT_ONCE)
             connection.shutdown(socket.SHUT_RDWR)
 
 
 def received_bytes(fd: int) -> int | None:
-    """Bytes received on a connection, read or not; `None` if the kernel does not count them."""
+    """Returns the bytes received on a connection, read or not; `None` if they are not counted."""
     if not hasattr(socket, "TCP_INFO"):
         return None
     with suppress(OSError), _borrowed(fd) as connection:
@@ -383,10 +392,10 @@ def received_bytes(fd: int) -> int | None:
 
 @contextmanager
 def _borrowed(fd: int) -> Iterator[socket.socket]:
-    """The connection behind a descriptor, which stays open.
+    """Yields a socket object for a descriptor, without closing the descriptor afterwards.
 
     Raises:
-        OSError: if it is closed, or no TCP socket.
+        OSError: if the descriptor is closed or is not a TCP socket.
     """
     copy = os.dup(fd)
     try:
@@ -407,10 +416,10 @@ def _borrowed(fd: int) -> Iterator[socket.socket]:
 # -- the limit of descriptors ----------------------------------------------------------------------
 
 DESCRIPTORS: Final = 32
-"""A node without neighbors uses 22; the rest is for a file being written and control clients."""
+"""Descriptors reserved per node: 22 for itself, the rest for open files and control clients."""
 
 DESCRIPTORS_TO_PEER: Final = 4
-"""For a connection of ours: the socket, its two mailboxes, and its monitor's."""
+"""Descriptors per outgoing connection: the socket, its two mailboxes and its monitor's mailbox."""
 
 
 MACOS_DESCRIPTORS: Final = 10_240
@@ -418,13 +427,15 @@ MACOS_DESCRIPTORS: Final = 10_240
 
 
 def has_room(connections: int, callers: int) -> bool:
-    """Whether descriptors suffice for our connections and all callers. ZeroMQ spins if it cannot
-    accept a caller."""
+    """Returns whether there are enough descriptors for these outgoing and incoming connections.
+
+    ZeroMQ busy-loops if it cannot accept a caller.
+    """
     return DESCRIPTORS + DESCRIPTORS_TO_PEER * connections + callers <= descriptors()
 
 
 def descriptors() -> float:
-    """How many files and sockets this process may have open."""
+    """Returns the number of files and sockets that this process may have open."""
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return math.inf if soft == resource.RLIM_INFINITY else soft
 
@@ -439,8 +450,8 @@ def allow_descriptors() -> None:
 
 
 def too_few(reached: int) -> str:
-    """The warning of a node that cannot call more neighbors than that."""
+    """Returns the warning that the descriptor limit allows only `reached` connections."""
     return (
-        f"warning: {descriptors():g} open files and sockets are too few for all neighbors: no more "
-        f"than {reached} are called (hint: `ulimit -n`, or LimitNOFILE= in a unit)"
+        f"warning: {descriptors():g} open files are too few for all neighbors; connecting to only "
+        f"{reached} (hint: raise the limit with `ulimit -n`, or LimitNOFILE= in the systemd unit)"
     )

@@ -1,8 +1,8 @@
-"""The connections of a node: queues that never block, and one poll for all that happens.
+"""Manages a node's connections, with non-blocking queues and a single poll for all input.
 
-Every node binds one ROUTER, where its neighbors call it, and opens one DEALER to each neighbor
-(`dialer`). Where that cannot be, a circuit takes the DEALER's place (`circuits`). What is received
-comes out as events of the protocol; what is to be sent waits in a bounded queue per peer.
+Every node binds one ROUTER, to which its neighbors connect, and opens one DEALER to each neighbor
+(`dialer`). If a direct connection is impossible, a circuit replaces the DEALER (`circuits`).
+Received messages become protocol events. Outgoing messages wait in a bounded queue per peer.
 
 Only `wake` is thread-safe.
 """
@@ -49,7 +49,7 @@ KEYS_S: Final = 0.5
 """Interval between checks of the key files; most rounds take longer."""
 
 EARLY_CHECKS: Final = 4
-"""Further checks per interval for callers with unknown keys; bounded, since anybody can call."""
+"""Maximum extra checks of the key files per interval, triggered by callers with unknown keys."""
 
 TOO_OLD: Final = "its version of p2pgan needs an open port on both sides"
 
@@ -71,9 +71,10 @@ class Transport:
     """The sockets of one node; implements `node.host.Wire`.
 
     Args:
-        address: where neighbors call us, `tcp://HOST:PORT` (`*` for any port) or `ipc://PATH`.
-        keys: followed as their files change; `None`: no encryption and no authentication.
-        station: this node as circuits know it; `None`: there are none, and all links are direct.
+        address: the address to listen at, `tcp://HOST:PORT` (`*` for any port) or `ipc://PATH`.
+        keys: the keyring, reloaded when its files change; `None` disables encryption and
+            authentication.
+        station: this node's circuit settings; `None` disables circuits, so all links are direct.
     Raises:
         OverlayError: if a neighbor's address is malformed.
         TransportError: if an address cannot be bound or connected to.
@@ -94,7 +95,7 @@ class Transport:
         self._poller = zmq.Poller()
         self._wake_receive, self._wake_send = socket.socketpair()
         self.replies_lost = 0
-        """Answers to callers that were gone or did not read."""
+        """Number of replies lost because the caller had disconnected or was not reading."""
         self.tallies = Tallies()
         self._intake = Intake()
         self._keys, self._look_s, self._early_checks = keys, -math.inf, 0
@@ -109,7 +110,7 @@ class Transport:
         self._switch, self._events = self._routing.switch, self._routing.events
         self._handshakes = optional.switch.Handshakes(self._switch, self._dialer.write, self._write)
         self._routes: dict[int, set[bytes]] = {}
-        """Connections of callers by descriptor, with their routes once they have said hello."""
+        """The routes of incoming connections by descriptor; empty until a caller sends `Hello`."""
         self._ended: dict[bytes, float] = {}
         """Routes whose connections have ended, and when."""
         try:
@@ -148,7 +149,7 @@ class Transport:
 
     @property
     def address(self) -> str:
-        """Where neighbors call us, with the port that was really bound."""
+        """The address at which the node listens, with the port that was actually bound."""
         return endpoint(self._router)
 
     @property
@@ -159,18 +160,18 @@ class Transport:
 
     @property
     def relayed(self) -> tuple[int, int]:
-        """Circuits of others that we carry now, and bytes that we have passed on."""
+        """The number of circuits currently relayed for others, and the bytes forwarded so far."""
         return self._switch.relayed, self._switch.relayed_bytes
 
     def has_hung_up(self, peer: str) -> bool:
-        """Whether it is known that no connection or circuit of a peer's leads here."""
+        """Returns whether the peer is known to have no connection or circuit to this node."""
         has_circuit = any(end.peer == peer for end in self._routing.callers.values())
         return self._has_circuits and not has_circuit and not self._handshakes.is_calling(peer)
 
     def ways(self) -> dict[str, LinkChanged]:
-        """The outward and inward route of each link."""
+        """Returns the outward and inward route of each link, by peer."""
         circuits = {end.peer: end for end in self._routing.callers.values()}
-        found = {}
+        links = {}
         for peer, path in self._routing.paths.items():
             caller, reason = self._handshakes.caller(peer), None
             ends = path.detour, None if caller else circuits.get(peer)
@@ -185,18 +186,18 @@ class Transport:
                 if inward == "none" and peer in self._handshakes.outdated:
                     reason += f"; {TOO_OLD}"
             relay = next((end.relay for end in ends if end and end.relay), None)
-            found[peer] = LinkChanged(
+            links[peer] = LinkChanged(
                 peer=peer, outward=outward, inward=inward, relay=relay, reason=reason
             )
-        return found
+        return links
 
     # -- in ----------------------------------------------------------------------------------------
 
     def poll(self, timeout_s: float) -> list[ev.Event | ControlRequest]:
         """Waits for input or `wake`, at most `timeout_s`, and returns the events.
 
-        Answers come before the end of the connection that brought them, and the end of connections
-        before new callers, who may take the place of the one that went.
+        A connection's answers are returned before its end. Closed connections are returned before
+        new callers, which may replace them.
         """
         self._follow_keys()
         due_s = min(self._routing.attend(), self._dialer.attend())
@@ -221,12 +222,12 @@ class Transport:
         for call in messages(self._router) if self._router in ready else ():
             self._called(call)
         self._end_callers()
-        found: list[ev.Event | ControlRequest] = [*self._events]
+        events: list[ev.Event | ControlRequest] = [*self._events]
         self._events.clear()
         self._control.wake()
         if self._control.fileno() in ready and (body := self._control.look()) is not None:
-            found.append(ControlRequest(body=body))
-        return found
+            events.append(ControlRequest(body=body))
+        return events
 
     def _wait(self, wait_s: float) -> tuple[dict[Any, int], Mapping[int, Source]]:
         """Returns the ready sockets, and the connections cut meanwhile for flooding."""
@@ -242,16 +243,16 @@ class Transport:
         for _ in range(ARRIVALS_AT_ONCE):
             if not has_message(self._arrivals):
                 return
-            told = recv_monitor_message(self._arrivals)
+            report = recv_monitor_message(self._arrivals)
             if self._authenticator is not None:
-                self._authenticator.forget(told["value"])
-            for route in self._routes.pop(told["value"], ()):
+                self._authenticator.forget(report["value"])
+            for route in self._routes.pop(report["value"], ()):
                 self._ended[route] = self._clock()
-            if told["event"] == zmq.EVENT_ACCEPTED:
-                self._routes[told["value"]] = set()
-                self._intake.opened(told["value"])
+            if report["event"] == zmq.EVENT_ACCEPTED:
+                self._routes[report["value"]] = set()
+                self._intake.opened(report["value"])
             else:
-                self._intake.closed(told["value"])
+                self._intake.closed(report["value"])
 
     def _end_callers(self) -> None:
         """Ends the trunks of connections that are gone, once their last messages are read."""
@@ -270,8 +271,9 @@ class Transport:
             self._events.append(ev.Flooded(peer=peer, route=route, caller=caller))
 
     def wake(self) -> None:
-        """Ends a `poll`. May be called from any thread and from signal handlers."""
-        with contextlib.suppress(OSError):  # full: awake already; closed: nothing left to wake
+        """Interrupts a running `poll`. It is safe in any thread and in signal handlers."""
+        # If full, a wake-up is pending; if closed, none is needed.
+        with contextlib.suppress(OSError):
             self._wake_send.send(b"!")
 
     def _drain_wakes(self) -> None:
@@ -284,7 +286,7 @@ class Transport:
             return
         event, path = answered(name, heard.parts, self.tallies), self._routing.paths[name]
         if path.detour is not None or name not in self._dialer.sockets:
-            return  # of a connection that the link has left
+            return  # the link no longer uses this connection
         if self._has_circuits and isinstance(event, ev.Answered):
             self._handshakes.answered(name, event.message)
             if isinstance(event.message, Welcome | Refuse) and event.message.node != name:
@@ -313,13 +315,15 @@ class Transport:
         if isinstance(event, ev.Malformed):
             self._flooded(self._intake.spoilt(heard.descriptor))
         elif self._has_circuits and isinstance(event.message, Hello):
-            self._note_arrivals()  # its descriptor may have been another's a moment ago
+            self._note_arrivals()  # the descriptor may have just been reused
             self._handshakes.greeted(event, event.message)
             self._note_route(heard.descriptor, route)
 
     def _note_route(self, descriptor: int | None, route: bytes) -> None:
-        """Ties a route to its descriptor. If that was reused meanwhile, sending the answer reveals
-        it."""
+        """Associates a route with its descriptor.
+
+        If the descriptor has been reused in the meantime, sending the answer reveals that.
+        """
         if descriptor is not None and descriptor in self._routes:
             self._routes[descriptor].add(route)
         else:
@@ -328,7 +332,7 @@ class Transport:
     def _is_carried(
         self, trunk: "optional.switch.Trunk | None", frames: Frames, heard: Heard
     ) -> bool:
-        """Whether a message was a circuit's; a broken one is malformed like any other."""
+        """Passes a circuit message to the switch, and returns whether it was a valid one."""
         if trunk is None or not optional.sealing.is_envelope(frames[0]):
             return False
         try:
@@ -397,7 +401,7 @@ class Transport:
         return message
 
     def _outbox(self, peer: str) -> Outbox | None:
-        """The outbox of a peer's link; `None` if the link has just ended."""
+        """Returns the outbox of a peer's link, or `None` if the link has just ended."""
         path, there = self._routing.paths.get(peer), self._dialer.sockets.get(peer)
         if path is not None and path.detour is not None:
             return path.outbox
@@ -414,7 +418,7 @@ class Transport:
         self._control.answer(body)
 
     def close(self, linger_ms: int = LINGER_MS) -> None:
-        """Closes all sockets; what is on its way has `linger_ms` to leave."""
+        """Closes all sockets, allowing `linger_ms` for pending messages to be sent."""
         self._switch.flush()
         self._dialer.close(linger_ms)
         self._context.destroy(linger=linger_ms)
@@ -422,7 +426,7 @@ class Transport:
         self._wake_receive.close()
         self._wake_send.close()
 
-    # -- whom we call ------------------------------------------------------------------------------
+    # -- outgoing connections ----------------------------------------------------------------------
 
     def dial(self, peer: str, address: str) -> None:
         """Connects to a peer, replacing an earlier connection.
@@ -432,7 +436,7 @@ class Transport:
 
         Raises:
             OverlayError: if the address is malformed.
-            TransportError: if ZeroMQ does not take it.
+            TransportError: if ZeroMQ rejects the address.
         """
         self.hang_up(peer)
         check_address(address, f"peer `{peer}`")
@@ -440,7 +444,7 @@ class Transport:
         self._dialer.dial(peer, (address, self._listed.get(peer, address)))
 
     def hang_up(self, peer: str) -> None:
-        """Closes our link to a peer; what the socket took still leaves."""
+        """Closes our link to a peer; messages that the socket accepted are still sent."""
         self._routing.give_up(peer)
         self._handshakes.lost(peer)
         self._dialer.hang_up(peer)
@@ -453,7 +457,7 @@ class Transport:
         self._check_keys()
 
     def _check_keys_early(self) -> None:
-        """A newcomer may call in the moment after its key was copied."""
+        """Rereads the key files early, since a newcomer may connect as soon as it is added."""
         if self._early_checks:
             self._early_checks -= 1
             self._check_keys()

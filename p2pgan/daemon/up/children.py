@@ -1,15 +1,14 @@
-"""A supervisor's child processes: the nodes, and a guard that briefly outlives it.
+"""Runs a supervisor's child processes: the nodes, and a guard that briefly outlives it.
 
-No process may be left behind, however the supervisor ends. Three things see to that:
+No process may be left behind, however the supervisor ends. Three mechanisms ensure that:
 
-- Every node waits for the end of the supervisor in a thread, stops in good order then, and ends
-  itself hard if that takes too long.
-- A node that is frozen, or hangs in code that lets no other thread run, cannot. So there is a
-  guard: a process that waits for the same, gives the nodes that time and a little more, and then
-  kills the fork server.
-- On Linux every node has asked the kernel to be killed when the fork server ends, which is its
-  parent (`PR_SET_PDEATHSIG`); that reaches frozen processes too. Other systems know no such thing:
-  there the first point alone holds, and a frozen node ends as soon as it is thawed.
+- Every node watches the supervisor from a thread. When the supervisor ends, the node stops
+  gracefully, and kills itself if that takes too long.
+- A node that is frozen, or hangs while holding the GIL, cannot do that. So a guard process also
+  watches the supervisor, gives the nodes a little more than that time, and kills the fork server.
+- On Linux, the kernel kills every node, even a frozen one, when its parent, the fork server, ends
+  (`PR_SET_PDEATHSIG`). Other systems have only the first mechanism, so a frozen node ends as soon
+  as it runs again.
 """
 
 import ctypes
@@ -34,30 +33,30 @@ from p2pgan.errors import P2PGanError
 from p2pgan.run.own_code.loading import admit
 
 STOP_EXTRA_S: Final = 10.0
-"""On top of `daemon.drain_s`: time to end a slice of training and to save, before a kill."""
+"""Time beyond `daemon.drain_s` for a node to finish a training slice and save before a kill."""
 
 GUARD_EXTRA_S: Final = 2.0
-"""Delay of the guard beyond the nodes' own deadline."""
+"""Time that the guard waits beyond the nodes' own deadline."""
 
 PR_SET_PDEATHSIG: Final = 1
-"""From `linux/prctl.h`."""
+"""The `prctl` option that sets the parent-death signal, from `linux/prctl.h`."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class ChildPlan:
-    """The arguments of a child process; plain data but for the pipe."""
+    """The arguments of a child process, which are plain data except for the pipe."""
 
     plan: NodePlan
     stderr: Path
-    """The file for its output."""
+    """The file that receives the child's stdout and stderr."""
     lifeline: Connection
     """An unused pipe end; the guard sees when all nodes have closed theirs."""
     code: tuple[tuple[str, str], ...] = ()
-    """Key and source of the code that the supervisor's user has named."""
+    """The key and source of each piece of custom code that the user named for this run."""
 
 
 def grace_s(drain_s: float) -> float:
-    """Time allowed for a graceful stop."""
+    """Returns the time allowed for a graceful stop."""
     return drain_s + STOP_EXTRA_S
 
 
@@ -86,7 +85,7 @@ def run_child(post: ChildPlan) -> None:
 
 
 def guard(lifelines: Connection, patience_s: float) -> None:
-    """A process that ends the fork server, and so all nodes, some time after the supervisor.
+    """Kills the fork server, and with it all nodes, if nodes outlive the supervisor too long.
 
     Args:
         lifelines: the other end of all nodes' lifelines.

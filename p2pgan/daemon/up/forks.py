@@ -1,4 +1,4 @@
-"""The fork server, which imports torch once (1 to 3 s) for all nodes.
+"""Starts the fork server, which imports torch once (1 to 3 s) for all nodes.
 
 It holds no sockets or threads, so forking it is safe. If it is killed all nodes end, and restarts
 use a new one. This module is light, so that the server's imports run beside the supervisor's.
@@ -21,10 +21,13 @@ from multiprocessing import forkserver, resource_tracker  # noqa: E402
 from multiprocessing.context import ForkServerContext  # noqa: E402
 
 _TEMPORARY_BYTES_MAX: Final = 64
-"""The path of a socket has at most 104 bytes, and that of the server adds up to 40."""
+"""Maximum length of the temporary folder's path.
+
+A socket path has at most 104 bytes, and the fork server's socket adds up to 40.
+"""
 
 PRELOADED: Final = ["p2pgan.daemon.up.supervisor"]
-"""Imported once for all children, which then start in a tenth of the time and share the memory."""
+"""Modules imported once for all children, which then start ten times faster and share memory."""
 
 UNHEARD: Final = frozenset({signal.SIGINT, signal.SIGTERM, signal.SIGHUP})
 """Signals that a terminal or service manager sends to a whole group. Only the supervisor may act on
@@ -32,14 +35,17 @@ them, since the fork server's death would kill all nodes."""
 
 
 def warm_up() -> ForkServerContext:
-    """The context to start children in; its server is running (and busy importing) afterwards."""
+    """Starts the fork server if needed, and returns the context in which to start children.
+
+    The server may still be importing when this returns.
+    """
     context = mp.get_context("forkserver")
     context.set_forkserver_preload(PRELOADED)
     if len(os.fsencode(tempfile.gettempdir())) > _TEMPORARY_BYTES_MAX:
         usual, tempfile.tempdir = tempfile.tempdir, "/tmp"
-        util.get_temp_dir()  # it keeps this folder, in which the server's socket will lie
+        util.get_temp_dir()  # caches the folder that will hold the server's socket
         tempfile.tempdir = usual
-    resource_tracker.ensure_running()  # which unblocks what it has blocked for itself
+    resource_tracker.ensure_running()  # start it first, since it unblocks signals on starting
     with _deaf_children():
         forkserver.ensure_running()
     return context
@@ -47,8 +53,10 @@ def warm_up() -> ForkServerContext:
 
 @contextmanager
 def _deaf_children() -> Iterator[None]:
-    """Blocks the stop signals, which the server and its children inherit. Unlike an ignored signal,
-    a blocked one waits until the child calls `listen`."""
+    """Blocks the stop signals, so that the fork server and its children inherit the block.
+
+    Unlike an ignored signal, a blocked one stays pending until the child calls `listen`.
+    """
     before = signal.pthread_sigmask(signal.SIG_BLOCK, UNHEARD)
     try:
         yield
@@ -57,7 +65,7 @@ def _deaf_children() -> Iterator[None]:
 
 
 def listen() -> None:
-    """Called by a child: from here on, signals end it unless it sets handlers."""
+    """Unblocks the stop signals in a child, so that they end it unless it installs handlers."""
     for number in UNHEARD:
         signal.signal(number, signal.SIG_DFL)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, UNHEARD)

@@ -46,18 +46,18 @@ BACKOFF_S: Final = 1.0
 """Wait before the first restart within `WINDOW_S`; it doubles with each further one."""
 
 BACKOFF_MAX_S: Final = 16.0
-"""With five restarts the waits are 1, 2, 4, 8 and 16 s: 31 s, so that the limit is reached."""
+"""Maximum wait. Five restarts wait 31 s in all, so the limit is reached within `WINDOW_S`."""
 
 When = Literal["never", "on-failure"]
 
 
 @dataclass(frozen=True, kw_only=True)
 class RestartPolicy:
-    """What a supervisor does with nodes that fail."""
+    """The supervisor's policy for restarting failed nodes."""
 
     when: When = "never"
     most: int = RESTARTS_MAX
-    """Restarts of one node within `WINDOW_S`; one more failure, and it stays down."""
+    """Maximum restarts of one node within `WINDOW_S`; after one more failure it stays down."""
 
     def __post_init__(self) -> None:
         check_least("--restart-max", self.most, 1)
@@ -72,10 +72,10 @@ class Restarts:
     _recent_s: deque[float] = field(default_factory=deque)
 
     def after_failure(self, now_s: float) -> float | None:
-        """Takes note of a failure.
+        """Records a failure.
 
         Returns:
-            The time of the restart; `None`: the node stays down.
+            The time of the restart, or `None` if the node stays down.
         """
         while self._recent_s and self._recent_s[0] <= now_s - WINDOW_S:
             self._recent_s.popleft()
@@ -91,13 +91,13 @@ WATCH_S: Final = 0.2
 """Interval between reads of the logs."""
 
 ABORT_S: Final = 3.0
-"""Time to exit after a second Ctrl-C."""
+"""Time that nodes get to exit after a second Ctrl-C."""
 
 ERROR_LINES: Final = 200
 """Last lines of a failed node's stderr that are searched for its error."""
 
 EXIT_NO_FORK_SERVER: Final = 255
-"""What `multiprocessing` reports of a process whose fork server has ended."""
+"""The exit code that `multiprocessing` reports for a process whose fork server has ended."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -116,10 +116,11 @@ class Progress:
     latest: Sequence[Scores] = ()
     """The latest scores of each node that has not failed."""
     scorings: Sequence[Sequence[Scores]] = ()
-    """Scores of each iteration that all living nodes have been scored at since the last report."""
+    """The nodes' scores for each iteration that all live nodes have passed since the last report.
+    """
     iterations_each: int = 0
     left_s: float | None = None
-    """Until the slowest living node is done; `None`: it is too early to say."""
+    """Estimated time until the slowest live node finishes; `None` if it is too early to say."""
     directory: RunDirectory | None = None
 
 
@@ -133,21 +134,21 @@ class Child:
     process: ForkServerProcess | None = None
     """`None` while the node is down."""
     again_at_s: float | None = None
-    """When it is started again."""
+    """The time of the scheduled restart, if there is one."""
     is_up: bool = False
     iterations: int = 0
     scores: Scores | None = None
     gone_s: float | None = None
-    """When it ended; `None` while it runs, even if it was restarted by hand."""
+    """The time at which the node ended; `None` while it runs, even if restarted by hand."""
     first_round: tuple[int, float] | None = None
     """Iterations and time at the end of the first round since its start."""
     round_s: float = 0.0
     """Time at the end of its latest round."""
     stderr_start: int = 0
-    """Bytes that its earlier processes have written to stderr."""
+    """Size of the stderr file before the current process started."""
 
     def left_s(self, total: int) -> float | None:
-        """Estimated seconds until `total` iterations, at its pace since its first round."""
+        """Estimates the seconds until `total` iterations, from the pace since the first round."""
         first, first_s = self.first_round or (self.iterations, 0.0)
         return time_left_s(self.iterations - first, total - first, self.round_s - first_s)
 
@@ -176,7 +177,7 @@ class NodeProcesses:
     is_interrupted: bool = False
     is_aborted: bool = False
     ready_s: float | None = None
-    """Seconds until all nodes were up; `None`: they are not yet."""
+    """Seconds that it took until all nodes were up; `None` while some are still starting."""
 
     def __post_init__(self) -> None:
         self._begun_s = time.monotonic()
@@ -224,17 +225,18 @@ class NodeProcesses:
             self.start_child(child, resume=self.resume)
             self.children.append(child)
         if self.is_interrupted:
-            self.stop()  # again: the first time there were fewer children, or none
+            self.stop()  # repeated, to reach children started after the first request
 
     def start_child(self, child: Child, *, resume: bool) -> None:
         """Starts the process of a node that has none.
 
         Raises:
-            OSError: if the system has no room for one more.
-            EOFError: if the fork server went meanwhile.
+            OSError: if the system cannot start another process.
+            EOFError: if the fork server ended in the meantime.
         """
         context = warm_up()
-        if self._guard is None or self._guard.exitcode is not None:  # it ends with its fork server
+        # A guard dies with its fork server.
+        if self._guard is None or self._guard.exitcode is not None:
             patience_s = grace_s(self.experiment.config.daemon.drain_s)
             watching = context.Process(
                 target=guard, args=(self._lifelines, patience_s), name="guard", daemon=True
@@ -257,9 +259,9 @@ class NodeProcesses:
 
     def _plan(self, node: str, *, resume: bool) -> NodePlan:
         overlay_file = self.directory.overlay_json
-        # The overlay is drawn already, so children read it from the file.
+        # The overlay has already been generated, so children read it from the file.
         config, nodes = self.experiment.config, self.experiment.nodes
-        has_own = kind_of(config.dataset) == SITES  # a coordinator scores by the tests of all
+        has_own = kind_of(config.dataset) == SITES  # a coordinator scores on all sites' test sets
         config = msgspec.structs.replace(
             config,
             dataset=OWN if has_own and node != COORDINATOR else config.dataset,
@@ -334,7 +336,7 @@ class NodeProcesses:
         child.process, child.gone_s = None, time.monotonic()
         asked = self._kill_at_s is not None
         expected = {0, 130, -signal.SIGTERM, -signal.SIGINT} if asked else {0}
-        if code == EXIT_ALONE:  # it is done: another start would change nothing
+        if code == EXIT_ALONE:  # the node finished, so a restart would change nothing
             self.failed[child.node] = "it never met a neighbor, or lost one early"
             say(f"{node_name(child.node)} failed: {self.failed[child.node]}")
         elif code not in expected:
@@ -342,14 +344,14 @@ class NodeProcesses:
             self._fail(child, self._cause(child, code), say)
 
     def _fail(self, child: Child, cause: str, say: Callable[[str], None]) -> None:
-        """Schedules a failed node's restart, or gives it up."""
+        """Schedules the restart of a failed node, or records it as failed for good."""
         asked, now = self._kill_at_s is not None, time.monotonic()
         child.is_up, child.again_at_s = False, None
         if not asked and child.node not in self._left:
             child.again_at_s = child.restarts.after_failure(now)
         if child.again_at_s is not None:
             wait_s = child.again_at_s - now
-            say(f"{node_name(child.node)} died: {cause}; it is started again in {wait_s:g} s")
+            say(f"{node_name(child.node)} died: {cause}; restarting it in {wait_s:g} s")
             return
         if child.restarts.count and not asked:
             times = count_text(self.policy.most, "restart")
@@ -358,7 +360,7 @@ class NodeProcesses:
         say(f"{node_name(child.node)} died: {cause}")
 
     def _start_again(self, say: Callable[[str], None]) -> None:
-        """Makes due restarts, or cancels them if the run is stopping."""
+        """Starts the restarts that are due, or cancels them if the run is stopping."""
         for child in self.children:
             if child.again_at_s is None:
                 continue
@@ -368,13 +370,13 @@ class NodeProcesses:
             elif time.monotonic() >= child.again_at_s:
                 try:
                     self.start_child(child, resume=True)
-                except (OSError, EOFError) as error:  # the others need not suffer for it
+                except (OSError, EOFError) as error:  # the other nodes keep running
                     self._fail(child, f"no process for it: {error!r}", say)
                 else:
-                    say(f"{node_name(child.node)} is started again")
+                    say(f"{node_name(child.node)} was restarted")
 
     def _cause(self, child: Child, code: int | None) -> str:
-        """Why a node failed, from its exit code and stderr."""
+        """Returns the reason why a node failed, based on its exit code and stderr."""
         if child.node in self._left:
             return f"still there {self._left_after_s:g} s after its coordinator had ended: killed"
         if code is not None and code < 0:
@@ -453,19 +455,22 @@ class NodeProcesses:
 
     @property
     def _left_after_s(self) -> float:
-        """What a worker may need to end after its coordinator: to wait for it, drain and save."""
+        """The time that a worker may need after its coordinator ends, to wait, drain and save."""
         config = self.experiment.config
         return config.coordinator.wait_s + grace_s(config.daemon.drain_s)
 
 
 def error_line(path: Path, start: int = 0) -> str:
-    """The last error of a node from byte `start` on, without our prefix; empty if there is none."""
+    """Returns the last error in a stderr file after byte `start`, without the `p2pgan: ` prefix.
+
+    Returns an empty string if there is none.
+    """
     try:
         lines = path.read_bytes()[start:].decode(errors="replace").splitlines()[-ERROR_LINES:]
     except OSError:
         return ""
-    told = [line for line in lines if line.startswith("p2pgan: ")]
-    shown = (told or [line for line in lines if line.strip()] or [""])[-1]
+    errors = [line for line in lines if line.startswith("p2pgan: ")]
+    shown = (errors or [line for line in lines if line.strip()] or [""])[-1]
     return "".join(c if c.isprintable() else "?" for c in shown.removeprefix("p2pgan: "))
 
 

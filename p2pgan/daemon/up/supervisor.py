@@ -1,4 +1,4 @@
-"""N daemons on this machine: started together, watched through their logs, stopped together.
+"""Starts N daemons on this machine, watches them through their logs, and stops them together.
 
 The supervisor holds each node's port until the end, so a restarted node keeps its address. It takes
 no part in the run: nodes find each other by the overlay file, as on N machines.
@@ -40,10 +40,10 @@ from p2pgan.run.start import begin
 
 
 def reserve_ports(count: int) -> tuple[list[socket.socket], list[int]]:
-    """Free ports of 127.0.0.1, and the sockets that hold them.
+    """Returns sockets that reserve `count` free ports of 127.0.0.1, and those ports.
 
     Raises:
-        TransportError: if there are not so many.
+        TransportError: if there are too few free ports.
     """
     held = [hold_port(0, at=f"{count} ports") for _ in range(count)]
     return held, [reserved.getsockname()[1] for reserved in held]
@@ -58,7 +58,7 @@ def hold_port(port: int, *, at: str) -> socket.socket:
 
     Args:
         port: 0 for any free one.
-        at: what it is for, for errors.
+        at: the place to name in an error message.
     Raises:
         TransportError: if the port is in use, or none is free.
     """
@@ -69,10 +69,10 @@ def hold_port(port: int, *, at: str) -> socket.socket:
     except OSError as error:
         held.close()
         raise TransportError(
-            expected=f"port {port} of 127.0.0.1 free" if port else "a free port of 127.0.0.1",
-            got=error.strerror or str(error),
+            message=f"cannot reserve {f'port {port}' if port else 'a port'} of 127.0.0.1: "
+            f"{error.strerror or error}",
             at=at,
-            hint=f"`ss -ltnp sport = :{port}` shows who has it" if port else "",
+            hint=f"`ss -ltnp sport = :{port}` shows which process uses it" if port else "",
         ) from None
     return held
 
@@ -83,7 +83,7 @@ _LOCAL = re.compile(r"tcp://127\.0\.0\.1:(?P<port>[0-9]{1,5})")
 
 
 def config_of(directory: RunDirectory, given: Mapping[str, Any]) -> RunConfig:
-    """As `resumed_config`, for a run that keeps its overlay."""
+    """Returns `resumed_config` for a run whose overlay must stay the same."""
     return resumed_config(directory, given, has_its_overlay=True)
 
 
@@ -100,10 +100,10 @@ def resumed(config: RunConfig, data_dir: Path, directory: RunDirectory) -> Exper
 
 
 def ports_of(directory: RunDirectory) -> dict[str, int]:
-    """The port of each node, all of this machine.
+    """Returns the local port of each node, from the run's stored overlay.
 
     Raises:
-        RecordError: if a node has no address, or one that `up` has not given it.
+        RecordError: if a node has no address, or one that `p2pgan up` did not assign.
     """
     overlay = overlay_files.read(directory.overlay_json)
     ports = {}
@@ -122,18 +122,18 @@ def ports_of(directory: RunDirectory) -> dict[str, int]:
 
 @dataclass(frozen=True, kw_only=True)
 class UpOptions:
-    """Options of supervision; none affects the results."""
+    """Options for the supervisor. None of them affects the results."""
 
     policy: RestartPolicy = field(default_factory=RestartPolicy)
     logs: bool = False
-    """Whether to print all news of the logs, or only warnings."""
+    """Whether to print all notable log events, or only warnings."""
     resume: RunDirectory | None = None
     """The run to resume."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class UpOutcome:
-    """A supervised run that is over."""
+    """The outcome of a supervised run."""
 
     directory: RunDirectory
     summary: dict[str, Any]
@@ -157,11 +157,11 @@ def up(
 ) -> UpOutcome:
     """Runs a configuration with one daemon process per node, until all are done.
 
-    Where the algorithm has a coordinator, that is one process more.
+    If the algorithm has a coordinator, it runs in one additional process.
 
     Args:
         config: what to run; its overlay's own addresses are replaced by local ones.
-        out: the run directory; `None`: a new one under `runs/`. Not looked at in a resumed run.
+        out: the run directory; `None` creates one under `runs/`. It is ignored when resuming.
         on_progress: called a few times a second.
         say: prints messages for the user, such as a failed node's error.
     Raises:
@@ -202,8 +202,9 @@ def up(
 def gathered(
     config: RunConfig, data_dir: Path, out: Path | None, options: UpOptions
 ) -> Iterator[NodeProcesses]:
-    """Prepares directory, ports and keys as `up` does, and yields the unstarted processes. None
-    outlives the context.
+    """Prepares the directory, ports and keys as `up` does, and yields the unstarted processes.
+
+    No process outlives the context.
 
     Raises:
         P2PGanError: if the run cannot be prepared, read or written.
@@ -215,7 +216,7 @@ def gathered(
         else:
             experiment, directory = resumed(config, data_dir, options.resume), options.resume
             for node, port in ports_of(directory).items():
-                with node_lock(directory, node):  # else its port is taken, which says less
+                with node_lock(directory, node):  # a clearer error than "port in use"
                     held.append(hold_port(port, at=f"node `{node}` of {directory}"))
             extend_daemons(experiment, directory)
         provide(config.keys, directory.keys, whole_overlay(experiment).nodes)
@@ -258,11 +259,11 @@ def _begun(
 
 
 def _nothing_logged(family: NodeProcesses, directory: RunDirectory) -> BaseException:
-    """The exception for a run in which no node got as far as its log."""
+    """Returns the exception for a run in which no node got far enough to write a log."""
     if family.is_interrupted:
         return KeyboardInterrupt()
-    told = next(iter(family.failed.values()), "no word from them")
-    return P2PGanError(expected="nodes that start", got=told, at=str(directory))
+    cause = next(iter(family.failed.values()), "no error was reported")
+    return P2PGanError(message=f"no node could start: {cause}", at=str(directory))
 
 
 @contextmanager

@@ -1,1 +1,1 @@
-"""Training, mixing, scoring and saving of a node's networks, for gossip, FL-GAN and MD-GAN."""
+"""Trains, mixes, scores and saves a node's networks, for gossip, FL-GAN and MD-GAN."""

@@ -1,4 +1,4 @@
-"""The work of FL-GAN's two sides: workers that train a whole pair, a coordinator that averages.
+"""Implements FL-GAN's workers, which train a whole GAN, and its coordinator, which averages.
 
 Source: thesis, section 4.1.2; McMahan et al. 2017, algorithm 1. The rules are those of
 `p2pgan.mixing.fl_gan`, which the simulator uses as well.
@@ -33,7 +33,7 @@ from p2pgan.types import COORDINATOR, NETS, Net
 
 
 class UpdateWork(CohortWork):
-    """A worker: trains the coordinator's model and packs the update."""
+    """An FL-GAN worker, which trains the coordinator's model and packs the update."""
 
     def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
         super().__init__(experiment, seat, own_cohort(experiment, seat.node))
@@ -45,7 +45,7 @@ class UpdateWork(CohortWork):
         self._write_changes = UpdateWriter(experiment) if experiment.sends_changes else None
 
     def snapshot(self) -> Mapping[Net, bytes]:
-        """Empty, since updates are sent by `pack`."""
+        """Returns no networks, since updates are sent through `pack`."""
         return {}
 
     def adopt(self, arrival: Arrival) -> None:
@@ -60,7 +60,7 @@ class UpdateWork(CohortWork):
             stretch(self._own(net), own_E, kept)
 
     def pack(self) -> tuple[bytes, int]:
-        """The networks or their deltas, and the size of the shard."""
+        """Returns the encoded networks or their deltas, and the size of the shard."""
         own = {net: self._own(net) for net in NETS}
         if self._liar is not None:
             own = {net: self._liar.sent(net, vector) for net, vector in own.items()}
@@ -74,7 +74,7 @@ class UpdateWork(CohortWork):
 
 
 class ModelWork(CoordinatorWork):
-    """The coordinator: holds the model and averages the updates into it."""
+    """The FL-GAN coordinator, which holds the model and averages the updates into it."""
 
     def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
         super().__init__(experiment, seat)
@@ -111,7 +111,7 @@ class ModelWork(CoordinatorWork):
         return {net: words(server.model_P) for net, server in self._servers.items()}
 
     def average(self, updates: Sequence[Arrival]) -> Mapping[str, float]:
-        """The next model is the mean of the updates, or a step towards it.
+        """Moves the model to the mean of the updates, or toward it, and returns their weights.
 
         Weights follow from the shard sizes that all nodes know, or else from those that workers
         report.
@@ -159,17 +159,17 @@ class ModelWork(CoordinatorWork):
 
     @property
     def _iterations(self) -> int:
-        """The iterations of a worker that took part in every round."""
+        """The number of iterations of a worker that took part in every round."""
         every = self._experiment.exchange_every
         return min(self._experiment.config.iterations, self._rounds * every)
 
     def _vector(self, net: Net) -> torch.Tensor:
-        """The network itself, `(P,)`."""
+        """Returns a network's weights without its moments, `(P,)`."""
         return self._servers[net].model_P[: self._networks[net].size]
 
 
 class AsyncModelWork(ModelWork):
-    """The coordinator of `asgd` and `adacomp`."""
+    """The coordinator for the asynchronous algorithms `asgd` and `adacomp`."""
 
     def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
         super().__init__(experiment, seat)
@@ -182,15 +182,15 @@ class AsyncModelWork(ModelWork):
 
     def average(self, updates: Sequence[Arrival]) -> Mapping[str, float]:
         """Applies the updates in order; their workers then get the result."""
-        given = {}
+        weights = {}
         for update in updates:
             changes = read_update(self._experiment, update.data)
-            given[update.exchange] = push(self._parameters, update.peer, changes, update.slot)
+            weights[update.exchange] = push(self._parameters, update.peer, changes, update.slot)
         for server in self._parameters.values():
             self._rounds = server.pushes // len(self._experiment.nodes)
             for update in updates:
                 server.pull(update.peer)
-        return given
+        return weights
 
     def _kept(self) -> dict[str, torch.Tensor]:
         kept = super()._kept()
@@ -202,11 +202,11 @@ class AsyncModelWork(ModelWork):
 
 # -- secure aggregation (`fl.secure`) --------------------------------------------------------------
 #
-# `p2pgan.mixing.secure_sum` makes the messages; a request's slot is the number of its step.
+# `p2pgan.mixing.secure_sum` builds the messages. A request's `slot` holds its step number.
 
 
 class MaskingGroup:
-    """The workers of a secure sum, numbered from 1, as both sides know them."""
+    """The workers of a secure sum, with the 1-based numbers ("places") that both sides use."""
 
     def __init__(self, experiment: Experiment, run: str) -> None:
         self._experiment, self._run = experiment, run
@@ -214,7 +214,7 @@ class MaskingGroup:
         self.limit = experiment.config.fl.secure_limit
 
     def terms(self, round_: int, model: bytes) -> SumTerms:
-        """The terms of one round's sum.
+        """Returns the parameters of one round's secure sum.
 
         Args:
             model: the round's starting model. Workers with different models share no masks;
@@ -226,7 +226,7 @@ class MaskingGroup:
         return SumTerms(occasion=occasion, least=least_of(most), most=most)
 
     def identity(self, keys: NodeKeys | None) -> Identity | None:
-        """The keys that authenticate a worker to the others, if nodes have keys."""
+        """Returns the keys that authenticate a worker to the others, if nodes have keys."""
         if keys is None:
             return None
 
@@ -234,8 +234,7 @@ class MaskingGroup:
             node = self._node(place)
             if (key := keys.public_of(node)) is None:
                 raise RemoteProtocolError(
-                    expected=f"the public key of worker `{node}`",
-                    got="none",
+                    message=f"the public key of worker `{node}` is missing",
                     at="our keys",
                     hint=f"put it into `authorized_keys`, as `{node}.key`",
                 )
@@ -244,13 +243,13 @@ class MaskingGroup:
         return Identity(secret=keys.secret, public_of=public_of)
 
     def weights(self, places: Sequence[int]) -> dict[int, float]:
-        """The workers' weights by place: by commonly known shard sizes, or else equal."""
+        """Returns the workers' weights by place: by shard size if all know it, otherwise equal."""
         samples = [self._experiment.size_of(self._node(place)) or 1 for place in places]
         weights_K = shares(samples, self._experiment.config.fl.weighting)
         return dict(zip(places, weights_K.tolist(), strict=True))
 
     def _node(self, place: int) -> str:
-        """The worker at an untrusted place number."""
+        """Returns the worker with a given place number, which comes from an untrusted message."""
         nodes = self._experiment.nodes
         if place > len(nodes):
             raise RemoteProtocolError(
@@ -278,7 +277,7 @@ class MaskedUpdateWork(UpdateWork):
         self._masked_round, self._masker = arrival.round, None
 
     def pack(self) -> tuple[bytes, int]:
-        """The worker's introduction and shard size; size 0 marks diverged networks."""
+        """Returns the worker's first masking message and its shard size, or 0 if it diverged."""
         data, images = super().pack()
         self._update_P = np.frombuffer(data, dtype="<f4")
         place = self._circle.places[self._place.node]
@@ -289,11 +288,12 @@ class MaskedUpdateWork(UpdateWork):
         return introduction, images if is_finite else 0
 
     def mask(self, relayed: Arrival) -> tuple[bytes, int]:
-        """By step: secret shares, the masked update, or the shares that unmask the sum."""
+        """Returns this step's answer: secret shares, the masked update, or the unmasking shares."""
         masker = self._masker
         if masker is None or relayed.round != self._masked_round:
             raise RemoteProtocolError(
-                expected="a question about this round", got="another", at="masks of a round"
+                message="the request is not for the round that this worker is masking",
+                at="masks of a round",
             )
         match relayed.slot:
             case 1:
@@ -309,7 +309,7 @@ class MaskedUpdateWork(UpdateWork):
 
 
 class MaskedModelWork(ModelWork):
-    """A coordinator that learns the mean of the updates, and nothing else of them."""
+    """A coordinator that learns only the mean of the updates, never a single one."""
 
     def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
         super().__init__(experiment, seat)
@@ -318,21 +318,23 @@ class MaskedModelWork(ModelWork):
         self._inspect = of_updates(experiment, seat)
 
     def relay(self, answers: Sequence[Arrival]) -> Mapping[str, bytes]:
-        """By step: the roster, each worker's shares, or the survivors."""
-        said, slot = self._said(answers), answers[0].slot
+        """Returns this step's message for each worker: the roster, its shares, or the survivors."""
+        by_place, slot = self._said(answers), answers[0].slot
         if slot == 0:
             snapshot = self.snapshot()
             model = b"".join(snapshot[net] for net in NETS)
             self._unmasker = Unmasker(self._circle.terms(answers[0].round, model))
-            told = self._unmasker.introduce(said)
+            replies = self._unmasker.introduce(by_place)
         elif slot == 1:
-            told = self._unmasker.relay(said)
+            replies = self._unmasker.relay(by_place)
         else:
-            told = self._unmasker.survive(said)
-        return {node: told[place] for node, place in self._circle.places.items() if place in told}
+            replies = self._unmasker.survive(by_place)
+        return {
+            node: replies[place] for node, place in self._circle.places.items() if place in replies
+        }
 
     def unmask(self, updates: Sequence[Arrival], shares: Sequence[Arrival]) -> Mapping[str, float]:
-        """The next model is the mean of the updates, or a step towards it.
+        """Unmasks the mean of the updates and moves the model to it, or toward it.
 
         Single updates are hidden, so the norm check applies to their mean.
         """
@@ -346,10 +348,9 @@ class MaskedModelWork(ModelWork):
         mean = replace(updates[0], purpose="update", data=mean_P.tobytes())
         if reason := self._inspect(mean, self._rounds):
             raise RemoteProtocolError(
-                expected="a mean of updates as large as usual",
-                got=f"a larger one (`{reason}`)",
+                message=f"the mean of the updates failed the norm check (`{reason}`)",
                 at="masked updates of a round",
-                hint="at least one worker lies, or has diverged; `gate.norm` is the bound",
+                hint="at least one worker attacks or has diverged; `gate.norm` sets the limit",
             )
         self.average([mean])
         return {u.exchange: weight / sum(own) for u, weight in zip(updates, own, strict=True)}

@@ -1,4 +1,4 @@
-"""A peer's work on its row of a cohort, with a built-in mixer or a user's."""
+"""Trains and mixes a gossip peer, which is one row of a cohort of networks trained together."""
 
 import math
 import sys
@@ -40,7 +40,7 @@ from p2pgan.types import NETS, Net
 
 
 class OwnMixer:
-    """Runs a user's mixer for one node, and keeps its memory."""
+    """Runs a user-defined mixer for one node, and keeps the mixer's state between rounds."""
 
     def __init__(self, plan: RunPlan, node: str) -> None:
         self._plan, self._node = plan, node
@@ -50,14 +50,17 @@ class OwnMixer:
     def __call__(
         self, order: OwnMix, net: Net, own_E: Tensor, incoming: Mapping[str, Incoming]
     ) -> list[float]:
-        """As `OwnExchange.mix`, of one network's arrivals by exchange id."""
+        """Mixes one network's arrivals, given by exchange id, through `OwnExchange.mix`."""
         exchange = self._plan.own_exchange
         self._overlay = order.overlay or self._overlay or exchange.first
-        came = {arrival.exchange: arrival for arrival in order.arrivals}
+        by_exchange = {arrival.exchange: arrival for arrival in order.arrivals}
         weights = shares(order.own, [part.weight for part in incoming.values()])[1:].tolist()
         arrivals = [
             OwnArrival(
-                sender=came[key].peer, vector=part.vector_P, round=came[key].round, weight=weight
+                sender=by_exchange[key].peer,
+                vector=part.vector_P,
+                round=by_exchange[key].round,
+                weight=weight,
             )
             for (key, part), weight in zip(incoming.items(), weights, strict=True)
         ]
@@ -65,7 +68,7 @@ class OwnMixer:
         return exchange.mix(at, own_E, arrivals, self._memory[net])
 
     def memory(self) -> dict[str, Tensor]:
-        """Copies of the mixer's memory, by their names in a checkpoint."""
+        """Returns copies of the mixer's state, keyed by their names in a checkpoint."""
         return {
             f"{net}.memory.{name}": kept.detach().clone(memory_format=torch.contiguous_format)
             for net, memory in self._memory.items()
@@ -83,18 +86,18 @@ class OwnMixer:
 
 
 STORE: Final = "store"
-"""Name of the generated images of a node in its checkpoint."""
+"""The checkpoint key of a node's store of generated images."""
 
 
 class Row(NamedTuple):
-    """One node of a cohort."""
+    """A node's position in a cohort, the batch of nodes whose networks train together."""
 
     cohort: Trainees
     place: int
 
 
 class CohortWork(ScoredWork):
-    """Trains, mixes, judges, scores and saves one node. Belongs to the training thread."""
+    """Trains, mixes, judges, scores and saves one peer. Only the training thread may use it."""
 
     def __init__(self, experiment: RunPlan, seat: NodePlace, row: Row) -> None:
         super().__init__(experiment, seat)
@@ -102,19 +105,19 @@ class CohortWork(ScoredWork):
         self.row = row
         self._cohort, self._index = self.row
         self._exchanged = {net: self._cohort.exchanged[net][self._index].detach() for net in NETS}
-        """Views of the node's row, which stays in place."""
+        """Views into the node's row of the cohort, which is never reallocated."""
         self._arrays = {
             net: own_E.numpy()
             for net, own_E in self._exchanged.items()
             if own_E.is_cpu and own_E.dtype == torch.float32 and sys.byteorder == "little"
         }
-        """The same memory, where it has the wire's format already."""
+        """NumPy views of the same memory, if it is already in the wire format."""
         self._with_moments = {
             net: network
             for net, network in experiment.model.networks.items()
             if len(self._exchanged[net]) > 2 * network.size
         }
-        """The networks whose moments travel."""
+        """The networks that are sent with their Adam moments."""
         self._iterations = 0
         self._round_from = 0
         """The iteration from which rounds are counted."""
@@ -127,7 +130,7 @@ class CohortWork(ScoredWork):
         self._movement = movement(experiment.algorithm, config.exchange, self._networks)
         self._round = Round(experiment, self._cohort, range(self._index, self._index + 1))
         self._is_published = False
-        """Whether the scored generator has replaced the trained one, for the last step."""
+        """Whether the scored generator has replaced the trained one for the final step."""
         self._ledger = ledger_of(experiment, seat.node, seat.checkpoint)
         self._losses, task = (math.nan, math.nan), getattr(self._cohort, "task", None)
         if self._ledger is not None and self._ledger.is_once:
@@ -146,18 +149,18 @@ class CohortWork(ScoredWork):
 
     @property
     def is_idle(self) -> bool:
-        """Whether the node only pretends to train, or its privacy budget covers no more round."""
+        """Whether the node only pretends to train, or its privacy budget cannot cover the round."""
         plan, ledger = self._experiment, self._ledger
         rest = plan.exchange_every - self._played
         if 0 < (left := plan.config.iterations - self._iterations) < rest:
             rest = left
         is_spent = ledger is not None and not ledger.is_once and ledger.left < rest
         if is_spent:
-            note("the privacy budget is spent, so this node only passes networks on", self._node)
+            note("the privacy budget is spent, so this node only forwards networks", self._node)
         return is_spent or self._node in plan.idle
 
     def begin(self, iterations: int) -> None:
-        """Prepares for iterations that lie within one round."""
+        """Prepares to train for `iterations`, which must not cross the end of a round."""
         every, played = self._experiment.exchange_every, self._played
         assert played + iterations <= every, "an exchange within a call"
         if not played:
@@ -167,21 +170,21 @@ class CohortWork(ScoredWork):
 
     @property
     def _played(self) -> int:
-        """Iterations made in the current round."""
+        """Number of iterations done in the current round."""
         return (self._iterations - self._round_from) % self._experiment.exchange_every
 
     def trained(self, iterations: int, losses: Losses) -> tuple[float, float]:
-        """Accounts for iterations made on the cohort, and returns this node's losses."""
+        """Records iterations that the cohort has run, and returns this node's losses."""
         self._iterations += iterations
         self._round.end(self._played or self._experiment.exchange_every)
         loss_g, loss_d = float(losses.g[self._index]), float(losses.d[self._index])
-        if not math.isfinite(loss_g):  # infinity stands for a generator that has diverged
+        if not math.isfinite(loss_g):  # an infinite loss signals a diverged generator
             is_sound = self._cohort.vectors["G"][self._index].sum().isfinite()
             loss_g = math.nan if is_sound else math.inf
         return loss_g, loss_d
 
     def is_news(self) -> bool:
-        """Always true amid a round, when nothing is sent."""
+        """Returns whether the networks changed enough to be sent; always true in mid-round."""
         is_amid = self._played and self._iterations < self._experiment.config.iterations
         return self._movement is None or bool(is_amid) or self._movement.is_news(self._networks)
 
@@ -191,26 +194,31 @@ class CohortWork(ScoredWork):
         return {net: words(own_E) for net, own_E in self._exchanged.items()}
 
     def images(self) -> bytes:
-        """Images are due at the end of a round, once the initial rounds alone are over."""
-        plan, made = self._experiment, self._iterations
+        """Returns the generated images to send, or empty bytes if none are due.
+
+        They are due at the end of each round, once the initial rounds of training alone are over.
+        """
+        plan, done = self._experiment, self._iterations
         if not plan.images_bytes:
             return b""
         first_due = min(plan.rounds_alone * plan.exchange_every, plan.config.iterations)
-        is_over = not made % plan.exchange_every or made >= plan.config.iterations
-        is_due = is_over and made >= max(1, first_due)
-        return self._cohort.pack(self._index, -(-made // plan.exchange_every)) if is_due else b""
+        is_over = not done % plan.exchange_every or done >= plan.config.iterations
+        is_due = is_over and done >= max(1, first_due)
+        return self._cohort.pack(self._index, -(-done // plan.exchange_every)) if is_due else b""
 
     def mix(self, order: do.Mix) -> Mapping[str, float]:
-        """Merges, swaps or stores the arrivals. If an arrival's networks get different weights, the
-        lesser is returned."""
-        given: dict[str, float] = {}
+        """Merges, swaps or stores the arrivals, and returns their weights by exchange id.
+
+        If an arrival's networks get different weights, the smaller one is returned.
+        """
+        weights: dict[str, float] = {}
         whole = parts_of(order)
         for one in whole:
             if one.arrival.purpose == "swap":
-                given[one.exchange] = self._swap(one.arrival, is_back=one.exchange in order.kept)
+                weights[one.exchange] = self._swap(one.arrival, is_back=one.exchange in order.kept)
             elif not one.arrival.nets:
                 self._cohort.take(self._index, one.arrival.data)
-                given[one.exchange] = 1.0
+                weights[one.exchange] = 1.0
         for net in NETS:
             own_E = self._own(net)
             parts = {
@@ -231,14 +239,14 @@ class CohortWork(ScoredWork):
                     with self._experiment.mixing(net, own_E, vectors):
                         merged = self._mixers[net](own_E, list(parts.values()), order.own)
                 for exchange, share in zip(parts, merged, strict=True):
-                    given[exchange] = _lesser(share, given.get(exchange, 1.0))
+                    weights[exchange] = _lesser(share, weights.get(exchange, 1.0))
             # Adding half a difference can make a second moment negative.
             self._clamp_moments(own_E, net)
         self._follow()
-        return given
+        return weights
 
     def _merit(self, net: Net, vector_E: torch.Tensor) -> float:
-        """The vector is the bare network, since moments do not travel with a gating rule."""
+        """Rates a network for a gating rule. Such rules exchange no moments, so it is bare."""
         return self._experiment.merit(net, vector_E, self._networks, self._node)
 
     def judge(self, arrival: Arrival) -> float:
@@ -247,19 +255,22 @@ class CohortWork(ScoredWork):
         return self._experiment.judge(vector_P, self._node)
 
     def adopt(self, arrival: Arrival) -> None:
-        """Replaces each network that the arrival carries, with its moments if they travel."""
+        """Replaces each network that the arrival carries, with its moments if they are sent."""
         self._replace(arrival)
         if arrival.purpose == "gift":
             for tracking in self._round.tracked.values():
                 tracking.begin()
             self._iterations = arrival.number
-            if self._experiment.config.train.ema:  # its running mean begins with what it is given
+            # Restart the running mean from the received generator.
+            if self._experiment.config.train.ema:
                 self._scored.copy_(self._cohort.vectors["G"][self._index])
         self._follow()
 
     def _swap(self, arrival: Arrival, *, is_back: bool) -> float:
-        """Takes a discriminator and returns its weight. Our own, returned after a refusal, is
-        restored whole."""
+        """Takes over a swapped discriminator and returns its weight.
+
+        Our own discriminator, returned after a refused swap, is restored in full.
+        """
         kept = 0.0 if is_back else self._experiment.config.swap.kept
         own = {net: self._own(net).clone() for net in arrival.nets} if kept else {}
         self._replace(arrival)
@@ -280,7 +291,8 @@ class CohortWork(ScoredWork):
     def score(self) -> NodeScores:
         """Scores the current generator.
 
-        Before a last step the scored generator replaces the trained one, as in lockstep.
+        Before the final step, the scored generator replaces the trained one, as in lockstep
+        simulation.
         """
         config = self._experiment.config
         if config.final != "none" and self._iterations >= config.iterations:
@@ -293,7 +305,7 @@ class CohortWork(ScoredWork):
         return replace(scores, recognition=known)
 
     def _follow(self) -> None:
-        """Keeps the scored and the trained generator equal during the last step."""
+        """Keeps the scored and the trained generator equal during the final step."""
         if self._is_published:
             self._scored.copy_(self._cohort.vectors["G"][self._index])
 
@@ -304,10 +316,11 @@ class CohortWork(ScoredWork):
         return path
 
     def checkpoint(self, state: bytes = b"") -> Checkpoint:
-        """A copy of the networks, the generator's running mean and the training state.
+        """Returns a copy of the networks, the generator's running mean and the training state.
 
         Args:
-            state: the machine's sealed state; empty: networks only, not resumable.
+            state: the state machine's sealed state. If it is empty, the checkpoint holds only the
+                networks and cannot be resumed.
         """
         vectors = self._cohort.vectors
         memory = self._cohort.remember(self._index) if state else Memory()
@@ -330,7 +343,7 @@ class CohortWork(ScoredWork):
         )
 
     def _mixing_memory(self) -> dict[str, torch.Tensor]:
-        """What mixers and drift control carry between rounds, by its names in a checkpoint."""
+        """Returns the state of the mixers and of drift control, by checkpoint key."""
         tensors = self._own_mixer.memory()
         for net, mixes in self._mixers.items():
             if (mixed := mixes.memory()) is not None:
@@ -345,17 +358,17 @@ class CohortWork(ScoredWork):
         return tensors
 
     def ema(self) -> torch.Tensor | None:
-        """A copy of the generator's running mean `(P,)`, if there is one."""
+        """Returns a copy of the generator's running mean `(P,)`, if there is one."""
         return self._scored.clone() if self._experiment.config.train.ema else None
 
     def restore(self, saved: Checkpoint, kept: WorkState) -> None:
         """Restores a checkpoint bit for bit.
 
         Raises:
-            CheckpointError: if it is of another kind of node.
+            CheckpointError: if its optimizer or random state does not fit this run.
         """
-        found = {net: saved.kept.get(f"{net}.moments") for net in NETS}
-        moments = {net: to_bytes([part]) for net, part in found.items() if part is not None}
+        stored = {net: saved.kept.get(f"{net}.moments") for net in NETS}
+        moments = {net: to_bytes([part]) for net, part in stored.items() if part is not None}
         store = saved.kept[STORE].numpy().tobytes() if STORE in saved.kept else b""
         memory = msgspec.structs.replace(kept.memory, moments=moments, store=store)
         for net in NETS:
@@ -380,10 +393,9 @@ class CohortWork(ScoredWork):
             self._cohort.recall(self._index, memory)
         except ValueError as error:
             raise CheckpointError(
-                expected="optimisers and streams of this run",
-                got=str(error),
+                message=f"the saved optimizer or random state does not fit this run: {error}",
                 at=f"checkpoint of node `{saved.node}`",
-                hint="go on with the settings of the run",
+                hint="resume with the run's original settings",
             ) from None
         self._iterations = saved.iterations
 
@@ -398,11 +410,11 @@ class CohortWork(ScoredWork):
         return {net: self._cohort.vectors[net][self._index].detach() for net in NETS}
 
     def _own(self, net: Net) -> torch.Tensor:
-        """A network as it is exchanged, `(E,)`."""
+        """Returns a view of one of the node's networks in its exchange layout, `(E,)`."""
         return self._exchanged[net]
 
     def _vector(self, arrival: Arrival, net: Net) -> torch.Tensor:
-        """The part of an arrival that is this network, with its moments if they travel."""
+        """Decodes one network of an arrival, with its moments if they are sent."""
         vector_E = part(self._experiment, arrival, net)
         self._clamp_moments(vector_E, net)
         return vector_E
@@ -412,26 +424,26 @@ class CohortWork(ScoredWork):
             without_negative_moments(vector_E, self._with_moments[net])
 
     def _like_own(self, arrival: Arrival, net: Net) -> torch.Tensor:
-        """As `_vector`, with the type and device of the node's own."""
+        """Returns `_vector` converted to the dtype and device of the node's own network."""
         vector_E = self._vector(arrival, net)
         return vector_E if self._arrays else vector_E.to(self._own(net))
 
 
 def _lesser(share: float, other: float) -> float:
-    """The minimum; NaN if either is."""
+    """Returns the smaller of two weights, or NaN if either is NaN."""
     return float(share if share < other or math.isnan(share) else other)
 
 
 def own_cohort(experiment: Experiment, node: str) -> Row:
-    """A cohort of one, for the thread that calls this."""
+    """Creates a cohort of one node, to be trained in the calling thread."""
     threads = experiment.config.daemon.threads
-    # The setting does not reach other threads that exist already.
+    # The thread count does not apply to threads that already exist, so set it in this one.
     torch.set_num_threads(threads)
     return Row(experiment.cohort([node], threads=threads), 0)
 
 
 class MixedArrival(NamedTuple):
-    """One arrival of a mixture."""
+    """A received vector to mix, with its weight and, if it has one, the base it refers to."""
 
     exchange: str
     arrival: Arrival
@@ -440,28 +452,28 @@ class MixedArrival(NamedTuple):
 
 
 def parts_of(order: do.Mix) -> list[MixedArrival]:
-    """The arrivals of a `Mix` with their weights and bases, in order."""
+    """Returns the arrivals of a `Mix` with their weights and bases, in order."""
     weights = order.weights or (1.0,) * len(order.arrivals)
-    found = []
+    parts = []
     for arrival, weight in zip(order.arrivals, weights, strict=True):
-        came = (
+        filled = (
             arrival
             if arrival.data
             else msgspec.structs.replace(arrival, data=order.kept[arrival.exchange])
         )
         base = order.bases.get(arrival.exchange)
         sent = None if base is None else msgspec.structs.replace(arrival, data=order.kept[base])
-        found.append(MixedArrival(arrival.exchange, came, weight, sent))
-    return found
+        parts.append(MixedArrival(arrival.exchange, filled, weight, sent))
+    return parts
 
 
 def recognition_of(
     design: RunPlan, vectors: Mapping[Net, torch.Tensor], node: str, iterations: int
 ) -> Recognition | None:
-    """The record of a node's discriminator on each class.
+    """Returns a record of how a node's discriminator does on each class.
 
     Returns:
-        `None` without `score.discriminators`, and for stand-in networks.
+        The record, or `None` if `score.discriminators` is off or the networks are placeholders.
     """
     if not design.config.score.discriminators or not isinstance(design, Experiment):
         return None

@@ -1,4 +1,4 @@
-"""The work of MD-GAN's two sides: a coordinator with the generator, workers with discriminators.
+"""Implements MD-GAN's coordinator, with the generator, and workers, with discriminators.
 
 Source: thesis, section 5.2. Steps, draws and rules are shared with the simulator: `gan.md_gan`,
 `run.md_gan`, `mixing.md_gan`.
@@ -35,11 +35,11 @@ from p2pgan.run.md_gan import Parties, Payloads
 from p2pgan.types import COORDINATOR, Net
 
 AHEAD = 50
-"""Real batches drawn at a time; the draws do not depend on it."""
+"""Number of real batches drawn at a time; it does not affect which images are drawn."""
 
 
 class GeneratorWork(CoordinatorWork):
-    """The coordinator's side. Belongs to the training thread."""
+    """The MD-GAN coordinator, which trains the generator. Only the training thread may use it."""
 
     def __init__(self, parties: Parties, seat: NodePlace) -> None:
         torch.set_num_threads(parties.config.daemon.threads)
@@ -51,7 +51,7 @@ class GeneratorWork(CoordinatorWork):
         self._asynchronous = parties.config.md.asynchronous
         size = parties.experiment.model.generator.size
         first = parties.generator_row()
-        # Moments lie behind the network, so that they can be saved with it.
+        # The moments are stored right after the network, so that they can be saved with it.
         self._row_1E = torch.cat(
             [first[:, :size], first.new_zeros(1, 2 * size), first[:, size:]], 1
         )
@@ -65,8 +65,10 @@ class GeneratorWork(CoordinatorWork):
             set_positions(self._source.latents.generators, resumption.kept.streams)
 
     def generate(self, slots: Sequence[int]) -> tuple[bytes, ...]:
-        """A batch to learn from and one to judge for each discriminator: out of k shared ones, or
-        its own if asynchronous."""
+        """Returns, for each discriminator, one batch to train on and one to give feedback on.
+
+        They are chosen from k shared batches or, in asynchronous mode, generated for each one.
+        """
         with _computing(self._parties):
             if not self._asynchronous:
                 return self._shared(slots)
@@ -77,8 +79,8 @@ class GeneratorWork(CoordinatorWork):
         self._waiting = dict.fromkeys(slots, batches)
         parts = self._parts(batches)
         chosen = [self._parties.batches_of(slot) for slot in slots]
-        made = {pair: parts[pair[1]] + parts[pair[0]] for pair in set(chosen)}
-        return tuple(made[pair] for pair in chosen)
+        payloads = {pair: parts[pair[1]] + parts[pair[0]] for pair in set(chosen)}
+        return tuple(payloads[pair] for pair in chosen)
 
     def _own(self, slot: int) -> bytes:
         self._waiting[slot] = batches = self._source.generate(self._parties.own_batches)
@@ -90,22 +92,22 @@ class GeneratorWork(CoordinatorWork):
         return [self._payloads.batch(images, labels_B) for images, labels_B in pairs]
 
     def learn(self, feedback: Sequence[do.Feedback]) -> Sequence[int]:
-        """Steps along the mean of the valid feedback, if there is any."""
-        said, refused = {}, []
+        """Steps the generator along the mean valid feedback, and returns the refused slots."""
+        valid, refused = {}, []
         with _computing(self._parties):
             for one in feedback:
                 try:
-                    said[one.slot] = self._payloads.received(one.data, self._device)
+                    valid[one.slot] = self._payloads.received(one.data, self._device)
                 except RemoteProtocolError:
                     refused.append(one.slot)
-            self._parties.step(self._source, self._waiting, said)
+            self._parties.step(self._source, self._waiting, valid)
         return refused
 
     def score(self) -> NodeScores:
         return self._score_model({"G": self._scored}, self._iterations)
 
     def save(self, state: bytes) -> Path:
-        """Writes the generator, its running mean, Adam's moments, and where its streams stand."""
+        """Saves the generator, its running mean, Adam's moments and the random stream positions."""
         config, player = self._parties.config, self._source.player
         size = self._parties.experiment.model.generator.size
         row_E = self._row_1E[0]
@@ -127,7 +129,7 @@ class GeneratorWork(CoordinatorWork):
 
     @property
     def _iterations(self) -> int:
-        """Global iterations: one step each, or one per discriminator if asynchronous."""
+        """Number of global iterations; if asynchronous, each takes one step per discriminator."""
         per_iteration = self._parties.discriminators if self._asynchronous else 1
         return self._source.player.steps // per_iteration
 
@@ -139,7 +141,7 @@ class GeneratorWork(CoordinatorWork):
 
 
 class CriticWork(NodeWork):
-    """A worker's side. Belongs to the training thread."""
+    """An MD-GAN worker, which trains a discriminator. Only the training thread may use it."""
 
     def __init__(self, parties: Parties, seat: NodePlace) -> None:
         torch.set_num_threads(parties.config.daemon.threads)
@@ -164,7 +166,7 @@ class CriticWork(NodeWork):
         self._hold(slot, self._parties.discriminator_row(slot), 0)
 
     def take(self, arrival: Arrival) -> None:
-        """Adam continues if its moments came along, and restarts otherwise."""
+        """Takes over a discriminator. Adam continues if its moments were sent, or else restarts."""
         row = self._parties.discriminator_row(arrival.slot)
         values = numbers(arrival.data).to(row)
         row[0, : len(values)] = values
@@ -185,15 +187,15 @@ class CriticWork(NodeWork):
             )
             losses = mean_losses(self._parties.game, done.steps, [done.judged])
             (opinion,) = done.opinions
-            said = opinion._replace(gradient=self._said("G", opinion.gradient))
-            feedback = self._payloads.feedback(said)
+            sent = opinion._replace(gradient=self._said("G", opinion.gradient))
+            feedback = self._payloads.feedback(sent)
         self._iterations += 1
         return Criticised(
             feedback, float(losses.g[0]), float(losses.d[0]), time.monotonic() - begun_s
         )
 
     def pack(self) -> tuple[bytes, int]:
-        """The discriminator, with its moments if they go along, and Adam's steps."""
+        """Returns the discriminator, with its moments if they are sent, and Adam's step count."""
         assert self._critics is not None, "no discriminator to send"
         size = self._parties.network(self._slot).size
         sent = words(self._said("D", self._row_1E[0, :size]))
@@ -202,12 +204,14 @@ class CriticWork(NodeWork):
         return sent, self._critics.player.steps
 
     def _said(self, net: Net, truth: torch.Tensor) -> torch.Tensor:
-        """The feedback or discriminator as sent: forged, if the worker is hostile."""
+        """Returns the feedback or discriminator to send, forged if the worker is an attacker."""
         return truth if self._liar is None else self._liar.sent(net, truth)
 
     def save(self, state: bytes) -> Path | None:
-        """Writes the discriminator. An empty state means that it has moved on, so stale checkpoints
-        are removed."""
+        """Saves the discriminator, or removes stale checkpoints if `state` is empty.
+
+        An empty state means that the discriminator has moved to another worker.
+        """
         if self._ledger is not None:
             self._ledger.settle()
         if not state:
@@ -236,7 +240,7 @@ class CriticWork(NodeWork):
 
 @contextmanager
 def _computing(parties: Parties) -> Iterator[None]:
-    """The modes in which a cohort trains: no autograd, and the configured precision."""
+    """Enters the modes in which a cohort trains: no autograd, and the configured precision."""
     with products_in(parties.config.engine.precision), torch.inference_mode():
         yield
 

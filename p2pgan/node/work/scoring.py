@@ -1,4 +1,4 @@
-"""Scoring a generator, as peers and both coordinators do it."""
+"""Scores a node's generator; peers and both kinds of coordinator share this code."""
 
 from collections.abc import Mapping, Sequence
 
@@ -17,7 +17,7 @@ from p2pgan.types import Net
 
 
 class ScoredWork(NodeWork):
-    """Work that owns a generator."""
+    """Base class for the work of a node that owns a generator and scores it."""
 
     def __init__(self, experiment: RunPlan, place: NodePlace) -> None:
         self._experiment, self._place = experiment, place
@@ -55,7 +55,7 @@ class ScoredWork(NodeWork):
 
 
 class CoordinatorWork(ScoredWork):
-    """Work with a generator and no shard; it reports the privacy that its workers have spent."""
+    """Base class for coordinators, which have no shard and report their workers' privacy cost."""
 
     _experiment: Experiment
 

@@ -1,1 +1,1 @@
-"""Readers and writers of overlay files; `overlay.files` picks one by suffix."""
+"""Reads and writes the overlay file formats; `overlay.files` picks one by suffix."""

@@ -9,10 +9,10 @@ from p2pgan.overlay.graph import Overlay
 
 
 def render(overlay: Overlay) -> bytes:
-    """The overlay in the form `{"elements": {"nodes": […], "edges": […]}}`.
+    """Returns the overlay as JSON of the form `{"elements": {"nodes": […], "edges": […]}}`.
 
-    A node's attribute `position`, such as `{"x": 10, "y": 20}` in pixels, y downwards, is where it
-    is drawn. Attributes of edges named `id` are replaced: element ids must be unique.
+    A node is drawn at its `position` attribute, such as `{"x": 10, "y": 20}` in pixels with y
+    pointing down. An edge's `id` attribute is replaced, since element ids must be unique.
     """
     tables = to_node_link(overlay)
     prefix = "e"

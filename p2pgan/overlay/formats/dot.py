@@ -1,4 +1,4 @@
-"""Graphviz DOT, for drawing only: it is written, never read."""
+"""Writes Graphviz DOT files for drawing. The format is never read."""
 
 import json
 import re
@@ -10,7 +10,7 @@ from p2pgan.text.escaping import printable
 
 
 def render(overlay: Overlay) -> bytes:
-    """The overlay as an undirected DOT graph; attributes become DOT's, as text."""
+    """Returns the overlay as an undirected DOT graph, with all attributes as text."""
     lines = [f"graph {_quoted(overlay.name)} {{"]
     lines += [
         f"  {_quoted(node)}{_listed(attributes)};"
@@ -32,7 +32,7 @@ def _listed(attributes: Mapping[str, Any]) -> str:
 
 
 def _quoted(text: str) -> str:
-    # In a quoted string of DOT only the quote itself needs escaping, and a last backslash.
-    # Graphviz draws an entity, such as `&lt;`, as the character that it stands for.
+    # A quoted DOT string needs escapes only for quotes and a trailing backslash. Ampersands are
+    # escaped too, since Graphviz would draw an entity such as `&lt;` as its character.
     text = re.sub(r"&(?=#?\w+;)", "&amp;", "\n".join(map(printable, text.split("\n"))))
     return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'

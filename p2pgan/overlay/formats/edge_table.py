@@ -16,8 +16,8 @@ from p2pgan.text.table import Row, Table, column_name
 
 # Detection of titles and the header row above the edges of a table.
 #
-# A row is a title or a header only if it names no node of the other rows. One that may as well
-# be an edge is an error.
+# A row is a title or a header only if it names no node of the other rows. A row that could also be
+# an edge causes an error.
 
 ENDS: Final = ("source", "target")
 
@@ -32,17 +32,17 @@ _PAIRED: Final = re.compile(
 """Pairs of column names that could also be node names."""
 
 _LEADING: Final = "(edge|link)?_?(id|no|nr|index)?|" + "|".join(sorted(NUMERIC))
-"""Names of a first column that holds no nodes."""
+"""Pattern for the names of a first column that does not hold nodes."""
 
 _HEAD_MAX: Final = 20
-"""Rows among which titles and the header are looked for."""
+"""Number of leading rows that are searched for titles and the header."""
 
 
 def split_header(table: Table) -> tuple[list[str], list[Row]]:
     """Returns the column names (including `ENDS`; empty without a header) and the edge rows.
 
     Raises:
-        OverlayError: for a row that may be a header or an edge, and for a column that comes twice.
+        OverlayError: if a row could be either a header or an edge, or a column name is repeated.
     """
     rows = _without_index(table)
     counts = Counter(cell for cells in {tuple(row.cells) for row in rows} for cell in {*cells})
@@ -52,22 +52,23 @@ def split_header(table: Table) -> tuple[list[str], list[Row]]:
             # Sorting moves edges above the header, and joining files repeats it.
             above = [one for one in rows[:index] if _is_edge(one, names, counts)]
             for title in (one for one in rows[:index] if one not in above):
-                note(f"{table.shown(title)} is taken for a title", table.place(title))
+                note(f"{table.shown(title)} is treated as a title", table.place(title))
             below = [one for one in rows[index:] if one.cells != row.cells]
             return _checked(names, row, table), above + below
     for _ in range(_HEAD_MAX):
         if len(rows) < 2 or not _is_title(rows[0], rows[-1], counts):
             break
-        note(f"{table.shown(rows[0])} is taken for a title", table.place(rows[0]))
+        note(f"{table.shown(rows[0])} is treated as a title", table.place(rows[0]))
         rows = rows[1:]
     ends = rows[0].cells[:2] if len(rows) > 1 else []
     if ends and not readings(ends[0]) and all(counts[end] == 1 for end in ends):
         first, *rest = rows
         if re.fullmatch("(id|node|name) (label|name|address|ip)", " ".join(ends).lower()):
-            got = f"one of nodes: {table.shown(first)}"
-            raise OverlayError(expected="a table of edges", got=got, at=table.place(first))
+            message = f"the table lists nodes instead of edges: {table.shown(first)}"
+            hint = "use a table with one edge per row, in columns `source` and `target`"
+            raise OverlayError(message=message, at=table.place(first), hint=hint)
         if _is_header(first, rest):
-            note(f"{table.shown(first)} is taken for a header", table.place(first))
+            note(f"{table.shown(first)} is treated as a header", table.place(first))
             names = [*ENDS, *map(column_name, first.cells[2:])]
             return _checked(names, first, table) if first.cells[2:] else [], rest
         _check_is_edge(rows, table)
@@ -91,15 +92,18 @@ def with_commented_header(table: Table, lines: Sequence[str]) -> Table:
 
 
 def _without_index(table: Table) -> list[Row]:
-    """pandas and R count the rows in a first column, whose header is empty or left out."""
+    """Returns the rows without the index column that pandas and R put first.
+
+    That column's header is empty or missing.
+    """
     rows = table.rows
     if len(rows) < 3:
         return rows
     (line, head), *rest = rows
     if head in (["0", "1"], ["0", "1", "2"]) and not any(
         readings(cell) for row in rest for cell in row.cells[:2]
-    ):  # columns without names, which pandas numbers
-        note(f"{table.shown(rows[0])} is taken for a header", table.place(rows[0]))
+    ):  # pandas numbers unnamed columns
+        note(f"{table.shown(rows[0])} is treated as a header", table.place(rows[0]))
         return [Row(line, [*ENDS, "weight"]), *rest]
     start = int(rest[0].cells[0] == "1")
     if not all(row.cells[0] == str(n) and len(row.cells) > 2 for n, row in enumerate(rest, start)):
@@ -114,12 +118,12 @@ def _without_index(table: Table) -> list[Row]:
 
 
 def _is_sentence(names: Sequence[str], last: Row) -> bool:
-    """Whether the names are a title such as `Links from Oslo to Rome`."""
+    """Returns whether the names form a title, such as `Links from Oslo to Rome`."""
     return abs(names.index("source") - names.index("target")) > 1 and len(names) > len(last.cells)
 
 
 def is_connected(rows: Sequence[Row]) -> bool:
-    """Whether the first two columns form a connected graph."""
+    """Returns whether the first two columns form a connected graph."""
     graph = nx.Graph()
     graph.add_edges_from(row.cells[:2] for row in rows if len(row.cells) > 1)
     return bool(graph) and bool(nx.is_connected(graph))
@@ -152,9 +156,7 @@ def _is_edge(row: Row, names: Sequence[str], counts: Counter[str]) -> bool:
 def _checked(names: list[str], row: Row, table: Table) -> list[str]:
     for name, count in Counter(names).items():
         if name and count > 1:
-            raise OverlayError(
-                expected="each column once", got=f"`{name}` twice", at=table.place(row)
-            )
+            raise OverlayError(message=f"the column `{name}` appears twice", at=table.place(row))
     return names
 
 
@@ -168,7 +170,7 @@ def _is_title(row: Row, last: Row, counts: Counter[str]) -> bool:
 
 
 def _is_header(first: Row, rest: Sequence[Row]) -> bool:
-    """Whether it has a word above a column of numbers, or the names of a pair of columns."""
+    """Returns whether the first row is a header: words above numbers, or a known pair of names."""
     if len(first.cells) < 2 or not all(first.cells[:2]) or readings(first.cells[1]):
         return False
     if all(readings(cell) for row in rest for cell in row.cells[:2]):
@@ -182,7 +184,7 @@ def _is_header(first: Row, rest: Sequence[Row]) -> bool:
 
 
 def _is_named_alike(first: Row, rest: Sequence[Row]) -> bool:
-    """Whether its names differ from others in their last letter or their number alone."""
+    """Returns whether the row's names differ from others only in a last letter or number."""
     stems = {_stem(cell) for row in rest[:_HEAD_MAX] for cell in row.cells[:2]}
     return all(_stem(cell) in stems for cell in first.cells[:2])
 
@@ -192,13 +194,13 @@ def _stem(name: str) -> tuple[str, bool]:
 
 
 def note_footer(rows: Sequence[Row], table: Table) -> None:
-    """Notes a last row that is disconnected from an otherwise connected graph."""
+    """Warns if the last row is disconnected from an otherwise connected graph."""
     if len(rows) < 3:
         return
     *rest, last = rows
     is_apart = {*last.cells[:2]}.isdisjoint(cell for row in rest for cell in row.cells[:2])
     if is_apart and not _is_named_alike(last, rest) and is_connected(rest):
-        note(f"{table.shown(last)} is taken for an edge, not for a footer", table.place(last))
+        note(f"{table.shown(last)} is treated as an edge, not as a footer", table.place(last))
 
 
 def _check_is_edge(rows: Sequence[Row], table: Table) -> None:
@@ -208,8 +210,7 @@ def _check_is_edge(rows: Sequence[Row], table: Table) -> None:
     linked = sum(any(counts[cell] > 1 for cell in row.cells[:2]) for row in rest)
     if 2 * linked > len(rest) and not _is_named_alike(first, rest):
         raise OverlayError(
-            expected="an edge, or a header with `source` and `target`",
-            got=f"{table.shown(first)}, which may be a title, a header or an isolated edge",
+            message=f"cannot tell if {table.shown(first)} is a title, a header or an isolated edge",
             at=table.place(first),
             hint=_settling(table),
         )
@@ -221,26 +222,30 @@ def _check_no_sizes(rows: Sequence[Row], table: Table) -> None:
     nodes = {cell for row in rest for cell in row.cells[:2]}
     if first.cells == [str(len(nodes)), str(len(rest))] and _may_be_sizes(first, rest):
         raise OverlayError(
-            expected="an edge",
-            got=f"{table.shown(first)}, which may be the numbers of nodes and edges",
+            message=f"cannot tell if {table.shown(first)} is an edge or the numbers of nodes and "
+            "edges",
             at=table.place(first),
             hint=_settling(table),
         )
 
 
 def _may_be_sizes(first: Row, rest: Sequence[Row]) -> bool:
-    """Lists that descend, such as `3 2`, `2 1`, `1 0`, begin so by chance."""
+    """Returns whether the first row could hold the node and edge counts.
+
+    Descending lists such as `3 2`, `2 1`, `1 0` match those counts by chance and are excluded.
+    """
     return is_connected(rest) and rest[0].cells[0] != first.cells[1]
 
 
 def _settling(table: Table) -> str:
-    return f"begin it with `#`; for an edge, put `{table.separator.join(ENDS)}` above it"
+    header = table.separator.join(ENDS)
+    return f"if it is not an edge, begin it with `#`; if it is, put the header `{header}` above it"
 
 
 _ARROWS: Final = frozenset({"-", "--", "->", "<->", "\u2013", "\u2192", "\u2194"})
 _MISSING: Final = frozenset({"", "-", "NA", "N/A", "n/a", "NaN", "nan", "NULL", "null", "None"})
 _NO_ID: Final = re.compile(r"""^[,;"]|[,;]$|^#[A-Z/0]+[!?]?$|^\*[Vv]ertices$| (--|<?->) """)
-"""Debris of a wrong separator, a failed formula or Pajek's format in place of a name."""
+"""Matches names that result from a wrong separator, a failed formula or Pajek's format."""
 
 _LAYOUTS: Final = (
     "name the columns in a header, such as `source target weight`, and quote names with spaces; "
@@ -249,20 +254,19 @@ _LAYOUTS: Final = (
 
 
 def table_parts(table: Table, comments: str, literals: Mapping[int, Attributes]) -> RawGraph:
-    """The parts of a table of edges; nodes come in the order in which they are first named.
+    """Parses a table of edges. Nodes are ordered by their first appearance.
 
     Args:
         table: the rows.
         comments: the file's comment lines, in lower case.
-        literals: further attributes of the edge in a line.
+        literals: additional edge attributes, by line number.
     Raises:
-        OverlayError: for a row that is no edge, or that can be read in two ways.
+        OverlayError: if a row is not an edge, or is ambiguous.
     """
     if re.match(r"% *bip\b|%%matrixmarket matrix array", comments):
-        got = f"`{comments.splitlines()[0][:80]}`"
-        raise OverlayError(
-            expected="edges within one set of nodes", got=got, at=f"{table.at}: line 1"
-        )
+        header = comments.splitlines()[0][:80]
+        message = f"cannot read a bipartite graph or a dense Matrix Market file: `{header}`"
+        raise OverlayError(message=message, at=f"{table.at}: line 1")
     has_sizes = comments.startswith("%%matrixmarket")
     table = table._replace(rows=[_without_arrow(row) for row in table.rows[has_sizes:]])
     names, rows = split_header(table)
@@ -297,7 +301,7 @@ def _without_arrow(row: Row) -> Row:
 
 
 def _is_gap(row: Row) -> bool:
-    """Whether a row may be a name, an empty cell and a weight."""
+    """Returns whether a row could be a name, an empty cell and a weight."""
     return len(row.cells) == 3 and bool(readings(row.cells[2]))
 
 
@@ -312,21 +316,21 @@ def _check_no_neighbors(rows: Sequence[Row], table: Table) -> None:
     known = [row.cells[2] in nodes for row in long]
     if len(long) < len(rows) or all(known) or (any(known) and not is_connected(rows)):
         raise OverlayError(
-            expected="an edge list or an adjacency list",
-            got=f"{table.shown(long[0])}, where `{long[0].cells[2]}` may be a weight or a neighbor",
+            message=f"cannot tell if `{long[0].cells[2]}` in {table.shown(long[0])} is a weight or "
+            "a neighbor",
             at=table.place(long[0]),
             hint=_LAYOUTS,
         )
 
 
 def _check_no_numbered_names(rows: Sequence[Row], table: Table) -> None:
-    """Refuses `Oslo Ward 1`, `Bern Ward 2` and so on, whose wards would be one node."""
+    """Refuses rows like `Oslo Ward 1`, `Bern Ward 2`, where `Ward` would become a node."""
     if table.separator != " " or len(rows) < 2 or len(rows[0].cells) != 3:
         return
     name = rows[0].cells[1]
     if name.isalpha() and all(row.cells[1:] == [name, str(n)] for n, row in enumerate(rows, 1)):
-        got = f"{table.shown(rows[0])}, where `1` may be a weight or part of a name"
-        raise OverlayError(expected="two node ids", got=got, at=table.place(rows[0]), hint=_LAYOUTS)
+        message = f"cannot tell if `1` in {table.shown(rows[0])} is a weight or part of a name"
+        raise OverlayError(message=message, at=table.place(rows[0]), hint=_LAYOUTS)
 
 
 def _check_no_lists(rows: Sequence[Row], table: Table) -> None:
@@ -337,8 +341,8 @@ def _check_no_lists(rows: Sequence[Row], table: Table) -> None:
         words = re.split(r"[,;|\s]+", cell)
         is_list = all if " " in cell else any  # `Paris, Texas` is a name
         if cell not in sources and is_list(word in sources for word in words):
-            got = f"{table.shown(row)}, where `{cell[:80]}` may be one node or several"
-            raise OverlayError(expected="two node ids", got=got, at=table.place(row), hint=_LAYOUTS)
+            message = f"cannot tell if `{cell[:80]}` in {table.shown(row)} is one node or several"
+            raise OverlayError(message=message, at=table.place(row), hint=_LAYOUTS)
 
 
 def _check_no_total(rows: Sequence[Row], table: Table) -> None:
@@ -361,7 +365,7 @@ def _edges(
         at, cells = table.place(row), dict(zip(names, row.cells, strict=False))
         source, target = (cells.pop(end, "") for end in ENDS)
         if not source or not target:
-            hint = "separate columns alike in all lines; begin titles, units and totals with `#`"
+            hint = "use one separator in all lines; begin titles, units and totals with `#`"
             raise OverlayError(expected="two node ids", got=table.shown(row), at=at, hint=hint)
         attributes = {
             name: _value(name, cell, notation, at)
@@ -389,7 +393,10 @@ def _value(name: str, cell: str, notation: Notation, at: str) -> Any:
 
 
 def _whole_numbers(places: Mapping[str, str]) -> dict[str, str]:
-    """Plain digits for ids that NumPy or pandas wrote as `2.0`; empty: there are none such."""
+    """Maps ids that NumPy or pandas wrote as floats, such as `2.0`, to plain digits.
+
+    Returns an empty mapping if there are no such ids.
+    """
     values = {name: readings(name) for name in places}
     has_addresses = any(name.count(".") == 3 for name in places)
     if has_addresses or not all(values.values()):
@@ -397,9 +404,10 @@ def _whole_numbers(places: Mapping[str, str]) -> dict[str, str]:
     if grouped := next(filter(GROUPED.fullmatch, places), None):
         raise ambiguous(OverlayError, grouped, places[grouped])
     ids = {}
-    for name, found in values.items():
-        value = min(found.values())
-        if not float(value).is_integer() or re.fullmatch("[0-9]+[eE][0-9]+", name):  # room `2E1`
+    for name, numbers in values.items():
+        value = min(numbers.values())
+        # Such as room `2E1`.
+        if not float(value).is_integer() or re.fullmatch("[0-9]+[eE][0-9]+", name):
             return {}
         ids[name] = name if name.isascii() and name.isdecimal() else str(int(value))
     return ids if any(name != plain for name, plain in ids.items()) else {}
@@ -410,12 +418,14 @@ def _check_names(places: Mapping[str, str]) -> None:
     spellings: dict[str, str] = {}
     for name, at in places.items():
         if _NO_ID.search(name):
-            hint = "each line holds two names, separated as in the other lines"
+            hint = "put two names on each line, and use the same separator in all lines"
             raise OverlayError(expected="a node id", got=f"`{name}`", at=at, hint=hint)
         if name in _MISSING:
-            note(f"`{name}` is taken for a node, not for a missing value", at)
+            note(f"`{name}` is treated as a node, not as a missing value", at)
         folded = " ".join(unicodedata.normalize("NFKC", name).casefold().rstrip(".").split())
         if spellings.setdefault(folded, name) != name:
             note(
-                f"`{spellings[folded]}` and `{name}` are spelled differently, and are two nodes", at
+                f"`{spellings[folded]}` and `{name}` are spelled differently, so they are two "
+                "nodes",
+                at,
             )

@@ -1,7 +1,7 @@
-"""Edge lists (`u v` and networkx's attributes on each line), adjacency lists and matrices.
+"""Reads and writes edge lists in networkx's style, and reads adjacency lists and matrices.
 
-The plain form has no place for node order, isolated nodes, addresses and a description. They stand
-in comment lines, which other readers pass over:
+A plain edge list cannot hold the node order, isolated nodes, addresses or a description. We store
+them in comment lines, which other readers ignore:
 
     # p2pgan graph: {'name': 'pair', 'description': 'Two nodes.'}
     # p2pgan nodes: a b
@@ -33,13 +33,13 @@ _TITLES_MAX: Final = 5
 
 
 def is_list(table: Table) -> bool:
-    """Whether a table shows that it is an adjacency list: `a: b c`, or a column `neighbors`."""
+    """Returns whether a table is marked as an adjacency list: `a: b c` or a `neighbors` column."""
     has_colons = all(re.search(r"[^:]:( |$)", row.cells[0]) for row in table.rows)
     return bool(table.rows) and (has_colons or _has_header(table))
 
 
 def list_parts(table: Table) -> RawGraph:
-    """The parts of rows that hold a node and then its neighbors."""
+    """Parses an adjacency list, in which each row holds a node and then its neighbors."""
     rows = [
         Row(line, [*re.split(r":(?: +|$)", cells[0], maxsplit=1), *cells[1:]])
         for line, cells in table.rows[_has_header(table) :]
@@ -60,23 +60,23 @@ def _has_header(table: Table) -> bool:
 
 
 def matrix_parts(table: Table) -> RawGraph | None:
-    """The parts of a square matrix, with or without names; `None`: the table is none.
+    """Parses a square adjacency matrix, with or without names; returns `None` for other tables.
 
     Entries other than 0 and 1 are weights. One triangle may be empty.
 
     Raises:
-        OverlayError: for an entry that is no number.
+        OverlayError: if an entry is not a number.
     """
     for titles, row in enumerate(table.rows[:_TITLES_MAX]):
-        if found := _named(table.rows[titles:]) or _numbered(table.rows[titles:]):
-            return _parts(table, *found)
+        if matrix := _named(table.rows[titles:]) or _numbered(table.rows[titles:]):
+            return _parts(table, *matrix)
         if readings(row.cells[-1]) and readings(row.cells[0]):
             break
     return None
 
 
 def _named(rows: Sequence[Row]) -> tuple[list[str], list[Row]] | None:
-    """Node names and entry rows of a matrix with a header row."""
+    """Returns the node names and rows of a matrix with a header row, or `None` if it is not one."""
     head, *body = rows
     corner, names = head.cells[: -len(body)], head.cells[-len(body) :]
     if len(body) < 2 or len({*names}) != len(body) or len(corner) > 1 or any(map(readings, corner)):
@@ -89,7 +89,7 @@ def _named(rows: Sequence[Row]) -> tuple[list[str], list[Row]] | None:
 
 
 def _numbered(rows: Sequence[Row]) -> tuple[list[str], list[Row]] | None:
-    """As `_named` for a matrix without names; `None` if the rows look more like edges."""
+    """Returns numbers as names, and the rows, of a bare matrix; `None` if it looks like edges."""
     size = len(rows)
     if size < 3 or any(len(row.cells) != size for row in rows):
         return None
@@ -111,7 +111,7 @@ def _parts(table: Table, names: Sequence[str], rows: Sequence[Row]) -> RawGraph:
                 expected = f"{len(names)} numbers in a row of the adjacency matrix"
                 raise OverlayError(expected=expected, got=table.shown(row), at=at)
             if value and i == j:
-                note("the diagonal of the adjacency matrix is left out", table.at)
+                note("the diagonal of the adjacency matrix is ignored", table.at)
             elif value:
                 entries[i, j] = value
     is_weighted = {*entries.values()} != {1}
@@ -124,28 +124,27 @@ def _parts(table: Table, names: Sequence[str], rows: Sequence[Row]) -> RawGraph:
 
 
 _LITERAL = re.compile(r"""(?:[^"{#]|"[^"]*")*+(?<=[\s,;|])(?=\{)""")
-"""What precedes a dictionary of attributes."""
+"""Matches the part of a line before a dictionary of attributes."""
 
 _TUPLE = re.compile(r"\(([0-9]+(?:, [0-9]+)+)\)(?!\S)")
-"""A node of networkx's grids."""
+"""Matches a node of a networkx grid, such as `(0, 1)`."""
 
 _BRACKETED = re.compile(r"\s*([^\s,;]+: +)?[(\[]((?(1)|(?=.*,))[^][()]*)[)\]],?\s*")
-"""An edge as Python prints it, `('a', 'b')`, or a node and its neighbors, `a: [b, c]`."""
+"""Matches an edge as Python prints it, `('a', 'b')`, or a node and neighbors, `a: [b, c]`."""
 
 
 def render(overlay: Overlay) -> bytes:
-    """The overlay as an edge list.
+    """Returns the overlay as an edge list.
 
     Raises:
-        OverlayError: if an id has a space in it or a `#`, which would end it.
+        OverlayError: if an id contains a space or a `#`, which would cut it short.
     """
     for node in overlay.nodes:
         if "#" in node or len(node.split()) != 1:
             raise OverlayError(
-                expected="node ids without spaces and `#` in an edge list",
-                got=f"`{node}`",
+                message=f"an edge list cannot store the node id `{node}`, which has a space or `#`",
                 at=f"overlay `{overlay.name}`",
-                hint="write `.json`, `.graphml` or `.gexf`",
+                hint="write `.json`, `.graphml` or `.gexf` instead",
             )
     lines = [
         f"# p2pgan graph: {_literal(overlay.graph.graph)}",
@@ -164,38 +163,38 @@ def render(overlay: Overlay) -> bytes:
 
 
 def parse(data: bytes, at: str) -> RawGraph:
-    """The parts of an edge list; nodes come in the order in which they are first named.
+    """Parses an edge list, adjacency list or matrix. Nodes are ordered by first appearance.
 
     Raises:
-        OverlayError: if a line is no edge; it names the line.
+        OverlayError: if a line is not an edge; the error names the line.
     """
-    found = _Found(at)
-    # Not `splitlines`, which also splits at characters that may stand in an attribute.
+    extras = _Found(at)
+    # `splitlines` would also split at characters that may occur in an attribute.
     lines = decode(data, at, OverlayError).split("\n")
-    table = table_of([found.take(line, n) for n, line in enumerate(lines, 1)], at, OverlayError)
-    comments = "\n".join(found.comments).lower()
+    table = table_of([extras.take(line, n) for n, line in enumerate(lines, 1)], at, OverlayError)
+    comments = "\n".join(extras.comments).lower()
     if re.search(r"(?m)^\W*adjacency list\W*$", comments) or is_list(table):
         rest = list_parts(table)
     else:
         table = with_commented_header(table, lines)
-        rest = matrix_parts(table) or table_parts(table, comments, found.literals)
-    nodes = [RawNode(node, about, f"{at}: node `{node}`") for node, about in found.nodes.items()]
-    nodes += [node for node in rest.nodes if node.id not in found.nodes]
-    return RawGraph(found.graph, nodes, [*found.edges, *rest.edges], rest.directed)
+        rest = matrix_parts(table) or table_parts(table, comments, extras.literals)
+    nodes = [RawNode(node, about, f"{at}: node `{node}`") for node, about in extras.nodes.items()]
+    nodes += [node for node in rest.nodes if node.id not in extras.nodes]
+    return RawGraph(extras.graph, nodes, [*extras.edges, *rest.edges], rest.directed)
 
 
 def parse_adjacency(data: bytes, at: str) -> RawGraph:
-    """The parts of a file that is known to be an adjacency list.
+    """Parses a file that is known to be an adjacency list.
 
     Raises:
-        OverlayError: if it is no text.
+        OverlayError: if the file is not text.
     """
     lines = decode(data, at, OverlayError).split("\n")
     return list_parts(table_of(lines, at, OverlayError))
 
 
 def _literal(attributes: dict[str, Any]) -> str:
-    # networkx takes everything behind a `#` for a comment, even in the middle of a text.
+    # networkx treats everything after a `#` as a comment, even inside a string.
     return repr(attributes).replace("#", r"\x23")
 
 
@@ -209,7 +208,7 @@ class _Found:
     edges: list[RawEdge] = field(default_factory=list)
     """Edges between nodes declared in a comment, whose ids may hold quotes and separators."""
     literals: dict[int, dict[str, Any]] = field(default_factory=dict)
-    """Attributes of other edges, by line."""
+    """Attributes of the remaining edges, by line number."""
     comments: list[str] = field(default_factory=list)
 
     def take(self, line: str, number: int) -> str:
@@ -224,8 +223,8 @@ class _Found:
         if "{" in line and (before := _LITERAL.match(line)):
             self.literals[number] = _attributes(line[before.end() :], at)
             line = before[0]
-        if found := _BRACKETED.fullmatch(line):
-            return (found[1] or "") + found[2]
+        if bracketed := _BRACKETED.fullmatch(line):
+            return (bracketed[1] or "") + bracketed[2]
         return _TUPLE.sub(lambda node: node[1].replace(", ", "-"), line)
 
     def _read_comment(self, line: str, at: str) -> None:
@@ -244,7 +243,7 @@ class _Found:
 
 
 def _attributes(text: str, at: str) -> dict[str, Any]:
-    """A dictionary as Python writes it, a single number as the weight, or nothing but a comment."""
+    """Parses an edge's attributes: a Python dictionary, a single weight, or only a comment."""
     if not text or text.startswith("#"):
         return {}
     try:

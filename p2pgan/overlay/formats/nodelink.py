@@ -1,7 +1,7 @@
-"""Overlays in JSON: node-link (ready overlays, a run's `overlay.json`) and other dialects.
+"""Reads and writes overlays as node-link JSON, and reads other libraries' JSON dialects.
 
-networkx has called the list of edges `links` and, since 3.4, `edges`; both are read, the latter is
-written.
+Built-in overlays and a run's `overlay.json` use node-link JSON. networkx called the edge list
+`links` before 3.4, and `edges` since. Both are read, and `edges` is written.
 """
 
 import json
@@ -24,7 +24,7 @@ Tables = dict[str, Any]
 
 
 def as_node_link(document: Any) -> Any:
-    """Node-link tables of a document of NetworkX, graphology (Sigma), Cytoscape, D3 or vis.js."""
+    """Converts a NetworkX, graphology (Sigma), Cytoscape, D3 or vis.js document to node-link."""
     if _are_objects(document) and document and "data" in document[0]:
         document = {"elements": document}
     if not isinstance(document, dict) or not document:
@@ -78,7 +78,7 @@ def _cytoscape(document: Tables) -> Tables:
         for row in nodes
     ]
     edges = [{k: v for k, v in _inner(row, "data").items() if k != "id"} for row in edges]
-    # A compound node is a box around others, unless an edge ends at it.
+    # A compound node only groups other nodes and is dropped, unless an edge ends at it.
     boxes = {str(row["parent"]) for row in nodes if "parent" in row}
     boxes -= {str(row.get(end)) for row in edges for end in ("source", "target")}
     graph = document.get("data", {})
@@ -105,7 +105,7 @@ def _graphology(document: Tables) -> Tables:
 
 
 def _adjacency(document: Tables) -> Tables:
-    """NetworkX's `adjacency_data`."""
+    """Converts the output of NetworkX's `adjacency_data`."""
     nodes, lists = document["nodes"], document.get("adjacency")
     if not isinstance(lists, list) or len(lists) != len(nodes) or not all(map(_are_objects, lists)):
         return document
@@ -119,7 +119,7 @@ def _adjacency(document: Tables) -> Tables:
 
 
 def _neighbors(document: Tables) -> Tables:
-    """NetworkX's `to_dict_of_lists` and `to_dict_of_dicts`, in which every node is a key."""
+    """Converts NetworkX's `to_dict_of_lists` and `to_dict_of_dicts`, keyed by node."""
     edges = []
     for node, peers in document.items():
         if not isinstance(peers, list | dict) or any(str(peer) not in document for peer in peers):
@@ -154,9 +154,9 @@ _OF_EDGES = frozenset({"source", "target", "key"})
 
 
 def to_node_link(overlay: Overlay) -> dict[str, Any]:
-    """The overlay as the dictionary of node-link JSON; all keys and ids are text."""
+    """Returns the overlay as a node-link dictionary, in which all keys and ids are strings."""
     tables: dict[str, Any] = nx.node_link_data(overlay.graph, edges="edges")
-    # networkx puts ids behind the attributes, where they are hard to find.
+    # networkx puts ids after the attributes, where they are hard to find.
     for rows in ("nodes", "edges"):
         tables[rows] = [dict(sorted(row.items(), key=_ids_first)) for row in tables[rows]]
     return tables
@@ -167,10 +167,10 @@ def _ids_first(item: tuple[str, Any]) -> bool:
 
 
 def parts_of(tables: object, at: str) -> RawGraph:
-    """The parts of a node-link dictionary.
+    """Parses a node-link dictionary into an unvalidated graph.
 
     Raises:
-        OverlayError: if something is missing or of another type.
+        OverlayError: if a key is missing or a value has the wrong type.
     """
     root = _table(tables, f"{at}: $")
     edges = "links" if "edges" not in root and "links" in root else "edges"
@@ -183,10 +183,10 @@ def parts_of(tables: object, at: str) -> RawGraph:
 
 
 def parse(data: bytes, at: str) -> RawGraph:
-    """The parts of a JSON file, in node-link form or another dialect.
+    """Parses a JSON file, in node-link form or another dialect, into an unvalidated graph.
 
     Raises:
-        OverlayError: if it is no JSON, or as `parts_of`.
+        OverlayError: if the file is not JSON, a key is missing, or a value has the wrong type.
     """
     text = decode(data, at, OverlayError)
     try:
@@ -198,25 +198,26 @@ def parse(data: bytes, at: str) -> RawGraph:
         )
         if text[: error.pos].rstrip().endswith(",") and text.startswith(("]", "}"), error.pos):
             hint = "remove the comma after the last item"
-        raise OverlayError(expected="node-link JSON", got=error.msg, at=place, hint=hint) from None
+        message = f"the file is not valid JSON: {error.msg}"
+        raise OverlayError(message=message, at=place, hint=hint) from None
     except (ValueError, RecursionError) as error:
-        got = "values nested too deeply" if isinstance(error, RecursionError) else str(error)
-        raise OverlayError(expected="node-link JSON", got=got, at=at) from None
+        reason = "values are nested too deeply" if isinstance(error, RecursionError) else error
+        raise OverlayError(message=f"cannot read the JSON file: {reason}", at=at) from None
     return parts_of(as_node_link(tables), at)
 
 
 def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    """An object without its `NaN`s, which pandas has for missing values."""
+    """Builds a JSON object, refusing duplicate keys and dropping pandas' `NaN` placeholders."""
     if len(dict(pairs)) < len(pairs):
         ((key, _),) = Counter(key for key, _ in pairs).most_common(1)
-        raise ValueError(f"the key `{key}` twice in one object")
+        raise ValueError(f"the key `{key}` appears twice in one object")
     return {
         key: value for key, value in pairs if not (isinstance(value, float) and math.isnan(value))
     }
 
 
 def render(overlay: Overlay) -> bytes:
-    """Node-link JSON with one node or edge per line, for readable diffs."""
+    """Returns node-link JSON with one node or edge per line, for readable diffs."""
     tables = to_node_link(overlay)
     lines = [
         f'  "{key}": {_rows(value) if isinstance(value, list) else _json(value)}'
@@ -260,7 +261,7 @@ def _listed(root: Mapping[str, Any], name: str, at: str) -> Iterator[tuple[str, 
 def _key(table: Mapping[str, Any], name: str, at: str) -> Any:
     if name not in table:
         keys = ", ".join(f"`{key}`" for key in list(table)[:10]) or "no key at all"
-        raise OverlayError(expected=f"the key `{name}`", got=keys, at=at)
+        raise OverlayError(message=f"the key `{name}` is missing (found {keys})", at=at)
     return table[name]
 
 

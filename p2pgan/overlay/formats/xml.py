@@ -1,4 +1,4 @@
-"""GraphML and GEXF, through networkx with additional checks.
+"""Reads and writes GraphML and GEXF through networkx, with additional checks.
 
 Reading refuses entity declarations (a few lines can expand to gigabytes) and edges to undeclared
 nodes, and applies default values. Writing omits `None` and attributes named `id`, and refuses
@@ -41,7 +41,7 @@ _TYPES: Final = {
     **dict.fromkeys(("float", "double", "bigdecimal"), "double"),
     "boolean": "boolean",
 }
-"""Values of other types, such as lists and dates, stay the text that they are."""
+"""The XML type used for each declared type. Others, such as lists and dates, stay text."""
 
 _MISSING: Final = frozenset({"", "nan", "na", "null"})
 _TIMES: Final = frozenset({"start", "end", "startopen", "endopen", "timestamp"})
@@ -57,7 +57,7 @@ class Directions(NamedTuple):
 
 
 def tidy_graphml(root: Element, at: str) -> Directions:
-    """Sets the namespace, known types and one kind of edge; removes groups and missing values."""
+    """Normalizes GraphML in place (namespace, types, edge kind, groups and missing values)."""
     own = root.tag.rpartition("}")[0]
     for element in root.iter():
         space, _, name = element.tag.rpartition("}")
@@ -90,7 +90,7 @@ def tidy_graphml(root: Element, at: str) -> Directions:
 
 
 def tidy_gexf(root: Element, at: str) -> Directions:
-    """Makes GEXF 1.2 of any version, with known types, one kind of edge and no missing values."""
+    """Normalizes any GEXF version in place to 1.2 (types, edge kind and missing values)."""
     for element in root.iter():
         space, _, name = element.tag.rpartition("}")
         element.tag = (_VIZ if space.endswith("viz") else _GEXF) + name.replace("slice", "spell")
@@ -103,7 +103,8 @@ def tidy_gexf(root: Element, at: str) -> Directions:
         typed = {one.get("id") for one in declared if one.get("type") != "string"}
         for values in graph.findall(f".//{{*}}{scope}/{{*}}attvalues"):
             for value in list(values):
-                if value.attrib.setdefault("for", value.get("id", "")) in typed:  # 1.0 says `id`
+                # GEXF 1.0 uses `id`.
+                if value.attrib.setdefault("for", value.get("id", "")) in typed:
                     value.set("value", value.get("value", "").strip().lower())
                     if value.get("value") in _MISSING:
                         values.remove(value)
@@ -118,7 +119,7 @@ def tidy_gexf(root: Element, at: str) -> Directions:
 def _first_graph(root: Element, at: str) -> Element:
     graphs = root.findall("{*}graph")
     if len(graphs) > 1:
-        note(f"the first of {len(graphs)} graphs is read", at)
+        note(f"only the first of {len(graphs)} graphs is read", at)
     return graphs[0] if graphs else Element("graph")
 
 
@@ -158,7 +159,7 @@ def _unify_edges(
 
 
 def _tidy_times(graph: Element, at: str) -> None:
-    """Keeps times if every spell and changing value has a start and an end."""
+    """Keeps the times if every spell and changing value has a start and an end, else drops them."""
     is_numeric = graph.get("timeformat", "double").lower() in _TYPES
     timed = [element for element in graph.iter() if _TIMES & element.attrib.keys()]
     has_dates = any(
@@ -180,7 +181,7 @@ def _tidy_times(graph: Element, at: str) -> None:
         ]
     is_endless = any("inf" in one.get(end, "").lower() for one in timed for end in _TIMES)
     if is_endless or not all({"start", "end"} <= spell.attrib.keys() for spell in spells):
-        note("times are left out; of a value that changes, the last is kept", at)
+        note("times are ignored; a value that changes over time keeps its last value", at)
         _remove(graph, lambda element: element.tag == _GEXF + "spells")
         for group in changing:
             group.set("mode", "static")
@@ -204,14 +205,14 @@ _MALFORMED = (
     AttributeError,
     RuntimeError,
 )
-"""Exceptions of networkx for well-formed XML that is no valid graph."""
+"""The exceptions that networkx raises for well-formed XML that is not a valid graph."""
 
 
 def parse_graphml(data: bytes, at: str) -> RawGraph:
-    """The parts of the first graph of a GraphML document.
+    """Parses the first graph of a GraphML document.
 
     Raises:
-        OverlayError: if it is no GraphML that an overlay can be made of.
+        OverlayError: if the document is not GraphML or cannot be read as a graph.
     """
     root = _document(data, at)
     directions = tidy_graphml(root, at)
@@ -220,10 +221,10 @@ def parse_graphml(data: bytes, at: str) -> RawGraph:
 
 
 def parse_gexf(data: bytes, at: str) -> RawGraph:
-    """The parts of a GEXF document; node ids are its ids, not its labels.
+    """Parses a GEXF document. Nodes are identified by their ids, not their labels.
 
     Raises:
-        OverlayError: if it is no GEXF that an overlay can be made of.
+        OverlayError: if the document is not GEXF or cannot be read as a graph.
     """
     root = _document(data, at)
     directions = tidy_gexf(root, at)
@@ -240,7 +241,7 @@ def parse_gexf(data: bytes, at: str) -> RawGraph:
 
 
 def render_graphml(overlay: Overlay) -> bytes:
-    """The overlay as GraphML.
+    """Returns the overlay as GraphML.
 
     Raises:
         OverlayError: if an attribute cannot be written.
@@ -251,7 +252,7 @@ def render_graphml(overlay: Overlay) -> bytes:
 
 
 def render_gexf(overlay: Overlay) -> bytes:
-    """The overlay as GEXF 1.2.
+    """Returns the overlay as GEXF 1.2.
 
     Raises:
         OverlayError: if an attribute cannot be written.
@@ -262,7 +263,7 @@ def render_gexf(overlay: Overlay) -> bytes:
     written = io.BytesIO()
     graph.graph.pop("description", None)  # NetworkX 3.7 would write it a second time
     nx.write_gexf(graph, written)
-    # The same overlay gives the same file on any day.
+    # Remove the date, so that the same overlay always gives the same file.
     data = re.sub(rb' lastmodifieddate="[^"]*"', b"", written.getvalue(), count=1)
     description = escape(overlay.description).encode()
     meta = (
@@ -274,7 +275,7 @@ def render_gexf(overlay: Overlay) -> bytes:
 def _unify_types(rows: list[dict[str, Any]]) -> None:
     """Gives each attribute one type over all rows: GEXF declares it once.
 
-    Whole numbers among others become floats, any other mixture text.
+    A mix of integers and floats becomes floats, and any other mix becomes text.
     """
     kinds: dict[str, set[type]] = {}
     for row in rows:
@@ -289,9 +290,9 @@ def _unify_types(rows: list[dict[str, Any]]) -> None:
 
 
 class _Builder(ET.TreeBuilder):
-    """Builds the tree of a document that has no document type, hence no entities of its own.
+    """A tree builder that refuses a DOCTYPE, so that a document cannot define entities.
 
-    The parser reports the type before it reads the declarations in it, whatever the encoding.
+    The parser reports the DOCTYPE before it reads the declarations in it, in any encoding.
     """
 
     def __init__(self, at: str) -> None:
@@ -300,15 +301,14 @@ class _Builder(ET.TreeBuilder):
 
     def doctype(self, name: str, public: str | None, system: str | None) -> None:
         raise OverlayError(
-            expected="XML without DOCTYPE and ENTITY declarations",
-            got=f"`<!DOCTYPE {name}`",
+            message=f"XML with a DOCTYPE or ENTITY declaration is refused: `<!DOCTYPE {name}`",
             at=self._at,
             hint="save the graph again without a document type",
         )
 
 
 def _document(data: bytes, at: str) -> ET.Element:
-    # Editors that save in another encoding leave the declaration as it is.
+    # Editors that save in another encoding often leave the old declaration in place.
     named = re.match(rb"""\s*<\?xml[^>]*encoding=["']([\w.-]+)""", data)
     text = decode(data, at, OverlayError, declared=named[1].decode() if named else "")
     text = re.sub(r"\A\s*<\?xml\s[^>]*>", lambda found: re.sub(".", " ", found[0]), text)
@@ -319,8 +319,7 @@ def _document(data: bytes, at: str) -> ET.Element:
     except ET.ParseError as error:
         line, column = error.position
         raise OverlayError(
-            expected="XML",
-            got=str(error).partition(":")[0],
+            message=f"the file is not valid XML: {str(error).partition(':')[0]}",
             at=f"{at}: line {line}, column {column + 1}",
             hint=syntax_hint(text.split("\n")[line - 1][column : column + 3]),
         ) from None
@@ -329,16 +328,17 @@ def _document(data: bytes, at: str) -> ET.Element:
 
 def _by_networkx(read: Any, root: ET.Element, form: str, at: str) -> nx.Graph:
     try:
-        with warnings.catch_warnings():  # of things that an overlay does not need
+        with warnings.catch_warnings():  # they concern features that overlays do not use
             warnings.simplefilter("ignore", UserWarning)
             return read(io.BytesIO(ET.tostring(root)))
     except _MALFORMED as error:
-        got = f"the unknown value {error}" if isinstance(error, KeyError) else str(error)
-        raise OverlayError(expected=f"a graph in {form}", got=got or "none", at=at) from None
+        reason = f"unknown value {error}" if isinstance(error, KeyError) else str(error)
+        message = f"the file is not a valid {form} graph: {reason or 'no graph found'}"
+        raise OverlayError(message=message, at=at) from None
 
 
 def _ids(root: ET.Element, at: str) -> list[RawNode]:
-    """Every node that is declared, in order; networkx also makes nodes of what edges name."""
+    """Returns the declared nodes in order; networkx would also add undeclared ends of edges."""
     graph = root.find("./{*}graph")
     assert graph is not None, "networkx has found one"
     nodes = (element for element in graph.iter() if element.tag.rpartition("}")[2] == "node")
@@ -347,7 +347,7 @@ def _ids(root: ET.Element, at: str) -> list[RawNode]:
 
 def _id(node: ET.Element, at: str) -> str:
     if "id" not in node.attrib:
-        raise OverlayError(expected="an `id` for every node", got=f"`{node.attrib}`", at=at)
+        raise OverlayError(message=f"a node has no `id`: `{node.attrib}`", at=at)
     return node.attrib["id"]
 
 
@@ -355,14 +355,14 @@ def _parts(
     graph: nx.Graph, declared: Iterable[RawNode], directions: Directions, at: str
 ) -> RawGraph:
     defaults = {scope: graph.graph.pop(scope, {}) for scope in _DEFAULTS}
-    found = take_apart(graph, at)
+    raw = take_apart(graph, at)
     back = [
         RawEdge(part.target, part.source, part.attributes, part.at)
-        for part in found.edges
+        for part in raw.edges
         if (part.source, part.target) in directions.mutual
     ]
     return RawGraph(
-        attributes=found.attributes,
+        attributes=raw.attributes,
         nodes=[
             RawNode(part.id, _own(defaults["node_default"], graph.nodes.get(part.id, {})), part.at)
             for part in declared
@@ -371,9 +371,9 @@ def _parts(
             RawEdge(
                 part.source, part.target, _own(defaults["edge_default"], part.attributes), part.at
             )
-            for part in (*found.edges, *back)
+            for part in (*raw.edges, *back)
         ],
-        directed=found.directed,
+        directed=raw.directed,
         ignores_directions=directions.are_incidental,
     )
 
@@ -383,7 +383,7 @@ def _own(defaults: Mapping[str, Any], attributes: Mapping[str, Any]) -> dict[str
 
 
 def _writable(overlay: Overlay, form: str, reserved: frozenset[str]) -> nx.Graph:
-    """A copy with only the attributes that round-trip."""
+    """Returns a copy of the graph with only the attributes that survive writing and reading."""
     graph = nx.Graph(overlay.graph)
     if form == "GEXF":
         graph.graph = {"name": overlay.name, "description": overlay.description}
@@ -394,7 +394,9 @@ def _writable(overlay: Overlay, form: str, reserved: frozenset[str]) -> nx.Graph
             elif form == "GEXF" and (own := _placed(name, value) or _timed(name, value)):
                 attributes[name] = own
             elif name in reserved:
-                raise _unwritable(f"attributes of names that {form} keeps free", name, value, at)
+                raise _unwritable(
+                    f"an attribute name that {form} does not reserve", name, value, at
+                )
             elif not isinstance(value, str | int | float):
                 raise _unwritable(f"text, numbers, true or false in {form}", name, value, at)
             elif _NOT_XML.search(name) or (isinstance(value, str) and _NOT_XML.search(value)):
@@ -403,7 +405,7 @@ def _writable(overlay: Overlay, form: str, reserved: frozenset[str]) -> nx.Graph
 
 
 def _timed(name: str, value: object) -> list[tuple[float, ...]]:
-    """Spells or timed values as floats, GEXF's one time type; empty for other values."""
+    """Returns spells or timed values as floats, GEXF's only time type; empty for other values."""
     width = 2 if name == "spells" else 3
     rows = value if isinstance(value, list | tuple) else ()
     fit = all(isinstance(row, list | tuple) and len(row) == width for row in rows)
@@ -411,7 +413,7 @@ def _timed(name: str, value: object) -> list[tuple[float, ...]]:
 
 
 def _placed(name: str, value: object) -> dict[str, Any] | None:
-    """`viz` with a position and nothing else."""
+    """Returns a `viz` attribute that holds only a position, as floats; `None` for anything else."""
     position = value.get("position") if isinstance(value, dict) and len(value) == 1 else None
     if name != "viz" or not isinstance(position, dict) or {*position} != {"x", "y", "z"}:
         return None

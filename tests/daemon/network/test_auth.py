@@ -128,7 +128,7 @@ def test_an_unknown_key_does_not(
     encrypt(dealer, called, zmq.curve_keypair())
     assert is_turned_away(dealer, called, until)
     assert turned_away(called) == 1
-    assert "nobody here has its key" in called.said[0]
+    assert "turned away" in called.said[0]
     assert serves(called, join, until)
 
 
@@ -192,7 +192,7 @@ def test_nobody_gets_in_while_nobody_answers_who_may(
         encrypt(dealer, called, zmq.curve_keypair())
         assert is_turned_away(dealer, called, until)
     assert serves(called, join, until)
-    assert any("nobody has answered" in line for line in called.said)
+    assert any("reopened" in line for line in called.said)
 
 
 def test_a_fault_costs_its_caller_alone(
@@ -323,7 +323,7 @@ def test_a_neighbor_is_called_once_its_key_is_there(
     )
     d = join("D", tmp_path / "late", A=called.transport.address)
     called.transport.dial("D", d.transport.address)
-    assert "`D` is not called before its public key is at" in called.said[0]
+    assert "`D` until its public key" in called.said[0]
     until(lambda: [called.of(ev.LinkUp), d.of(ev.LinkUp)] and "let our key in" in "".join(d.said))
     (folder / AUTHORIZED / "D.key").write_bytes(
         (tmp_path / "late" / AUTHORIZED / "D.key").read_bytes()

@@ -92,9 +92,9 @@ def refusal(address: str, keys: Keyring | None) -> str:
 @pytest.mark.parametrize(
     ("has_keys", "known", "told"),
     [
-        (True, "AM", "every member needs our public key"),
+        (True, "AM", "give our public key"),
         (True, "A", "put the public keys of all members into"),
-        (False, None, "`p2pgan keys new` makes a key"),
+        (False, None, "`p2pgan keys new`"),
     ],
     ids=["not known to them", "does not know them", "has none"],
 )

@@ -64,7 +64,7 @@ def test_a_secret_is_for_its_owner_and_the_public_key_for_all(tmp_path: Path) ->
 
 def test_no_key_is_overwritten(folder: Path) -> None:
     before = own_pair(folder, "A")
-    with pytest.raises(ConfigError, match="no key of node `A` yet, got one"):
+    with pytest.raises(ConfigError, match="node `A` already"):
         create(folder, "A")
     (folder / "A.key_secret").unlink()
     with pytest.raises(ConfigError, match=r"authorized_keys/A\.key"):
@@ -81,12 +81,12 @@ def test_an_id_that_is_none_makes_no_file(tmp_path: Path, node: str) -> None:
 
 def test_a_folder_that_cannot_be_written_is_one_clear_line(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
-    with pytest.raises(ConfigError, match="a folder that can be written"):
+    with pytest.raises(ConfigError, match="cannot write"):
         create(tmp_path / "file", "A")
 
 
 def test_a_key_that_is_missing_says_how_to_make_one(folder: Path) -> None:
-    with pytest.raises(ConfigError, match=r"got none.*p2pgan keys new D --out"):
+    with pytest.raises(ConfigError, match=r"node `D`.*p2pgan keys new D --out"):
         own_pair(folder, "D")
 
 
@@ -118,7 +118,7 @@ def swapped(folder: Path) -> bytes:
 )
 def test_a_malformed_pair_is_refused(folder: Path, content: Callable[[Path], bytes]) -> None:
     (folder / "A.key_secret").write_bytes(content(folder))
-    with pytest.raises(ConfigError, match="a key pair as `p2pgan keys new` writes it"):
+    with pytest.raises(ConfigError, match=r"valid key pair.*`p2pgan keys new`"):
         own_pair(folder, "A")
 
 
@@ -190,7 +190,7 @@ def test_two_nodes_with_one_key_are_neither_of_them(
     shutil.copy(public(folder, "B"), public(folder, "X"))
     assert {*ring.look()} == {"B"}
     assert ring.node_of(key(folder, "B")) is None
-    assert "`B` and `X` have one key" in said[0]
+    assert "`B` and `X`" in said[0]
     shutil.copy(public(folder, "A"), public(folder, "X"))
     assert {*ring.look()} == {"B"}
     assert ring.node_of(key(folder, "A")) == "A", "nobody takes our own"

@@ -343,7 +343,7 @@ def test_the_control_socket_is_for_its_owner_only_and_does_not_outlive_it(
     assert stat.S_IMODE(path.parent.stat().st_mode) == 0o700
     transport.close(0)
     assert not path.exists()
-    with pytest.raises(TransportError, match="one that is gone"):
+    with pytest.raises(TransportError, match="no longer running"):
         ask(transport.control, b"question", 30.0)
 
 

@@ -123,7 +123,7 @@ def test_who_can_be_started_at_the_second_time_is_there(
     family._start_again(said.append)
     assert processes.started == ["guard", "0"]
     assert child.process is not None
-    assert said[-1] == "node 0 is started again"
+    assert said[-1] == "node 0 was restarted"
 
 
 @pytest.mark.parametrize(

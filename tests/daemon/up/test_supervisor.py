@@ -243,7 +243,7 @@ def test_a_killed_node_can_be_started_again(tmp_path: Path) -> None:
     assert outcome.summary["restarts"] == {"1": 1}
     told = "ended by signal 9 (Killed), after 1 restart within 60 s"
     assert outcome.failed == {"1": told}
-    assert any("node 1 died" in line and "started again in 1 s" in line for line in said)
+    assert any("node 1 died" in line and "in 1 s" in line for line in said)
     assert sum("warning: no checkpoint" in line for line in said) == 1
     addresses = {r.body.address for r in records_of(RunDirectory(out))
                  if r.node == "1" and isinstance(r.body, NodeStarted)}  # fmt: skip

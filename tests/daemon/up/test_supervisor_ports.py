@@ -20,5 +20,5 @@ def test_a_reserved_port_is_for_whoever_binds_it_by_its_number() -> None:
 def test_a_port_where_somebody_listens_is_one_clear_line() -> None:
     with zmq.Context() as context, context.socket(zmq.ROUTER) as router:
         port = router.bind_to_random_port("tcp://127.0.0.1")
-        with pytest.raises(TransportError, match=f"port {port} of 127.0.0.1 free.*node `1`"):
+        with pytest.raises(TransportError, match=f"port {port} of 127.0.0.1.*node `1`"):
             hold_port(port, at="node `1`")

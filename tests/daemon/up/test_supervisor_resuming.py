@@ -65,7 +65,7 @@ def test_what_is_the_same_may_be_said_and_how_nodes_wait_and_score_may_change(
 def test_what_contradicts_the_run_is_refused(
     tmp_path: Path, given: dict[str, Any], told: str
 ) -> None:
-    with pytest.raises(ConfigError, match=f"other values of {told}"):
+    with pytest.raises(ConfigError, match=f"change {told}"):
         config_of(begun(tmp_path, [5001, 5002]), given)
 
 
@@ -85,7 +85,7 @@ def test_a_port_that_is_taken_is_named_before_anything_starts(tmp_path: Path) ->
     directory = begun(tmp_path, ports)
     held[1].listen()
     try:
-        with pytest.raises(TransportError, match=f"port {ports[1]} of 127.0.0.1 free.*node `1`"):
+        with pytest.raises(TransportError, match=f"port {ports[1]} of 127.0.0.1.*node `1`"):
             supervisor.up(
                 config_of(directory, {}),
                 tmp_path,

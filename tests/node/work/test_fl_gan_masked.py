@@ -174,7 +174,7 @@ def test_a_question_of_another_round_is_not_answered(tmp_path: Path) -> None:
     team = Team(experiment_of(tmp_path), tmp_path)
     team.train(1)
     told = team.coordinator.relay([arrival(n, w.pack()[0]) for n, w in team.workers.items()])
-    with pytest.raises(RemoteProtocolError, match="this round"):
+    with pytest.raises(RemoteProtocolError, match="not for the round"):
         team.workers["0"].mask(arrival("coordinator", told["0"], 1, round_=2))
 
 

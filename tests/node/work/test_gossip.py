@@ -245,10 +245,10 @@ def test_what_another_node_remembers_cannot_be_recalled(tmp_path: Path) -> None:
     work.train(1)
     saved = Resumption.read(work.save(SEALED), experiment.model)
     moments = {"G.moments": saved.checkpoint.kept["G.moments"][1:]}
-    with pytest.raises(CheckpointError, match="optimisers and streams of this run"):
+    with pytest.raises(CheckpointError, match=r"optimizer.*at checkpoint of node"):
         work.restore(dataclasses.replace(saved.checkpoint, kept=moments), saved.kept)
     kept = msgspec.structs.replace(saved.kept, memory=Memory(batches="nonsense"))
-    with pytest.raises(CheckpointError, match="optimisers and streams of this run"):
+    with pytest.raises(CheckpointError, match=r"optimizer.*at checkpoint of node"):
         work.restore(saved.checkpoint, kept)
 
 

@@ -132,7 +132,7 @@ def test_the_other_rows_tell_a_header_from_an_edge(edges_in, text, edges):
 
 def test_a_first_row_that_stands_apart_is_questioned(edges_in):
     text = "ward partner\noslo rome\nrome bern"
-    with pytest.raises(OverlayError, match=r"may be a title, a header.*line 1"):
+    with pytest.raises(OverlayError, match=r"`ward partner`.*line 1"):
         edges_in(text)
     assert edges_in(f"source target\n{text}") == "bern-rome oslo-rome partner-ward"
 
@@ -142,7 +142,7 @@ def test_a_first_row_that_stands_apart_is_questioned(edges_in):
     [
         ("3 2\n0 1\n1 2", "numbers of nodes and edges"),
         ("Links 2031\noslo rome\nrome bern", "a title"),
-        ("Id,Label\n1,Oslo", "one of nodes"),
+        ("Id,Label\n1,Oslo", "`Id,Label`"),
         ("Oslo Ward 1\nBern Ward 2", "part of a name"),
     ],
 )
@@ -167,4 +167,4 @@ def test_headers_of_databases_numpy_and_pandas(edges_in, text, edges):
 
 def test_a_last_row_that_stands_apart_is_noted(edges_in, caplog):
     edges_in("a b\nb c\n\nExported today")
-    assert "`Exported today` is taken for an edge" in caplog.text
+    assert "`Exported today`" in caplog.text

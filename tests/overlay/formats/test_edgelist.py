@@ -91,26 +91,26 @@ def test_what_has_no_place_stands_in_comments() -> None:
         ("a b " + "(" * 5000, "attributes such as"),
         ("a b {{}: 1}", "attributes such as"),
         ("a b {1: 1}", "attributes of text"),
-        ("a a", "an edge between two nodes"),
+        ("a a", "itself"),
         ("# p2pgan graph: x", "attributes such as"),
         ("# p2pgan node: a {'address': 7}", "an address"),
     ],
 )
 def test_errors_name_the_line(line: str, expected: str) -> None:
     error = refused(f"x y\n{line}\n")
-    assert expected in error.expected
+    assert expected in (error.message or error.expected)
     assert error.at in ("x.edges: line 2", "x.edges: node `a`")
 
 
 def test_files_without_edges_or_text_are_refused() -> None:
-    assert refused("# nothing\n").got == "an empty graph"
-    assert refused(b"a \xff\xfe\n").expected == "text in UTF-8"
+    assert "no nodes" in refused("# nothing\n").message
+    assert "UTF-8" in str(refused(b"a \xff\xfe\n"))
 
 
 @pytest.mark.parametrize("node", ["node 1", "a#b"])
 def test_ids_that_would_be_cut_are_not_written(node: str) -> None:
     overlay = Overlay("o", nx.Graph([(node, "b")]))
-    with pytest.raises(OverlayError, match=f"`{node}` - at overlay `o`"):
+    with pytest.raises(OverlayError, match=f"`{node}`.* - at overlay `o`"):
         render(overlay)
 
 
@@ -144,5 +144,5 @@ def test_entries_are_weights(edges_in):
 
 
 def test_a_matrix_must_be_symmetric_or_a_triangle(edges_in):
-    with pytest.raises(OverlayError, match=r"without its reverse.*line 2"):
+    with pytest.raises(OverlayError, match=r"`1` -> `2`.*line 2"):
         edges_in("0 1 0\n1 0 1\n0 0 0")

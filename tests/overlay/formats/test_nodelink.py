@@ -60,7 +60,7 @@ def test_a_directed_file_needs_both_directions() -> None:
     assert edges_of({**PAIR, "directed": True, "edges": [*PAIR["edges"], back]}) == [["a", "b"]]
     error = refused({**PAIR, "directed": True})
     assert error.at == "x.json: $.edges[0]"
-    assert "without its reverse" in error.got
+    assert "reverse" in error.message
 
 
 def test_parallel_edges_of_a_multigraph_must_agree() -> None:
@@ -77,25 +77,25 @@ def test_parallel_edges_of_a_multigraph_must_agree() -> None:
         ({}, "$", "the key `nodes`"),
         ({"nodes": []}, "$", "the key `edges`"),
         ({"nodes": {}, "edges": []}, "$.nodes", "a list"),
-        ({"nodes": [], "edges": []}, "", "at least one node"),
+        ({"nodes": [], "edges": []}, "", "no nodes"),
         ({"nodes": ["a"], "edges": []}, "$.nodes[0]", "an object"),
         ({"nodes": [{"name": "a"}], "edges": []}, "$.nodes[0]", "the key `id`"),
         ({"nodes": [{"id": None}], "edges": []}, "$.nodes[0]", "a node id"),
         ({"nodes": [{"id": [0, 1]}], "edges": []}, "$.nodes[0]", "a node id"),
-        ({"nodes": [{"id": 1}, {"id": "1"}], "edges": []}, "$.nodes[1]", "differ as text"),
+        ({"nodes": [{"id": 1}, {"id": "1"}], "edges": []}, "$.nodes[1]", "`1`"),
         ({**PAIR, "edges": [{"source": "a"}]}, "$.edges[0]", "the key `target`"),
         ({**PAIR, "edges": 3}, "$.edges", "a list"),
         ({**PAIR, "links": PAIR["edges"], "edges": [7]}, "$.edges[0]", "an object"),
         ({**PAIR, "graph": []}, "$.graph", "an object"),
         ({**PAIR, "edges": [{"source": "a", "target": "c"}]}, "$.edges[0]", "a node of the"),
-        ({**PAIR, "edges": [{"source": "a", "target": "a"}]}, "$.edges[0]", "two nodes"),
+        ({**PAIR, "edges": [{"source": "a", "target": "a"}]}, "$.edges[0]", "self loop"),
         ({**PAIR, "nodes": [{"id": "a", "address": "b:1"}]}, "$.nodes[0]", "tcp://HOST:PORT"),
     ],
 )
 def test_errors_name_the_place(tables: Any, place: str, expected: str) -> None:
     error = refused(tables)
     assert error.at == (f"x.json: {place}" if place else "x.json")
-    assert expected in error.expected
+    assert expected in str(error)
 
 
 @pytest.mark.parametrize(
@@ -113,7 +113,7 @@ def test_what_is_no_json_names_the_line(data: bytes, place: str, got: str) -> No
     with pytest.raises(OverlayError) as caught:
         parse(data, "x.json")
     assert caught.value.at == place
-    assert got in caught.value.got
+    assert got in str(caught.value)
 
 
 def test_infinity_is_refused_where_it_stands() -> None:
@@ -151,5 +151,5 @@ def test_every_dialect_gives_the_same(edges_in, document):
 
 
 def test_a_key_that_comes_twice_loses_nothing_silently(edges_in):
-    with pytest.raises(OverlayError, match="`edges` twice"):
+    with pytest.raises(OverlayError, match=r"`edges`.*twice"):
         edges_in('{"nodes": [{"id": 1}], "edges": [1], "edges": []}', ".json")

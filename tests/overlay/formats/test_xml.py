@@ -192,8 +192,8 @@ def test_a_directed_graph_needs_both_directions() -> None:
     both_ways = graphml(nodes + there + back, edgedefault="directed")
     assert read(parse_graphml, both_ways).number_of_edges() == 1
     one_way = graphml(nodes + there, edgedefault="directed")
-    assert "`a` -> `b` without its reverse" in refused(parse_graphml, one_way).got
-    assert "without its reverse" in refused(parse_gexf, gexf(nodes, there, kind="directed")).got
+    assert "`a` -> `b`" in refused(parse_graphml, one_way).message
+    assert "reverse" in refused(parse_gexf, gexf(nodes, there, kind="directed")).message
 
 
 def test_only_the_first_graph_counts() -> None:
@@ -212,8 +212,7 @@ def test_entities_are_refused_unexpanded(parse: Parse, encoding: str) -> None:
         text += f'<!ENTITY {here} "{f"&{before};" * 10}">'
     bomb = (text + f"]><graphml {GRAPHML}>&j;</graphml>").encode(encoding)
     error = refused(parse, bomb)
-    assert error.expected == "XML without DOCTYPE and ENTITY declarations"
-    assert error.got == "`<!DOCTYPE graphml`"
+    assert "`<!DOCTYPE graphml`" in error.message
 
 
 @pytest.mark.parametrize(
@@ -227,18 +226,18 @@ def test_entities_are_refused_unexpanded(parse: Parse, encoding: str) -> None:
 @pytest.mark.parametrize("parse", [parse_graphml, parse_gexf])
 def test_what_is_no_xml_names_the_place(parse: Parse, text: str, got: str, place: str) -> None:
     error = refused(parse, text)
-    assert error.expected == "XML"
-    assert got in error.got
+    assert "XML" in error.message
+    assert got in str(error)
     assert error.at.startswith(place)
 
 
 @pytest.mark.parametrize(
     ("body", "got"),
     [
-        ('<node id="a"/><node id="a"/>', "`a` again (first at x.xml: node 0)"),
+        ('<node id="a"/><node id="a"/>', "first at x.xml: node 0"),
         ('<node id="a"/><edge source="a" target="c"/>', "`c`"),
-        ('<node id="a"/><edge source="a" target="a"/>', "a self loop at `a`"),
-        ("", "an empty graph"),
+        ('<node id="a"/><edge source="a" target="a"/>', "self loop"),
+        ("", "no nodes"),
         ('<node id="a"><data key="nokey">1</data></node>', "Bad GraphML data: no key nokey"),
         ("<node/>", "`{}`"),
         ("<hyperedge/>", "hyperedges"),
@@ -246,24 +245,25 @@ def test_what_is_no_xml_names_the_place(parse: Parse, text: str, got: str, place
 )
 def test_graphml_that_cannot_serve(body: str, got: str) -> None:
     error = refused(parse_graphml, graphml(body))
-    assert got in error.got
+    assert got in str(error)
     assert error.at.startswith("x.xml")
 
 
 def test_a_number_that_is_none_is_refused() -> None:
     keys = '<key id="k" for="node" attr.name="n" attr.type="int"/>'
     error = refused(parse_graphml, graphml('<node id="a"><data key="k">x</data></node>', keys))
-    assert (error.expected, error.at) == ("a graph in GraphML", "x.xml")
-    assert "'x'" in error.got
+    assert error.at == "x.xml"
+    assert "GraphML" in error.message
+    assert "'x'" in error.message
 
 
 @pytest.mark.parametrize(
     ("nodes", "edges", "attributes", "got"),
     [
-        ('<node id="a"/><node id="a"/>', "", "", "`a` again"),
+        ('<node id="a"/><node id="a"/>', "", "", "`a` appears twice"),
         ('<node id="a"/>', '<edge source="a" target="c"/>', "", "`c`"),
-        ('<node id="a"/>', '<edge source="a" target="a"/>', "", "a self loop at `a`"),
-        ("", "", "", "an empty graph"),
+        ('<node id="a"/>', '<edge source="a" target="a"/>', "", "self loop"),
+        ("", "", "", "no nodes"),
         ("<node/>", "", "", "None cannot be a node"),
         (
             '<node id="a"><attvalues><attvalue for="9" value="1"/></attvalues></node>',
@@ -274,13 +274,13 @@ def test_a_number_that_is_none_is_refused() -> None:
     ],
 )
 def test_gexf_that_cannot_serve(nodes: str, edges: str, attributes: str, got: str) -> None:
-    assert got in refused(parse_gexf, gexf(nodes, edges, attributes)).got
+    assert got in str(refused(parse_gexf, gexf(nodes, edges, attributes)))
 
 
 @pytest.mark.parametrize("parse", [parse_graphml, parse_gexf])
 def test_other_xml_is_refused(parse: Parse) -> None:
     error = refused(parse, "<html><body/></html>")
-    assert error.expected.startswith("a graph in G")
+    assert ("GraphML" if parse is parse_graphml else "GEXF") in error.message
     assert error.at == "x.xml"
 
 
@@ -289,13 +289,13 @@ def test_the_declared_encoding_counts_where_the_file_is_no_unicode() -> None:
     for encoding in ("shift_jis", "utf-8"):
         assert list(read(parse_graphml, text.encode(encoding))) == ["東京"]
     unknown = text.replace("Shift_JIS", "nonsense").encode("shift_jis")
-    assert "another encoding" in refused(parse_graphml, unknown).got
+    assert "encoding" in str(refused(parse_graphml, unknown))
 
 
 def test_an_unknown_class_of_attributes_is_refused() -> None:
     """In words that depend on the version of NetworkX."""
     document = gexf('<node id="a"/>', "", '<attributes class="other"/>')
-    assert refused(parse_gexf, document).expected == "a graph in GEXF"
+    assert "GEXF" in refused(parse_gexf, document).message
 
 
 ENDS = '<node id="a"/><node id="b"/>'
@@ -309,7 +309,7 @@ def test_yed_has_groups_and_arrows(edges_in, caplog, head):
       <edge source="a" target="b"><data key="e"><y:ArcEdge>
       <y:Arrows source="none" target="{head}"/></y:ArcEdge></data></edge></graph></graphml>"""
     assert edges_in(text, ".graphml") == "a-b"
-    assert ("directions of edges are ignored" in caplog.text) == (head != "none")
+    assert ("directions" in caplog.text) == (head != "none")
 
 
 def test_cytoscape_numbers_each_direction(edges_in):

@@ -1,4 +1,4 @@
-"""Chooses the route of the link to each peer, and turns circuits into a machine's events.
+"""Chooses the route to each peer, and translates circuit activity into state machine events.
 
     direct    our own connection
     reverse   the peer's connection, once ours has not come about within `REVERSE_AFTER_S`
@@ -18,22 +18,25 @@ from p2pgan.node.wire import Frames, NodeKeys, Outbox, Tallies, answered, receiv
 from p2pgan.protocol import events as ev
 
 HURRY_AFTER_S: Final = 0.5
-"""A peer that has called us is up, so a pending call to it is renewed after this time."""
+"""Delay before we retry a pending connection to a peer that has connected to us, and so is up."""
 
 REVERSE_AFTER_S: Final = 2.0
-"""Time for a call of ours to a peer that is up: a lookup, TCP and ZeroMQ's handshake."""
+"""Time allowed for a direct connection (name lookup, TCP, handshake) before we go in reverse."""
 
 RELAY_AFTER_S: Final = 2.0
 """Delay of the first search for a relay, after a link ends or a trunk appears."""
 
 SEARCH_S: Final = 6.0
-"""Interval between searches; a sixth of it shortly after a link ends or a trunk appears."""
+"""Interval between searches for a relay.
+
+Searches are six times as frequent shortly after a link ends or a trunk appears.
+"""
 
 RELAYS_ASKED: Final = 16
 """Relays asked per search; the next search continues with other members."""
 
 CALLS_AT_ONCE: Final = 16
-"""Relays that are asked at one look, for all peers together; each call makes a key pair."""
+"""Maximum number of relay requests per check, over all peers; each one generates a key pair."""
 
 LOOK_S: Final = 0.25
 """Interval between checks of links without a route."""
@@ -48,43 +51,44 @@ RELAY_PROBLEMS: Final[Mapping[str, str]] = {
 
 
 class Station(NamedTuple):
-    """A node as its circuits know it."""
+    """The id, relay limit and keys that a node uses for circuits."""
 
     node: str
     relays: int
-    """Circuits of others that it carries at most."""
+    """Maximum number of circuits that the node relays for others."""
     keys: NodeKeys | None = None
 
 
 class Calls(Protocol):
-    """Makes our own connections; a `Dialer` is one."""
+    """Controls our direct connections; `Dialer` implements it."""
 
     def rest(self, peer: str) -> None:
-        """Calls a peer no more until `hurry`."""
+        """Suspends connection attempts to a peer until `hurry` is called."""
 
     def hurry(self, peer: str) -> None:
-        """Calls a peer now, unless a connection stands."""
+        """Connects to a peer now, unless it is already connected."""
 
 
 @dataclass(slots=True)
 class PeerPath:
-    """How our messages get to one peer."""
+    """The routing state of the link to one peer."""
 
     down_s: float
-    """When our direct connection was lost."""
+    """The time at which our direct connection was lost."""
     search_s: float
-    """When a relay is asked next."""
+    """The time of the next relay request."""
     is_connected: bool = False
-    """Whether a connection of ours stands, and carries the link."""
+    """Whether our direct connection is up and carries the link."""
     is_astray: bool = False
-    """Whether another node answers over it, as at a private address of another network."""
+    """Whether the wrong node answers at the peer's address, as can happen with private addresses.
+    """
     hurried_for: Trunk | None = None
     circuit: End | None = None
     outbox: Outbox = field(default_factory=Outbox)
     asked: int = 0
     """Number of relays asked so far."""
     problem: str = ""
-    """Why the latest relay that reaches the peer was of no use."""
+    """The reason why the latest relay that could reach the peer failed."""
 
     @property
     def detour(self) -> End | None:
@@ -124,7 +128,7 @@ class Routing:
         self.events[:] = [event for event in self.events if getattr(event, "peer", None) != peer]
 
     def changed(self, event: ev.LinkUp | ev.LinkDown) -> None:
-        """Our own connection to a peer has come or gone."""
+        """Records that our direct connection to a peer has come up or gone down."""
         path, now = self.paths[event.peer], self._clock()
         if isinstance(event, ev.LinkUp) and path.circuit is not None:
             self.switch.close(path.circuit)
@@ -135,7 +139,7 @@ class Routing:
             self.events.append(event)
 
     def flush(self, peer: str) -> None:
-        """Sends what waits for the circuit to a peer, as far as credit and its trunk allow."""
+        """Sends queued data over a peer's circuit, as far as credit and the trunk allow."""
         path = self.paths.get(peer)
         while path is not None and (end := path.detour) is not None and path.outbox.has_items:
             has_room = end.trunk.queued_bytes < OWN_BYTES
@@ -147,8 +151,10 @@ class Routing:
         self._waiting.discard(peer)
 
     def attend(self) -> float:
-        """Searches routes and sends queued data. Returns when to call again: within a second if
-        there are circuits."""
+        """Searches for routes, sends queued data, and returns the time at which to call it again.
+
+        That time is at most a second away if there are trunks.
+        """
         if not self.switch.trunks:
             return math.inf
         now = self._clock()
@@ -198,12 +204,12 @@ class Routing:
         pause_s = SEARCH_S / 6 if is_recent else SEARCH_S
         path.search_s = now + pause_s if is_last else now
 
-    # -- what the switch tells ---------------------------------------------------------------------
+    # -- callbacks of the switch -------------------------------------------------------------------
 
     def opened(self, end: End) -> None:
         if not end.is_caller:
             self.callers[end.route] = end
-            if end.peer in self.paths:  # it is up, and there is a way
+            if end.peer in self.paths:  # the peer is up and reachable
                 self.paths[end.peer].search_s = self._clock()
             return
         path = self.paths[end.peer]

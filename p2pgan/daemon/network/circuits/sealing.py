@@ -1,12 +1,12 @@
-"""The frames of a circuit: envelopes, and end-to-end encryption across a relay.
+"""Encodes the envelopes of a circuit, and encrypts its frames end to end across a relay.
 
 The ends agree on a secret as Noise's KK pattern does: by X25519 between every pair of their
 long-lived keys and of keys made for this circuit. BLAKE2b turns it, with both names and the fresh
 public keys, into an AES-256-GCM key for each direction. Nonces count the frames, so a frame that is
 changed, repeated, reordered or left out does not open.
 
-Nodes without long-lived keys have the fresh ones alone. That hides their traffic from a relay that
-listens, not from one that poses as each end to the other.
+Nodes without long-lived keys use only the ephemeral ones. That protects their traffic from a relay
+that eavesdrops, but not from one that acts as a man in the middle.
 """
 
 import secrets
@@ -33,7 +33,7 @@ from p2pgan.protocol.messages import PUBLIC_KEY_BYTES, Name
 # Close           <->        Close          <->      Close
 
 MARK: Final = b"\xc1"
-"""Begins an envelope; no msgpack, and so no message, begins with it."""
+"""The first byte of an envelope. Msgpack never uses it, so no ordinary message starts with it."""
 
 ID_BYTES: Final = 8
 
@@ -48,26 +48,26 @@ class Open(msgspec.Struct, frozen=True, array_like=True, tag=0):
     caller: Name
     callee: Name
     public: Short = b""
-    """The caller's key for this circuit alone, if it passes a relay."""
+    """The caller's ephemeral public key, if the circuit passes through a relay."""
 
 
 class Accept(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """The callee's acceptance."""
+    """Accepts a requested circuit."""
 
     circuit: CircuitId
     public: Short = b""
     proof: Short = b""
-    """Its first sealed frame, which is empty."""
+    """The callee's first encrypted frame, which is empty and proves that it has the key."""
 
 
 class Data(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """The frames of a message follow; a single empty one is a heartbeat."""
+    """Announces that the frames of a message follow. A single empty frame is a heartbeat."""
 
     circuit: CircuitId
 
 
 class Close(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """The circuit is refused, or has ended."""
+    """Refuses or ends a circuit."""
 
     circuit: CircuitId
     code: Name
@@ -79,20 +79,20 @@ _decoder: msgspec.msgpack.Decoder[Envelope] = msgspec.msgpack.Decoder(Envelope)
 
 
 def is_envelope(frame: bytes | memoryview) -> bool:
-    """Whether the first frame of a message is meant as an envelope."""
+    """Returns whether the first frame of a message is marked as an envelope."""
     return frame[:1] == MARK
 
 
 def encode(envelope: Envelope) -> bytes:
-    """The envelope's frame: mark, msgpack, checksum."""
+    """Returns the frame for an envelope: the mark, the msgpack data and a checksum."""
     return sealed(MARK + msgspec.msgpack.encode(envelope))
 
 
 def decode(frame: bytes | memoryview) -> Envelope:
-    """The envelope in a frame.
+    """Returns the envelope that a frame holds.
 
     Raises:
-        RemoteProtocolError: if the frame is no valid envelope.
+        RemoteProtocolError: if the frame is not a valid envelope.
     """
     body = bytes(frame[:MAX_HEADER_BYTES][:-CHECKSUM_BYTES])
     try:
@@ -100,7 +100,7 @@ def decode(frame: bytes | memoryview) -> Envelope:
             return _decoder.decode(body[len(MARK) :])
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
         pass
-    raise RemoteProtocolError(expected="an envelope", got="other bytes", at="frame 0")
+    raise RemoteProtocolError(message="the circuit envelope is malformed", at="frame 0")
 
 
 KEY_BYTES: Final = 32
@@ -116,7 +116,7 @@ class Identities(NamedTuple):
 
 
 class Seal:
-    """The keys of one end, and how many frames each has served."""
+    """Encrypts and decrypts at one end of a circuit, with a key and a counter per direction."""
 
     def __init__(self, sending: bytes, receiving: bytes) -> None:
         self._sending, self._receiving = sending, receiving
@@ -135,7 +135,8 @@ class Seal:
         """Decrypts a message.
 
         Raises:
-            RemoteProtocolError: if it is not the other end's next one.
+            RemoteProtocolError: if the message was altered or is not the next one from the other
+                end.
         """
         opened: Frames = []
         for frame in frames:
@@ -145,24 +146,24 @@ class Seal:
                 opened.append(cipher.decrypt_and_verify(frame[:-TAG_BYTES], frame[-TAG_BYTES:]))
             except ValueError:
                 raise RemoteProtocolError(
-                    expected="a sealed frame", got="other bytes", at="relayed circuit"
+                    message="a frame was altered or is out of order", at="relayed circuit"
                 ) from None
         return opened
 
 
 def fresh_pair() -> KeyPair:
-    """Keys for one circuit."""
+    """Returns a new ephemeral key pair for one circuit."""
     return KeyPair(secrets.token_bytes(KEY_BYTES))
 
 
 def agree(call: Open, fresh: KeyPair, theirs: bytes, identities: Identities | None) -> Seal:
-    """Derives the seal of one end.
+    """Derives the encryption keys for our end of a circuit.
 
     Args:
-        call: what has opened the circuit.
-        fresh: our keys for it.
-        theirs: the other end's public key for it.
-        identities: `None`: nodes have no keys.
+        call: the request that opened the circuit.
+        fresh: our ephemeral key pair.
+        theirs: the other end's ephemeral public key.
+        identities: the long-lived keys, or `None` if the nodes have none.
     Raises:
         RemoteProtocolError: if a public key is invalid.
     """
@@ -178,5 +179,5 @@ def agree(call: Open, fresh: KeyPair, theirs: bytes, identities: Identities | No
 
 
 def _nonce(number: int, frames: int) -> bytes:
-    """Holds the length of the message as well, so that no frame can be cut off it."""
+    """Returns a frame's nonce. It includes the frame count, so truncation is detected."""
     return number.to_bytes(NONCE_BYTES - 1) + bytes([frames])

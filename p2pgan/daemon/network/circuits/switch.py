@@ -1,8 +1,8 @@
-"""Trunks and the circuits on them: those that start here, end here or are relayed.
+"""Manages trunks and their circuits, which start here, end here or are relayed.
 
-A circuit delivers every message once and in order, or it ends, and both ends hear of that. Senders
-of vectors wait for credit from the far end, so a relay holds one window of a circuit at most; the
-limits here are for members that do not wait.
+A circuit delivers every message once and in order, or else it closes and both ends are notified.
+Senders of vectors wait for credit from the far end, so a relay buffers at most one flow control
+window per circuit. The limits here guard against members that do not wait.
 """
 
 import math
@@ -47,30 +47,35 @@ MESSAGE_BYTES: Final = 256
 """Assumed overhead of a queued message."""
 
 CIRCUITS_MAX: Final = 4096
-"""Circuits per trunk: two for each worker of the largest run, and as many that are closing."""
+"""Maximum circuits per trunk: two per worker of the largest run, and as many that are closing."""
 
 HANDSHAKES_MAX: Final = 16
-"""Relayed calls that are taken from one trunk in a second; each costs milliseconds."""
+"""Maximum relayed circuits accepted per trunk and second; each handshake costs milliseconds."""
 
 SETTLED_S: Final = 1.5
-"""Age of a trunk before calls are relayed to it: a node that has just come up is about to call its
-neighbors itself."""
+"""Minimum age of a trunk before circuits are relayed over it.
+
+A node that has just started is about to connect to its neighbors directly.
+"""
 
 BEAT_S: Final = 5.0
-"""An end that has sent nothing for so long sends a heartbeat."""
+"""Idle time after which the end of a circuit sends a heartbeat."""
 
 SILENT_S: Final = 60.0
-"""A circuit that brings nothing for so long ends. A broken trunk is noticed earlier; this is for a
-relay that passes nothing on, and leaves time for a first window on a slow link."""
+"""Time without incoming data after which a circuit is closed.
+
+A broken trunk is noticed sooner. This timeout catches a relay that forwards nothing, and is long
+enough for a first window on a slow link.
+"""
 
 ACCEPT_S: Final = 10.0
-"""How long a call waits for its answer."""
+"""Timeout for the answer to a circuit request."""
 
 RETRY_S: Final = 0.01
 """Retry interval for a full trunk; a ROUTER does not signal which caller has room."""
 
 Code = Literal["closed", "unreachable", "no_relay", "full", "unknown_key", "tampered", "silent"]
-"""Why a circuit ends. On the wire it is plain text: a newer peer may have more reasons."""
+"""The reason why a circuit ends. It is sent as plain text, since newer peers may add reasons."""
 
 
 @dataclass(eq=False, slots=True)
@@ -79,13 +84,13 @@ class Trunk:
 
     peer: str
     write: Callable[[Frames], bool]
-    """Whether the connection took a message."""
+    """Sends a message and returns whether the connection accepted it."""
     since_s: float
     legs: dict[bytes, "End | Hop"] = field(default_factory=dict)
     queue: deque[Frames] = field(default_factory=deque)
     queued_bytes: int = 0
     handshakes: deque[float] = field(default_factory=lambda: deque(maxlen=HANDSHAKES_MAX))
-    """When the latest relayed calls were taken."""
+    """The times at which the latest relayed circuits were accepted."""
 
 
 @dataclass(eq=False, slots=True, kw_only=True)
@@ -99,10 +104,10 @@ class End:
     sent_s: float
     is_open: bool = False
     fresh: KeyPair | None = None
-    """Our keys for a relayed call, until it is accepted."""
+    """Our ephemeral keys for a relayed circuit, kept until the circuit is accepted."""
     seal: Seal | None = None
     route: bytes = field(default_factory=lambda: secrets.token_bytes(16))
-    """Stands for the caller in our machine; no other caller can guess and claim it."""
+    """Identifies the caller to our state machine. It is random, so no other caller can claim it."""
 
     @property
     def peer(self) -> str:
@@ -111,7 +116,7 @@ class End:
 
     @property
     def relay(self) -> str | None:
-        """The node in between."""
+        """The node that relays the circuit, or `None` if there is no relay."""
         return None if self.trunk.peer == self.peer else self.trunk.peer
 
 
@@ -127,20 +132,20 @@ class Ends(Protocol):
     """Callbacks for the circuits that start or end at this node."""
 
     def opened(self, end: End) -> None:
-        """Messages may be sent from now on."""
+        """Called when a circuit is ready for messages."""
 
     def arrived(self, end: End, frames: Frames) -> None:
-        """The other end has sent a message."""
+        """Called when a message arrives from the other end."""
 
     def closed(self, end: End, code: str) -> None:
-        """A circuit has ended, or a call was refused."""
+        """Called when a circuit ends or is refused."""
 
 
 class Switch:
     """All trunks of a node, and their circuits.
 
     Args:
-        relays: how many circuits of others we carry at most.
+        relays: the maximum number of circuits relayed for other nodes.
     """
 
     def __init__(
@@ -150,16 +155,16 @@ class Switch:
         self._keys = keys
         self._own = None if keys is None else KeyPair(keys.secret)
         self.trunks: dict[str, list[Trunk]] = {}
-        """By peer: our connection there, the peer's here, or both."""
+        """The trunks to each peer: our connection to it, its connection to us, or both."""
         self.added_s = -math.inf
-        """When the latest trunk has come."""
+        """The time at which the latest trunk was added."""
         self._full: dict[Trunk, None] = {}
         self.relayed = 0
-        """Circuits of others that we carry now."""
+        """Number of circuits currently relayed for other nodes."""
         self.relayed_bytes = 0
 
     def add(self, peer: str, write: Callable[[Frames], bool]) -> Trunk:
-        """Makes a connection a trunk."""
+        """Registers a connection as a trunk."""
         self.added_s = self._clock()
         trunk = Trunk(peer, write, self.added_s)
         self.trunks.setdefault(peer, []).append(trunk)
@@ -177,7 +182,7 @@ class Switch:
     # -- our own circuits --------------------------------------------------------------------------
 
     def open(self, peer: str, trunk: Trunk) -> End:
-        """Calls a peer over a trunk that leads to it, or to a relay."""
+        """Requests a circuit to a peer, over a trunk that leads to the peer or to a relay."""
         fresh, now = None if trunk.peer == peer else fresh_pair(), self._clock()
         call = Open(secrets.token_bytes(ID_BYTES), self._node, peer, fresh.public if fresh else b"")
         end = End(trunk=trunk, call=call, is_caller=True, heard_s=now, sent_s=now, fresh=fresh)
@@ -193,7 +198,7 @@ class Switch:
             self.close(end, "full")
 
     def close(self, end: End, code: Code = "closed") -> None:
-        """Ends a circuit, behind all that was sent over it."""
+        """Closes a circuit after the messages that were already sent over it."""
         self._close(end.trunk, end.call.circuit, code)
 
     def rekey(self, peers: Collection[str]) -> None:
@@ -202,18 +207,18 @@ class Switch:
             if isinstance(leg, End) and leg.peer in peers:
                 self.close(leg, "unknown_key")
 
-    # -- what comes --------------------------------------------------------------------------------
+    # -- incoming messages -------------------------------------------------------------------------
 
     def hear(self, trunk: Trunk, frames: Frames) -> None:
-        """Takes a message that begins with an envelope.
+        """Handles a message that begins with an envelope.
 
         Raises:
-            RemoteProtocolError: if the peer at the trunk's other end should not have sent it.
+            RemoteProtocolError: if the message violates the circuit protocol.
         """
         envelope, carried = decode(frames[0]), frames[1:]
         if isinstance(envelope, Data) != bool(carried) or len(carried) > MAX_FRAMES:
             raise RemoteProtocolError(
-                expected="a message with data alone", got=f"{len(carried)} frames", at="circuit"
+                message=f"wrong number of frames for this envelope: {len(carried)}", at="circuit"
             )
         leg = trunk.legs.get(envelope.circuit)
         if isinstance(envelope, Close):
@@ -276,13 +281,18 @@ class Switch:
             return None
         theirs = self._keys.public_of(peer)
         if theirs is None:
-            raise RemoteProtocolError(expected="a known key", got="none", at="relayed circuit")
+            raise RemoteProtocolError(
+                message=f"the public key of `{peer}` is unknown", at="relayed circuit"
+            )
         return Identities(self._own, theirs)
 
-    # -- circuits of others ------------------------------------------------------------------------
+    # -- relayed circuits --------------------------------------------------------------------------
 
     def _relay(self, trunk: Trunk, call: Open) -> Code | None:
-        """A member calls in its own name alone, so no circuit passes two relays."""
+        """Relays a circuit request, or returns the reason to refuse it.
+
+        A member may only request circuits in its own name, so no circuit passes two relays.
+        """
         now = self._clock()
         settled = [to for to in self.trunks.get(call.callee, ()) if now >= to.since_s + SETTLED_S]
         if not settled or call.caller != trunk.peer or call.caller == call.callee:
@@ -291,7 +301,8 @@ class Switch:
             return "no_relay"
         onward = settled[-1]
         taken = [leg for leg in trunk.legs.values() if isinstance(leg, Hop)]
-        # A pair needs two, and as many again while those end: one member cannot take all places.
+        # Two nodes need two circuits, plus two while old ones close. This limit keeps one member
+        # from using up the relay's capacity.
         is_greedy = sum(leg.onward is onward for leg in taken) >= 4
         if self.relayed >= self._relays or is_greedy or call.circuit in onward.legs:
             return "full"
@@ -331,7 +342,7 @@ class Switch:
         return self._clock() + RETRY_S if self._full else math.inf
 
     def beat(self) -> None:
-        """Sends heartbeats, and ends circuits that are silent; wanted about once a second."""
+        """Sends heartbeats and closes silent circuits. Call it about once a second."""
         now = self._clock()
         for trunk, circuit, leg in self._legs():
             is_call = isinstance(leg, End) and not leg.is_open
@@ -353,7 +364,7 @@ class Switch:
         self._drop(trunk, circuit, code)
 
     def _drop(self, trunk: Trunk, circuit: bytes, code: str) -> None:
-        """A circuit has ended on this trunk: tells its other side."""
+        """Removes a circuit from a trunk and notifies its other side."""
         leg = trunk.legs.pop(circuit, None)
         if isinstance(leg, Hop):
             del leg.onward.legs[circuit]
@@ -370,13 +381,13 @@ def _cost(frames: Frames) -> int:
 
 # `Handshakes` finds the trunks among a node's connections.
 #
-# The machine decides who is a member. A connection becomes a trunk with its `Welcome`, if both
-# sides have said that they know circuits, and ceases to be one with a refusal or with its end.
+# The state machine decides who is a member. A connection becomes a trunk with its `Welcome` if both
+# sides support circuits. It stops being one when it is refused or closed.
 
 
 @dataclass(slots=True, kw_only=True)
 class Caller:
-    """A connection that a peer has opened, and said hello over."""
+    """An incoming connection over which a peer has sent `Hello`."""
 
     peer: str
     knows_circuits: bool
@@ -384,11 +395,11 @@ class Caller:
 
 
 class Handshakes:
-    """Adds trunks to a switch, and removes them.
+    """Follows the handshakes of a node's connections, and adds and removes the switch's trunks.
 
     Args:
         to_peer: writes to our connection to a peer; returns whether the socket took the message.
-        to_caller: the same for the connection of a route.
+        to_caller: writes to the incoming connection with a given route, and returns the same.
     """
 
     def __init__(
@@ -401,26 +412,26 @@ class Handshakes:
         self.outward: dict[str, Trunk] = {}
         """Our own connections, by peer."""
         self.outdated: set[str] = set()
-        """Peers that have welcomed our connection, and know no circuits."""
+        """Peers that accepted our connection but do not support circuits."""
         self._callers: dict[bytes, Caller] = {}
         self._welcomed: dict[str, bytes] = {}
         """The route of each peer whose call was accepted."""
 
     def inward(self, route: bytes, key_owner: str | None = None) -> Trunk | None:
-        """The trunk of a route, unless the owner of another key has claimed that route."""
+        """Returns the trunk of a route, or `None` if it has none or `key_owner` is not its peer."""
         caller = self._callers.get(route)
         return caller.trunk if caller and key_owner in (None, caller.peer) else None
 
     def caller(self, peer: str) -> Caller | None:
-        """A peer's welcomed connection, if it is open."""
+        """Returns a peer's accepted incoming connection, if it is open."""
         return self._callers[self._welcomed[peer]] if peer in self._welcomed else None
 
     def is_calling(self, peer: str) -> bool:
-        """Whether an open connection has said hello in that name, welcomed or not."""
+        """Returns whether an open connection has sent `Hello` as `peer`, accepted or not."""
         return any(caller.peer == peer for caller in self._callers.values())
 
     def answered(self, peer: str, message: Message) -> None:
-        """Notes an answer on our own connection."""
+        """Handles an answer that arrived on our outgoing connection."""
         if _dismisses(message):
             self.lost(peer)
         if isinstance(message, Welcome) and not message.circuits:
@@ -430,20 +441,20 @@ class Handshakes:
             self.outward[peer] = self._switch.add(peer, partial(self._to_peer, peer))
 
     def lost(self, peer: str) -> None:
-        """Our own connection has ended."""
+        """Removes the trunk of our outgoing connection to a peer, which has ended."""
         self.outdated.discard(peer)
         if peer in self.outward:
             self._switch.remove(self.outward.pop(peer))
 
     def greeted(self, event: ev.Received, hello: Hello) -> None:
-        """A caller has said hello; where nodes have keys, its key says who it is."""
+        """Records a caller's `Hello`. If nodes have keys, the key determines who the caller is."""
         peer, known = event.caller or hello.node, self._callers.get(event.route)
         if known is None or known.peer != peer:
             self.left(event.route)
             self._callers[event.route] = Caller(peer=peer, knows_circuits=bool(hello.circuits))
 
     def replying(self, route: bytes, message: Message) -> None:
-        """The machine is about to answer a caller."""
+        """Adds or removes a caller's trunk according to the reply that is about to be sent."""
         caller = self._callers.get(route)
         if caller is None:
             return
@@ -457,7 +468,7 @@ class Handshakes:
                 caller.trunk = self._switch.add(caller.peer, partial(self._to_caller, route))
 
     def left(self, route: bytes) -> None:
-        """A caller's connection has ended."""
+        """Forgets an incoming connection that has ended."""
         if route in self._callers:
             self._dismiss(route)
             del self._callers[route]
@@ -472,5 +483,5 @@ class Handshakes:
 
 
 def _dismisses(message: Message) -> bool:
-    """A node that leaves still needs its circuits, to drain them."""
+    """Returns whether a message ends a trunk. A leaving node keeps its circuits to drain them."""
     return isinstance(message, Refuse) and message.code != "leaving"

@@ -10,7 +10,7 @@ import pytest
 
 from p2pgan.cli import node
 from p2pgan.daemon.watchers import Notifier
-from tests.daemon.test_health import health_of
+from tests.daemon.statistics import health_of
 
 
 class Systemd:

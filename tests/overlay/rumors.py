@@ -1,0 +1,15 @@
+"""A plain simulation of a pushed rumor, to compare the fast ones with."""
+
+import numpy as np
+
+from p2pgan.overlay.graph import Overlay
+
+
+def naive_rounds(overlay: Overlay, start: int, draws: np.random.Generator) -> int:
+    peers = overlay.neighbor_indices()
+    knows = {start}
+    rounds = 0
+    while len(knows) < len(peers):
+        knows |= {int(draws.choice(peers[teller])) for teller in sorted(knows)}
+        rounds += 1
+    return rounds
