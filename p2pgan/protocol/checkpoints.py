@@ -1,4 +1,4 @@
-"""When a node writes checkpoints, and the machine's state in them.
+"""The checkpoint schedule of a node, and the machine state that a checkpoint stores.
 
 A checkpoint is due every few rounds, at the end of a round after some seconds, or on request. On a
 schedule by time, a failed checkpoint is retried with exponential backoff.
@@ -15,7 +15,7 @@ RETRY_FIRST_S: Final = 2.0
 """The first wait is short, since a full disk is often freed soon."""
 
 RETRY_MAX_S: Final = 60.0
-"""Waits double, up to this."""
+"""The longest wait between retries; each wait doubles until it reaches this limit."""
 
 FINAL_TRIES: Final = 4
 """Attempts at the final save, spread over the drain time."""
@@ -29,11 +29,11 @@ class PeerState(msgspec.Struct, frozen=True, kw_only=True):
     round: int
     """Rounds finished."""
     iterations: int
-    """Includes those of an unfinished round."""
+    """Iterations finished, including those of an unfinished round."""
     clock: int
     lonely_rounds: int = 0
     weight: float = 1.0
-    """How much its networks count, where weights travel."""
+    """The node's mixing weight, for algorithms that send weights along with the networks."""
     sent: int = 0
     """The number of vectors sent, which keeps exchange ids unique."""
     met: dict[str, SavedWindow] = {}
@@ -52,7 +52,9 @@ def decoded(data: bytes, kind: type[S]) -> S:
         return msgspec.msgpack.decode(data, type=kind)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
         raise LocalProtocolError(
-            expected="the state of such a node", got=f"`{error}`", at="checkpoint"
+            message=f"cannot read the node's saved state: {error}",
+            at="checkpoint",
+            hint="resume from a checkpoint that this node wrote in the same role",
         ) from None
 
 
@@ -75,7 +77,7 @@ class CheckpointSchedule:
         self._last_s = now
 
     def is_due(self, round: int, now: float) -> bool:
-        """Whether to save at the end of a round."""
+        """Returns whether a checkpoint is due at the end of this round."""
         by_round = self._every > 0 and round % self._every == 0
         by_time = self._every_s > 0 and now - self._last_s >= self._every_s
         return self.is_wanted or by_round or by_time
@@ -89,7 +91,7 @@ class CheckpointSchedule:
 
     @property
     def retry_s(self) -> float | None:
-        """The wait before a retry; `None` on a schedule by rounds alone."""
+        """Seconds to wait before retrying a failed save; `None` if `every_s` is 0."""
         if not self._every_s:
             return None
         wait_s = RETRY_FIRST_S * 2.0 ** min(self._failed - 1, 10)

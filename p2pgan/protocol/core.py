@@ -46,7 +46,7 @@ class Core:
         self._instructions.append(Record.of(body, self.tick()))
 
     def record(self, kind: str, **fields: Any) -> None:
-        """The untyped form of `log`, for programs written for 0.1.0."""
+        """Emits a log record from untyped fields. Programs written for 0.1.0 use this."""
         self.emit(Record(kind=kind, fields=fields, clock=self.tick()))
 
     def take(self) -> list[Instruction]:

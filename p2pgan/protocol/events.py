@@ -15,11 +15,11 @@ class Event(Value, frozen=True):
 
 
 class FromNetwork(Event, frozen=True):
-    """Base of the events of connections."""
+    """Base of all events that come from a network connection."""
 
 
 class WorkDone(Event, frozen=True):
-    """Base of the results of work instructions."""
+    """Base of all events that report the result of a work instruction."""
 
 
 class Started(Event, frozen=True, kw_only=True):
@@ -69,7 +69,7 @@ class Malformed(FromNetwork, frozen=True, kw_only=True):
     route: bytes | None = None
     peer: str | None = None
     caller: str | None = None
-    """As in `Received`."""
+    """The node that owns the connection's key; `None` in a run without keys."""
 
 
 class Flooded(FromNetwork, frozen=True, kw_only=True):
@@ -78,7 +78,7 @@ class Flooded(FromNetwork, frozen=True, kw_only=True):
     peer: str | None = None
     route: bytes | None = None
     caller: str | None = None
-    """As in `Received`."""
+    """The node that owns the connection's key; `None` in a run without keys."""
 
 
 class VectorReplaced(Event, frozen=True, kw_only=True):
@@ -89,7 +89,7 @@ class VectorReplaced(Event, frozen=True, kw_only=True):
 
 
 class TimerFired(Event, frozen=True, kw_only=True):
-    """The time of a `SetTimer` has come."""
+    """A timer that was set with `SetTimer` has expired."""
 
     name: str
 
@@ -98,19 +98,19 @@ class TrainingDone(WorkDone, frozen=True, kw_only=True):
     """`Train` is done, or was cut short by `StopTraining`."""
 
     iterations: int
-    """The number completed."""
+    """The number of iterations completed."""
     loss_g: float | None = None
     loss_d: float | None = None
     train_s: float | None = None
     is_news: bool = True
-    """Whether the networks have moved far enough to be sent again."""
+    """Whether the weights have changed enough to be worth sending again."""
 
 
 class MixingDone(WorkDone, frozen=True, kw_only=True):
     """`Mix` is done."""
 
     weights: tuple[tuple[str, float], ...]
-    """Share of each arrival in the mixture, by exchange id."""
+    """The weight of each received vector in the average, by exchange id."""
 
 
 class JudgingDone(WorkDone, frozen=True, kw_only=True):
@@ -140,10 +140,11 @@ class Packed(WorkDone, frozen=True, kw_only=True):
 
     data: bytes
     number: int = 0
-    """For a discriminator, its Adam steps. For an update, its number of images (0: unusable). For a
-    masked update, the number of clipped values."""
+    """A count that depends on what was packed: a discriminator's Adam steps, an update's training
+    images (0 if it is unusable), or a masked update's clipped values.
+    """
     objection: str = ""
-    """Why the worker refuses further questions about masks in this round."""
+    """The reason why the worker refuses further secure-aggregation requests in this round."""
 
 
 class AveragingDone(WorkDone, frozen=True, kw_only=True):
@@ -174,8 +175,10 @@ class Generated(WorkDone, frozen=True, kw_only=True):
     PAYLOAD = "payloads"
 
     payloads: tuple[bytes, ...]
-    """What each slot of the instruction is to be sent, in its order: the batch to learn from and
-    the batch to judge, each `B C H W` float32 and, if conditional, `B` labels."""
+    """One payload for each slot of the instruction, in the same order. A payload holds the batch to
+    train on and the batch to give feedback on. Each batch is `B C H W` float32, plus `B` labels if
+    the GAN is conditional.
+    """
 
 
 class LearningDone(WorkDone, frozen=True, kw_only=True):
@@ -199,7 +202,7 @@ class CriticismDone(WorkDone, frozen=True, kw_only=True):
     loss_g: float
     """The generator's loss on the judged batch."""
     loss_d: float
-    """Mean over the `L` steps."""
+    """The discriminator's loss, averaged over its `L` steps."""
     train_s: float
 
 
@@ -214,14 +217,14 @@ class ScoringDone(WorkDone, frozen=True, kw_only=True):
     nodes_all: int | None = None
     images_all: int | None = None
     metrics: dict[str, float | None] | None = None
-    """As `statistics.ScoreStatistics`."""
+    """Additional metrics by name, as in `record.schema.Scores`."""
 
 
 class SavingDone(WorkDone, frozen=True, kw_only=True):
     """`Save` is done."""
 
     path: str
-    """Empty: there was nothing to save."""
+    """The path of the checkpoint; empty if there was nothing to save."""
 
 
 class SavingFailed(WorkDone, frozen=True, kw_only=True):
@@ -281,7 +284,7 @@ def kinds(event: Event) -> Kinds:
 
 
 def in_short(kinds: Kinds) -> str:
-    """A trace entry as text, such as `Received(Chunk)`."""
+    """Returns a trace entry as text, such as `Received(Chunk)`."""
     event, message = kinds
     return event.__name__ if message is None else f"{event.__name__}({message.__name__})"
 

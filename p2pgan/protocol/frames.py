@@ -34,15 +34,17 @@ MAX_FRAME_BYTES: Final = 1_048_576
 """The transport's limit: a chunk and generous room for its header."""
 
 CHECKSUM_BYTES: Final = 4
-"""CRC-32 of the header, behind it, big-endian. TCP's own sum of 16 bits lets one broken message in
-65,536 through, and a header with a wrong bit may still be a message; a vector has its digest."""
+"""The size of the big-endian CRC-32 that follows the header. TCP's 16-bit checksum misses one
+corrupt message in 65,536, and a header with a flipped bit may still decode. Payloads are covered by
+the vector's digest instead.
+"""
 
 _encoder = msgspec.msgpack.Encoder()
 _decoder: msgspec.msgpack.Decoder[Message] = msgspec.msgpack.Decoder(Message)
 
 
 def encode(message: Message, payload: bytes | memoryview = b"") -> list[bytes | memoryview]:
-    """The frames of a message.
+    """Encodes a message and returns its frames.
 
     Args:
         message: any message of the protocol.
@@ -53,9 +55,10 @@ def encode(message: Message, payload: bytes | memoryview = b"") -> list[bytes | 
     header = sealed(_encoder.encode(message))
     size = len(payload)
     if (type(message) is Chunk) != (size > 0):
-        raise _local("a payload with a chunk and with nothing else", f"{size} bytes")
+        raise _local("a payload if and only if the message is a chunk", f"{size} bytes")
     if size > MAX_CHUNK_BYTES or len(header) > MAX_HEADER_BYTES:
-        raise _local("a message within its bounds", f"{len(header)} and {size} bytes")
+        limits = f"at most {MAX_HEADER_BYTES} header and {MAX_CHUNK_BYTES} payload bytes"
+        raise _local(limits, f"{len(header)} and {size}")
     return [header, payload] if size else [header]
 
 
@@ -65,7 +68,7 @@ def sealed(body: bytes | bytearray) -> bytes:
 
 
 def decode(frames: Sequence[bytes | memoryview]) -> tuple[Message, bytes | memoryview]:
-    """The message in `frames`, and its payload, which only a `Chunk` has.
+    """Returns the message in `frames` and its payload. Only a `Chunk` has a payload.
 
     Raises:
         RemoteProtocolError: for any input but one well-formed message. The error names the frame,
@@ -80,22 +83,24 @@ def decode(frames: Sequence[bytes | memoryview]) -> tuple[Message, bytes | memor
         raise _remote(f"at most {MAX_CHUNK_BYTES} bytes", f"{len(payload)}", "frame 1")
     body = memoryview(header)[:-CHECKSUM_BYTES]
     if zlib.crc32(body) != int.from_bytes(header[-CHECKSUM_BYTES:]):
-        raise _remote("a header with its checksum", "another checksum", "frame 0")
+        raise _remote("a header with a valid checksum", "a checksum mismatch", "frame 0")
     try:
         message = _decoder.decode(body)
     except msgspec.ValidationError as error:
         raise _remote("a message of this protocol", _place_of(error), "frame 0") from None
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
-        raise _remote("a message of this protocol", "broken msgpack", "frame 0") from None
+        raise _remote("a message of this protocol", "invalid msgpack", "frame 0") from None
     if isinstance(message, Chunk) != bool(len(payload)):
-        raise _remote("a payload with a chunk and with nothing else", f"{len(payload)}", "frame 1")
+        raise _remote(
+            "a payload if and only if the message is a chunk", f"{len(payload)} bytes", "frame 1"
+        )
     return message, payload
 
 
 def _place_of(error: msgspec.ValidationError) -> str:
-    """Where the message is wrong, without the value: a peer's text does not enter our errors."""
+    """Describes where a message is invalid. Omits the value, to keep peers' text out of errors."""
     _, _, path = str(error).rpartition(" - at ")
-    return f"something else at {path}" if path.startswith("`$") else "something else"
+    return f"an invalid value at {path}" if path.startswith("`$") else "an invalid message"
 
 
 def _remote(expected: str, got: str, at: str) -> RemoteProtocolError:
@@ -107,7 +112,7 @@ def _local(expected: str, got: str) -> LocalProtocolError:
 
 
 class VectorError(RemoteProtocolError):
-    """The gate refuses a vector. `reason` is a key of `vectors.gate.MEANINGS`."""
+    """An incoming vector failed validation. `reason` is a key of `vectors.gate.MEANINGS`."""
 
     def __init__(self, reason: str, *, expected: str, got: str, at: str) -> None:
         self.reason = reason
@@ -115,7 +120,7 @@ class VectorError(RemoteProtocolError):
 
 
 class Arrival(Value, frozen=True, kw_only=True):
-    """A complete vector that has passed the gate. Its header fields are those of `Chunk`."""
+    """A fully received and validated vector. Its header fields are those of `Chunk`."""
 
     PAYLOAD = "data"
 
@@ -124,8 +129,9 @@ class Arrival(Value, frozen=True, kw_only=True):
     nets: Nets
     round: int
     data: bytes
-    """float32, little-endian, the networks of `nets` one after the other; words of a mask where
-    they are `masked`."""
+    """The networks of `nets`, concatenated as little-endian float32. If the purpose is `masked`,
+    the data holds masked integers instead.
+    """
     purpose: Purpose = "mix"
     origin: str = ""
     slot: int = 0
@@ -139,19 +145,19 @@ class Digest(Protocol):
     """An incremental hasher."""
 
     def update(self, data: bytes | memoryview) -> None:
-        """Takes the next bytes."""
+        """Adds the next bytes to the hash."""
 
     def digest(self) -> bytes:
-        """The digest of the bytes so far."""
+        """Returns the digest of the bytes so far."""
 
 
 def new_digest() -> Digest:
-    """A fresh XXH3-128 hasher."""
+    """Returns a new XXH3-128 hasher."""
     return xxhash.xxh3_128()
 
 
 def digest_of(data: bytes | memoryview) -> bytes:
-    """XXH3-128."""
+    """Returns the XXH3-128 digest of the data."""
     return xxhash.xxh3_128_digest(data)
 
 
@@ -198,13 +204,13 @@ class Splitter:
         return len(self._data) - self._sent
 
     def cut(self, chunk_bytes: int, *, asks: bool = False) -> tuple[Chunk, memoryview]:
-        """The next chunk and its payload, a view into the data.
+        """Returns the next chunk and its payload, which is a view into the data.
 
         Args:
             chunk_bytes: its maximum size; rounded down to whole words.
             asks: whether it requests a `Credit`.
         """
-        assert self.left, "the vector is sent"
+        assert self.left, "the whole vector has already been sent"
         self._digest = self._digest or digest_of(self._data)
         order, begin = self._order, self._sent
         step = max(NET_WORD_BYTES, chunk_bytes - chunk_bytes % NET_WORD_BYTES)

@@ -18,58 +18,58 @@ class Hooks:
         """Called after every network event."""
 
     def _let_go(self) -> None:
-        """The node is leaving: drops the vectors that the role holds."""
+        """Drops the vectors that the role holds. Called when the node shuts down."""
 
     def _hear(self, link: Link, message: Message) -> bool:
-        """Handles a message specific to the role; `False` if it is unexpected."""
+        """Handles a role-specific message. Returns `False` if the message is unexpected."""
         del link, message
         return False
 
     def _called(self, link: Link) -> None:
-        """We have welcomed a peer."""
+        """Called after this node has accepted a peer's handshake."""
 
     def _welcomed(self, link: Link) -> None:
-        """A peer has welcomed us, and now takes our vectors."""
+        """Called after a peer has accepted this node's handshake, so vectors can be sent to it."""
 
     def _left(self, link: Link) -> None:
-        """A peer is about to stop."""
+        """Called when a peer announces that it is about to stop."""
 
     def _lost(self, peer: str) -> None:
-        """Our connection to a peer broke."""
+        """Called when the outgoing connection to a peer breaks."""
 
     def _spoiled(self, link: Link, reason: str) -> None:
-        """The gate refused a peer's vector."""
+        """Called when a peer's vector fails validation."""
 
     def _unwanted(self, arrival: Arrival) -> str:
-        """The reason to refuse a valid vector for now, or an empty string."""
+        """Returns the reason to refuse a valid vector for now, or an empty string."""
         del arrival
         return ""
 
     def _accepted(self, out: Outgoing) -> None:
-        """A vector of ours was taken."""
+        """Called when a peer accepts a vector from this node."""
 
     def _returned(self, out: Outgoing, reason: str) -> None:
-        """A vector of ours was refused."""
+        """Called when a peer refuses a vector from this node."""
 
     def _objection(self, wish: ev.Event) -> str:
-        """Why the role cannot grant an operator's request, or an empty string."""
+        """Returns why the role cannot grant an operator's request, or an empty string."""
         del wish
-        return "only a node of a run without a coordinator can do that"
+        return "this is only possible in a run without a coordinator"
 
     def _grant(self, wish: ev.Event) -> None:
         """Grants an operator's request as soon as possible."""
 
     def _saved(self) -> None:
-        """The last `Save` is done; the node is about to leave."""
+        """Called after the final `Save`, just before the node leaves."""
 
     def _kept(self) -> None:
-        """A checkpoint during the run was written, or has failed."""
+        """Called after a checkpoint during the run was written or has failed."""
 
     def _save_soon(self) -> None:
-        """A checkpoint is requested ahead of schedule."""
+        """Called when a checkpoint is requested ahead of schedule."""
 
     def _state(self) -> bytes:
-        """The role's state for a checkpoint."""
+        """Returns the role's encoded state for a checkpoint."""
         return b""
 
     def _held_bytes(self) -> int:
@@ -79,7 +79,7 @@ class Hooks:
         return False
 
     def totals(self) -> tuple[Total, ...]:
-        """The shared statistics of test images known so far."""
+        """Returns the shared statistics of test images that are known so far."""
         return ()
 
     def _scores(self) -> ScoreStatistics | None:

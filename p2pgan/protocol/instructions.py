@@ -28,7 +28,7 @@ class Send(Instruction, frozen=True, kw_only=True):
 
 
 class Reply(Instruction, frozen=True, kw_only=True):
-    """Answer the caller behind `route`; it may be gone, which is no fault."""
+    """Reply on the incoming connection `route`. It is not an error if the caller is gone."""
 
     route: bytes
     message: Message
@@ -52,7 +52,9 @@ class SendVector(Instruction, frozen=True, kw_only=True):
     answers: str = ""
     trail: tuple[int, ...] = ()
     data: bytes = b""
-    """The bytes to send; empty: our own networks as they are now, before any later `Mix`."""
+    """The bytes to send. If empty, the shell sends the node's current networks, as they are before
+    any later `Mix`.
+    """
     keep: bool = False
     """Whether the shell keeps the vector until `Forget`."""
 
@@ -77,14 +79,14 @@ class Train(Instruction, frozen=True, kw_only=True):
 
 
 class StopTraining(Instruction, frozen=True, kw_only=True):
-    """Let the running `Train` end early; its `TrainingDone` says how far it came."""
+    """End the running `Train` early. Its `TrainingDone` reports the iterations completed."""
 
 
 class Mix(Instruction, frozen=True, kw_only=True):
-    """Mix the arrivals into our own networks, then tell `MixingDone`.
+    """Mix the received vectors into the node's networks, then report `MixingDone`.
 
-    Those without a base make a weighted mean with our own. Of one with a base half the difference
-    is added: `x <- x + (arrival - base) / 2`.
+    Arrivals without a base are combined with the node's networks in a weighted mean. For an arrival
+    with a base, half of the difference is added: `x <- x + (arrival - base) / 2`.
     """
 
     PAYLOAD = "kept"
@@ -94,15 +96,15 @@ class Mix(Instruction, frozen=True, kw_only=True):
     own: float = 1.0
     """Weight of our own networks."""
     weights: tuple[float, ...] = ()
-    """One per arrival, on the scale of `own`; empty: 1 each."""
+    """The weight of each arrival, on the same scale as `own`; empty means 1 each."""
     bases: Mapping[str, str] = msgspec.field(default_factory=dict)
-    """By exchange id of an arrival: id of the vector of ours that is its base."""
+    """Maps an arrival's exchange id to the id of the sent vector that serves as its base."""
     kept: Mapping[str, bytes] = msgspec.field(default_factory=dict)
     """The `needed` vectors by exchange id, filled in by the shell."""
 
     @property
     def came(self) -> tuple[Arrival, ...]:
-        """Arrivals from others."""
+        """The arrivals that peers sent, without this node's own refused vectors."""
         return tuple(arrival for arrival in self.arrivals if arrival.data)
 
     @property
@@ -112,7 +114,7 @@ class Mix(Instruction, frozen=True, kw_only=True):
         return frozenset(returned.union(self.bases.values()))
 
     def with_kept(self, kept: Mapping[str, bytes]) -> "Mix":
-        """A copy with the `needed` vectors filled in."""
+        """Returns a copy with the `needed` vectors filled in."""
         return replace(self, kept={exchange: kept[exchange] for exchange in self.needed})
 
 
@@ -127,48 +129,55 @@ class OwnMix(Mix, frozen=True, kw_only=True):
 
 
 class Judge(Instruction, frozen=True, kw_only=True):
-    """Score the generator of an arrival on our own shard, then tell `JudgingDone`."""
+    """Score a received generator on the node's own shard, then report `JudgingDone`."""
 
     arrival: Arrival
 
 
 class Adopt(Instruction, frozen=True, kw_only=True):
-    """Replace our own networks by an arrival, then tell `AdoptingDone`."""
+    """Replace the node's networks with received ones, then report `AdoptingDone`."""
 
     arrival: Arrival
 
 
 class Describe(Instruction, frozen=True, kw_only=True):
-    """Add up statistics of our test images, then tell `Described`."""
+    """Sum the feature statistics of the node's test images, then report `Described`."""
 
 
 class Pack(Instruction, frozen=True, kw_only=True):
-    """Copy what is to be sent, then tell `Packed`: a worker's update of FL-GAN, or in MD-GAN its
-    discriminator with its moments, if they travel."""
+    """Serialize the data that a worker will send, then report `Packed`.
+
+    In FL-GAN this is the update. In MD-GAN it is the discriminator, with its Adam moments if the
+    run sends them.
+    """
 
 
 class Average(Instruction, frozen=True, kw_only=True):
-    """FL-GAN's coordinator: make the next model of the updates, then tell `AveragingDone`."""
+    """Average the updates into the next model, then report `AveragingDone` (FL-GAN)."""
 
     updates: tuple[Arrival, ...]
 
 
 class Mask(Instruction, frozen=True, kw_only=True):
-    """FL-GAN's worker with masks: answer what the coordinator has relayed, then tell `Packed`."""
+    """Answer the coordinator's secure-aggregation request, then report `Packed` (FL-GAN)."""
 
     relayed: Arrival
 
 
 class Relay(Instruction, frozen=True, kw_only=True):
-    """FL-GAN's coordinator with masks: turn the answers to one question into a payload for each
-    worker, then tell `Relayed` or `SumFailed`."""
+    """Turn the answers to one secure-aggregation request into a payload for each worker.
+
+    FL-GAN's coordinator does this, then reports `Relayed` or `SumFailed`.
+    """
 
     answers: tuple[Arrival, ...]
 
 
 class Unmask(Instruction, frozen=True, kw_only=True):
-    """FL-GAN's coordinator with masks: make the next model of the sum of the updates, then tell
-    `AveragingDone`, or `SumFailed`."""
+    """Unmask the sum of the updates and build the next model from it.
+
+    FL-GAN's coordinator does this, then reports `AveragingDone` or `SumFailed`.
+    """
 
     updates: tuple[Arrival, ...]
     shares: tuple[Arrival, ...]
@@ -176,9 +185,10 @@ class Unmask(Instruction, frozen=True, kw_only=True):
 
 
 class Generate(Instruction, frozen=True, kw_only=True):
-    """MD-GAN's coordinator: generate batches for these discriminators, then tell `Generated`.
+    """Generate batches for these discriminators, then report `Generated` (MD-GAN).
 
-    They are kept until their feedback is learned, or until batches are made for the same slots.
+    The batches are kept until their feedback is applied, or until new batches are generated for the
+    same slots.
     """
 
     iteration: int
@@ -192,71 +202,72 @@ class Feedback(Value, frozen=True, kw_only=True):
 
     slot: int
     data: bytes
-    """As it came: `B C H W` float32, or the largest values and then their positions."""
+    """The gradients as received: `B C H W` float32, or the largest values and their positions."""
 
 
 class Learn(Instruction, frozen=True, kw_only=True):
-    """MD-GAN's coordinator: one step of the generator, then tell `LearningDone`."""
+    """Take one generator step from the feedback, then report `LearningDone` (MD-GAN)."""
 
     iteration: int
     """The iteration in which the batches were generated."""
     feedback: tuple[Feedback, ...]
-    """In order of slots, at least one; the gradient is their mean."""
+    """At least one feedback, ordered by slot. The gradient is their mean."""
 
 
 class MakeDiscriminator(Instruction, frozen=True, kw_only=True):
-    """MD-GAN's worker: begin with that discriminator's initial weights, then tell
-    `DiscriminatorReady`."""
+    """Initialize the discriminator of `slot`, then report `DiscriminatorReady` (MD-GAN)."""
 
     slot: int
 
 
 class TakeDiscriminator(Instruction, frozen=True, kw_only=True):
-    """MD-GAN's worker: go on with a discriminator that came, then tell `DiscriminatorReady`."""
+    """Load a received discriminator, then report `DiscriminatorReady` (MD-GAN)."""
 
     arrival: Arrival
 
 
 class Criticise(Instruction, frozen=True, kw_only=True):
-    """MD-GAN's worker: `L` steps of the discriminator and the feedback on the batches that came,
-    then tell `CriticismDone`."""
+    """Train the discriminator for `L` steps and compute feedback on the received batches.
+
+    MD-GAN's worker does this, then reports `CriticismDone`.
+    """
 
     arrival: Arrival
 
 
 class Total(Value, frozen=True, kw_only=True):
-    """Statistics of the test images of some nodes together."""
+    """The combined test-image statistics of several nodes."""
 
     PAYLOAD = "data"
 
     nodes: tuple[str, ...]
     data: bytes
-    """As `p2pgan.gan.scoring.sums` writes them."""
+    """The sums, in the format of `p2pgan.gan.scoring.sums`."""
 
 
 class Score(Instruction, frozen=True, kw_only=True):
-    """Score the generator, then tell `ScoringDone`."""
+    """Score the generator, then report `ScoringDone`."""
 
     totals: tuple[Total, ...] = ()
     """Shared statistics of disjoint sets of nodes; empty if none are known."""
 
 
 class Save(Instruction, frozen=True, kw_only=True):
-    """Save the networks, then tell `SavingDone`."""
+    """Save the networks, then report `SavingDone`."""
 
     state: bytes = b""
     """The machine's state; empty if the role does not resume."""
 
 
 class SetTimer(Instruction, frozen=True, kw_only=True):
-    """Tell `TimerFired(name)` at `at_s`, on the clock that `now` is read from."""
+    """Report `TimerFired(name)` at time `at_s`, on the same clock as `now`."""
 
     name: str
     at_s: float
 
 
 class CancelTimer(Instruction, frozen=True, kw_only=True):
-    """Forget the timer, if it is still set."""
+    """Cancel the timer if it is still set."""
 
     name: str
 
@@ -290,7 +301,7 @@ class Record(Instruction, frozen=True, kw_only=True, dict=True):
 
     @classmethod
     def of(cls, body: Body, clock: int) -> Self:
-        """The record of a typed body, at a Lamport time."""
+        """Returns the record for a typed body at the given Lamport time."""
         kind, fields = kind_of(type(body)), asdict(body)
         if kind not in _WITH_ALL_FIELDS:
             fields = {name: value for name, value in fields.items() if value is not None}
@@ -305,9 +316,9 @@ class Record(Instruction, frozen=True, kw_only=True, dict=True):
 
 
 class Close(Instruction, frozen=True, kw_only=True):
-    """All is done: close the sockets and end."""
+    """Close the sockets and end the node."""
 
     reason: str
     failure: str = ""
-    """What went wrong, for people; empty if nothing did."""
+    """The error message for the user; empty if the node did not fail."""
     hint: str = ""

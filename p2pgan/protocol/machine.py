@@ -101,7 +101,7 @@ class Machine(Hooks, ABC):
         self._iterations = 0
         self._awaiting: set[str] = set()
         self._reason = ""
-        """Why the node stops, once that is known."""
+        """The reason why the node stops; empty until it is known."""
         self._failure = ""
         self._hint = ""
         self._tries = 0
@@ -137,15 +137,15 @@ class Machine(Hooks, ABC):
         self.validate()
         return self._core.take()
 
-    # -- what a subclass does ----------------------------------------------------------------------
+    # -- methods that a role implements ------------------------------------------------------------
 
     @abstractmethod
     def _gather(self) -> None:
-        """The node has started: waits for its peers."""
+        """Begins to wait for the peers. Called once the node has started."""
 
     @abstractmethod
     def _halt(self) -> None:
-        """A stop is requested: saves as soon as the current work ends."""
+        """Handles a stop request by saving as soon as the current work ends."""
 
     @abstractmethod
     def _work_done(self, event: ev.Event) -> None:
@@ -159,7 +159,7 @@ class Machine(Hooks, ABC):
     def _take(self, arrival: Arrival, link: Link) -> None:
         """Handles an accepted vector."""
 
-    # -- life --------------------------------------------------------------------------------------
+    # -- life cycle --------------------------------------------------------------------------------
 
     def _on_control(self, event: ev.Event) -> None:
         match event:
@@ -191,12 +191,12 @@ class Machine(Hooks, ABC):
                 raise self._impossible(event)
 
     def objection(self, wish: ev.Event) -> str:
-        """Why a request to pause, resume, score or save cannot be granted, or an empty string."""
+        """Returns why the node cannot pause, resume, score or save now, or an empty string."""
         ends = (Phase.SAVING, Phase.LEAVING, Phase.CLOSED)
         if self.phase is Phase.IDLE:
-            return "it is not up yet"
+            return "it has not started yet"
         if self._reason or self.phase in ends:
-            return "it is about to end"
+            return "it is shutting down"
         return "" if isinstance(wish, ev.CheckpointRequested) else self._objection(wish)
 
     def _stalled(self, event: ev.WorkStalled) -> None:
@@ -303,7 +303,7 @@ class Machine(Hooks, ABC):
         if event.path:
             self._core.log(schema.CheckpointSaved(path=event.path, iterations=self._iterations))
 
-    # -- the end -----------------------------------------------------------------------------------
+    # -- shutdown ----------------------------------------------------------------------------------
 
     def _save(self, cause: Cause) -> None:
         self._enter(cause)
@@ -313,14 +313,15 @@ class Machine(Hooks, ABC):
     def _leave(self, cause: Cause) -> None:
         """Sends `Leave` to every peer that has not left itself.
 
-        Waits only for peers that our own connection reaches, since its loss reports their end.
+        The node waits only for peers to which it has an outgoing connection, because only the loss
+        of that connection shows that a peer has stopped.
         """
         self._enter(cause)
         self._let_go()
         self._exchanges.discard(self._exchanges.take(), "finished")
         for peer, link in self._neighborhood.links.items():
-            told = not link.left and self._neighborhood.say_leave(link)
-            if told and link.outward is not Outward.DOWN:
+            was_sent = not link.left and self._neighborhood.say_leave(link)
+            if was_sent and link.outward is not Outward.DOWN:
                 self._awaiting.add(peer)
         if self._attachment is not None:
             self._attachment.leave()
@@ -384,7 +385,7 @@ class Machine(Hooks, ABC):
         self._close_if_drained()
 
     def _is_closed(self, peer: str) -> bool:
-        """Whether we hung up on a peer; events of that connection may still be queued."""
+        """Returns whether this node has hung up on a peer, whose events may still be queued."""
         return self._attachment is not None and not self._attachment.is_dialled(peer)
 
     def _received(self, event: ev.Received) -> None:
@@ -457,7 +458,7 @@ class Machine(Hooks, ABC):
             self._attachment.membership.heard(link.peer)
 
     def _refused(self, link: Link, refuse: Refuse) -> None:
-        """Notes a refusal. One alone does not stop the node; see `_heed_refusals`."""
+        """Records a refused handshake. One refusal does not stop the node; see `_heed_refusals`."""
         is_new = self._core.now < self._started_s + RETURN_S and not self._reason
         self._neighborhood.refused(link, refuse, is_new=is_new)
 
@@ -473,7 +474,9 @@ class Machine(Hooks, ABC):
         peer, us = self._neighborhood.disowned_by(awaited), self._core.us
         if not peer or self._reason:
             return
-        self._failure = f"node id `{us.node}` is already taken in run `{us.run}`, says `{peer}`"
+        self._failure = (
+            f"node id `{us.node}` is already taken in run `{us.run}`, according to `{peer}`"
+        )
         self._hint = "stop the other process, or start this one with another `--id`"
         if self.phase is Phase.GATHERING:
             self._reason = "refused"
@@ -485,7 +488,7 @@ class Machine(Hooks, ABC):
         if self._exchanges.cut_off(link, chunk):
             self._neighborhood.blame(link)
             if link.route is None:
-                return  # that was one fault too many
+                return  # `blame` has just closed the link
         try:
             arrival = self._exchanges.chunk(link, chunk, event.payload, finite=event.finite)
         except VectorError as error:
@@ -509,28 +512,30 @@ class Machine(Hooks, ABC):
         else:
             self._awaiting.discard(link.peer)
 
-    # -- looking in --------------------------------------------------------------------------------
+    # -- inspection --------------------------------------------------------------------------------
 
     def is_ready(self, peer: str) -> bool:
-        """Whether a vector may be sent to a neighbor."""
+        """Returns whether a vector may be sent to a neighbor."""
         link = self._neighborhood.links.get(peer)
         return link is not None and link.is_ready
 
     def awaits(self, peer: str) -> bool:
-        """Whether a neighbor should be linked with us: it was never met, or it has neither gone nor
-        refused us."""
+        """Returns whether this node still expects a link with a neighbor.
+
+        It does if the neighbor was never seen, or has neither gone nor refused the handshake.
+        """
         link = self._neighborhood.links.get(peer)
         if link is None or link.left or link.outward is Outward.REFUSED:
             return False
         return link.is_attached or (link.boot is None and not self._neighborhood.is_open)
 
     def members(self) -> Sequence[Member]:
-        """All members, past and present; empty without membership."""
+        """Returns all past and present members; empty if membership is disabled."""
         return () if self._attachment is None else self._attachment.membership.rows()
 
     @property
     def position(self) -> Position:
-        """How far the node is; far cheaper than `statistics`."""
+        """The node's progress. This is much cheaper to compute than `statistics`."""
         return Position(self._round, self._iterations, self._core.clock)
 
     @property
@@ -539,7 +544,7 @@ class Machine(Hooks, ABC):
         return self._exchanges.held_bytes() + self._held_bytes()
 
     def statistics(self) -> PeerMachineStatistics:
-        """A snapshot for status pages."""
+        """Returns a snapshot of the node for status pages."""
         settings, exchanges = self._core.settings, self._exchanges
         believed = self._attachment.believed if self._attachment is not None else lambda peer: ""
         peers = [
@@ -575,16 +580,18 @@ class Machine(Hooks, ABC):
         assert core.clock >= self._seen_clock, "the Lamport clock went back"
         self._seen_clock = core.clock
         if self._awaiting:
-            assert self.phase is Phase.LEAVING, "waits for leave without leaving"
-            assert self._awaiting <= self._neighborhood.links.keys(), "waits for a stranger"
+            assert self.phase is Phase.LEAVING, "awaits a LeaveAck but is not leaving"
+            assert self._awaiting <= self._neighborhood.links.keys(), (
+                "awaits a LeaveAck from a non-neighbor"
+            )
         self._neighborhood.validate()
         if self._attachment is not None:
             self._attachment.validate()
         self._exchanges.validate(self._neighborhood.routes)
         if self.phase is Phase.CLOSED:
-            assert not self._exchanges.outstanding, "closed with vectors on the way"
+            assert not self._exchanges.outstanding, "closed with unacknowledged vectors"
             assert not self._exchanges.held_bytes(), "closed with vectors in memory"
-            assert not self._held_bytes(), "closed with vectors in hand"
+            assert not self._held_bytes(), "closed while the role still holds vectors"
 
     def validate_all(self) -> None:
         """Asserts all invariants, in time linear in neighbors and vectors."""
@@ -604,12 +611,11 @@ class Machine(Hooks, ABC):
         self._core.emit(do.SetTimer(name=name, at_s=self._core.now + delay_s))
 
     def _impossible(self, what: ev.Event | Cause) -> LocalProtocolError:
-        told = what.value if isinstance(what, Cause) else ev.in_short(ev.kinds(what))
+        name = what.value if isinstance(what, Cause) else ev.in_short(ev.kinds(what))
         story = "; ".join(
             f"{now:.3f} {phase.value} {ev.in_short(kinds)}" for now, phase, kinds in self._story
         )
         return LocalProtocolError(
-            expected=f"something that can happen while {self.phase.value}",
-            got=f"`{told}`",
+            message=f"unexpected `{name}` while the node is in phase `{self.phase.value}`",
             at=f"machine of `{self._core.us.node}` after: {story}",
         )

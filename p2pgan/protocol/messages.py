@@ -1,4 +1,4 @@
-"""What peers say to each other: a closed union of small typed structs.
+"""The messages that peers exchange: a closed union of small typed structs.
 
 A message is only ever decoded into this union, so that no type name on the wire picks a class, and
 nested garbage costs nothing. Unknown fields are ignored (a newer peer may send more); every text
@@ -26,64 +26,66 @@ from msgspec import UNSET, UnsetType
 from p2pgan.types import MOST_WEIGHT, Net
 
 PROTOCOL_VERSION: Final = 6
-"""Raised by every change that an older peer would misread."""
+"""Increase this with every change that an older peer would misread."""
 
 MAX_NAME_CHARS: Final = 128
-"""Ids of nodes, runs and boots: a host name with a port fits, a screenful does not."""
+"""The longest id of a node, run or boot. A host name with a port fits."""
 
 MAX_EXCHANGE_CHARS: Final = MAX_NAME_CHARS + 64
-"""A node's id, eight characters of its boot, a counter of up to nineteen digits, two dots."""
+"""The longest exchange id: a node id, 8 characters of its boot id, 19 digits and two dots."""
 
 MAX_TEXT_CHARS: Final = 500
-"""Explanations for people: a line or two in a terminal."""
+"""The longest explanation for users: a line or two in a terminal."""
 
 MAX_VECTOR_BYTES: Final = 2**31
 """500 million float32 values. The gate's limit is the exact size of the receiver's layout."""
 
 MAX_CHUNK_BYTES: Final = 524_288
-"""Upper end of `daemon.chunk_bytes`; with the header it stays below the transport's 1 MiB."""
+"""The maximum of `daemon.chunk_bytes`. With its header, a chunk stays below the 1 MiB limit."""
 
 DIGEST_BYTES: Final = 16
-"""XXH3-128."""
+"""The size of an XXH3-128 digest."""
 
 MAX_NETS: Final = 2
 """A vector carries G, D or both."""
 
 MAX_COUNT: Final = 2**62
-"""Rounds, clocks and sizes: fits a signed 64-bit integer with room to add."""
+"""The limit for rounds, clocks and sizes. It fits a signed 64-bit integer with room to add."""
 
 MAX_SCORE: Final = 1e9
 """The score of diverged networks."""
 
 MAX_LISTED: Final = 256
-"""Names or votes in one message; more go into several."""
+"""The most names or votes in one message. Longer lists are split over several messages."""
 
 MAX_ADDRESS_CHARS: Final = 256
-"""`tcp://`, a port, and a host name that is nearly as long as the 253 characters of the DNS."""
+"""The longest address: `tcp://`, a port, and a host name of nearly the DNS limit of 253."""
 
 MAX_RUMORS: Final = 8
 """Rows per message; fewer are sent if their texts would overflow a header."""
 
 MAX_DOUBTERS: Final = 3
-"""Suspecting nodes listed in a row: the first, and two confirmations."""
+"""The most suspecting nodes that a member row lists: the first, and two confirmations."""
 
 MAX_CONTACTS: Final = 8
-"""Members in a shuffle or its answer; so many of the longest fit into a header."""
+"""The most members in a shuffle or its reply. This many fit into a header at any length."""
 
 MAX_WALK: Final = 6
 """Steps of a random walk over active views: HyParView's ARWL for 10,000 nodes."""
 
 MAX_TRAIL: Final = 64
-"""Visited nodes listed for a swapped network: above nearly any degree, and under 400 bytes."""
+"""The most visited nodes listed for a swapped network. This exceeds nearly any node degree and
+takes under 400 bytes.
+"""
 
 MAX_INVITATION_BYTES: Final = 6_000
-"""One part of a charter, so that the message fits into a header."""
+"""The size of one part of a charter (the run's description for newcomers); it fits a header."""
 
 MAX_LOG_BYTES: Final = 6_000
-"""One compressed part of a log, so that the message fits into a header."""
+"""The size of one compressed part of a log, chosen so that the message fits into a header."""
 
 MAX_OUTLINE_BYTES: Final = 2_000
-"""Hashes of a thousand steps and tensors; with the other fields a `Hello` fits into a header."""
+"""The size limit of `Hello.outline`: hashes of a thousand steps and tensors fit into a header."""
 
 TABLE_DIGEST_BYTES: Final = 8
 """Enough to detect that two member tables differ; not cryptographic."""
@@ -95,14 +97,14 @@ MASK_KEY_BYTES: Final = 16
 """An AES-128 key."""
 
 NET_WORD_BYTES: Final = 4
-"""A float32; no chunk cuts one in two."""
+"""The size of a float32. Chunks never split a value."""
 
 # `\Z`, not `$`, which would let a trailing newline through.
 _PRINTABLE: Final = r"\A[^\x00-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069]*\Z"
 """Peers' text reaches terminals: no control characters, no change of writing direction."""
 
 _ADDRESS: Final = r"\A(|tcp://[!-~]+:[0-9]{1,5}|ipc://[!-~]+)\Z"
-"""Nothing that ZeroMQ would have to guess about."""
+"""Accepts only explicit `tcp://` and `ipc://` addresses, so that ZeroMQ never has to guess."""
 
 Nets = tuple[Net, ...]
 """Networks that travel together in one vector, in this order."""
@@ -140,7 +142,7 @@ Purpose = Literal[
     "images",
     "sums",
 ]
-"""What a vector is for.
+"""The purpose of a vector.
 
 - `mix`, `average`: averaged with the receiver's networks, during or after training.
 - `mass`: as `mix`, with a push-sum weight that must not be lost.
@@ -208,10 +210,10 @@ class Member(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     incarnation: Count = 0
     """Raised only by the member itself, to refute a suspicion or to return."""
     since: Count = 0
-    """Its place in the order of joining, ties broken by id; 0 for nodes of the overlay file."""
+    """The member's place in the order of joining (ties go by id); 0 for initial nodes."""
     state: MemberState = "alive"
     by: Annotated[tuple[Name, ...], msgspec.Meta(max_length=MAX_DOUBTERS)] = ()
-    """The nodes that suspect it independently; of too many, the first by name."""
+    """The nodes that suspect it independently. If there are too many, the first by name stay."""
 
 
 Rows = Annotated[tuple[Member, ...], msgspec.Meta(max_length=MAX_RUMORS)]
@@ -219,7 +221,7 @@ TableDigest = Annotated[bytes, msgspec.Meta(max_length=TABLE_DIGEST_BYTES)]
 
 
 class Hello(_Message, frozen=True, kw_only=True, tag="hello"):
-    """The first message on a link: who calls, and what both must agree on."""
+    """The first message on a link. It identifies the caller and lists settings that must match."""
 
     protocol: Annotated[int, msgspec.Meta(ge=0, le=65_535)]
     run: Name
@@ -227,33 +229,33 @@ class Hello(_Message, frozen=True, kw_only=True, tag="hello"):
     architecture: Name
     """Digest of everything that must be equal for vectors to be mixed."""
     boot: Name
-    """Random for each start of a node: tells a restarted node from a second one."""
+    """A random id for each process start, which distinguishes a restart from a duplicate node."""
     images: Text | UnsetType = UNSET
-    """Channels, height and width, of a node with images of its own."""
+    """The channels, height and width of the node's images; set if it has its own data."""
     classes: Text | UnsetType = UNSET
-    """Digest of the names that it gives to classes, if it tells them apart."""
+    """A digest of the node's class names; set if it distinguishes classes."""
     address: Address = ""
     incarnation: Count = 0
     since: Count = 0
-    """With `address` and `incarnation`, the caller's own `Member` row."""
+    """The caller's `Member.since`. With `address` and `incarnation` it forms the caller's row."""
     scorer: Name | UnsetType = UNSET
     """The scorer of its shared statistics; unset if it shares none."""
     outline: Annotated[bytes, msgspec.Meta(max_length=MAX_OUTLINE_BYTES)] | UnsetType = UNSET
-    """A short hash of each line that describes its user's code, to tell where two nodes differ."""
+    """A short hash of each line that describes the user's code, to locate where nodes differ."""
     circuits: bool | UnsetType = UNSET
-    """Whether its transport knows circuits (`daemon.network.circuits`); machines leave it out."""
+    """Whether the transport supports `daemon.network.circuits`. Machines leave this unset."""
 
 
 class Welcome(_Message, frozen=True, kw_only=True, tag="welcome"):
-    """The answer to a `Hello` that agrees; from now on vectors are taken."""
+    """Accepts a `Hello`. From now on, the sender of this message accepts the caller's vectors."""
 
     node: Name
     boot: Name
     round: Count
     incarnation: Count = 0
-    """As in `Member`."""
+    """The sender's incarnation number; see `Member`."""
     circuits: bool | UnsetType = UNSET
-    """As in `Hello`."""
+    """Whether the sender's transport supports circuits; see `Hello`."""
 
 
 class Refuse(_Message, frozen=True, kw_only=True, tag="refuse"):
@@ -274,7 +276,7 @@ class Chunk(_Message, frozen=True, kw_only=True, tag="chunk"):
     nets: Annotated[Nets, msgspec.Meta(max_length=MAX_NETS)]
     """The networks that it carries; none for images and feedback."""
     round: Count
-    """The sender's round; of batches and feedback the global iteration."""
+    """The sender's round. For MD-GAN's batches and feedback, it is the global iteration."""
     begin: Count
     end: Annotated[int, msgspec.Meta(ge=1, le=MAX_VECTOR_BYTES)]
     """The chunk holds the bytes `begin:end` of the vector."""
@@ -287,12 +289,13 @@ class Chunk(_Message, frozen=True, kw_only=True, tag="chunk"):
     slot: Count = 0
     """Number of the discriminator that batches, feedback or a move belong to, from 0."""
     number: Count = 0
-    """Adam steps of a moving discriminator, images behind an update, iterations of a gift, or the
-    id of sums."""
+    """A count that depends on the purpose: a moving discriminator's Adam steps, an update's
+    training images, the iterations behind a `gift`, or the id of `sums`.
+    """
     weight: Annotated[float, msgspec.Meta(ge=0, le=MOST_WEIGHT)] = 0.0
-    """How much its networks count, where weights travel with them; 0 where none do."""
+    """The mixing weight of the networks; 0 if the algorithm sends no weights."""
     answers: Annotated[str, msgspec.Meta(max_length=MAX_EXCHANGE_CHARS, pattern=_PRINTABLE)] = ""
-    """Exchange id of the vector that this one answers; empty where it answers none."""
+    """The exchange id of the vector that this one replies to; empty if it is not a reply."""
     trail: Annotated[tuple[Mark, ...], msgspec.Meta(max_length=MAX_TRAIL)] = ()
     """The `mark` of each node that a swapped network has visited, the latest last."""
     asks: bool = False
@@ -325,12 +328,14 @@ class Fetch(_Message, frozen=True, kw_only=True, tag="fetch"):
 
 
 SwapState = Literal["free", "busy", "taken", "away", "done"]
-"""Whether a node would swap. `free`: now. `busy`: later, and it has noted the offer. `taken`: it
-withdraws its offer. `away`: not until it says `free`. `done`: it has finished training."""
+"""A node's readiness to swap. `free`: ready now. `busy`: ready later, and it has noted the offer.
+`taken`: it withdraws its offer. `away`: unavailable until it sends `free`. `done`: it has finished
+training.
+"""
 
 
 class Readiness(_Message, frozen=True, kw_only=True, tag="readiness"):
-    """Whether the sender would swap networks with the receiver."""
+    """Tells the receiver whether the sender is ready to swap networks with it."""
 
     state: SwapState
     round: Count
@@ -338,7 +343,7 @@ class Readiness(_Message, frozen=True, kw_only=True, tag="readiness"):
 
 
 class Inquire(_Message, frozen=True, kw_only=True, tag="inquire"):
-    """Requests one part of the run's charter. Needs no handshake."""
+    """Requests one part of the charter, the run's description for newcomers. Needs no handshake."""
 
     protocol: Annotated[int, msgspec.Meta(ge=0, le=65_535)]
     part: Count = 0
@@ -364,21 +369,21 @@ class ReadLog(_Message, frozen=True, kw_only=True, tag="read_log"):
 
 
 class LogPart(_Message, frozen=True, kw_only=True, tag="log_part"):
-    """Some more bytes of a node's log."""
+    """The reply to `ReadLog`: the next bytes of a node's log."""
 
     node: Name
     run: Name
     begin: Count
     """The offset of `data`; less than requested if the log is shorter."""
     data: Annotated[bytes, msgspec.Meta(max_length=MAX_LOG_BYTES)]
-    """Compressed by zlib; empty: there are no more for now."""
+    """The log bytes, compressed with zlib; empty if there are no more for now."""
 
 
 class Ping(_Message, frozen=True, kw_only=True, tag="ping"):
     """A liveness probe."""
 
     number: Count
-    """The answer repeats it."""
+    """The probe's sequence number, which the `Pong` repeats."""
     digest: TableDigest
     """The digest of the sender's member table."""
     rumors: Rows = ()
@@ -395,7 +400,7 @@ class Pong(_Message, frozen=True, kw_only=True, tag="pong"):
     is_degraded: bool = False
     """The subject's training thread has shown no sign of life for too long."""
     digest: TableDigest = b""
-    """As in `Ping`."""
+    """The digest of the sender's member table."""
     rumors: Rows = ()
 
 
@@ -408,7 +413,7 @@ class Ask(_Message, frozen=True, kw_only=True, tag="ask"):
 
 
 class Rumors(_Message, frozen=True, kw_only=True, tag="rumors"):
-    """News of members; or, where two tables differ, a part of one."""
+    """Carries membership updates, or a part of the member table if two nodes' tables differ."""
 
     rows: Rows
     is_table: bool = False
@@ -425,15 +430,15 @@ class Contact(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
 
 
 Steps = Annotated[int, msgspec.Meta(ge=0, le=MAX_WALK)]
-"""The steps that a walk has left."""
+"""The remaining steps of a random walk."""
 
 
 class Join(_Message, frozen=True, kw_only=True, tag="join"):
-    """A newcomer asks to become a neighbor, and to be made known by walks."""
+    """A newcomer asks to become a neighbor, and to be announced to others by random walks."""
 
 
 class ForwardJoin(_Message, frozen=True, kw_only=True, tag="forward_join"):
-    """A walk, at whose end a newcomer gets a neighbor."""
+    """A step of a random walk. The node at which it ends becomes the newcomer's neighbor."""
 
     newcomer: Contact
     steps: Steps
@@ -443,7 +448,7 @@ class Neighbor(_Message, frozen=True, kw_only=True, tag="neighbor"):
     """Asks for a place in the receiver's active view."""
 
     is_urgent: bool = False
-    """Whether a full view is to make room."""
+    """Whether the receiver must drop a neighbor to make room if its view is full."""
 
 
 class NeighborReply(_Message, frozen=True, kw_only=True, tag="neighbor_reply"):
@@ -457,7 +462,7 @@ class Disconnect(_Message, frozen=True, kw_only=True, tag="disconnect"):
 
 
 class Shuffle(_Message, frozen=True, kw_only=True, tag="shuffle"):
-    """A walk, at whose end some members that its origin knows are traded for others."""
+    """A step of a random walk. The node at which it ends trades known members with `origin`."""
 
     origin: Contact
     contacts: Annotated[tuple[Contact, ...], msgspec.Meta(max_length=MAX_CONTACTS - 1)]
@@ -465,13 +470,13 @@ class Shuffle(_Message, frozen=True, kw_only=True, tag="shuffle"):
 
 
 class ShuffleReply(_Message, frozen=True, kw_only=True, tag="shuffle_reply"):
-    """The members that the end of a `Shuffle` gives to its origin."""
+    """The members that the last node of a `Shuffle` walk sends back to the walk's origin."""
 
     contacts: Annotated[tuple[Contact, ...], msgspec.Meta(max_length=MAX_CONTACTS)]
 
 
 class Summand(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
-    """A node's row in the common sum, forwarded by the others."""
+    """One node's state in the secure sum of test statistics. Other nodes forward it."""
 
     node: Name
     number: Count = 0
@@ -479,21 +484,21 @@ class Summand(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     boot: Annotated[str, msgspec.Meta(max_length=MAX_NAME_CHARS, pattern=_PRINTABLE)] = ""
     """The boot that wrote the row."""
     public: Annotated[bytes, msgspec.Meta(max_length=PUBLIC_KEY_BYTES)] = b""
-    """Its public key, by which others make masks with it; empty: it takes no part for now."""
+    """The node's public key for deriving pairwise masks; empty if it does not take part now."""
     is_ready: bool = False
-    """Whether it knows its own sums."""
+    """Whether the node has computed its own sums."""
     is_pressing: bool = False
     """Whether it asks to stop waiting for members that have never started."""
     awaits: bool = False
-    """Whether it knows of such members."""
+    """Whether the node knows of members that have never started."""
     roster: Count = 0
-    """Number of the roster that its masked sums are for; 0: there are none."""
+    """The id of the roster (set of participants) for which it masked its sums; 0 if none."""
     key: Annotated[bytes, msgspec.Meta(max_length=MASK_KEY_BYTES)] = b""
     """The key of its self-mask, once revealed. A node reveals only one, ever."""
 
 
 class Summing(_Message, frozen=True, kw_only=True, tag="summing"):
-    """News of the common sum."""
+    """Carries updates about the secure sum of test statistics."""
 
     rows: Annotated[tuple[Summand, ...], msgspec.Meta(max_length=MAX_RUMORS)] = ()
     held: Annotated[tuple[Count, ...], msgspec.Meta(max_length=MAX_LISTED)] = ()
@@ -505,19 +510,19 @@ class Summing(_Message, frozen=True, kw_only=True, tag="summing"):
 
 
 class Trained(_Message, frozen=True, kw_only=True, tag="trained"):
-    """These nodes have finished training. Forwarded when it is news."""
+    """Lists nodes that have finished training. A receiver forwards it if it is new."""
 
     nodes: Annotated[tuple[Name, ...], msgspec.Meta(max_length=MAX_LISTED)]
     begun: bool
-    """Whether the last step has begun, which ends all waiting."""
+    """Whether the last step (the merge after training) has begun, which ends all waiting."""
 
 
 class Waits(_Message, frozen=True, kw_only=True, tag="waits"):
-    """A finished node sees a neighbor still training. Forwarded when it is news."""
+    """Reports that a finished node still sees a neighbor training. Forwarded if it is new."""
 
     node: Name
     count: Count
-    """Counts that node's reports; a higher count is news."""
+    """The sequence number of that node's reports; only a higher number is new."""
 
 
 class Votes(_Message, frozen=True, kw_only=True, tag="votes"):
@@ -531,38 +536,38 @@ class _Order(_Message, frozen=True, kw_only=True):
     iterations, and answers each with `Holding`."""
 
     order: Count
-    """Its sequence number."""
+    """The order's sequence number."""
 
 
 class Assign(_Order, frozen=True, kw_only=True, tag="assign"):
-    """Begin with a new discriminator."""
+    """Tells a worker to create a new discriminator."""
 
     slot: Count
 
 
 class Move(_Order, frozen=True, kw_only=True, tag="move"):
-    """Send your discriminator to another worker."""
+    """Tells a worker to send its discriminator to another worker."""
 
     slot: Count
     """The discriminator's own slot, or for a copy the lost slot that it fills."""
     to: Name
     keep: bool
-    """Whether it is a copy, and you keep yours."""
+    """Whether the worker sends a copy and keeps its own discriminator."""
     round: Count
     """Rounds finished; identifies the vector."""
 
 
 class Expect(_Order, frozen=True, kw_only=True, tag="expect"):
-    """A discriminator will come from another worker: take it."""
+    """Tells a worker to accept a discriminator that another worker will send."""
 
     slot: Count
     sender: Name
     round: Count
-    """As in `Move`."""
+    """Rounds finished; identifies the vector."""
 
 
 class Release(_Order, frozen=True, kw_only=True, tag="release"):
-    """Drop your discriminator, and expect none."""
+    """Tells a worker to drop its discriminator and to stop expecting one."""
 
 
 class Holding(_Message, frozen=True, kw_only=True, tag="holding"):
@@ -576,7 +581,7 @@ class Holding(_Message, frozen=True, kw_only=True, tag="holding"):
 
 
 class Done(_Message, frozen=True, kw_only=True, tag="done"):
-    """All iterations are made: save and stop."""
+    """Tells a worker that training is complete, so that it saves and stops."""
 
 
 class Leave(_Message, frozen=True, kw_only=True, tag="leave"):
@@ -584,11 +589,11 @@ class Leave(_Message, frozen=True, kw_only=True, tag="leave"):
 
 
 class LeaveAck(_Message, frozen=True, kw_only=True, tag="leave_ack"):
-    """Nothing of ours is on its way to you any more: everything sent went before this message."""
+    """Acknowledges a `Leave`. The sender has no more data in flight to the leaving node."""
 
 
 News = Trained | Waits | Votes
-"""The messages of the last step."""
+"""The messages of the last step, in which nodes merge their models after training."""
 
 ViewTalk = Join | ForwardJoin | Neighbor | NeighborReply | Disconnect | Shuffle | ShuffleReply
 """The messages of partial views. Only nodes that have agreed on those send them."""
@@ -597,7 +602,7 @@ Talk = Ping | Pong | Ask | Rumors | ViewTalk
 """The messages of the membership, valid on either connection."""
 
 Orders = Assign | Move | Expect | Release
-"""What MD-GAN's coordinator tells a worker to do with its discriminator."""
+"""The orders by which MD-GAN's coordinator places discriminators on workers."""
 
 Message = (
     Hello

@@ -17,15 +17,15 @@ class Phase(Enum):
     PAUSED = "paused"
     """Does not train, but answers and takes vectors."""
     SWAPPING = "swapping"
-    """Waits for a neighbor to change networks with."""
+    """Waits for a neighbor to swap networks with."""
     MIXING = "mixing"
     SCORING = "scoring"
     SETTLING = "settling"
-    """Has made its iterations, and waits for the others before the last step."""
+    """Has finished training, and waits for the other nodes before the last step."""
     CONCLUDING = "concluding"
-    """Takes the last step, round by round."""
+    """Runs the last step, in which the nodes agree on one model or average theirs."""
     ADOPTING = "adopting"
-    """Takes over networks: the pair that it found best, the coordinator's, a discriminator."""
+    """Loads received networks: the best pair, the coordinator's model, or a discriminator."""
     ASSEMBLING = "assembling"
     """A coordinator waits until it has workers or discriminators to ask."""
     COLLECTING = "collecting"
@@ -34,7 +34,7 @@ class Phase(Enum):
     GENERATING = "generating"
     LEARNING = "learning"
     KEEPING = "keeping"
-    """Writes a checkpoint, and will go on."""
+    """Writes a checkpoint, after which the run continues."""
     WAITING = "waiting"
     """A worker is idle."""
     PACKING = "packing"
@@ -52,11 +52,11 @@ class Cause(Enum):
     GATHERED = "gathered"
     """Vectors can go both ways to all neighbors that do not refuse, or the wait is over."""
     GIVEN = "given"
-    """A newcomer has got networks to begin with."""
+    """A newcomer has received its initial networks."""
     TRAINED = "trained"
     SWAP_DUE = "swap due"
     SWAPPED = "swapped"
-    """Another's network has come, or the wait is over."""
+    """The partner's network has arrived, or the wait has timed out."""
     MIXED = "mixed"
     PAUSED = "paused"
     RESUMED = "resumed"
@@ -64,17 +64,17 @@ class Cause(Enum):
     SCORE_DUE = "score due"
     SCORED = "scored"
     FINISHED = "finished"
-    """The last iteration is made and scored, and the last step taken, if there is one."""
+    """Training and scoring are complete, and so is the last step if there is one."""
     LAST_STEP = "last step"
-    """The last iteration is made and scored, and there is a last step."""
+    """Training and scoring are complete, and the last step comes next."""
     BEGUN = "begun"
     """All nodes have finished training, one has begun the last step, or the wait is over."""
     CHOSEN = "chosen"
     """The last step is over, and another node's pair is the best."""
     ASKED = "asked"
-    """The coordinator has sent a model or a question about masks; a worker has received one."""
+    """The coordinator has sent a model or a secure-aggregation request, or a worker got one."""
     PLACED = "placed"
-    """Discriminators are in their places, and wait for batches."""
+    """The discriminators are assigned to workers and wait for batches."""
     GENERATED = "generated"
     HEARD = "heard"
     """Enough workers have answered, or the deadline has passed."""
@@ -87,9 +87,9 @@ class Cause(Enum):
     MODEL_CAME = "model came"
     BATCHES_CAME = "batches came"
     TAKES = "takes"
-    """A discriminator is to be made, or has come."""
+    """The worker must create a discriminator, or has received one."""
     SENDS = "sends"
-    """The discriminator is to go to another worker."""
+    """The worker must send its discriminator to another worker."""
     ADOPTED = "adopted"
     NEWER_CAME = "newer model came"
     PACKED = "packed"
@@ -99,7 +99,7 @@ class Cause(Enum):
     FAILED = "failed"
     """A job has failed."""
     DRAINED = "drained"
-    """Nothing is on the way any more, or the wait is over."""
+    """No message is in flight any more, or the wait has timed out."""
     ABORTED = "aborted"
     """The operator aborts, or another process has our id."""
 
@@ -190,7 +190,7 @@ TRANSITIONS: Final = _table(
 
 
 def _with(table: Transitions, phase: Phase, exits: Mapping[Cause, Phase]) -> Transitions:
-    """A copy of a table with more exits from one phase."""
+    """Returns a copy of a table with additional transitions out of one phase."""
     return MappingProxyType({**table, phase: MappingProxyType({**exits, **table[phase]})})
 
 
@@ -203,7 +203,7 @@ _AFTER_A_ROUND: Final[Transitions] = {
     },
     Phase.KEEPING: {Cause.KEPT: Phase.ASSEMBLING, **_WORKS},
 }
-"""What coordinators do between two rounds."""
+"""The transitions of a coordinator between two rounds."""
 
 FEDERATED_COORDINATOR: Final = _table(
     {
@@ -279,7 +279,7 @@ MASKED_COORDINATOR: Final = _with(
     Phase.AVERAGING,
     {Cause.ASKED: Phase.COLLECTING, Cause.AGAIN: Phase.ASSEMBLING},
 )
-"""Where updates are masked, it asks several times in a round, and some rounds have no sum."""
+"""With secure aggregation, a round has several requests and may end without a sum."""
 
 MASKED_WORKER: Final = _with(FEDERATED_WORKER, Phase.WAITING, {Cause.ASKED: Phase.PACKING})
 
@@ -313,7 +313,7 @@ TABLES: Final[Mapping[str, Transitions]] = MappingProxyType(
 
 
 def diagram(table: Transitions = TRANSITIONS) -> str:
-    """A table as a Mermaid state diagram, without the aborts."""
+    """Returns a transition table as a Mermaid state diagram, without the aborts."""
     lines = ["stateDiagram-v2", f"    [*] --> {Phase.IDLE.value}"]
     for start, exits in table.items():
         for cause, end in exits.items():

@@ -1,4 +1,4 @@
-"""The settings of all machines and of peers, and the interfaces of the rules handed to them."""
+"""The settings of machines, and the interfaces of the rules that the shell passes to them."""
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -29,22 +29,23 @@ class Timing:
     """The timing of the failure detector, which trades speed of detection against traffic."""
 
     probe_s: float
-    """The probe interval; more: fewer messages, later detection."""
+    """The probe interval. A longer one means fewer messages but later detection."""
     timeout_s: float
-    """The shortest wait for an answer; more: fewer suspicions, later detection."""
+    """The shortest probe timeout. A longer one means fewer suspicions but later detection."""
     helpers: int = 3
-    """Indirect probes after a missed answer; more: fewer suspicions, more messages."""
+    """Indirect probes after a missed answer. More mean fewer suspicions but more messages."""
     suspicion: float
-    """A suspect has at least `suspicion * max(1, log10(members)) * probe_s` to refute; more: fewer
-    false deaths, later detection."""
+    """A suspect has at least `suspicion * max(1, log10(members)) * probe_s` seconds to refute. A
+    higher value means fewer false deaths but later detection.
+    """
     rumor_s: float
-    """The interval of `Rumors` messages; more: fewer messages, later news."""
+    """The interval of `Rumors` messages. A longer one means fewer messages but slower updates."""
 
     def __post_init__(self) -> None:
         times = (self.probe_s, self.timeout_s, self.suspicion, self.rumor_s)
         if min(times) <= 0 or self.helpers < 0:
             raise LocalProtocolError(
-                expected="times above 0 and no fewer than 0 helpers",
+                expected="positive times and at least 0 helpers",
                 got=f"{times} and {self.helpers} helpers",
                 at="timing of the membership",
             )
@@ -57,9 +58,10 @@ PRESETS: Final[Mapping[str, Timing]] = MappingProxyType(
         "wan": Timing(probe_s=5.0, timeout_s=3.0, suspicion=6.0, rumor_s=0.5),
     }
 )
-"""As memberlist has them (`config.go`: `DefaultLocalConfig`, `DefaultLANConfig`,
-`DefaultWANConfig`). `local` gives an answer 0.5 s and asks 3 helpers, where memberlist has 0.2 s
-and 1: trainers of one machine share its processors."""
+"""Timing presets taken from memberlist (`config.go`: `DefaultLocalConfig`, `DefaultLANConfig`,
+`DefaultWANConfig`). `local` waits 0.5 s and asks 3 helpers instead of memberlist's 0.2 s and 1,
+because trainers on one machine share its processors.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,7 +72,7 @@ class MembershipSettings:
     """The initial table or the initial views, with our own row."""
     timing: Timing
     order: Callable[[Sequence[str]], Sequence[str]]
-    """A permutation, drawn from the seed."""
+    """Returns a seeded random permutation of node ids."""
     admits: bool = True
     """Whether unknown nodes may join."""
     knows: Callable[[str], bool] = lambda node: True
@@ -83,9 +85,9 @@ class ViewSettings:
     """The settings of partial views."""
 
     active: int
-    """Most neighbors."""
+    """The maximum number of neighbors."""
     passive: int
-    """Most members known besides."""
+    """The maximum number of other known members."""
     joins: bool = False
     """Whether our first neighbor is a contact that does not know us."""
     is_valid: Callable[[Contact], bool] = lambda contact: bool(contact.address)
@@ -99,7 +101,7 @@ class OverlayView:
     neighbors: Mapping[str, Collection[str]]
     edges: int
     spectral_gap: float | None = None
-    """`None`: too many members to compute it in passing."""
+    """`None` if there are too many members to compute the gap quickly."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -119,8 +121,9 @@ class OverlaySettings:
     is_new: bool = False
     """Whether we join a running run without a checkpoint."""
     anchors: tuple[str, ...] = ()
-    """Members that we keep calling, also while they are gone or no neighbors: a node behind a
-    firewall is reached through its own calls alone."""
+    """Members that this node keeps dialing even while they are gone or not neighbors. A node behind
+    a firewall can be reached only over connections that it opens itself.
+    """
 
 
 MAX_CLOCK_JUMP: Final = 2**32
@@ -129,7 +132,7 @@ attacker needs 2^30 messages to exhaust one."""
 
 
 class Weighting(Protocol):
-    """How much networks count in a weighted mean; `p2pgan.mixing.weights` has the rules."""
+    """The weights of networks in a weighted mean. `p2pgan.mixing.weights` implements this."""
 
     @property
     def own(self) -> float:
@@ -140,13 +143,13 @@ class Weighting(Protocol):
         """Whether vectors carry weights."""
 
     def may_give(self, receivers: int) -> bool:
-        """Whether our weight is large enough to split among that many receivers."""
+        """Returns whether this node's weight is large enough to split among the receivers."""
 
     def give(self, receivers: int) -> float:
         """Splits off weight for the receivers. Returns the weight of each vector."""
 
     def of(self, carried: float, staleness_rounds: int) -> float:
-        """The weight of an arrival, from the weight that it carries and its age."""
+        """Returns an arrival's mixing weight, given the weight that it carries and its age."""
 
     def take(self, weight: float) -> None:
         """Adds the total weight of merged arrivals."""
@@ -156,58 +159,64 @@ class Weighting(Protocol):
 
 
 class Voter(Protocol):
-    """The rule by which nodes agree on a pair; `p2pgan.mixing.last_step.Voter` is it."""
+    """The voting rule that selects one generator-discriminator pair after training.
+
+    `p2pgan.mixing.last_step.Voter` implements this.
+    """
 
     @property
     def choice(self) -> str:
-        """Origin of the best pair at hand."""
+        """The node that trained the best pair that this node holds."""
 
     def merit(self, origin: str) -> tuple[float, str, int]:
-        """How good a candidate is: its score by all votes, its origin, the number of votes."""
+        """Returns a candidate's combined score, its origin and its number of votes."""
 
     def votes(self) -> Sequence[tuple[str, str, float]]:
-        """Origin, judge and score of all votes known."""
+        """Returns the origin, judge and score of every known vote."""
 
     def hear(self, votes: Iterable[tuple[str, str, float]]) -> None:
         """Adds the votes that a peer has sent."""
 
     def may_judge(self, origin: str) -> bool:
-        """Whether a vote for a candidate is due."""
+        """Returns whether this node should still vote on a candidate."""
 
     def judged(self, origin: str, score: float) -> float:
         """Casts our vote. Returns the score as it is counted."""
 
     def is_better(self, origin: str) -> bool:
-        """Whether a pair that came is better than the best at hand."""
+        """Returns whether a received pair is better than the best one that this node holds."""
 
     def keep(self, origin: str) -> None:
-        """Takes a pair that came."""
+        """Records a received pair as the best one that this node holds."""
 
 
 Inspection = Callable[[Arrival, int], str]
-"""Checks the numbers of a complete vector in a round of ours. Returns a reason of `gate.FAULTS`, or
-an empty string. The shell supplies it."""
+"""A callback from the shell that checks the values of a complete vector, given the receiver's
+round. Returns a reason from `gate.FAULTS`, or an empty string if the vector is valid.
+"""
 
 
 class Masks(Protocol):
-    """Makes the masks of a common sum, as `p2pgan.mixing.common_sum.Masks` does. A roster has names
-    and public keys."""
+    """The masks of a secure sum. `p2pgan.mixing.common_sum.Masks` implements this.
+
+    A roster maps the names of the participants to their public keys.
+    """
 
     @property
     def public(self) -> bytes:
         """Our public key."""
 
     def accepts(self, public: bytes, node: str = "") -> bool:
-        """Whether masks can be made with a node that has announced this key."""
+        """Returns whether masks can be derived with a node that has announced this key."""
 
     def mask(self, words: bytes, roster: Mapping[str, bytes]) -> bytes:
-        """Our words under all masks of a roster."""
+        """Returns `words` with this node's masks for `roster` added."""
 
     def key(self, roster: Mapping[str, bytes], boot: str = "") -> bytes:
-        """The key of our self-mask, or that of an earlier `boot`. Reveal it for one roster only."""
+        """Returns the self-mask key of this or an earlier `boot`. Reveal it for one roster only."""
 
     def total(self, masked: Sequence[tuple[bytes, bytes]]) -> bytes:
-        """The sum of masked words, with the keys of their own masks."""
+        """Returns the unmasked sum, given each node's masked words and its self-mask key."""
 
     def learn(self, total: bytes) -> bytes:
         """Returns a peer's total unchanged, so that a tape can record it: it enters checkpoints."""
@@ -215,19 +224,19 @@ class Masks(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SumSettings:
-    """The settings of the common sum of statistics."""
+    """The settings of the secure sum of test-image statistics."""
 
     masks: Masks
     bytes: int
-    """Size of a node's sums, and of those of all."""
+    """The size of one node's sums, which is also the size of the total."""
     most: int
-    """Nodes whose sums are kept at a time."""
+    """The maximum number of nodes whose sums are held at once."""
     gives: bool = True
-    """Whether we have enough images to add ours; else we only learn the sum."""
+    """Whether this node has enough images to contribute. Otherwise it only receives the total."""
     wait_s: float = 2.0
     """How long the roster must be stable before sums are masked."""
     ways: int = 2
-    """Fewest neighbors through which a node that gives must hear of the others."""
+    """The fewest neighbors through which a contributing node must hear of the other nodes."""
     is_hub: bool = False
     """Whether we are the coordinator, which relays all rows and reports lost nodes."""
 
@@ -239,34 +248,34 @@ PURPOSES: Final[Mapping[str, frozenset[Purpose]]] = {
     "swap": frozenset({"mix"}),
     "images": frozenset({"images"}),
 }
-"""What vectors are for during the training, by how they are exchanged."""
+"""The vector purposes that each exchange strategy uses during training."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LastStepSettings:
-    """The settings of the step after training."""
+    """The settings of the last step, in which nodes merge their models after training."""
 
     name: Literal["agree", "average"]
     groups: tuple[Nets, ...]
-    """Networks that travel together in it."""
+    """The groups of networks that are sent together as one vector."""
     around: Mapping[str, frozenset[str]]
     """The overlay: the neighbors of every node of the run, this one included."""
     rounds: int
     voter: Voter | None = None
-    """The rule that all agree by; `None`: they average."""
+    """The voting rule that selects one model; `None` if the nodes average their models."""
     stage: Callable[[int], str] = lambda round_: "spreading"
-    """What a round is for, from 1: `judging`, `counting` or `spreading`."""
+    """Returns the stage of a round (counted from 1): `judging`, `counting` or `spreading`."""
     judges: Callable[[Sequence[str]], Sequence[str]] = lambda ready: ()
     """Chooses among the ready peers those to ask for a vote, one per round."""
     wait_s: float = 60.0
-    """Longest wait for the others before it begins."""
+    """The longest wait for the other nodes before the last step begins."""
     round_s: float = 0.5
     """Time between two rounds."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SwapSettings:
-    """The settings of swaps."""
+    """The settings for swapping networks between neighbors."""
 
     nets: Nets
     """The swapped networks, which belong to no group."""
@@ -277,7 +286,7 @@ class SwapSettings:
     wait_s: float
     """Longest wait for a partner; one that is unreachable for so long counts as dead."""
     order: Callable[[Sequence[str], Sequence[str]], Sequence[str]]
-    """Ranks possible partners, best first, given the trail of our network."""
+    """Ranks possible partners, best first, given the nodes that our network has visited."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -288,7 +297,7 @@ class NodeSettings:
     neighbors: tuple[str, ...]
     iterations: int
     exchange_every: int
-    """Iterations of a round."""
+    """The number of iterations in a round."""
     wait_s: float = 30.0
     """Longest wait for all neighbors at the start."""
     drain_s: float = 5.0
@@ -298,9 +307,9 @@ class NodeSettings:
     around: OverlaySettings | None = None
     """`None`: no membership. Then no node joins, and only neighbors notice a loss."""
     checkpoint_every: int = 0
-    """Rounds between two checkpoints; 0: rounds do not count."""
+    """Rounds between two checkpoints; 0 disables checkpoints by round."""
     checkpoint_s: float = 0.0
-    """Seconds between two, at the end of a round; 0: time does not count."""
+    """Seconds between two checkpoints, checked at the end of a round; 0 disables this."""
     state: bytes = b""
     """`Save.state` of the checkpoint to resume from, or empty."""
     is_plain: bool = True
@@ -318,11 +327,12 @@ class NodeSettings:
         if self.identity.node in self.neighbors or len({*self.neighbors}) < len(self.neighbors):
             raise _wrong("distinct neighbors other than the node itself", f"{self.neighbors}")
         if min(self.iterations, self.exchange_every) < 1:
-            raise _wrong("at least one iteration and round", f"{self.iterations} iterations")
+            counts = f"iterations={self.iterations}, exchange_every={self.exchange_every}"
+            raise _wrong("`iterations` and `exchange_every` of at least 1", counts)
 
     @property
     def rounds(self) -> int:
-        """Rounds in all; the last may be shorter."""
+        """The total number of rounds. The last round may be shorter than the others."""
         return -(-self.iterations // self.exchange_every)
 
 
@@ -337,9 +347,11 @@ class OwnSettings:
     overlay: Adjacency
     """The overlay at the start of the run."""
     draw: Callable[[int, Nets, Sequence[str], Adjacency], Sequence[str]] | None
-    """Targets by round, networks, ready peers and overlay; `None`: those of `PeerSettings.draw`."""
+    """Returns the receivers, given the round, networks, ready peers and overlay. If `None`,
+    `PeerSettings.draw` chooses them.
+    """
     mixes: bool
-    """Whether it has a mixer."""
+    """Whether the algorithm has its own mixing function."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -347,15 +359,17 @@ class PeerSettings(NodeSettings):
     """The settings of a peer."""
 
     groups: tuple[Nets, ...]
-    """Networks that travel together; each group draws its own targets. Empty: no exchange. A group
-    of none is of generated images."""
+    """The groups of networks that are sent together, each to its own random receivers. No groups
+    means no exchange. An empty group stands for generated images.
+    """
     net_bytes: Mapping[Net, int]
     """Size of each network as it is exchanged."""
     draw: Callable[[Sequence[str]], Sequence[str]]
     """Chooses receivers among the ready peers (sorted, never empty)."""
     draw_apart: Callable[[Sequence[str], Sequence[str]], Sequence[str]] | None = None
-    """As `draw`, told also which peers get the other group in this round; `None`: groups are drawn
-    for independently."""
+    """Chooses receivers like `draw`, but also gets the peers that receive the other group in this
+    round. If `None`, the groups' receivers are drawn independently.
+    """
     exchange: Literal["push", "mass", "pair", "swap", "images"] = "push"
     """The exchange strategy during training; a key of the table in `gossip.peer`."""
     swap: SwapSettings | None = None
@@ -366,44 +380,52 @@ class PeerSettings(NodeSettings):
     rounds_alone: int = 0
     """The first round in which images are sent."""
     weighting: Weighting | None = None
-    """How much arrivals count; `None`: as much as our own networks."""
+    """The rule that weights received networks; `None` weights them like the node's own."""
     is_scored: Callable[[int], bool] = lambda finished_rounds: False
-    """Whether scores are due after so many rounds; at the end they always are."""
+    """Returns whether to score after this many rounds. The final model is always scored."""
     patience: int = 0
-    """Scores in a row without a new lowest FID that end the training; 0: none do."""
+    """Training ends after this many scores in a row without a new lowest FID; 0 disables this."""
     last_step: LastStepSettings | None = None
-    """What is done after the training, with the same draw; `None`: nothing."""
+    """The merge after training, which also uses `draw`; `None` if there is none."""
     encode: Callable[[str, Nets], bytes] = lambda peer, nets: b""
-    """What one peer gets of our networks to mix; empty: all get them whole."""
+    """Returns the node's networks as encoded for one peer. Empty bytes mean that every peer gets
+    the complete networks.
+    """
     encoded_max: int = 0
-    """The most bytes that `encode` makes."""
+    """The maximum size in bytes of the result of `encode`."""
     is_site: bool = False
-    """Whether its neighbors have images that it lacks. If it is late, it then fetches their
-    networks, and it does not resume without them."""
+    """Whether the node is a site whose neighbors hold data that it lacks. A site that starts late
+    fetches its neighbors' networks, and it does not resume without its neighbors.
+    """
 
     def __post_init__(self) -> None:
         NodeSettings.__post_init__(self)
         for group in {*self.groups, *(self.last_step.groups if self.last_step else ())}:
             total = self.bytes_of(group)
             if not 0 < total <= MAX_VECTOR_BYTES or total % NET_WORD_BYTES:
-                raise _wrong("a vector of whole words", f"{total} bytes for {group}")
+                raise _wrong(
+                    "a vector size that is a positive multiple of 4 bytes, up to 2 GiB",
+                    f"{total} bytes for {group}",
+                )
         is_whole = self.exchange in ("push", "images") and not (
             self.weighting and self.weighting.travels
         )
         if not is_whole and len(self.groups) != 1:
-            raise _wrong("one group of networks, for one weight or pair", f"{self.groups}")
+            raise _wrong(
+                "exactly one group of networks for this exchange strategy", f"{self.groups}"
+            )
 
     def targets(self, ready: Sequence[str], taken: Sequence[str] = ()) -> Sequence[str]:
-        """The receivers of a group; `taken` get the other group in this round."""
+        """Returns the receivers of a group. `taken` lists the receivers of the other group."""
         return self.draw(ready) if self.draw_apart is None else self.draw_apart(ready, taken)
 
     @property
     def gift_nets(self) -> Nets:
-        """The networks that a newcomer gets: none that its neighbors keep to themselves."""
+        """The networks sent to a newcomer. They exclude those that its neighbors keep private."""
         return self.groups[0] if self.exchange == "push" and len(self.groups) == 1 else NETS
 
     def groups_for(self, purpose: Purpose) -> tuple[Nets, ...]:
-        """Networks that a vector may carry for that purpose; empty: there are no such vectors."""
+        """Returns the network groups that a vector with this purpose may carry, if any."""
         if purpose == "sums":
             return ((),) if self.common is not None else ()
         if purpose == "gift":
@@ -418,7 +440,7 @@ class PeerSettings(NodeSettings):
         return step.groups if step and averages == (purpose == "average") else ()
 
     def bytes_of(self, nets: Nets) -> int:
-        """Size of a vector that carries these networks, or none but images."""
+        """Returns the size of a vector with these networks, or of images if `nets` is empty."""
         return sum(self.net_bytes[net] for net in nets) if nets else self.images_bytes
 
     def admit(self, link: Link, chunk: Chunk) -> int:
@@ -449,7 +471,7 @@ class PeerSettings(NodeSettings):
         return ("",)
 
     def is_weighted(self, purpose: Purpose) -> bool:
-        """Whether vectors for that purpose carry a weight."""
+        """Returns whether vectors with this purpose carry a mixing weight."""
         rule = self.weighting
         return rule is not None and rule.travels and purpose in PURPOSES["push"] | PURPOSES["mass"]
 
@@ -458,7 +480,7 @@ def _check_name(name: str) -> None:
     try:
         msgspec.convert(name, Name)
     except msgspec.ValidationError as error:
-        raise _wrong("an id that peers accept", f"`{name!r}`: {error}") from None
+        raise _wrong("an id of 1 to 128 printable characters", f"`{name!r}`: {error}") from None
 
 
 def _wrong(expected: str, got: str) -> LocalProtocolError:

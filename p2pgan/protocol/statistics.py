@@ -32,7 +32,7 @@ class VectorCounts:
 
 
 class CountsByPeer(dict[str, VectorCounts]):
-    """The counts of each peer. Those of forgotten peers add up, late ones included."""
+    """Vector counts by peer. Forgotten peers share one total, which also gets their late counts."""
 
     def __init__(self, peers: Iterable[str]) -> None:
         super().__init__({peer: VectorCounts() for peer in peers})
@@ -51,7 +51,7 @@ class CountsByPeer(dict[str, VectorCounts]):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PeerStatistics:
-    """What a status page shows of one neighbor."""
+    """The statistics of one neighbor, for status pages."""
 
     peer: str
     state: str
@@ -68,7 +68,7 @@ class PeerStatistics:
     judged: int
     dropped: int
     dropped_reasons: Mapping[str, int]
-    """Counts by `gate.reason_of`."""
+    """Dropped vectors, counted by `gate.reason_of`."""
 
     @classmethod
     def of(cls, link: Link, traffic: VectorCounts, believed: str = "") -> "PeerStatistics":
@@ -101,7 +101,7 @@ class ScoreStatistics:
         return cls(round=round, iterations=iterations, **msgspec.structs.asdict(event))
 
     def as_record(self, after: Literal["agree", "average"] | None = None) -> Scores:
-        """The body for the log; `after` names the last step, if it came before the scores."""
+        """Returns the log record. `after` names the last step if it preceded the scores."""
         return Scores(
             round=self.round,
             iterations=self.iterations,
@@ -129,13 +129,14 @@ class MemberStatistics:
     """Lifeguard's local health, from 0 (best) to 8."""
     active_view: int | None = None
     passive_view: int | None = None
-    """Sizes of partial views. With them, the counts above are of the node, its neighbors and the
-    silent members that it remembers."""
+    """The sizes of the partial views. If they are set, the counts above cover only this node, its
+    neighbors and the silent members that it remembers.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PeerMachineStatistics:
-    """What a status page shows of a node."""
+    """The statistics of a node, for status pages."""
 
     node: str
     run: str
@@ -155,10 +156,10 @@ class PeerMachineStatistics:
     refusals: Mapping[str, int]
     """Handshakes that failed, by `messages.RefusalCode` or `other`."""
     strangers: int
-    """Messages of callers that were not welcomed."""
+    """The number of messages from callers that had not completed a handshake."""
     malformed: int
     save_problem: str
-    """Why the last save has failed; empty: it has not."""
+    """The reason why the last save failed; empty if it succeeded."""
     is_paused: bool
     """Whether a pause is requested; the phase may not show it yet."""
     is_degraded: bool
@@ -166,5 +167,5 @@ class PeerMachineStatistics:
     members: MemberStatistics | None
     """`None` without membership."""
     scores: ScoreStatistics | None
-    """The latest; `None`: it was not scored yet."""
+    """The latest scores; `None` if the generator has not been scored yet."""
     peers: tuple[PeerStatistics, ...]

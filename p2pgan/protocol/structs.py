@@ -27,7 +27,7 @@ class Value(msgspec.Struct, frozen=True):
     """Immutable data that passes between a machine and its shell."""
 
     PAYLOAD: ClassVar[str] = ""
-    """The field that holds networks or images. `repr` omits it, and a tape keeps only its size."""
+    """The field that holds networks or images. `repr` omits it; replay tapes store its size."""
 
     __dataclass_fields__ = _DataclassAttribute()
     __dataclass_params__ = _DataclassAttribute()

@@ -23,8 +23,9 @@ FORBEARANCE: Final = 4
 """How many times slower than the others a node may be before it counts as hung."""
 
 SLACK: Final = 1.5
-"""The shortest deadline in medians. Without it, very regular answers would make a slightly slower
-node always late."""
+"""The shortest deadline, as a multiple of the median. Without it, very regular answers would make a
+slightly slower node always late.
+"""
 
 NORMAL_SPREAD: Final = 1.4826
 """Standard deviation of a normal distribution over its median absolute deviation."""
@@ -38,7 +39,7 @@ class DeadlineSettings:
     """The deadline until there is an estimate."""
     min_s: float = 1.0
     spread: float = 6.0
-    """The deadline is the median plus so many times the spread."""
+    """The deadline is the median plus this many estimated standard deviations."""
 
 
 class Deadline:
@@ -152,5 +153,5 @@ class Alarms(Generic[Key]):
         return key in self._due_s
 
     def is_due(self, key: Key) -> bool:
-        """Whether it is due now, even if the timer has not fired yet."""
+        """Returns whether the alarm is due now, even if the timer has not fired yet."""
         return self._due_s.get(key, math.inf) <= self._core.now

@@ -27,15 +27,17 @@ class _Outside:
 
 
 class Interrupt:
-    """While entered, the first SIGINT or SIGTERM is noted. After it, SIGINT raises
-    `KeyboardInterrupt` at once; SIGTERM does nothing more, since schedulers repeat it.
+    """Defers SIGINT and SIGTERM while the context is entered.
 
-    Leaves a signal alone outside the main thread, where the program has a handler for it, and in a
-    process that was told to ignore it, as shells tell those that they run in the background.
+    The first signal is only noted. After it, SIGINT raises `KeyboardInterrupt` at once. A further
+    SIGTERM does nothing, since schedulers repeat it.
+
+    A signal is not deferred outside the main thread, if the program has its own handler for it, or
+    if the process ignores it, as a shell's background jobs do.
     """
 
     def __init__(self, on_noted: Callable[[], None]) -> None:
-        """`on_noted` is called at the first signal."""
+        """Takes a callback, `on_noted`, that is called at the first signal."""
         self._on_noted = on_noted
         self._noted = False
         self._before: dict[int, Any] = {}
@@ -73,7 +75,7 @@ class Interrupt:
             outside.is_due = True
         if not self._noted:
             self._noted = True
-            with suppress(OSError):  # nobody may be left to read what it says
+            with suppress(OSError):  # the terminal may already be closed
                 self._on_noted()
         elif number == signal.SIGINT:
             raise KeyboardInterrupt
@@ -85,15 +87,15 @@ def _in_main_thread() -> bool:
 
 @contextmanager
 def deferred_sigterm() -> Iterator[None]:
-    """A SIGTERM that an `Interrupt` notes in the block ends the process after the block.
+    """Ends the process after the block if an `Interrupt` noted a SIGTERM during it.
 
-    For simulations in a user's program, which must not go on to its next one.
+    This keeps a user's program from starting its next simulation after a SIGTERM.
     """
 
     def end() -> None:
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
         signal.raise_signal(signal.SIGTERM)
-        raise SystemExit(128 + signal.SIGTERM)  # the first process of a container outlives it
+        raise SystemExit(128 + signal.SIGTERM)  # PID 1 of a container ignores the signal
 
     if not _in_main_thread() or signal.getsignal(signal.SIGTERM) is not signal.SIG_DFL:
         yield
@@ -126,8 +128,7 @@ def terminable(rank: int) -> Iterator[None]:
     def end() -> None:
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
         raise RankLostError(
-            expected="all processes to go on",
-            got="SIGTERM, which comes when another has ended",
+            message="this process received SIGTERM, which `torchrun` sends when another one ends",
             at=f"rank {rank}",
         )
 

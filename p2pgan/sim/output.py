@@ -1,4 +1,4 @@
-"""What both simulators write to a run directory, and what they return."""
+"""The run-directory output and the return value that both simulators share."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -26,13 +26,13 @@ class Finished:
     directory: RunDirectory
     summary: dict[str, Any]
     is_stop_wanted: bool = False
-    """Whether a run in lockstep got an interrupt, even a late one, so that a series should stop."""
+    """Whether a lockstep run was interrupted, even at its end, so that a series should stop."""
 
 
 def open_log(
     plan: RunPlan, directory: RunDirectory, name: str, time_s: Callable[[], float]
 ) -> RecordWriter:
-    """The one log of all nodes of a simulated run; `time_s` is the run's clock."""
+    """Opens the log that all nodes of a simulated run share. `time_s` is the run's clock."""
     records = RecordWriter(
         directory.events,
         name,
@@ -46,7 +46,7 @@ def open_log(
 
 
 def with_relative_path(body: schema.Body, directory: RunDirectory) -> schema.Body:
-    """The record with its `path`, if it has one, relative to the run directory."""
+    """Returns the record with its `path`, if any, made relative to the run directory."""
     path = getattr(body, "path", None)
     if not path:
         return body

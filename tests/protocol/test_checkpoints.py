@@ -265,7 +265,7 @@ def test_what_another_run_has_made_cannot_be_gone_on_from(
 
 @pytest.mark.parametrize("data", [b"garbage", b"\x80"])
 def test_what_is_no_state_is_refused(party_of: PartyOf, data: bytes) -> None:
-    with pytest.raises(LocalProtocolError, match="the state of such a node"):
+    with pytest.raises(LocalProtocolError, match=r"saved state.* at checkpoint"):
         party_of(PAIR, state=data)
 
 

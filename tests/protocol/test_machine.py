@@ -23,7 +23,7 @@ def test_work_that_was_not_asked_for_is_our_own_mistake(
     star.start()
     star.settle(until=lambda: not star.members[node].work and star.members[node].phase != "idle")
     for event in (ev.TrainingDone(iterations=1), ev.MixingDone(weights=()), ev.Started()):
-        with pytest.raises(LocalProtocolError, match="something that can happen while"):
+        with pytest.raises(LocalProtocolError, match=r"in phase `.* at machine of"):
             star.members[node].machine.handle(event, star.now)
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from p2pgan.protocol.phases import TABLES, Cause, Phase, Transitions, diagram
 
-PAGE = Path(__file__).parents[2] / "docs" / "internals" / "protocol.md"
+PAGE = Path(__file__).parents[2] / "docs" / "reference" / "states.md"
 
 every_table = pytest.mark.parametrize("table", TABLES.values(), ids=TABLES.keys())
 
@@ -38,5 +38,5 @@ def test_the_end_is_the_end_and_can_be_forced_from_everywhere_else(table: Transi
 
 @every_table
 def test_the_page_shows_the_table(table: Transitions) -> None:
-    """Regenerate the picture with `p2pgan.protocol.phases.diagram(table)`."""
+    """Regenerate the page with `python tools/make_reference.py`."""
     assert f"```mermaid\n{diagram(table)}\n```" in PAGE.read_text(encoding="utf-8")

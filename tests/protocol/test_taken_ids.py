@@ -64,5 +64,5 @@ def test_who_does_not_come_in_time_has_no_say_in_whose_an_id_is(
     party.tell("A", ev.LinkUp(peer="C"))  # which says nothing, as D
     party.settle(until=lambda: member.close is not None)
     assert (member.close.reason, party.now) == ("refused", 7.0)
-    assert "says `B`" in member.close.failure
+    assert "`B`" in member.close.failure
     assert not member.kinds("checkpoint_saved"), "it has not begun"

@@ -8,9 +8,8 @@ from hypothesis import strategies as st
 
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.core import Core
-from p2pgan.protocol.links.handshake import Identity
-from p2pgan.protocol.settings import PeerSettings
 from p2pgan.protocol.timers import KNOWN_MIN, REMEMBERED, Alarms, Deadline, DeadlineSettings
+from tests.protocol.cores import PEERS, new_core
 
 times = st.lists(st.floats(0, 1e4), min_size=KNOWN_MIN, max_size=2 * REMEMBERED)
 
@@ -76,22 +75,7 @@ def test_a_time_below_nothing_is_none() -> None:
     assert after([-1.0] * KNOWN_MIN, min_s=0.5) == 0.5
 
 
-PEERS = ("B", "C", "D")
 TIMER = "alarm"
-
-
-def new_core() -> Core:
-    return Core(
-        PeerSettings(
-            identity=Identity(node="A", run="run", architecture="same", boot="boot"),
-            neighbors=PEERS,
-            groups=(),
-            net_bytes={"G": 8, "D": 4},
-            iterations=1,
-            exchange_every=1,
-            draw=lambda ready: ready,
-        )
-    )
 
 
 @pytest.fixture

@@ -130,11 +130,11 @@ def test_who_is_about_to_end_grants_nothing(party_of: Callable[..., Any], wish: 
     party = training_party(party_of)
     machine = party.members["A"].machine
     party.tell("A", ev.StopRequested())
-    assert "about to end" in machine.objection(wish)
+    assert "shutting down" in machine.objection(wish)
     party.tell("A", wish)
     party.settle()
     party.check_closed()
-    assert "about to end" in machine.objection(wish)
+    assert "shutting down" in machine.objection(wish)
 
 
 def test_who_has_made_its_iterations_has_nothing_to_pause(
@@ -145,7 +145,7 @@ def test_who_has_made_its_iterations_has_nothing_to_pause(
     party.settle(until=lambda: party.members["A"].phase == "settling")
     machine = party.members["A"].machine
     for wish in (ev.PauseRequested(), ev.ScoresRequested()):
-        assert "iterations" in machine.objection(wish)
+        assert "finished" in machine.objection(wish)
         party.tell("A", wish)
     party.settle()
     party.check_closed()

@@ -99,7 +99,7 @@ def sigterm() -> Iterator[None]:
 @pytest.mark.usefixtures("sigterm")
 def test_sigterm_is_an_error_of_ours_and_only_once() -> None:
     """`torchrun` sends it again if it is itself ended; the line must still be told."""
-    with pytest.raises(RankLostError, match="got SIGTERM"), terminable(3):
+    with pytest.raises(RankLostError, match=r"SIGTERM.* at rank 3"), terminable(3):
         signal.raise_signal(signal.SIGTERM)
     signal.raise_signal(signal.SIGTERM)
 

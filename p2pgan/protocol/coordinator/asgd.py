@@ -1,8 +1,9 @@
 """The coordinator of asynchronous SGD, which waits for no worker.
 
-It applies each update on arrival and answers with the current model. A model's `slot` is its
-version, the number of updates so far, and the update repeats it. A round is as many updates as the
-run began with workers, so fast workers make more of it than slow ones. Workers are FL-GAN's.
+The coordinator applies each update on arrival and replies with the current model. A model's `slot`
+is its version (the number of updates so far), and the update repeats it. A round has as many
+updates as the run had workers at the start, so fast workers contribute more than slow ones. The
+workers are the same as in FL-GAN.
 
 Source: thesis, chapter 3, algorithm 2.
 """
@@ -18,7 +19,11 @@ from p2pgan.protocol.vectors.exchanges import Parcel
 
 
 class AsgdCoordinator(FlGanCoordinator):
-    """Invariants, beside those of `CoordinatorMachine`: a worker whose update is held owes none."""
+    """Applies each update as it arrives.
+
+    Invariant, in addition to those of `CoordinatorMachine`: a worker whose update is waiting to be
+    applied has no pending request.
+    """
 
     __slots__ = ()
 
@@ -45,7 +50,7 @@ class AsgdCoordinator(FlGanCoordinator):
             self._use(tuple(map(self._taken.pop, list(self._taken)[: self._updates_due])))
 
     def _await_longer(self) -> None:
-        """There is no deadline; a silent worker is given up until it answers."""
+        """Does nothing, as there is no deadline. A silent worker is lost until it answers."""
 
     def _take(self, arrival: Arrival, link: Link) -> None:
         del link
@@ -75,4 +80,6 @@ class AsgdCoordinator(FlGanCoordinator):
     def validate(self) -> None:
         CoordinatorMachine.validate(self)
         assert self._updates_due > 0, "too many updates in a round"
-        assert all(self._debtors[worker].owed is None for worker in self._taken), "asked twice"
+        assert all(self._debtors[worker].owed is None for worker in self._taken), (
+            "a worker was asked before its update was applied"
+        )

@@ -1,10 +1,10 @@
 """The base of FL-GAN's and MD-GAN's coordinators: requests, deadlines and rounds.
 
-A worker owes an answer until it answers, refuses or disconnects. The coordinator waits until an
-adaptive `Deadline`; a later answer is dropped, and only updates the estimate. A worker that is
-silent for `lost_after_s` and several deadlines is given up until it speaks again. Before there is
-an estimate, only a broken connection gives a worker up. With no worker to ask or to wait for, the
-coordinator is alone, and stops after `alone_s`.
+A request is pending until the worker answers, refuses or disconnects. The coordinator waits until
+an adaptive `Deadline`; a later answer is dropped and only updates the estimate. A worker that is
+silent for `lost_after_s` and for several deadlines counts as lost until it answers again. Before
+there is an estimate, only a broken connection makes a worker count as lost. If there is no worker
+to ask or to wait for, the coordinator stops after `alone_s`.
 
 A round ends with a record, then scores and a checkpoint if they are due. After a restart, workers
 see the new boot and drop the requests of the previous one.
@@ -91,18 +91,18 @@ class CoordinatorState(msgspec.Struct, frozen=True, kw_only=True):
     """Generator updates (MD-GAN) or iterations (FL-GAN)."""
     clock: int
     places: dict[int, str]
-    """Where the discriminators were."""
+    """The worker that held each discriminator, by slot."""
     moves_due: bool
-    """Whether they were about to move."""
+    """Whether the discriminators were about to move."""
     joined: tuple[Member, ...] = ()
-    """Workers that have come since the run began, in that order."""
+    """Workers that joined after the run began, in the order of joining."""
 
 
 class CoordinatorMachine(Machine):
     """The coordinator of a run.
 
-    Invariants, beside those of `Machine`: rounds and iterations stay within the settings; a worker
-    owes only an open request, and none once the node leaves.
+    Invariants, in addition to those of `Machine`: rounds and iterations stay within the settings;
+    only open requests are awaited, and none once the node leaves.
     """
 
     __slots__ = ("_alone", "_asked_at_s", "_deadline", "_debtors", "_is_gathered", "_is_overdue",
@@ -134,7 +134,7 @@ class CoordinatorMachine(Machine):
         if settings.state:
             self._restore(settings.state)
 
-    # -- what a subclass does ----------------------------------------------------------------------
+    # -- methods that a subclass implements --------------------------------------------------------
 
     @abstractmethod
     def _assemble(self) -> None:
@@ -146,44 +146,44 @@ class CoordinatorMachine(Machine):
 
     @abstractmethod
     def _ready(self) -> list[str]:
-        """Workers that can be asked, in the run's order."""
+        """Returns the workers that can take a request, in the run's order."""
 
     @abstractmethod
     def _places(self) -> Mapping[int, str]:
-        """Where the discriminators are."""
+        """Returns the worker that holds each discriminator, by slot."""
 
     @abstractmethod
     def bytes_of(self, nets: tuple[str, ...]) -> int:
-        """Size of our own networks, as they are sent."""
+        """Returns the size in bytes of these networks as they are sent."""
 
     @abstractmethod
     def admit(self, link: Link, chunk: Chunk) -> int:
-        """Checks a header at the gate, and returns the size of the vector."""
+        """Validates the header of an incoming vector, and returns the vector's size."""
 
     def _add(self, worker: str) -> None:
         """Adds a worker that has joined the run."""
         self._debtors[worker] = WorkerRequests()
 
     def _begin(self) -> None:
-        """The workers are gathered."""
+        """Called when the initial wait for the workers is over."""
 
     def _settled(self) -> bool:
-        """Whether no worker is left to wait for at the start."""
+        """Returns whether no worker is left to wait for at the start."""
         return self._neighborhood.is_settled()
 
     def _absent(self) -> str:
-        """The subject of the error text about missing workers."""
+        """Returns the start of the error message about missing workers."""
         return "no worker has"
 
     def _given_up(self, worker: str) -> None:
-        """A worker has been silent for too long."""
+        """Called when a worker has been silent for too long."""
 
     def _tells_usual(self, key: Key) -> bool:
-        """Whether the response time of a request enters the deadline."""
+        """Returns whether this request's response time counts toward the deadline estimate."""
         del key
         return True
 
-    # -- life --------------------------------------------------------------------------------------
+    # -- life cycle --------------------------------------------------------------------------------
 
     def _gather(self) -> None:
         self._register.begin()
@@ -206,8 +206,8 @@ class CoordinatorMachine(Machine):
         self._alone = False
         if not self._reason:
             wait_s = self._settings.alone_s
-            self._failure = f"{self._absent()} been there, or answered, for {wait_s:g} s"
-            self._hint = "start workers, and the coordinator again with `--resume`"
+            self._failure = f"{self._absent()} been available for {wait_s:g} s"
+            self._hint = "start the workers, then restart the coordinator with `--resume`"
             self._stop("alone")
 
     def _halt(self) -> None:
@@ -252,10 +252,10 @@ class CoordinatorMachine(Machine):
         self._alone = is_alone
 
     def _is_hopeful(self) -> bool:
-        """Whether an answer is still awaited."""
+        """Returns whether any answer is still awaited."""
         return any(debtor.owed is not None for debtor in self._debtors.values())
 
-    # -- questions and answers ---------------------------------------------------------------------
+    # -- requests and answers ----------------------------------------------------------------------
 
     def _ask(self, worker: str, key: Key) -> None:
         self._debtors[worker].ask(key, self._core.now)
@@ -279,7 +279,7 @@ class CoordinatorMachine(Machine):
             self._core.emit(do.SetTimer(name=ANSWER_TIMER, at_s=end_s))
 
     def _owing(self) -> list[str]:
-        """Workers whose answer is waited for, and would be taken."""
+        """Returns the workers whose answer is awaited and would still be in time."""
         return [w for w, d in self._debtors.items() if d.owed is not None and not d.is_late]
 
     def _missed(self) -> None:
@@ -298,7 +298,7 @@ class CoordinatorMachine(Machine):
             debtor.is_late = debtor.owed is not None
 
     def _give_up(self) -> None:
-        """Gives up the workers that have been silent for too long."""
+        """Marks the workers that have been silent for too long as lost."""
         now = self._core.now
         if not self._deadline.is_known:
             return
@@ -320,7 +320,7 @@ class CoordinatorMachine(Machine):
             self._core.emit(do.SetTimer(name=SILENCE_TIMER, at_s=min(ends_s)))
 
     def _questions_to(self, link: Link) -> set[Key]:
-        """The requests that a worker may still answer."""
+        """Returns the requests that a worker may still answer."""
         debtor = self._debtors[link.peer]
         return {*debtor.open, *debtor.asked}
 
@@ -342,13 +342,13 @@ class CoordinatorMachine(Machine):
         return in_time
 
     def _spoiled(self, link: Link, reason: str) -> None:
-        """An invalid answer settles the request, unless it is unasked, repeated or overtaken."""
+        """Closes the request after an invalid answer, unless unasked, repeated or overtaken."""
         owed = self._debtors[link.peer].owed
         if owed is not None and reason not in (UNASKED, REPEATED, OVERTAKEN):
             self._settle_debt(link.peer, owed)
 
     def _returned(self, out: Outgoing, reason: str) -> None:
-        """A worker that refuses a request will not answer it."""
+        """Closes a request that the worker has refused, since no answer will come."""
         del reason
         owed = self._debtors[out.peer].owed
         if owed is not None and owed[0] == out.round:
@@ -362,7 +362,7 @@ class CoordinatorMachine(Machine):
             debtor.forgive()
 
     def _called(self, link: Link) -> None:
-        """A worker has reconnected, so its pending answer is lost."""
+        """Stops waiting for a worker that has reconnected, since its pending answer is lost."""
         self._debtors[link.peer].forgive()
         self._silent.discard(link.peer)
 
@@ -387,7 +387,7 @@ class CoordinatorMachine(Machine):
         )
 
     def _after_round(self, cause: Cause) -> None:
-        """Scores and a checkpoint, if they are due; else the next round."""
+        """Scores and writes a checkpoint if they are due; otherwise starts the next round."""
         if self._reason:
             self._save(Cause.HALTED)
         elif self._is_finished() or self._settings.is_scored(self._round):
@@ -441,7 +441,7 @@ class CoordinatorMachine(Machine):
         for debtor in self._debtors.values():
             debtor.forgive()
 
-    # -- going on from a checkpoint ----------------------------------------------------------------
+    # -- resuming from a checkpoint ----------------------------------------------------------------
 
     def _state(self) -> bytes:
         return msgspec.msgpack.encode(
@@ -459,10 +459,10 @@ class CoordinatorMachine(Machine):
         state = decoded(data, CoordinatorState)
         if state.round > self._settings.rounds:
             raise LocalProtocolError(
-                expected=f"a run of {state.round} rounds or more",
-                got=f"one of {self._settings.rounds}",
+                message=f"the checkpoint is at round {state.round}, "
+                f"but the run has only {self._settings.rounds} rounds",
                 at="checkpoint",
-                hint="go on with the settings of the run",
+                hint="resume with the run's original settings",
             )
         self._core.clock = self._seen_clock = state.clock
         self._round, self._updates = state.round, state.updates
@@ -482,7 +482,9 @@ class CoordinatorMachine(Machine):
         assert 0 <= self._iterations <= settings.iterations, "too many iterations"
         assert 0 <= self._round <= settings.rounds, "too many rounds"
         for worker, debtor in self._debtors.items():
-            assert len(debtor.open) <= MAX_OPEN, f"{worker} was asked too often"
-            assert debtor.owed is None or debtor.owed in debtor.open, f"{worker} owes nothing"
+            assert len(debtor.open) <= MAX_OPEN, f"{worker} has too many open requests"
+            assert debtor.owed is None or debtor.owed in debtor.open, (
+                f"{worker}'s request is not open"
+            )
             is_over = self.phase in (Phase.LEAVING, Phase.CLOSED)
-            assert debtor.owed is None or not is_over, f"{worker} is waited for at the end"
+            assert debtor.owed is None or not is_over, f"{worker} is still awaited during shutdown"

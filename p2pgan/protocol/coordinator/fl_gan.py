@@ -1,9 +1,10 @@
 """FL-GAN: the coordinator sends its model to some workers, and averages their updates.
 
-More workers are asked than needed, and the first answers make the round. A worker that joins gets
-the model with its first request. One that missed a deadline is not asked until it answers: a newer
-model would cancel its training, and rounds must not wait for it again. A round without any answer
-is repeated. A worker that receives a newer model drops its work and takes that model.
+More workers are asked than needed, and the first answers form the round. A worker that joins gets
+the model with its first request. A worker that missed a deadline is not asked again until it
+answers, because a newer model would cancel its training and rounds must not wait for it again. A
+round without any answer is repeated. A worker that receives a newer model drops its work and takes
+that model.
 
 Source: thesis, chapter 4.
 """
@@ -37,8 +38,8 @@ from p2pgan.record import schema
 class FlGanCoordinator(CoordinatorMachine):
     """FL-GAN's coordinator, without any I/O.
 
-    Invariants, beside those of `CoordinatorMachine`: updates are held while they are collected or
-    averaged, one of each worker.
+    Invariants, in addition to those of `CoordinatorMachine`: at most one update per worker is held,
+    and only while updates are collected or averaged.
     """
 
     TRANSITIONS = FEDERATED_COORDINATOR
@@ -83,8 +84,8 @@ class FlGanCoordinator(CoordinatorMachine):
         if not ready:
             return
         asked, self._needed = self._select(ready, self._round + 1)
-        assert 0 < self._needed <= len(asked), "some are asked, and no more needed"
-        assert {*asked} <= {*ready}, "the choice is of workers that are ready"
+        assert 0 < self._needed <= len(asked), "needs between 1 and all of the asked workers"
+        assert {*asked} <= {*ready}, "selected a worker that is not ready"
         self._enter(Cause.ASKED)
         for worker in asked:
             self._pose(worker, MODEL_NETS, Parcel(purpose="model"))
@@ -111,8 +112,8 @@ class FlGanCoordinator(CoordinatorMachine):
         del link
         self._answered_by(arrival)
         # An update counts even if we stopped waiting for it when its connection broke.
-        plays = self.phase in (Phase.ASSEMBLING, Phase.COLLECTING) and not self._reason
-        is_current = plays and (arrival.round, arrival.slot) == self._question
+        is_collecting = self.phase in (Phase.ASSEMBLING, Phase.COLLECTING) and not self._reason
+        is_current = is_collecting and (arrival.round, arrival.slot) == self._question
         if is_current and arrival.peer not in self._taken:
             self._taken[arrival.peer] = arrival
         else:
@@ -128,7 +129,7 @@ class FlGanCoordinator(CoordinatorMachine):
             self._core.emit(do.CancelTimer(name=ANSWER_TIMER))
             self._enter(Cause.HEARD)
             self._too_late()
-            # In the run's order, so that sums do not depend on who was first.
+            # Use the run's order, so that the sum does not depend on the order of arrival.
             workers = [worker for worker in self._debtors if worker in self._taken]
             self._use(tuple(self._taken.pop(worker) for worker in workers))
         elif not self._owing():
@@ -192,19 +193,19 @@ class FlGanCoordinator(CoordinatorMachine):
     def validate(self) -> None:
         super().validate()
         collects = self.phase is Phase.COLLECTING or self._reason
-        assert not self._taken or collects, "updates are held at another time"
-        assert not self._averaging or self._holds_updates(), "averages at another time"
+        assert not self._taken or collects, "updates are held outside of collection"
+        assert not self._averaging or self._holds_updates(), "averaging in the wrong phase"
 
     def _holds_updates(self) -> bool:
-        """Whether `_averaging` may hold updates now."""
+        """Returns whether `_averaging` may hold updates now."""
         return self.phase is Phase.AVERAGING
 
 
 class FlGanWorker(WorkerMachine):
     """FL-GAN's worker, without any I/O.
 
-    Invariants, beside those of `Machine`: a model is in hand only while it is adopted; what is
-    trained is of a round of the run.
+    Invariants, in addition to those of `Machine`: a received model is held only while it is being
+    loaded, and training always belongs to a round of the run.
     """
 
     TRANSITIONS = FEDERATED_WORKER
@@ -219,7 +220,7 @@ class FlGanWorker(WorkerMachine):
         self._playing = 0
         """The round of the current model."""
         self._version = 0
-        """Its slot, which the update repeats."""
+        """The current model's version (its `slot`), which the update repeats."""
         self._asked = 0
         self._is_cut = False
         """Whether the training was told to end early."""
@@ -238,7 +239,7 @@ class FlGanWorker(WorkerMachine):
         return check_header(link.peer, chunk, expected)
 
     def _iterations_of(self, round_: int) -> int:
-        """Iterations of a round, from 1; the last may be shorter."""
+        """Returns the iterations of a round (counted from 1). The last round may be shorter."""
         settings = self._settings
         before = (round_ - 1) * settings.exchange_every
         return min(settings.exchange_every, settings.iterations - before) if round_ else 0
@@ -325,14 +326,14 @@ class FlGanWorker(WorkerMachine):
             self._save(Cause.HALTED)
             return
         self._enter(Cause.PACKED)
-        # A training that was cut short for a model that is void by now leaves no update.
+        # Training that was cut short yields no update, even if the newer model was discarded.
         is_waited_for = not (self._is_void or self._is_cut or self._exchanges.inbox)
         if parcel.data and is_waited_for and self._coordinator.is_ready:
             self._exchanges.send(self._coordinator.peer, nets, round=self._playing, parcel=parcel)
         self._go_on()
 
     def _parcel(self, event: ev.Packed) -> tuple[Nets, Parcel]:
-        """The answer to the coordinator."""
+        """Returns the networks and the data of the answer to the coordinator."""
         if len(event.data) != self._system.update_bytes(len(event.data)):
             raise self._impossible(event)
         parcel = Parcel(purpose="update", slot=self._version, number=event.number, data=event.data)
@@ -362,5 +363,5 @@ class FlGanWorker(WorkerMachine):
     def validate(self) -> None:
         super().validate()
         adopts = self.phase is Phase.ADOPTING
-        assert adopts or self._adopting is None, "a model is in hand at another time"
+        assert adopts or self._adopting is None, "a model is held outside of the adopting phase"
         assert self._iterations_of(self._playing) >= 1 or not self._playing, "an unknown round"

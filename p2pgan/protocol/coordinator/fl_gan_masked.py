@@ -1,9 +1,9 @@
 """FL-GAN with secure aggregation: the coordinator learns only the sum of the updates.
 
-A round has four questions. Workers answer the model with public keys, and the first answers choose
-the participants. These are then asked for key shares, for masked updates, and for the shares that
-unmask the sum. The machines only pass bytes: the jobs `Pack`, `Mask`, `Relay` and `Unmask` compute
-them, and decide what a worker may reveal.
+A round has four requests, called questions here. Workers answer the model with public keys, and the
+first to answer become the participants. These are then asked for key shares, for masked updates,
+and for the shares that unmask the sum. The machines only pass bytes along. The jobs `Pack`, `Mask`,
+`Relay` and `Unmask` compute them and decide what a worker may reveal.
 
 A worker that misses a question is out of the round. If too few remain, the round is repeated from
 the model. So a question may be asked twice, and every answer names its question.
@@ -29,14 +29,14 @@ from p2pgan.protocol.vectors.gate import Expected, check_header
 from p2pgan.record import schema
 
 UPDATE_SLOT: Final = 2
-"""The question for masked updates. A question's slot is its number, and the model's is 0."""
+"""The slot of the request for masked updates. A round's requests count from 0, the model."""
 
 LAST_SLOT: Final = 3
-"""The question for the shares that unmask the sum."""
+"""The slot of the request for the shares that unmask the sum."""
 
 
 class MaskedCoordinator(FlGanCoordinator):
-    """FL-GAN's coordinator with masks, without any I/O.
+    """FL-GAN's coordinator with secure aggregation, without any I/O.
 
     Invariants, beside those of `FlGanCoordinator`: masked updates are held until the round has
     its sum, or fails.
@@ -49,7 +49,7 @@ class MaskedCoordinator(FlGanCoordinator):
     def __init__(self, settings: CoordinatorSettings) -> None:
         self._slot = 0
         self._posed: dict[str, str] = {}
-        """By worker, the exchange id of its current question."""
+        """The exchange id of each worker's current request."""
         super().__init__(settings)
 
     def admit(self, link: Link, chunk: Chunk) -> int:
@@ -66,16 +66,16 @@ class MaskedCoordinator(FlGanCoordinator):
         return self._round + 1, self._slot
 
     def _tells_usual(self, key: Key) -> bool:
-        """Only the first answer includes training."""
+        """Counts only the first request of a round, since only its answer includes training."""
         return key[1] == 0
 
     def _ready(self) -> list[str]:
-        """Empty if there are too few: their sum could not be unmasked, or would reveal too much."""
+        """Returns the available workers, or none if they are too few for a secure sum."""
         ready = super()._ready()
         return ready if len(ready) >= self._system.least else []
 
     def _absent(self) -> str:
-        return f"fewer than {self._system.least} workers, which a sum needs, have"
+        return f"secure aggregation needs {self._system.least} workers, but fewer have"
 
     def _pose(self, worker: str, nets: Nets, parcel: Parcel) -> str:
         self._posed[worker] = super()._pose(worker, nets, parcel)
@@ -88,7 +88,7 @@ class MaskedCoordinator(FlGanCoordinator):
             return
         if posed in (None, arrival.answers):  # else the answer to the last question will come
             self._answered_by(arrival)
-        # A worker whose own networks have diverged says that its update rests on no images.
+        # A worker whose networks have diverged reports 0 training images.
         reason = "not_finite" if posed == arrival.answers else "late"
         self._exchanges.discard((arrival,), reason)
 
@@ -97,7 +97,7 @@ class MaskedCoordinator(FlGanCoordinator):
             super()._returned(out, reason)
 
     def _is_enough(self) -> bool:
-        """Waits beyond the deadline while there are too few answers."""
+        """Returns whether to proceed. With too few answers, the wait outlasts the deadline."""
         return super()._is_enough() and len(self._taken) >= self._system.least
 
     def _use(self, answers: tuple[Arrival, ...]) -> None:
@@ -118,7 +118,7 @@ class MaskedCoordinator(FlGanCoordinator):
                 super()._work_done(event)
 
     def _relayed(self, event: ev.Relayed) -> None:
-        """Asks the next question."""
+        """Sends the round's next request to the remaining workers."""
         if self._reason:
             self._save(Cause.HALTED)
             return
@@ -126,15 +126,15 @@ class MaskedCoordinator(FlGanCoordinator):
         self._posed.clear()
         self._needed = len(event.parcels)
         self._enter(Cause.ASKED)
-        there = {*self._connected()}
+        connected = {*self._connected()}
         for worker, data in event.parcels:
-            if worker in there:
+            if worker in connected:
                 self._pose(worker, (), Parcel(purpose="relay", slot=self._slot, data=data))
         self._await_answers()
         self._go_on()
 
     def _failed(self, reason: str) -> None:
-        """Repeats a round that has no sum."""
+        """Repeats a round whose secure sum has failed."""
         self._drop_round(reason)
         if self._reason:
             self._save(Cause.HALTED)
@@ -165,7 +165,7 @@ class MaskedCoordinator(FlGanCoordinator):
 
 
 class MaskedWorker(FlGanWorker):
-    """FL-GAN's worker with masks, without any I/O.
+    """FL-GAN's worker with secure aggregation, without any I/O.
 
     Invariants, beside those of `FlGanWorker`: a question is answered at once, or never.
     """
@@ -177,7 +177,7 @@ class MaskedWorker(FlGanWorker):
     def __init__(self, settings: WorkerSettings) -> None:
         super().__init__(settings)
         self._question: Arrival | None = None
-        """The current question without its data; at first the model."""
+        """The current request without its data. A round's first request is the model."""
 
     def admit(self, link: Link, chunk: Chunk) -> int:
         """Admits models and questions from the coordinator."""

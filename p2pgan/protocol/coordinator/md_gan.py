@@ -36,14 +36,14 @@ from p2pgan.protocol.vectors.gate import WRONG_SLOT, Expected, check_header
 ERRAND_TIMER: Final = "errand"
 
 COPIES_MAX: Final = 2
-"""After so many copies that were refused or did not come, a worker gets a new discriminator."""
+"""A worker gets a new discriminator after this many copies were refused or did not arrive."""
 
 
 class MdGanCoordinator(CoordinatorMachine):
     """MD-GAN's coordinator, without any I/O.
 
-    Invariants, beside those of `CoordinatorMachine` and `Placement`: feedback is held of one kind
-    only, at most one of each slot.
+    Invariants, in addition to those of `CoordinatorMachine` and `Placement`: a discriminator's
+    feedback is held at most once, and either waits or is being applied.
     """
 
     TRANSITIONS = SPLIT_COORDINATOR
@@ -60,14 +60,14 @@ class MdGanCoordinator(CoordinatorMachine):
         self._generating: tuple[int, ...] = ()
         self._learning: tuple[Arrival, ...] = ()
         self._taken: dict[int, Arrival] = {}
-        """Feedback by slot, in the order in which it came."""
+        """The received feedback by slot, in the order of arrival."""
         super().__init__(settings)
         self._placement = Placement(self._core, self._slots)
 
     # -- gate --------------------------------------------------------------------------------------
 
     def bytes_of(self, nets: tuple[str, ...]) -> int:
-        """The generator stays here."""
+        """Raises, because MD-GAN's coordinator never sends its generator."""
         raise AssertionError(f"MD-GAN's coordinator does not send {nets}")
 
     def admit(self, link: Link, chunk: Chunk) -> int:
@@ -80,12 +80,12 @@ class MdGanCoordinator(CoordinatorMachine):
 
     @property
     def _slots(self) -> int:
-        """Number of discriminators; with every worker that comes it may grow."""
+        """The number of discriminators, which may grow as workers join."""
         joined = len(self._register.joined) if self._system.grows else 0
         return min(self._system.slots + joined, self._system.most_slots)
 
     def _add(self, worker: str) -> None:
-        """A new slot is treated as a lost one: it begins as a copy of a live discriminator."""
+        """Adds a worker. Its new slot counts as lost, so it starts as a copy of a live one."""
         super()._add(worker)
         self._placement.slots = self._slots
 
@@ -98,7 +98,7 @@ class MdGanCoordinator(CoordinatorMachine):
         return [w for w in self._debtors if links[w].is_ready and w in known]
 
     def _live(self) -> dict[int, str]:
-        """Discriminators that can be reached."""
+        """Returns the holder of each reachable discriminator, by slot."""
         links = self._neighborhood.links
         return {s: w for s, w in self._placement.places().items() if links[w].is_ready}
 
@@ -129,7 +129,7 @@ class MdGanCoordinator(CoordinatorMachine):
         if message.slot is not None and message.slot >= self._placement.slots:
             return False
         if link.outward is Outward.DOWN:
-            return True  # it says so again when we call it
+            return True  # the worker reports again once we have reconnected
         self._silent.discard(link.peer)
         done = self._placement.told(
             link.peer, message.slot, message.order, spares=self._system.replaces_refused
@@ -151,8 +151,8 @@ class MdGanCoordinator(CoordinatorMachine):
             return
         for slot in lost:
             idle = {w for w in self._ready() if self._placement.is_idle(w)}
-            there = [w for w in self._debtors if w in idle or w in sources.values()]
-            chosen = self._rule.replacement(slot, sources, there) if idle else None
+            available = [w for w in self._debtors if w in idle or w in sources.values()]
+            chosen = self._rule.replacement(slot, sources, available) if idle else None
             if chosen is None:
                 return
             source, worker = chosen
@@ -168,19 +168,19 @@ class MdGanCoordinator(CoordinatorMachine):
         """Moves the discriminators, except those of late workers."""
         self._moves_due = False
         assert self._rule.moved is not None
-        there = [w for w in self._ready() if self._is_free(w)]
-        before = {slot: w for slot, w in self._live().items() if w in there}
+        available = [w for w in self._ready() if self._is_free(w)]
+        before = {slot: w for slot, w in self._live().items() if w in available}
         if not before:
             return
-        after = self._rule.moved(before, there)
-        assert after.keys() == before.keys(), "no discriminator is forgotten or made up"
-        assert {*after.values()} <= {*there}, "they move to workers that are there"
-        assert len({*after.values()}) == len(after), "no two move to one worker"
+        after = self._rule.moved(before, available)
+        assert after.keys() == before.keys(), "the move changed the set of slots"
+        assert {*after.values()} <= {*available}, "a move to an unavailable worker"
+        assert len({*after.values()}) == len(after), "two moves to one worker"
         self._placement.move(after, round=self._round)
         self._time_errands()
 
     def _is_free(self, worker: str) -> bool:
-        """Whether a connected worker can take part in moves."""
+        """Returns whether a connected worker can take part in moves."""
         placement = self._placement
         expects = placement.holding[worker] is None and not placement.is_idle(worker)
         is_late = self._debtors[worker].owed is not None or worker in self._silent
@@ -192,14 +192,14 @@ class MdGanCoordinator(CoordinatorMachine):
             self._core.emit(do.SetTimer(name=ERRAND_TIMER, at_s=min(ends_s)))
 
     def _end_s(self, errand: Transfer) -> float:
-        """When a transfer times out, by the current deadline."""
+        """Returns the time at which a transfer times out under the current deadline."""
         deadline = self._moves_deadline
         if errand.is_awaited or not self._has_mover(errand):
             return errand.since_s + deadline.limit_s
         return errand.since_s + max(self._settings.lost_after_s, deadline.patience_s)
 
     def _has_mover(self, errand: Transfer) -> bool:
-        """Whether the sender is connected, and so may still have the discriminator."""
+        """Returns whether the sender is connected, and so may still have the discriminator."""
         return bool(errand.mover) and self._neighborhood.links[errand.mover].is_ready
 
     def _timer(self, name: str) -> None:
@@ -253,7 +253,7 @@ class MdGanCoordinator(CoordinatorMachine):
     # -- iterations --------------------------------------------------------------------------------
 
     def _free(self) -> list[int]:
-        """Slots that batches can be made for."""
+        """Returns the slots whose workers are ready for new batches."""
         return [slot for slot, w in self._live().items() if self._debtors[w].owed is None]
 
     def _assemble(self) -> None:
@@ -271,7 +271,7 @@ class MdGanCoordinator(CoordinatorMachine):
             self._generate_for_free()
 
     def _serves_each(self) -> bool:
-        """Whether a worker gets its next batches at once, and waits for no other."""
+        """Returns whether each worker gets its next batches without waiting for the others."""
         is_steady = not self._moves_due and not self._placement.is_awaited()
         return self._system.is_asynchronous and is_steady
 
@@ -334,8 +334,11 @@ class MdGanCoordinator(CoordinatorMachine):
             self._assemble()
 
     def _learn(self) -> None:
-        """Learns from all feedback in slot order, for repeatable sums; if asynchronous, from
-        one."""
+        """Starts a generator update from the received feedback.
+
+        A synchronous run uses all feedback, in slot order so that the sum is reproducible. An
+        asynchronous run uses only the oldest.
+        """
         self._enter(Cause.HEARD)
         slots = sorted(self._taken)
         if self._system.is_asynchronous:
@@ -385,7 +388,7 @@ class MdGanCoordinator(CoordinatorMachine):
             case _:
                 raise self._impossible(event)
 
-    # -- looking in --------------------------------------------------------------------------------
+    # -- inspection --------------------------------------------------------------------------------
 
     def _let_go(self) -> None:
         super()._let_go()
@@ -398,5 +401,5 @@ class MdGanCoordinator(CoordinatorMachine):
     def validate(self) -> None:
         super().validate()
         self._placement.validate()
-        assert not self._learning or self.phase is Phase.LEARNING, "learns at another time"
-        assert not self._generating or self.phase is Phase.GENERATING, "generates at another time"
+        assert not self._learning or self.phase is Phase.LEARNING, "learning in wrong phase"
+        assert not self._generating or self.phase is Phase.GENERATING, "generating in wrong phase"

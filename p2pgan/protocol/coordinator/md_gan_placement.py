@@ -1,9 +1,10 @@
 """The coordinator's view of where MD-GAN's discriminators are, and its orders to move them.
 
-Only a worker's report counts. Orders are numbered, and a report from before the worker's last order
-is stale, so its place is unknown until it reports again. An overdue move no longer blocks
-iterations, but may still complete. Cancelling a transfer releases both ends, and the discriminator
-is lost unless its worker reports that it still has it.
+Each discriminator has a number, its slot. Only a worker's own report establishes which slot it
+holds. Orders are numbered, and a report that predates the worker's last order is stale, so its slot
+is unknown until it reports again. An overdue move no longer blocks iterations, but may still
+complete. Canceling a transfer releases both ends, and the discriminator is lost unless its worker
+reports that it still has it.
 """
 
 from collections import Counter
@@ -22,7 +23,7 @@ class Transfer:
     slot: int
     target: str
     mover: str = ""
-    """The worker that gives it away; empty for a new one or a copy."""
+    """The worker that gives the discriminator away; empty for a new one or a copy."""
     copier: str = ""
     """The worker that sends a copy of its own; empty for a new one or a move."""
     since_s: float
@@ -31,7 +32,7 @@ class Transfer:
 
 
 class Placement:
-    """The holder of each discriminator.
+    """Tracks which worker holds each discriminator.
 
     Invariants: a discriminator has at most one holder, and none during a transfer; a worker is the
     target of at most one transfer, and then holds nothing.
@@ -44,37 +45,37 @@ class Placement:
         self._number = 0
         """The number of the last order."""
         self._read: dict[str, int] = {}
-        """By worker, the order that a report must include to be current."""
+        """The number of the order that each worker must have read for its report to be current."""
         self.holding: dict[str, int | None] = {}
         """The slot of each worker that has a current report."""
         self.errands: dict[int, Transfer] = {}
         self.failed_copies: Counter[str] = Counter()
         """Copies that have not reached each worker since it last held a discriminator."""
 
-    # -- looking -----------------------------------------------------------------------------------
+    # -- queries -----------------------------------------------------------------------------------
 
     def places(self) -> dict[int, str]:
-        """The holder of each placed slot, in slot order."""
+        """Returns the holder of each placed slot, in slot order."""
         return dict(sorted((slot, w) for w, slot in self.holding.items() if slot is not None))
 
     def lost(self) -> list[int]:
-        """Slots with neither a holder nor a transfer."""
-        found = {*self.holding.values(), *self.errands}
-        return [slot for slot in range(self.slots) if slot not in found]
+        """Returns the slots that have neither a holder nor a pending transfer."""
+        covered = {*self.holding.values(), *self.errands}
+        return [slot for slot in range(self.slots) if slot not in covered]
 
     def is_idle(self, worker: str) -> bool:
-        """Whether a worker is there, holds nothing, and expects nothing."""
+        """Returns whether a worker is connected, holds no discriminator, and expects none."""
         expects = any(errand.target == worker for errand in self.errands.values())
         return self.holding.get(worker, 0) is None and not expects
 
     def is_awaited(self) -> bool:
-        """Whether iterations have to wait."""
+        """Returns whether iterations must wait for a transfer."""
         return any(errand.is_awaited for errand in self.errands.values())
 
     # -- ordering ----------------------------------------------------------------------------------
 
     def assign(self, slot: int, worker: str, *, is_awaited: bool) -> None:
-        """Has an idle worker begin with a new discriminator."""
+        """Orders an idle worker to create a new discriminator."""
         self._errand(
             Transfer(slot=slot, target=worker, since_s=self._core.now, is_awaited=is_awaited)
         )
@@ -83,7 +84,7 @@ class Placement:
         self._core.emit(Send(peer=worker, message=message))
 
     def copy(self, source: int, slot: int, worker: str, *, round: int) -> None:
-        """Has an idle worker get a copy of `source` as `slot`; its holder goes on meanwhile."""
+        """Orders a copy of `source` for an idle worker, as `slot`. The source keeps training."""
         holder = self.places()[source]
         self._errand(
             Transfer(
@@ -137,7 +138,7 @@ class Placement:
             self.release(errand.mover)
 
     def refused(self, sender: str, target: str) -> None:
-        """A worker has refused the discriminator that another was ordered to send: it is lost."""
+        """Cancels a transfer whose target has refused the discriminator, which is then lost."""
         for errand in list(self.errands.values()):
             if errand.target == target and sender in (errand.mover, errand.copier):
                 self._give_up(errand)
@@ -158,13 +159,13 @@ class Placement:
         self.errands[errand.slot] = errand
 
     def _order_to(self, worker: str) -> int:
-        """The number of an order that changes what a worker holds."""
+        """Returns a new order number, and forgets the worker's slot until it reports again."""
         self._number += 1
         self._read[worker] = self._number
         self.holding.pop(worker, None)
         return self._number
 
-    # -- hearing -----------------------------------------------------------------------------------
+    # -- reports from workers ----------------------------------------------------------------------
 
     def told(
         self, worker: str, slot: int | None, order: int, *, spares: bool = False
@@ -191,7 +192,7 @@ class Placement:
         del self.errands[slot]
         if errand.target == worker:
             return errand
-        # A target that has not spoken yet may have been unable to send its own as well.
+        # A target that has not reported yet may also have failed to send its own discriminator.
         if errand.target in self.holding or not spares:
             self.release(errand.target)
         return None
@@ -215,7 +216,7 @@ class Placement:
     def validate(self) -> None:
         held = [slot for slot in self.holding.values() if slot is not None]
         assert len(held) == len({*held}), "a discriminator is at two places"
-        assert not {*held} & self.errands.keys(), "a discriminator is in its place and on its way"
+        assert not {*held} & self.errands.keys(), "a discriminator is both held and in transfer"
         targets = [errand.target for errand in self.errands.values()]
         assert len(targets) == len({*targets}), "a worker expects two discriminators"
         assert all(self.holding.get(t) is None for t in targets), "an occupied worker expects one"

@@ -1,8 +1,8 @@
 """MD-GAN's worker: it trains at most one discriminator, and returns feedback on generated images.
 
-It does one thing at a time, so moves and batches never overlap: first the coordinator's orders in
-sequence, then an expected discriminator, then batches. A discriminator may arrive before its
-`Expect`, and waits in the inbox, one per sender, until it is expected or stale.
+The worker does one thing at a time, so moves and batches never overlap. It handles the
+coordinator's orders first, then an expected discriminator, then batches. A discriminator may arrive
+before its `Expect`; it waits in the inbox (one per sender) until it is expected or stale.
 
 A newcomer reports only once it is connected to all live workers; an earlier move would be lost.
 
@@ -44,8 +44,8 @@ MAX_ORDERS: Final = 64
 class MdGanWorker(WorkerMachine):
     """MD-GAN's worker, without any I/O.
 
-    Invariants, beside those of `Machine`: it holds a discriminator of the run or none; batches wait
-    only for the one that it holds; what it takes or sends is one at a time.
+    Invariants, in addition to those of `Machine`: the worker holds at most one of the run's
+    discriminators; batches wait only for that one; it loads or sends one discriminator at a time.
     """
 
     TRANSITIONS = SPLIT_WORKER
@@ -79,7 +79,7 @@ class MdGanWorker(WorkerMachine):
         self._owed: tuple[int, Move] | None = None
         """Our slot and a copy order that waits for the connection to its target."""
         self._taking: tuple[int, Arrival | None] | None = None
-        """The discriminator that is made, or taken from an arrival."""
+        """The slot being loaded, with the received discriminator or `None` for a new one."""
         self._refusers: list[str] = []
         """Workers that have refused a discriminator of ours, until the coordinator is told."""
         self._playing = 0
@@ -115,7 +115,7 @@ class MdGanWorker(WorkerMachine):
         if out.purpose == "move" and reason != REPEATED and self._system.replaces_refused:
             self._refusers.append(out.peer)
 
-    # -- the coordinator's word --------------------------------------------------------------------
+    # -- orders from the coordinator ---------------------------------------------------------------
 
     def _obey(self, message: Message) -> bool:
         if isinstance(message, Rumors):
@@ -150,13 +150,13 @@ class MdGanWorker(WorkerMachine):
         super()._go_on()
 
     def _has_met(self, other: str) -> bool:
-        """Whether discriminators can go both ways, or that worker is not there."""
+        """Returns whether another worker is connected in both directions, or is not alive."""
         link = self._neighborhood.links.get(other)
         is_met = link is not None and link.is_ready and link.route is not None
         return is_met or not self._there[other]
 
     def _knows(self, node: str) -> bool:
-        """Whether we can judge a caller yet; workers may call before the roster arrives."""
+        """Returns whether a caller can be checked yet. Workers may call before the roster comes."""
         return node in self._neighborhood.links or bool(self._there) or not self._is_strange
 
     def _report(self, refused_by: str | UnsetType = UNSET) -> None:
@@ -188,7 +188,8 @@ class MdGanWorker(WorkerMachine):
     # -- one thing at a time -----------------------------------------------------------------------
 
     def _next(self) -> None:
-        while self._refusers and self.phase is Phase.WAITING:  # amid an order a report misleads
+        # A report during an order would be wrong.
+        while self._refusers and self.phase is Phase.WAITING:
             self._report(self._refusers.pop())
         while self._orders and self.phase is Phase.WAITING:
             self._carry_out(self._orders.popleft())
@@ -266,7 +267,7 @@ class MdGanWorker(WorkerMachine):
         self._playing = self._round_of(batches.round)
         self._core.emit(do.Criticise(arrival=batches))
 
-    # -- what is done ------------------------------------------------------------------------------
+    # -- finished work -----------------------------------------------------------------------------
 
     def _work_done(self, event: ev.Event) -> None:
         match self.phase, event:
@@ -309,7 +310,7 @@ class MdGanWorker(WorkerMachine):
         assert self._held is not None
         if len(event.data) != self._system.bytes_of_move(self._held):
             raise self._impossible(event)
-        # After a void order, the target would not expect the discriminator.
+        # If the order was canceled, the target does not expect the discriminator.
         if not self._is_void and self._neighborhood.links[move.to].is_ready:
             parcel = Parcel(purpose="move", slot=move.slot, number=event.number, data=event.data)
             self._exchanges.send(move.to, MOVE_NETS, round=move.round, parcel=parcel)
@@ -328,7 +329,7 @@ class MdGanWorker(WorkerMachine):
     # -- rounds ------------------------------------------------------------------------------------
 
     def _round_of(self, iteration: int) -> int:
-        """The round of batches, whose number is that of the generator's next update."""
+        """Returns the round of batches that are numbered by the generator's next update."""
         updates = self._settings.exchange_every * self._system.updates_per_iteration
         return (max(1, iteration) - 1) // updates + 1
 
@@ -355,7 +356,7 @@ class MdGanWorker(WorkerMachine):
         self._finish_round()
 
     def _state(self) -> bytes:
-        """Empty, if there is no discriminator here to save."""
+        """Returns the held slot as bytes; empty if there is no discriminator to save."""
         return b"" if self._held is None else b"%d" % self._held
 
     def _let_go(self) -> None:
@@ -379,6 +380,10 @@ class MdGanWorker(WorkerMachine):
         if self._batches is not None and self.phase is Phase.WAITING:
             assert self._batches.slot == self._held, "batches for another discriminator"
         judges = self.phase is Phase.TRAINING
-        assert (self._judging is not None) == judges, "judges at another time"
-        assert (self._sending is not None) == (self.phase is Phase.PACKING), "sends at another time"
-        assert (self._taking is not None) == (self.phase is Phase.ADOPTING), "takes at another time"
+        assert (self._judging is not None) == judges, "computing feedback in the wrong phase"
+        assert (self._sending is not None) == (self.phase is Phase.PACKING), (
+            "sending in wrong phase"
+        )
+        assert (self._taking is not None) == (self.phase is Phase.ADOPTING), (
+            "loading in wrong phase"
+        )

@@ -39,10 +39,10 @@ class Roster:
         exchanges: Exchanges,
         known: Iterable[Member] = (),
     ) -> None:
-        """`known` are the workers that the shell dials by itself."""
+        """Creates the roster. `known` lists the workers that the shell dials by itself."""
         self._core, self._neighborhood, self._exchanges = core, neighborhood, exchanges
         self.rows = {row.node: row for row in known}
-        """By id, in the run's order."""
+        """The workers' member rows by id, in the run's order."""
         self._dialled = {row.node: row.address for row in known}
         """The address that the shell dials for each worker."""
 
@@ -96,7 +96,10 @@ class Register(Roster):
         arrivals: JoinSettings | str,
         added: Callable[[str], None],
     ) -> None:
-        """A text for `arrivals` says why the run is closed. `added` is called for each newcomer."""
+        """Creates the roster. `added` is called for each admitted newcomer.
+
+        If `arrivals` is a string, the run admits no newcomers and the string says why.
+        """
         known = arrivals.workers if isinstance(arrivals, JoinSettings) else ()
         super().__init__(core, neighborhood, exchanges, known)
         self._arrivals, self._added = arrivals, added
@@ -134,7 +137,7 @@ class Register(Roster):
             self._announce(self.rows[node])
 
     def _announce(self, row: Member) -> None:
-        """Tells the others where a worker is reached, and whether it is there."""
+        """Sends a worker's address and state to all other connected workers."""
         for link in self._neighborhood.links.values():
             if link.is_ready:
                 self._say(link, [row])
@@ -148,7 +151,7 @@ class Register(Roster):
             message = Rumors(clock=self._core.tick(), rows=some)
             self._core.emit(Send(peer=link.peer, message=message))
 
-    # -- who comes ---------------------------------------------------------------------------------
+    # -- admission ---------------------------------------------------------------------------------
 
     def _invitation(self, inquire: Inquire) -> Message:
         arrivals = self._arrivals
@@ -161,13 +164,13 @@ class Register(Roster):
         return answer(inquire, arrivals.charter(rows), self._core.tick())
 
     def _seen(self, row: Member) -> Member:
-        """A worker's row for the charter. Its boot shows a newcomer that the id is in use."""
+        """Returns a worker's row for the charter. Its boot id shows that the node id is in use."""
         boot = self._neighborhood.links[row.node].boot or ""
-        told = self._told(row)
-        return replace(told, boot=boot) if told.state == "alive" else told
+        current = self._told(row)
+        return replace(current, boot=boot) if current.state == "alive" else current
 
     def _told(self, row: Member) -> Member:
-        """A worker's row with its current state."""
+        """Returns a worker's row with its current state."""
         is_there = self._neighborhood.links[row.node].is_ready
         return replace(row, state="alive" if is_there else "left")
 

@@ -14,35 +14,35 @@ from p2pgan.protocol.settings import NodeSettings
 from p2pgan.protocol.timers import DeadlineSettings
 
 MODEL_NETS: Final[Nets] = ("G", "D")
-"""What FL-GAN sends, in both directions."""
+"""The networks that FL-GAN sends, in both directions."""
 
 MOVE_NETS: Final[Nets] = ("D",)
-"""What moves in MD-GAN."""
+"""The network that moves between workers in MD-GAN."""
 
 MOST_WORKERS: Final = 1024
 """The limit of workers in a run, including those that have left."""
 
 Places = Mapping[int, str]
-"""For each slot the worker that has its discriminator; one that is lost is left out."""
+"""The worker that holds each slot's discriminator. Lost discriminators are omitted."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FlGan:
-    """FL-GAN, as both sides know it."""
+    """The FL-GAN settings that the coordinator and the workers share."""
 
     model_bytes: int
     """The encoded size of a `model` or an `update`."""
     masks_bytes: int = 0
-    """The largest message about masks; 0: updates are not masked."""
+    """The largest secure-aggregation message in bytes; 0 if updates are not masked."""
     least: int = 1
-    """Fewest workers that make a round."""
+    """The minimum number of workers in a round."""
     update_max: int = 0
-    """The most bytes of an update that has changes; 0: updates are as large as models."""
+    """The size limit of an update that encodes changes; 0 if updates are as large as models."""
     is_asynchronous: bool = False
     """Whether each update is applied as it comes."""
 
     def update_bytes(self, announced: int) -> int:
-        """The size that an update must have."""
+        """Returns the size that an update must have, given the size that its header announces."""
         return min(announced, self.update_max) if self.update_max else self.model_bytes
 
     def __post_init__(self) -> None:
@@ -52,7 +52,7 @@ class FlGan:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MdGan:
-    """MD-GAN, as both sides know it."""
+    """The MD-GAN settings that the coordinator and the workers share."""
 
     batches_bytes: int
     """The size of a worker's two batches."""
@@ -60,11 +60,11 @@ class MdGan:
     move_bytes: tuple[int, ...]
     """The encoded size of each kind of discriminator; slots take the kinds in turn."""
     discriminators: int = 0
-    """Their initial number; 0: one of each kind."""
+    """The initial number of discriminators; 0 means one of each kind."""
     grows: bool = False
     """Whether each worker that joins adds a discriminator."""
     replaces_refused: bool = True
-    """Whether refused discriminators are reported, and new ones stand in for copies that fail."""
+    """Whether workers report refused discriminators, and new ones replace failed copies."""
     is_asynchronous: bool = False
     """Whether the generator learns from each feedback as it comes. An iteration is then as many
     feedbacks as there are slots, so that equal iterations see equal amounts of data."""
@@ -77,45 +77,49 @@ class MdGan:
 
     @property
     def slots(self) -> int:
-        """Number of discriminators at the beginning, n."""
+        """The number of discriminators at the start (n)."""
         return self.discriminators or len(self.move_bytes)
 
     @property
     def most_slots(self) -> int:
-        """Discriminators that there may ever be."""
+        """The maximum number of discriminators during the run."""
         return max(self.slots, MOST_WORKERS) if self.grows else self.slots
 
     def bytes_of_move(self, slot: int) -> int:
-        """Size of a discriminator as it moves."""
+        """Returns the encoded size of a slot's discriminator."""
         return self.move_bytes[slot % len(self.move_bytes)]
 
     @property
     def updates_per_iteration(self) -> int:
-        """The generator's updates that make an iteration."""
+        """The number of generator updates in one iteration."""
         return self.slots if self.is_asynchronous else 1
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Selection:
-    """FL-GAN: who takes part in a round."""
+    """The rule that selects the workers for a round of FL-GAN."""
 
     select: Callable[[Sequence[str], int], tuple[Sequence[str], int]]
-    """Given the workers that are ready (in the run's order, never empty) and the round from 1: whom
-    to ask, at least one, and how many updates are enough."""
+    """Returns the workers to ask (at least one) and the number of updates that suffice. It gets the
+    ready workers (in the run's order, never empty) and the round, counted from 1.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Placing:
-    """MD-GAN: where the discriminators are."""
+    """The rule that places MD-GAN's discriminators on workers."""
 
     first: Places
     """The initial worker of every slot."""
     replacement: Callable[[int, Places, Sequence[str]], tuple[int | None, str] | None]
-    """Given a lost slot, where the others are, and the workers that are there (in the run's order):
-    the slot to copy, or `None` to begin anew, and the worker; `None` if no worker is idle."""
+    """Chooses how to replace a lost discriminator. It gets the lost slot, the places of the others,
+    and the available workers in the run's order. It returns the slot to copy (`None` for a new
+    discriminator) and the receiving worker, or `None` if no worker is idle.
+    """
     moved: Callable[[Places, Sequence[str]], Places] | None = None
-    """Given where they are, and the workers that are there (in the run's order): where they go at
-    the end of a round; `None`: they stay."""
+    """Returns the new places at the end of a round, given the current places and the available
+    workers in the run's order. If `None`, discriminators never move.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -139,12 +143,12 @@ class CoordinatorSettings(NodeSettings):
     system: FlGan | MdGan
     rule: Selection | Placing
     is_scored: Callable[[int], bool] = lambda finished_rounds: False
-    """Whether scores are due after so many rounds; at the end they always are."""
+    """Returns whether to score after this many rounds. The final model is always scored."""
     patience: int = 0
-    """Scores in a row without a new lowest FID that end the training; 0: none do."""
+    """Training ends after this many scores in a row without a new lowest FID; 0 disables this."""
     deadline: DeadlineSettings = field(default_factory=DeadlineSettings)
     lost_after_s: float = 30.0
-    """Time after which a worker that owes an answer is given up."""
+    """Seconds after which a worker that has not answered counts as lost."""
     alone_s: float = 60.0
     """Longest time without any worker, before the coordinator saves and stops."""
     checkpoint_every: int = 1
@@ -154,12 +158,14 @@ class CoordinatorSettings(NodeSettings):
     def __post_init__(self) -> None:
         NodeSettings.__post_init__(self)
         if isinstance(self.system, FlGan) != isinstance(self.rule, Selection):
-            raise _wrong("a rule of the same system", f"{type(self.rule).__name__}")
+            raise _wrong(
+                "`Selection` for FL-GAN or `Placing` for MD-GAN", f"{type(self.rule).__name__}"
+            )
         if isinstance(self.rule, Placing) and isinstance(self.system, MdGan):
             slots = {*range(self.system.slots)}
             workers = {*self.rule.first.values()}
             if {*self.rule.first} != slots or len(workers) < len(slots):
-                raise _wrong("a worker for each discriminator", f"{dict(self.rule.first)}")
+                raise _wrong("a separate worker for each discriminator", f"{dict(self.rule.first)}")
             if not workers <= {*self.neighbors}:
                 raise _wrong("discriminators on workers of the run", f"{sorted(workers)}")
 
@@ -172,11 +178,11 @@ class WorkerSettings(NodeSettings):
     coordinator: str
     system: FlGan | MdGan
     alone_s: float = 60.0
-    """Longest wait for a coordinator that is not there, before the worker saves and stops."""
+    """The longest wait for an unreachable coordinator, before the worker saves and stops."""
     address: str = ""
     """The advertised address; a newcomer's default is the one that it listens on."""
     since: int = 0
-    """As in `Member`: above 0, it has come while the run was on."""
+    """The place in the order of joining (see `Member`); above 0 if it joined during the run."""
 
     def __post_init__(self) -> None:
         NodeSettings.__post_init__(self)
@@ -186,7 +192,9 @@ class WorkerSettings(NodeSettings):
 
 def _check_bytes(size: int) -> None:
     if not 0 < size <= MAX_VECTOR_BYTES or size % NET_WORD_BYTES:
-        raise _wrong("a vector of whole float32 numbers", f"{size} bytes")
+        raise _wrong(
+            "a vector size that is a positive multiple of 4 bytes, up to 2 GiB", f"{size} bytes"
+        )
 
 
 def _wrong(expected: str, got: str) -> LocalProtocolError:

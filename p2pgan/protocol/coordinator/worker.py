@@ -35,21 +35,21 @@ class WorkerMachine(Machine):
         self._boot: str | None = None
         """The coordinator's last known boot."""
         self._alone = False
-        """Whether the wait for the coordinator is on."""
+        """Whether the timer for an unreachable coordinator is running."""
         self._address = settings.address
         self._neighborhood.own = self._own
         others_are = f"`{settings.coordinator}` lets workers in: ask there"
         self._neighborhood.invitation = lambda inquire: closed(self._core, others_are)
 
-    # -- what a subclass does ----------------------------------------------------------------------
+    # -- methods that a subclass implements --------------------------------------------------------
 
     @abstractmethod
     def bytes_of(self, nets: tuple[str, ...]) -> int:
-        """Size of our own networks, as they are sent."""
+        """Returns the size in bytes of these networks as they are sent."""
 
     @abstractmethod
     def admit(self, link: Link, chunk: Chunk) -> int:
-        """Checks a header at the gate, and returns the size of the vector."""
+        """Validates the header of an incoming vector, and returns the vector's size."""
 
     @abstractmethod
     def _void(self) -> None:
@@ -68,7 +68,7 @@ class WorkerMachine(Machine):
         del message
         return False
 
-    # -- life --------------------------------------------------------------------------------------
+    # -- life cycle --------------------------------------------------------------------------------
 
     def _start(self, event: ev.Started) -> None:
         if self._settings.since and not self._address:
@@ -76,7 +76,7 @@ class WorkerMachine(Machine):
         super()._start(event)
 
     def _own(self) -> Member:
-        """Our own member row."""
+        """Returns this node's member row."""
         us, since = self._core.us, self._settings.since
         return Member(node=us.node, boot=us.boot, address=self._address, since=since)
 
@@ -103,8 +103,8 @@ class WorkerMachine(Machine):
     def _timer(self, name: str) -> None:
         if name == ALONE_TIMER and self._alone and not self._reason:
             coordinator, wait_s = self._settings.coordinator, self._settings.alone_s
-            self._failure = f"coordinator gone: `{coordinator}` has not been there for {wait_s:g} s"
-            self._hint = f"start `{coordinator}` again, then this node"
+            self._failure = f"coordinator gone: `{coordinator}` was unreachable for {wait_s:g} s"
+            self._hint = f"restart `{coordinator}`, then restart this node"
             self._stop("coordinator gone")
 
     def _halt(self) -> None:
@@ -147,6 +147,6 @@ class WorkerMachine(Machine):
             and not self._reason
         ):
             self._failure = f"coordinator `{link.peer}` refuses this node: {refuse.text}"
-            self._hint = "start it with the settings of the run"
+            self._hint = "start this node with the same settings as the coordinator"
             self._reason = "refused"
             self._close(Cause.ABORTED)

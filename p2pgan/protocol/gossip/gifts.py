@@ -1,7 +1,7 @@
-"""How a newcomer fetches its initial networks, the gift, from a neighbor.
+"""Fetches a newcomer's initial networks (the "gift") from a neighbor.
 
-It asks one neighbor at a time, and the next after `ASK_AGAIN_S`: a neighbor that has not trained
-yet does not answer.
+The newcomer asks one neighbor at a time. It asks the next one after `ASK_AGAIN_S`, because a
+neighbor that has not trained yet does not answer.
 """
 
 from typing import Final
@@ -18,11 +18,11 @@ from p2pgan.types import NETS
 FETCH_TIMER: Final = "fetch"
 
 ASK_AGAIN_S: Final = 5.0
-"""Longer than networks of a few megabytes take on any network but the slowest."""
+"""The timeout of a fetch. A few megabytes arrive sooner on all but the slowest links."""
 
 
 class Gifts:
-    """Both sides of the fetch.
+    """Requests initial networks as a newcomer, and serves such requests from others.
 
     Invariants: only a newcomer asks; a gift is held until it is adopted.
     """
@@ -73,7 +73,7 @@ class Gifts:
         self._core.emit(SetTimer(name=FETCH_TIMER, at_s=self._core.now + ASK_AGAIN_S))
 
     def owes(self, link: Link) -> bool:
-        """Whether a newcomer waits for our networks."""
+        """Returns whether a newcomer is waiting for this node's networks."""
         return link.peer in self._owed
 
     def give(self, link: Link, *, round: int, iterations: int, nets: Nets = NETS) -> None:
@@ -92,18 +92,18 @@ class Gifts:
             self._owed.add(link.peer)
 
     def unwanted(self, arrival: Arrival) -> str:
-        """Why a gift is not taken; empty: it is."""
+        """Returns the reason to refuse received initial networks, or an empty string."""
         is_due = self.is_wanted and self.arrival is None and arrival.peer in self._asked
         return "" if is_due else "not_asked"
 
     def take(self, arrival: Arrival) -> None:
-        """Begins to adopt a gift."""
+        """Starts loading the received initial networks."""
         self.arrival = arrival
         self._core.emit(CancelTimer(name=FETCH_TIMER))
         self._core.emit(Adopt(arrival=arrival))
 
     def adopted(self) -> Arrival:
-        """Logs and returns the adopted gift."""
+        """Logs and returns the initial networks that were just loaded."""
         arrival = self.arrival
         assert arrival is not None, "nothing was given"
         self._exchanges.mixed(arrival, weight=1.0, round=arrival.round)

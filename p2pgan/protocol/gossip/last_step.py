@@ -6,8 +6,9 @@ whose wait ends, floods the start. From then on a timer paces the rounds.
 The wait times out only for dead nodes, not for slow ones. A waiting node that sees a connected
 neighbor still training floods `Waits` now and then, which restarts the wait everywhere.
 
-To agree, an arriving pair is scored in its turn, or kept if the `Voter` finds it better. To
-average, each round is an ordinary exchange.
+If the nodes agree on a pair (a generator with its discriminator), each received pair is either
+scored in its turn, or kept if the `Voter` finds it better. If they average, each round is an
+ordinary exchange.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -29,7 +30,7 @@ PARTS_OF_WAIT: Final = 4
 """How often per wait a node checks for neighbors that still train."""
 
 PART_BYTES = 6_000
-"""Names and votes in one message: the header's bound, less what surrounds them."""
+"""The bytes of names or votes in one message: the header limit minus the other fields."""
 
 ENTRY_BYTES = 16
 """The overhead of one name or vote."""
@@ -64,7 +65,7 @@ class LastStep:
         self._waits: dict[str, int] = {}
         """The highest `Waits.count` of each node."""
         self.begun = False
-        """Whether some node has begun."""
+        """Whether any node has begun the last step."""
         self.round = 0
         """Rounds of the last step so far."""
         self.is_over = False
@@ -73,9 +74,9 @@ class LastStep:
         self.judging: Arrival | None = None
         """The pair that is being judged."""
         self.held: Arrival | None = None
-        """The best pair that came."""
+        """The best pair received so far."""
 
-    # -- before ------------------------------------------------------------------------------------
+    # -- before the last step ----------------------------------------------------------------------
 
     def may_begin(self) -> bool:
         return self.begun or len(self._trained) == len(self.members)
@@ -83,7 +84,7 @@ class LastStep:
     def trained(self, nodes: Iterable[str], *, begun: bool = False) -> None:
         """Notes nodes that have finished, and forwards what is new."""
         new = {*nodes} - self._trained
-        assert new <= self.members, "a stranger has trained"
+        assert new <= self.members, "a non-member is reported as trained"
         has_begun = begun and not self.begun
         self._trained |= new
         self.begun = self.begun or begun
@@ -105,7 +106,7 @@ class LastStep:
             return True
         us, links = self._core.us.node, self._neighborhood.links
         sees = any(link.is_ready and peer not in self._trained for peer, link in links.items())
-        if sees and silent_s > wait_s / PARTS_OF_WAIT / 2:  # else others have just told it
+        if sees and silent_s > wait_s / PARTS_OF_WAIT / 2:  # otherwise it was just reported
             self._waited(us, self._waits.get(us, 0) + 1)
         self._set_wait()
         return False
@@ -131,7 +132,7 @@ class LastStep:
             self._say_trained(link.peer, (us,))
 
     def _is_untold(self, node: str, peer: str) -> bool:
-        """Whether to forward a node's news to a peer; its own neighbors have it already."""
+        """Returns whether to forward a node's news to a peer. Its neighbors already have it."""
         is_theirs = peer == node or peer in self.settings.around[node]
         return node == self._core.us.node or not is_theirs
 
@@ -171,18 +172,18 @@ class LastStep:
             self._asked = tuple(self.settings.judges(self._neighborhood.ready()))
 
     def has_ended(self) -> bool:
-        """Whether all rounds are played, or all neighbors have left."""
+        """Returns whether all rounds have run or all neighbors have left."""
         is_deserted = all(link.left for link in self._neighborhood.links.values())
         return is_deserted or self.round >= self.settings.rounds
 
     def is_next_due(self) -> bool:
-        """Whether the next round may be played: counting begins when all votes are given."""
+        """Returns whether the next round may run. Counting waits until all votes are cast."""
         if self.settings.voter is None or not (self.judging or self._queue):
             return True
         return self.settings.stage(self.round + 1) == "judging"
 
     def play(self, round: int) -> None:
-        """Sends what the next round asks for; `round` is its number in the log."""
+        """Sends the next round's vectors and votes. `round` is its number in the log."""
         self.round += 1
         ready = self._neighborhood.ready()
         if self.settings.voter is None:
@@ -220,7 +221,7 @@ class LastStep:
         self._exchanges.send(peer, nets, round=round, parcel=candidate)
 
     def choice(self) -> Arrival | None:
-        """The best pair at hand; `None`: our own."""
+        """Returns the best received pair, or `None` if the node's own pair is the best."""
         voter = self.settings.voter
         is_own = voter is None or voter.choice == self._core.us.node
         return None if is_own else self.held
@@ -236,7 +237,7 @@ class LastStep:
     # -- pairs -------------------------------------------------------------------------------------
 
     def keep(self, arrival: Arrival) -> None:
-        """Takes a pair that came, which may be long before the last step begins."""
+        """Queues, keeps or drops a received pair, which may arrive long before the last step."""
         voter = self.settings.voter
         assert voter is not None
         if self.is_over:
@@ -260,7 +261,7 @@ class LastStep:
             self._drop(arrival, "judged before")
 
     def judge_next(self) -> None:
-        """Has the next pair judged, if one waits and none is being judged."""
+        """Starts scoring the next queued pair, unless one is being scored."""
         if self.judging is None and self._queue and not self.is_over:
             self.judging = self._queue.pop(next(iter(self._queue)))
             self._core.emit(Judge(arrival=self.judging))
@@ -307,19 +308,19 @@ class LastStep:
         if arrival is not None:
             self._exchanges.discard((arrival,), reason)
 
-    # -- looking in --------------------------------------------------------------------------------
+    # -- inspection --------------------------------------------------------------------------------
 
     def held_bytes(self) -> int:
         pairs = (*self._queue.values(), self.judging, self.held)
         return sum(len(arrival.data) for arrival in pairs if arrival is not None)
 
     def validate(self) -> None:
-        assert len(self._trained) <= len(self.members), "strangers have trained"
+        assert len(self._trained) <= len(self.members), "non-members are reported as trained"
         assert all(peer == pair.peer == pair.origin for peer, pair in self._queue.items())
         pairs = (*self._queue.values(), self.judging, self.held)
         assert self.settings.voter is not None or not any(pairs), "pairs without an election"
         assert self.round <= self.settings.rounds, "too many rounds of the last step"
-        assert not self._queue or not self.is_over, "pairs wait for nothing"
+        assert not self._queue or not self.is_over, "pairs are still queued after the last step"
 
 
 def _parts(entries: Sequence[Entry]) -> Iterator[list[Entry]]:

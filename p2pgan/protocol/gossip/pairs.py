@@ -41,7 +41,7 @@ class Request:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Half:
-    """Our half of a pair, which waits to be mixed."""
+    """A received vector that waits to be mixed, with the sent vector that is its base."""
 
     arrival: Arrival
     base: str
@@ -68,7 +68,7 @@ class Pairs(Strategy):
         """A request that came while we were mixing."""
         self._request: Request | None = None
         self._given_up: dict[str, str] = {}
-        """By peer, the id of the latest request that we gave up."""
+        """The id of the latest abandoned request to each peer."""
         self._answered: Half | None = None
         """A peer's request that we have answered."""
         self._taken: Half | None = None

@@ -50,7 +50,7 @@ class PeerMachine(Machine):
     """One node of a gossip run, without any I/O.
 
     Invariants, beside those of `Machine`:
-    - rounds and iterations never exceed what was asked for;
+    Invariants, in addition to those of `Machine`:
     - only a mixing or concluding peer holds vectors that are being mixed;
     - only a concluding peer judges;
     - those of `LastStep` and of its `Strategy`.
@@ -77,7 +77,7 @@ class PeerMachine(Machine):
         self._has_trained = False
         """Whether there are trained networks to give to a newcomer."""
         self._is_due = False
-        """Whether a round of the last step waits for the work at hand."""
+        """Whether a round of the last step is due but waits for running work."""
         self._asked = 0
         self._patience = Patience(settings.patience)
         self._is_cut = False
@@ -94,16 +94,16 @@ class PeerMachine(Machine):
 
     @property
     def weight(self) -> float:
-        """How much our own networks count for in a mean."""
+        """The weight of this node's own networks in a mean."""
         rule = self._settings.weighting
         return 1.0 if rule is None else rule.own
 
     @property
     def held(self) -> Held:
-        """As `Strategy.held`."""
+        """The swapped network that this node holds."""
         return self._trade.held
 
-    # -- life --------------------------------------------------------------------------------------
+    # -- life cycle --------------------------------------------------------------------------------
 
     def _gather(self) -> None:
         settings = self._settings
@@ -140,11 +140,16 @@ class PeerMachine(Machine):
             self._begin()
 
     def _begin_unless_alone(self) -> None:
-        """A site that resumes alone would overwrite the shared generator with its own images."""
+        """Starts training, unless this is a resuming site without any neighbor.
+
+        Such a site would overwrite the shared generator by training only on its own images.
+        """
         was_shared = self._settings.is_site and bool(self._exchanges.met) and self._iterations > 0
         if was_shared and not (self._neighborhood.ready() or self._is_finished()):
-            self._failure = "no neighbor to resume with, so the shared generator is left as it was"
-            self._hint = "resume when another site runs; `--set daemon.wait_s=0` trains alone"
+            self._failure = (
+                "cannot resume: no neighbor is reachable; the shared generator is unchanged"
+            )
+            self._hint = "start another site first, or train alone with `--set daemon.wait_s=0`"
             self._stop("alone")
         else:
             self._begin()
@@ -176,11 +181,11 @@ class PeerMachine(Machine):
         elif self.phase is Phase.CONCLUDING:
             self._go_on_concluding()
 
-    # -- requests----------------------------------------------------------------------------------
+    # -- requests from the operator ----------------------------------------------------------------
 
     def _objection(self, wish: ev.Event) -> str:
         trains = isinstance(wish, ev.PauseRequested | ev.ScoresRequested)
-        return "it has no more iterations to make" if trains and self._is_finished() else ""
+        return "it has already finished training" if trains and self._is_finished() else ""
 
     def _grant(self, wish: ev.Event) -> None:
         match wish:
@@ -292,7 +297,7 @@ class PeerMachine(Machine):
             self._gifts.give(link, round=self._round, iterations=self._iterations, nets=nets)
 
     def _gift_adopted(self) -> None:
-        """Continues at the giver's iteration."""
+        """Continues training at the iteration of the neighbor that sent the initial networks."""
         arrival = self._gifts.adopted()
         self._core.emit(do.CancelTimer(name=GATHER_TIMER))
         settings = self._settings
@@ -306,7 +311,7 @@ class PeerMachine(Machine):
             self._begin()
 
     def _exchange(self) -> None:
-        """Sends the networks before mixing, if they have moved far enough."""
+        """Sends the networks before mixing, if their weights have changed enough."""
         ready = self._neighborhood.ready()
         if self._settings.groups and not ready:
             self._lonely_rounds += 1
@@ -428,7 +433,7 @@ class PeerMachine(Machine):
         self._go_on_concluding()
 
     def _go_on_concluding(self) -> None:
-        """Ends the last step, plays a round or judges, as far as running work allows."""
+        """Ends the last step, runs its next round or scores a pair, as running work allows."""
         last = self._last_step
         assert last is not None
         if not self._reason:
@@ -445,7 +450,7 @@ class PeerMachine(Machine):
             self._mix(do.Mix(arrivals=arrivals) if arrivals else None)
 
     def _next_round(self) -> int:
-        """The number of the current round; the last step continues the count."""
+        """Returns the number of the current round. The last step continues the count."""
         return self._round + 1 + (self._last_step.round if self._last_step is not None else 0)
 
     def _judging_done(self, event: ev.JudgingDone) -> None:
@@ -476,7 +481,7 @@ class PeerMachine(Machine):
         else:
             self._score()
 
-    # -- going on from a checkpoint ----------------------------------------------------------------
+    # -- resuming from a checkpoint ----------------------------------------------------------------
 
     def _state(self) -> bytes:
         exchanges = self._exchanges
@@ -495,27 +500,27 @@ class PeerMachine(Machine):
 
     def _restore(self, state: PeerState) -> None:
         settings = self._settings
-        every, made = settings.exchange_every, state.iterations
-        if made % every and made < settings.iterations and state.round == made // every + 1:
-            # A short last round of a run that is trained on is completed.
+        every, done = settings.exchange_every, state.iterations
+        if done % every and done < settings.iterations and state.round == done // every + 1:
+            # If a finished run is extended, its short last round is completed first.
             state = msgspec.structs.replace(state, round=state.round - 1)
-        fits = 0 <= state.round <= settings.rounds and 0 <= made <= settings.iterations
+        fits = 0 <= state.round <= settings.rounds and 0 <= done <= settings.iterations
         begun = min(state.round * every, settings.iterations)
-        if not fits or not begun <= made <= begun + every:
+        if not fits or not begun <= done <= begun + every:
             raise LocalProtocolError(
-                expected=f"a run of {settings.iterations} iterations in rounds of {every}",
-                got=f"one that has made {made} in {state.round} rounds",
+                message=f"the checkpoint has {done} iterations in {state.round} rounds, which does "
+                f"not fit a run of {settings.iterations} iterations in rounds of {every}",
                 at="checkpoint",
-                hint="go on with the settings of the run",
+                hint="resume with the run's original settings",
             )
-        self._round, self._iterations = state.round, made
+        self._round, self._iterations = state.round, done
         self._core.clock = self._seen_clock = state.clock
         self._lonely_rounds = state.lonely_rounds
         if settings.weighting is not None:
             settings.weighting.recall(state.weight)
         self._exchanges.recall(state.sent, state.met, state.decided)
 
-    # -- the end and the others --------------------------------------------------------------------
+    # -- shutdown and peers ------------------------------------------------------------------------
 
     def _let_go(self) -> None:
         if self._mixing is not None:
@@ -561,13 +566,16 @@ class PeerMachine(Machine):
         self._trade.spoiled(link.peer)
 
     def _unwanted(self, arrival: Arrival) -> str:
-        """Refuses vectors that the sender counts on, if we will not mix again."""
+        """Returns the reason to refuse a vector, or an empty string.
+
+        A node that will not mix again refuses vectors whose sender relies on their being mixed.
+        """
         if arrival.purpose == "gift":
             is_due = self.phase is Phase.GATHERING and not self._reason
             return self._gifts.unwanted(arrival) if is_due else "not_asked"
         if arrival.purpose not in KEPT:
             return ""
-        if self.phase is Phase.SWAPPING:  # what is begun is ended first
+        if self.phase is Phase.SWAPPING:  # a swap in progress is completed first
             return self._trade.unwanted(arrival)
         is_done = bool(self._reason) or self._iterations >= self._settings.iterations
         return "finished" if is_done else self._trade.unwanted(arrival)
@@ -609,4 +617,4 @@ class PeerMachine(Machine):
         last = self._last_step
         if last is not None:
             last.validate()
-            assert not last.judging or self.phase is Phase.CONCLUDING, "judges at another time"
+            assert not last.judging or self.phase is Phase.CONCLUDING, "judging in wrong phase"

@@ -89,4 +89,6 @@ class PushSum(Strategy):
 
     def validate(self) -> None:
         self._doubts.validate()
-        assert all(arrival.weight > 0 for arrival in self._returned), "nothing came back"
+        assert all(arrival.weight > 0 for arrival in self._returned), (
+            "a refused piece has no weight"
+        )

@@ -1,6 +1,7 @@
 """Exchange strategies: to which peers a node sends after a round, and which arrivals it mixes.
 
-Here are the interface and the kinds of push; `push_sum`, `pairs` and `swaps` have the others.
+This module holds the interface and the push strategies. The other strategies are in `push_sum`,
+`pairs` and `swaps`.
 """
 
 from abc import ABC, abstractmethod
@@ -25,11 +26,11 @@ class Held(NamedTuple):
     partner: str = ""
     """The partner of an open swap, if there is one."""
     is_certain: bool = True
-    """Whether it can only be here: the partner may have kept it, if it refuses ours."""
+    """Whether no other node can hold it. A partner that refuses our network keeps its own."""
 
 
 class Strategy(ABC):
-    """A peer's way to exchange. Each round calls `send`, `take`, `mixed` and `go_on`."""
+    """The interface of exchange strategies. A round calls `send`, `take`, `mixed` and `go_on`."""
 
     __slots__ = ("core", "exchanges", "neighborhood", "settings")
 
@@ -60,7 +61,7 @@ class Strategy(ABC):
 
     @property
     def is_alone(self) -> bool:
-        """Whether the current round has waited in vain."""
+        """Whether the current round has waited for a partner without finding one."""
         return False
 
     @property
@@ -69,32 +70,35 @@ class Strategy(ABC):
         return False
 
     def finish(self) -> None:
-        """Our training is complete."""
+        """Called when this node's training is complete."""
         return
 
     def hurry(self) -> None:
-        """The operator has a request: ends the wait as soon as that is safe."""
+        """Ends the wait for a partner as soon as is safe, because the operator has a request."""
         return
 
     def hear(self, link: Link, message: Readiness, *, is_away: bool) -> bool:
-        """Handles a swap offer; `False` if unexpected. `is_away`: we are paused or finished."""
+        """Handles a swap offer. Returns `False` if it is unexpected.
+
+        `is_away` is true if this node is paused, stopping or finished.
+        """
         del link, message, is_away
         return False
 
     @abstractmethod
     def take(self, round: int) -> Mix | None:
-        """The mix for this round; `None` if nothing has arrived."""
+        """Returns the mix instruction for this round, or `None` if nothing has arrived."""
 
     def mixed(self, mix: Mix) -> None:
-        """The mix from `take` is complete."""
+        """Called when the mix from `take` is complete."""
         del mix
 
     def go_on(self, ready: Sequence[str], round: int) -> None:
-        """A round is over, and the next one is about to be trained."""
+        """Called after a round, before the next one is trained."""
         del ready, round
 
     def unwanted(self, arrival: Arrival) -> str:
-        """The reason to refuse a valid vector for now, or an empty string."""
+        """Returns the reason to refuse a valid vector for now, or an empty string."""
         del arrival
         return ""
 
@@ -103,35 +107,35 @@ class Strategy(ABC):
         self.exchanges.keep(arrival)
 
     def accepted(self, out: Outgoing) -> None:
-        """A vector of ours was taken."""
+        """Called when a peer accepts a vector from this node."""
         del out
 
     def returned(self, out: Outgoing) -> None:
-        """A vector of ours was refused."""
+        """Called when a peer refuses a vector from this node."""
         del out
 
     def welcomed(self, link: Link) -> None:
-        """A peer takes our vectors, perhaps again."""
+        """Called when a peer accepts this node's handshake, also after a reconnection."""
         del link
 
     def lost(self, peer: str) -> None:
-        """Our connection to a peer broke."""
+        """Called when the outgoing connection to a peer breaks."""
         del peer
 
     def spoiled(self, peer: str) -> None:
-        """The gate refused a peer's vector."""
+        """Called when a peer's vector fails validation."""
         del peer
 
     def fired(self, name: str) -> None:
-        """A timer has fired, which may be ours."""
+        """Called when a timer fires. The timer may belong to another component."""
         del name
 
     def let_go(self, *, now: bool) -> None:
-        """The peer leaves and mixes no more; `now`: it does not wait for answers either."""
+        """Drops held vectors at shutdown. With `now`, also stops waiting for answers."""
         del now
 
     def held_bytes(self) -> int:
-        """Bytes of vectors held outside the inbox."""
+        """Returns the bytes of the vectors held outside the inbox."""
         return 0
 
     def validate(self) -> None:
@@ -139,7 +143,7 @@ class Strategy(ABC):
 
 
 class Push(Strategy):
-    """Sends each group of networks to those drawn for it, and mixes what has come meanwhile."""
+    """Sends each group of networks to randomly drawn peers, and mixes what has arrived."""
 
     __slots__ = ()
 
@@ -156,7 +160,7 @@ class Push(Strategy):
     def targets(
         self, ready: Sequence[str], round: int, nets: Nets, taken: Sequence[str] = ()
     ) -> Sequence[str]:
-        """The peers that a group of networks goes to in a round; `taken` get the other group."""
+        """Returns the receivers of a group in a round. `taken` receive the other group."""
         del round, nets
         return self.drawn(ready, taken)
 
@@ -185,7 +189,7 @@ class ImagePush(Push):
 
 
 def weighted(settings: PeerSettings, arrivals: tuple[Arrival, ...], round: int) -> Mix | None:
-    """Arrivals with their weights in the mixture of a round; `None`: there are none."""
+    """Returns the instruction to mix the arrivals by their weights; `None` if there are none."""
     rule = settings.weighting
     if not arrivals:
         return None
@@ -196,7 +200,7 @@ def weighted(settings: PeerSettings, arrivals: tuple[Arrival, ...], round: int) 
 
 
 class OwnPush(Push):
-    """A push with a user's draw and mixer, which also get the round and the overlay."""
+    """A push strategy that calls a user's draw and mixer with the round and the overlay."""
 
     __slots__ = ("_overlay", "_own", "_seen", "_told")
 
@@ -234,7 +238,7 @@ class OwnPush(Push):
         )
 
     def _overlay_with(self, peers: Sequence[str]) -> Adjacency:
-        """The current overlay, plus linked peers that the membership does not know yet."""
+        """Returns the current overlay, plus linked peers that the membership does not know yet."""
         view, us = self.core.view, self.core.us.node
         if view is not None and view is not self._seen:
             self._overlay, self._seen = updated(self._overlay, view.neighbors), view
@@ -244,8 +248,7 @@ class OwnPush(Push):
 
 
 def updated(overlay: Adjacency, rows: Mapping[str, Collection[str]]) -> Adjacency:
-    """The overlay with some rows replaced and new nodes last; the same object if nothing
-    changes."""
+    """Returns the overlay with `rows` replaced or appended; the same object if unchanged."""
     places = {node: place for place, node in enumerate({**overlay, **rows})}
     changed = {
         node: tuple(sorted(around, key=places.__getitem__))

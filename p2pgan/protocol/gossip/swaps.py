@@ -1,7 +1,7 @@
 """Swaps: two neighbors exchange a network, both or neither.
 
-Each boot of a node creates one network and always holds one. So none is lost or doubled as long as
-no two nodes hold the same.
+Each process of a node creates one network and always holds exactly one. So no network is lost or
+duplicated as long as no two nodes hold the same one.
 
 Matching. A node waits after its round, since a network that stays forgets the other shards. If a
 neighbor already waits for it, it swaps with that one. Otherwise it sends `free` to its preferred
@@ -41,16 +41,16 @@ PATIENCE_TIMER: Final = "patience"
 BOND_TIMER: Final = "bond"
 
 ASK_AGAIN_S: Final = 1.0
-"""The wait per neighbor asked before the next is asked too; the first may train for long."""
+"""Seconds to wait, per neighbor already asked, before also asking the next one."""
 
 MANY: Final = 3
-"""We stop when one in this many neighbors has finished, but see `LEAST`."""
+"""A node stops early once one in this many of its neighbors has finished; see also `LEAST`."""
 
 LEAST: Final = 0.5
-"""The share of our rounds that we train in any case, as long as there is a partner."""
+"""The fraction of its rounds that a node always trains, as long as it has a partner."""
 
 TOGETHER: Final = 1
-"""Rounds by which two nodes may differ that count as equally far."""
+"""Two nodes whose rounds differ by at most this many count as equally advanced."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +60,7 @@ class Travelling:
     origin: str
     """The node and boot that created it."""
     trail: tuple[int, ...]
-    """Marks of the nodes that it has been at, the latest last."""
+    """The `mark` of each node that the network has visited, the latest last."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -76,14 +76,15 @@ class Bond:
 
 
 def mark(node: str) -> int:
-    """A node's short hash in a trail; collisions matter little."""
+    """Returns a node's short hash for a network's trail. Collisions do little harm."""
     return zlib.crc32(node.encode())
 
 
 class Swaps(Strategy):
     """The exchange strategy that swaps some networks and averages the others.
 
-    Invariants: only the bond's vector is in doubt; offers are open only while the round waits.
+    Invariants: only the vector of the open swap is unacknowledged; offers are open only while the
+    round waits.
     """
 
     __slots__ = ("_asked", "_away", "_bond", "_done", "_doubts", "_held", "_is_alone", "_is_done",
@@ -133,7 +134,7 @@ class Swaps(Strategy):
         self._round, self._waits = round, True
         self._is_alone = self._next is None
         self._set_timer(PATIENCE_TIMER, self._swap.wait_s)
-        if self._next is not None:  # a swap that took long, and ends only now
+        if self._next is not None:  # a slow swap from an earlier round has just completed
             self._end()
         elif self._bond is None:
             self._seek()
@@ -150,9 +151,9 @@ class Swaps(Strategy):
     def is_over(self) -> bool:
         """Whether to stop early. Once announced, this stays true.
 
-        The shards of finished nodes are forgotten within a few rounds, and our generator is as good
-        as theirs, so we stop with a third of the neighbors. `LEAST` limits the harm of a false
-        `done`, which would spread.
+        The discriminators forget the shards of finished nodes within a few rounds, and this node's
+        generator is as good as theirs. So it stops once a third of its neighbors have. `LEAST`
+        limits the harm of a false `done`, which would otherwise spread.
         """
         if self._is_done or not self._done:
             return self._is_done
@@ -212,7 +213,10 @@ class Swaps(Strategy):
             self._end()
 
     def _last(self, suitors: Sequence[str]) -> Sequence[str]:
-        """The suitors furthest behind. A node that finishes late has no partner, and forgets."""
+        """Returns the offering peers that are furthest behind.
+
+        They go first, because a node that finishes late has no partner and forgets other shards.
+        """
         least = min((self._suitors[peer] for peer in suitors), default=0)
         return [peer for peer in suitors if self._suitors[peer] <= least + TOGETHER]
 
@@ -267,7 +271,7 @@ class Swaps(Strategy):
     # -- the swap ----------------------------------------------------------------------------------
 
     def _give(self, peer: str) -> None:
-        """Begins a swap as the first giver."""
+        """Begins a swap by sending this node's network first."""
         self._withdraw(but=peer)
         self._send_held(peer)
 
@@ -330,7 +334,7 @@ class Swaps(Strategy):
         if out.purpose != "swap":
             return
         arrival, bond = self._doubts.returned(out), self._bond
-        assert bond is not None, "a doubt without a bond"
+        assert bond is not None, "a swap vector was refused, but no swap is open"
         self._part()
         self._suitors.pop(out.peer, None)
         if bond.former is None:
@@ -343,7 +347,7 @@ class Swaps(Strategy):
             self._end()
 
     def _part(self) -> None:
-        """Ends the bond."""
+        """Closes the open swap."""
         self._bond = None
         self.core.emit(CancelTimer(name=BOND_TIMER))
 
@@ -352,13 +356,13 @@ class Swaps(Strategy):
             self._seek()
 
     def _outlive(self, reason: str) -> None:
-        """Gives up the partner, and keeps the network that we hold."""
+        """Abandons the swap with a lost partner, and keeps the network that this node holds."""
         assert self._bond is not None
         self._doubts.lose(self._bond.peer, reason)
         self._part()
         self._seek_if_free()
 
-    # -- what happens around -----------------------------------------------------------------------
+    # -- connection events and timers --------------------------------------------------------------
 
     def welcomed(self, link: Link) -> None:
         self._away.discard(link.peer)
@@ -371,7 +375,7 @@ class Swaps(Strategy):
 
     def lost(self, peer: str) -> None:
         self._suitors.pop(peer, None)
-        self._told = [told for told in self._told if told != peer]
+        self._told = [other for other in self._told if other != peer]
         if self._bond is not None and self._bond.peer == peer:
             self._set_timer(BOND_TIMER, self._swap.wait_s)
         elif peer == self._asked:
@@ -379,7 +383,7 @@ class Swaps(Strategy):
             self._seek_if_free()
 
     def spoiled(self, peer: str) -> None:
-        """Ends the swap if the gate refused the return; its sender takes it back."""
+        """Ends the swap if the partner's network was invalid. The partner takes it back."""
         if self._bond is not None and self._bond.former is None and self._bond.peer == peer:
             self._outlive("late")
 
@@ -414,5 +418,5 @@ class Swaps(Strategy):
         self._doubts.validate()
         bound = {self._bond.exchange} if self._bond is not None else set()
         doubted = {doubt.out.exchange for doubt in self._doubts.by_peer.values()}
-        assert doubted <= bound, "a network is in doubt without a swap"
-        assert self._waits or not self._told, "an offer is open though the round goes on"
+        assert doubted <= bound, "a network is unacknowledged, but no swap is open"
+        assert self._waits or not self._told, "an offer is open but the round is not waiting"

@@ -23,7 +23,7 @@ from p2pgan.protocol.messages import (
 )
 
 MAX_CHARTER_BYTES: Final = 2**24
-"""Twenty times the charter of a run with thousands of nodes."""
+"""The size limit of a charter: twenty times that of a run with thousands of nodes."""
 
 MAX_CHARTER_MEMBERS: Final = 65_536
 """The largest overlay that fits into a charter."""
@@ -32,7 +32,7 @@ AT: Final = "what a member says of its run"
 
 
 class Charter(msgspec.Struct, frozen=True, kw_only=True):
-    """A run, as its members know it."""
+    """The description of a run that a member sends to a newcomer."""
 
     run: Name
     config: str
@@ -47,7 +47,7 @@ class Charter(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def closed(core: Core, why: str = "") -> Refuse:
-    """The answer of a node that admits no newcomers."""
+    """Returns the refusal that a node sends if it admits no newcomers."""
     text = f"run `{core.us.run}` admits nobody{why and f': {why}'}"
     return Refuse(clock=core.tick(), node=core.us.node, code="closed", text=text)
 
@@ -56,7 +56,7 @@ _decoder: msgspec.msgpack.Decoder[Charter] = msgspec.msgpack.Decoder(Charter)
 
 
 def answer(inquire: Inquire, charter: bytes, clock: int) -> Invitation:
-    """The part that is asked for; the last one, if there is no such part."""
+    """Returns the requested part of the charter, or the last part if it does not exist."""
     parts = max(1, -(-len(charter) // MAX_INVITATION_BYTES))
     part = min(inquire.part, parts - 1)
     begin = part * MAX_INVITATION_BYTES
@@ -81,7 +81,9 @@ def read(ask: Callable[[Inquire], Invitation]) -> Charter:
         if parts is not None:
             return _decoded(b"".join(parts))
     raise RemoteProtocolError(
-        expected="one answer", got=f"{_TRIES} that changed in between", at=AT, hint="try again"
+        message=f"the run's description changed while it was being read, {_TRIES} times in a row",
+        at=AT,
+        hint="try again when fewer nodes are joining or leaving",
     )
 
 
@@ -89,26 +91,26 @@ _TRIES: Final = 5
 
 
 def _parts(ask: Callable[[Inquire], Invitation]) -> Sequence[bytes] | None:
-    """All parts; `None`: members came or went in between."""
+    """Returns all parts of the charter, or `None` if it changed while they were fetched."""
     first = _asked(ask, 0)
     if first.parts * MAX_INVITATION_BYTES > MAX_CHARTER_BYTES:
         raise RemoteProtocolError(
             expected=f"at most {MAX_CHARTER_BYTES} bytes", got=f"{first.parts} parts", at=AT
         )
-    found = [first.data]
+    parts = [first.data]
     for part in range(1, first.parts):
         invitation = _asked(ask, part)
         if (invitation.digest, invitation.part) != (first.digest, part):
             return None
-        found.append(invitation.data)
-    return found
+        parts.append(invitation.data)
+    return parts
 
 
 def _asked(ask: Callable[[Inquire], Invitation], part: int) -> Invitation:
     invitation = ask(Inquire(clock=0, protocol=PROTOCOL_VERSION, part=part))
     if invitation.protocol != PROTOCOL_VERSION:
         raise RemoteProtocolError(
-            expected=f"protocol {PROTOCOL_VERSION}", got=f"{invitation.protocol}", at=AT,
+            expected=f"protocol version {PROTOCOL_VERSION}", got=f"{invitation.protocol}", at=AT,
             hint="install the same version of p2pgan on both sides",
         )  # fmt: skip
     return invitation
@@ -118,4 +120,6 @@ def _decoded(data: bytes) -> Charter:
     try:
         return _decoder.decode(data)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
-        raise RemoteProtocolError(expected="a run", got="other bytes", at=AT) from None
+        raise RemoteProtocolError(
+            message="the member sent an invalid description of its run", at=AT
+        ) from None

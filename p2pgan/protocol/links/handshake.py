@@ -41,18 +41,21 @@ from p2pgan.protocol.messages import (
 from p2pgan.user_code import one_line
 
 LINE_HASH_BYTES: Final = 2
-"""Only locates a difference for the error text; `architecture` keeps other networks out."""
+"""The size of a line's hash. It only locates a difference for the error message; `architecture` is
+what rejects other networks.
+"""
 
 OTHER_NETWORKS: Final = "the networks differ"
 OTHER_VIEWS: Final = "`membership.views` differs"
-"""Begin the text of a refusal that says more than its code, and so goes to the log."""
+"""Prefixes of refusal texts that say more than their code, and are therefore logged."""
 
 PARTIAL_VIEWS: Final = "+views"
-"""Ends the `architecture` of a node with partial views."""
+"""The suffix of `architecture` for a node with partial views."""
 
 MAX_FAULTS: Final = 8
-"""Faults, less good vectors, at which a peer is refused. On a lossless connection an honest peer
-makes none, unless its networks have diverged."""
+"""A peer is refused when its faults, minus its good vectors, reach this number. On a lossless
+connection an honest peer causes no faults, unless its networks have diverged.
+"""
 
 FORMER_BOOTS: Final = 8
 """Earlier boots remembered per neighbor; messages of older ones have long arrived."""
@@ -75,18 +78,18 @@ class Outward(Enum):
 
 @dataclass(slots=True, kw_only=True)
 class Link:
-    """What is known of one neighbor."""
+    """The state of the connections to one neighbor."""
 
     peer: str
     outward: Outward = Outward.DOWN
     route: bytes | None = None
-    """Their connection to us, once they were welcomed over it."""
+    """The neighbor's connection to this node, once its handshake has been accepted."""
     boot: str | None = None
     """The neighbor's boot id, from its `Hello` or `Welcome`."""
     former: deque[str] = field(default_factory=lambda: deque(maxlen=FORMER_BOOTS))
-    """Boots that it had before."""
+    """The neighbor's earlier boot ids."""
     left: bool = False
-    """It said `Leave`: it still answers, but is chosen no more."""
+    """Whether the neighbor has sent `Leave`. It still answers, but gets no more vectors."""
     is_attached: bool = True
     """Whether the current overlay has this edge. Links stay for late vectors and returns."""
     detached_s: float = 0.0
@@ -95,9 +98,9 @@ class Link:
     patience_s: float = 0.0
     """How long the next hello waits for an answer."""
     refusal: str = ""
-    """Why it has refused us last, a `RefusalCode`."""
+    """The `RefusalCode` with which the neighbor last refused this node."""
     scorer: str = ""
-    """As in its `Hello`."""
+    """The scorer that the neighbor named in its `Hello`."""
     round: int = 0
     """The neighbor's round, as its `Welcome` said."""
 
@@ -107,7 +110,7 @@ class Link:
         return self.outward is Outward.READY and not self.left and self.is_attached
 
     def is_heeded(self, now: float) -> bool:
-        """Whether vectors are taken from there."""
+        """Returns whether vectors from this neighbor are accepted."""
         return self.is_attached or now < self.detached_s + DETACHED_S
 
     @property
@@ -118,15 +121,18 @@ class Link:
         return met or gone or self.outward is Outward.REFUSED
 
     def is_gone(self, boot: str) -> bool:
-        """Whether a `Hello` is of an earlier boot. It gets no answer, since a refusal could stop
-        the process that turns out to own the address."""
+        """Returns whether a `Hello` comes from an earlier boot of the neighbor.
+
+        Such a `Hello` gets no answer, since a refusal could stop the process that turns out to own
+        the address.
+        """
         return boot in self.former and self.outward is not Outward.READY
 
     def meet(self, boot: str) -> None:
         """Notes the boot id. A new boot starts without faults."""
         if boot == self.boot:
             return
-        if boot in self.former:  # the address says so: the one in between was another process
+        if boot in self.former:  # the boot in between belonged to another process
             self.former.remove(boot)
         if self.boot is not None:
             self.former.append(self.boot)
@@ -145,7 +151,7 @@ class Identity:
     classes: str = ""
     scorer: str = ""
     outline: tuple[str, ...] = ()
-    """Lines that describe its user's code: steps and tensors of the networks."""
+    """Lines that describe the user's code: the steps and the tensors of the networks."""
 
     @property
     def outline_hashes(self) -> bytes:
@@ -160,14 +166,14 @@ def _hashes(lines: tuple[str, ...]) -> bytes:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Refusal:
-    """Why a handshake fails, as a code and in words."""
+    """The reason why a handshake fails, as a code and as text."""
 
     code: RefusalCode
     text: str
 
 
 def check_hello(hello: Hello, us: Identity, link: Link | None) -> Refusal | None:
-    """The reason to refuse a caller, if any. `link` is `None` if it names no neighbor."""
+    """Returns the reason to refuse a caller, if any. `link` is `None` for a non-neighbor."""
     unlike = disagreement(hello, us)
     if unlike is not None:
         return unlike
@@ -185,34 +191,34 @@ def check_hello(hello: Hello, us: Identity, link: Link | None) -> Refusal | None
 
 
 def check_welcome(welcome: Welcome, link: Link) -> Refusal | None:
-    """A refusal if another node answers at a neighbor's address."""
+    """Returns a refusal if a different node answers at a neighbor's address."""
     if welcome.node != link.peer:
         return Refusal(code="wrong_node", text=f"`{welcome.node}` answers for `{link.peer}`")
     return None
 
 
 def wrong_key(hello: Hello, caller: str) -> Refusal:
-    """The refusal of a caller whose key belongs to another id."""
+    """Returns the refusal for a caller whose key belongs to another id."""
     return Refusal(code="wrong_key", text=f"its key is that of `{caller}`, not of `{hello.node}`")
 
 
 def identity_taken(node: str) -> Refusal:
-    """The refusal of a second process under one id."""
+    """Returns the refusal for a second process that uses the same node id."""
     return Refusal(code="identity_taken", text=f"another process is `{node}` in this run")
 
 
 def too_many_faults() -> Refusal:
-    """The refusal of a peer that keeps sending what cannot be used."""
+    """Returns the refusal for a peer that keeps sending invalid messages."""
     return Refusal(code="faults", text=f"{MAX_FAULTS} malformed messages or unusable vectors")
 
 
 def leaving(node: str) -> Refusal:
-    """The refusal of a node that is about to stop."""
+    """Returns the refusal that a node sends while it shuts down."""
     return Refusal(code="leaving", text=f"`{node}` is about to stop")
 
 
 def disagreement(hello: Hello, us: Identity) -> Refusal | None:
-    """A refusal if the two nodes cannot be in one run."""
+    """Returns a refusal if the two nodes' settings are incompatible, or else `None`."""
     if hello.protocol != PROTOCOL_VERSION:
         return Refusal(
             code="protocol", text=f"protocol {PROTOCOL_VERSION} here, {hello.protocol} there"
@@ -224,7 +230,7 @@ def disagreement(hello: Hello, us: Identity) -> Refusal | None:
             code="images",
             text=f"images of {us.images} here, {hello.images} there: both need the same `--model`",
         )
-    # Of a shared folder, an earlier release and a coordinator without images tell no classes.
+    # An earlier release with a shared folder, and a coordinator without images, send no classes.
     if (us.images or (hello.classes and us.classes)) and (hello.classes or "") != us.classes:
         return Refusal(
             code="classes",
@@ -256,7 +262,10 @@ def disagreement(hello: Hello, us: Identity) -> Refusal | None:
 
 
 def _other_networks(hello: Hello, us: Identity) -> str:
-    """Our first line that the caller lacks; its own refusal of us has its line."""
+    """Returns a refusal text that quotes the first line of our outline that the caller lacks.
+
+    The caller's own refusal of this node quotes the caller's line.
+    """
     if not us.outline:
         return f"{OTHER_NETWORKS}: `{us.node}` has built-in ones"
     pairs = zip_longest(us.outline_hashes, hello.outline or b"")

@@ -1,9 +1,10 @@
 """Rewires a node's links when members join, leave or die.
 
 The overlay is a function of the member table, so nodes with equal tables agree on it without a
-leader. A new edge is dialled. When an edge goes, the peer is no longer drawn, our connection closes
-once its vectors are answered, and the peer's vectors are taken for `handshake.DETACHED_S` more.
-Connections to anchors stay open, and so do those to dead members, in case a partition heals.
+leader. A new edge is dialed. When an edge is removed, the peer is no longer drawn, our connection
+closes once its vectors are answered, and the peer's vectors are accepted for another
+`handshake.DETACHED_S`. Connections to anchors stay open, and so do those to dead members, in case a
+partition heals.
 """
 
 import math
@@ -28,14 +29,14 @@ NEVER_MET_S: Final = 30.0
 """The wait before a neighbor that never started is suspected; enough to start nodes by hand."""
 
 GONE: Final = ("dead", "left")
-"""States of members that the overlay does without."""
+"""The states of members that are excluded from the overlay."""
 
 
 class Rewiring:
     """Keeps the links equal to the node's edges in the current overlay.
 
-    Invariants: every neighbor in the overlay has a link; links to others are not attached, and what
-    is attached is dialled, as far as its address is known.
+    Invariants: every neighbor in the overlay has a link; links to other nodes are not attached;
+    every attached link with a known address is dialed.
     """
 
     __slots__ = ("_around", "_core", "_dialled", "_exchanges", "_has_left", "_loose",
@@ -50,7 +51,7 @@ class Rewiring:
         self._dialled = {peer: known.get(peer, "") for peer in neighborhood.links}
         """The address of each peer that the shell connects to."""
         self._loose: set[str] = set()
-        """Dialled peers that are not neighbors in the overlay."""
+        """Dialed peers that are not neighbors in the overlay."""
         self.membership = Membership(core, around.membership, self)
         self._view = core.view = around.overlay_of(self.membership.rows())
         self._miss_at_s = math.inf
@@ -59,7 +60,7 @@ class Rewiring:
         neighborhood.own = lambda: self.membership.own
         neighborhood.invitation = self._invitation
 
-    # -- what the membership asks ------------------------------------------------------------------
+    # -- callbacks for the membership --------------------------------------------------------------
 
     def say(self, peer: str, message: Talk) -> bool:
         """Sends over any open connection; `False` if there is none."""
@@ -70,14 +71,14 @@ class Rewiring:
         return [peer for peer, link in self._neighborhood.links.items() if link.is_attached]
 
     def is_dialled(self, peer: str) -> bool:
-        """Whether our shell keeps a connection to a peer, or tries to."""
+        """Returns whether the shell keeps a connection to a peer, or tries to."""
         return peer in self._dialled
 
     def around(self, member: str) -> Collection[str]:
-        """Its neighbors in the overlay as it is now."""
+        """Returns a member's neighbors in the current overlay."""
         return self._view.neighbors.get(member, ())
 
-    # -- what happens ------------------------------------------------------------------------------
+    # -- events ------------------------------------------------------------------------------------
 
     def start(self, address: str) -> None:
         """Starts the membership and dials the anchors. An advertised address overrides
@@ -92,7 +93,7 @@ class Rewiring:
                 self._loose.add(peer)
 
     def begin(self) -> None:
-        """Training begins: starts the wait of `NEVER_MET_S`."""
+        """Starts the `NEVER_MET_S` wait for missing neighbors. Called when training begins."""
         if self._miss_at_s == math.inf:
             self._miss_at_s = self._core.now + NEVER_MET_S
 
@@ -105,7 +106,7 @@ class Rewiring:
                 self.membership.miss(peer)
 
     def inquired(self, route: bytes, inquire: Inquire) -> None:
-        """Answers a caller that asks what run this is."""
+        """Answers a caller that asks for the run's charter."""
         self._core.emit(Reply(route=route, message=self._invitation(inquire)))
 
     def _invitation(self, inquire: Inquire) -> Message:
@@ -113,7 +114,10 @@ class Rewiring:
         return answer(inquire, charter, self._core.tick()) if charter else closed(self._core)
 
     def called(self, route: bytes, hello: Hello) -> None:
-        """Enters a compatible caller as a member. If our row says otherwise, it may refute that."""
+        """Adds a compatible caller to the member table.
+
+        If the table contradicts the caller, the caller is sent its row so that it can refute it.
+        """
         us = self._core.us
         link = self._neighborhood.links.get(hello.node)
         if link is None and (hello.node == us.node or disagreement(hello, us) is not None):
@@ -247,7 +251,7 @@ class Rewiring:
             self._core.emit(Dial(peer=row.node, address=row.address))
 
     def believed(self, peer: str) -> str:
-        """A peer's unusual state (`suspect`, `dead`, `left`, `degraded`, `detached`), or empty."""
+        """Returns `suspect`, `dead`, `left`, `degraded` or `detached`; empty for a normal peer."""
         row = self.membership.row(peer)
         if row is not None and row.state != "alive":
             return row.state
@@ -256,7 +260,7 @@ class Rewiring:
         return "degraded" if peer in self.membership.degraded else ""
 
     def shown(self, peers: Iterable[PeerStatistics]) -> Sequence[PeerStatistics]:
-        """The links that a status page lists: all."""
+        """Returns the links that a status page lists, which is all of them."""
         return list(peers)
 
     def statistics(self) -> MemberStatistics:
@@ -279,11 +283,13 @@ class Rewiring:
             return
         ours, links = self.around(self._core.us.node), self._neighborhood.links
         attached = {peer for peer, link in links.items() if link.is_attached}
-        assert attached == {*ours}, f"joined with {sorted(attached)}, not {sorted(ours)}"
-        assert self._loose == self._dialled.keys() - attached, "connections stay open"
+        assert attached == {*ours}, f"attached to {sorted(attached)}, not {sorted(ours)}"
+        assert self._loose == self._dialled.keys() - attached, (
+            "unneeded connections are not tracked"
+        )
 
 
 def _alters(change: Change) -> bool:
-    """Whether a change adds a node to the overlay or removes one."""
+    """Returns whether a change adds a node to the overlay or removes one."""
     was_there = change.before is not None and change.before.state not in GONE
     return was_there != (change.after.state not in GONE)

@@ -43,7 +43,7 @@ from p2pgan.record import schema
 GREET_TIMER: Final = "greet"
 
 GREET_AGAIN_S: Final = 1.0
-"""Until the second hello: far above the round trip of any network, far below what people notice."""
+"""The wait before a `Hello` is repeated: far above any round trip, yet barely noticeable."""
 
 GREET_AGAIN_MAX_S: Final = 16.0
 """The wait doubles up to this, about the time after which heartbeats end a dead connection."""
@@ -91,7 +91,7 @@ class Neighborhood:
         self.routes_lost = False
         """Whether a route was closed; the machine drops its vectors and resets this."""
         self.is_disputed = False
-        """Whether a refusal has yet to be weighed by `disowned_by`."""
+        """Whether `disowned_by` still has to evaluate a refusal."""
         self._ready: set[str] = set()
         self._sorted: tuple[str, ...] | None = ()
         """The cache of `ready`."""
@@ -110,9 +110,9 @@ class Neighborhood:
         self.knocks: Callable[[Hello], bool] = lambda hello: True
         """Sees each `Hello` first, and may add a link. `False` leaves it unanswered for now."""
         self.is_open = False
-        """Whether links to others than neighbors come and go. The log then leaves those out."""
+        """Whether links to non-neighbors are added and removed. Those links are not logged."""
         self.is_witness: Callable[[str], bool] = lambda peer: True
-        """Whether a peer counts if it says that our id is taken."""
+        """Returns whether a peer is believed when it says that this node's id is taken."""
 
     def add(self, peer: str) -> None:
         """Adds a link for a new neighbor."""
@@ -120,7 +120,7 @@ class Neighborhood:
         self._note(link)
 
     def forget(self, peer: str) -> None:
-        """Removes a link that is neither attached nor dialled."""
+        """Removes a link that is neither attached nor dialed."""
         self._unbind(self.links[peer])
         self._greetings.drop(peer)
         self._changed.discard(peer)
@@ -133,13 +133,13 @@ class Neighborhood:
         self._note(link)
 
     def link_of(self, peer: str) -> Link:
-        """The link to a neighbor that our own shell names."""
+        """Returns the link to a neighbor. Raises `LocalProtocolError` for any other node."""
         if peer not in self.links:
             raise LocalProtocolError(expected="a neighbor", got=f"`{peer}`", at="peer machine")
         return self.links[peer]
 
     def caller(self, route: bytes) -> Link | None:
-        """The neighbor behind a route; `None` if it was not welcomed."""
+        """Returns the link of an incoming connection, or `None` if it has had no handshake."""
         peer = self.routes.get(route)
         if peer is None:
             self.strangers += 1
@@ -147,7 +147,7 @@ class Neighborhood:
         return self.links[peer]
 
     def is_itself(self, call: Received) -> bool:
-        """Whether a caller's key matches the node that it claims to be. Refuses a false `Hello`."""
+        """Returns whether a caller's key matches its claimed id. Refuses a false `Hello`."""
         if call.caller is None:
             return True
         if isinstance(call.message, Hello):
@@ -158,20 +158,20 @@ class Neighborhood:
         return self._has_kept(call.route, call.caller)
 
     def _has_kept(self, route: bytes, caller: str | None) -> bool:
-        """Whether a neighbor's route is still used with that neighbor's key."""
+        """Returns whether a neighbor's route is still used with that neighbor's key."""
         if caller is None or self.routes.get(route, caller) == caller:
             return True
         self.strangers += 1
         return False
 
     def ready(self) -> tuple[str, ...]:
-        """Neighbors that a vector may be sent to, in order of their ids."""
+        """Returns the neighbors that a vector may be sent to, sorted by id."""
         if self._sorted is None:
             self._sorted = tuple(sorted(self._ready))
         return self._sorted
 
     def is_settled(self) -> bool:
-        """Whether no neighbor is left to wait for."""
+        """Returns whether no neighbor is left to wait for."""
         return not self._unsettled
 
     def _note(self, link: Link) -> None:
@@ -235,8 +235,8 @@ class Neighborhood:
         """Marks our connection as down. The peer's connection to us stays."""
         link = self.link_of(peer)
         if link.outward is Outward.READY and self._is_logged(link):
-            told = "left" if link.left else reason
-            self._core.log(schema.PeerLost(peer=peer, reason=told))
+            logged = "left" if link.left else reason
+            self._core.log(schema.PeerLost(peer=peer, reason=logged))
         link.outward = Outward.DOWN
         self._note(link)
         if link.faults < MAX_FAULTS:
@@ -284,7 +284,7 @@ class Neighborhood:
             incarnation=self.own().incarnation,
         )
         self._core.emit(Reply(route=route, message=welcome))
-        if link.outward is Outward.REFUSED:  # it has forgiven us, or the two agree by now
+        if link.outward is Outward.REFUSED:  # its refusal has expired or no longer applies
             self.greet(link.peer)
         return link if is_new else None
 
@@ -330,7 +330,7 @@ class Neighborhood:
         self.is_disputed = True
 
     def disowned_by(self, awaited: Collection[Outward]) -> str:
-        """A neighbor that credibly says another process has our id, or an empty string.
+        """Returns a neighbor that credibly says this node's id is taken, or an empty string.
 
         More neighbors must say so than accept us, and no link may be in an `awaited` state.
         Otherwise one hostile neighbor could stop any node.
@@ -347,7 +347,7 @@ class Neighborhood:
         link.faults = max(0, link.faults - 1)
 
     def leaves(self, link: Link) -> None:
-        """A neighbor is about to stop."""
+        """Records that a neighbor is about to stop."""
         link.left = True
         self._note(link)
 
@@ -391,11 +391,11 @@ class Neighborhood:
             self.blame(link)
 
     def say_leave(self, link: Link) -> bool:
-        """Tells a neighbor that we are about to stop; `False` if nothing leads to it."""
+        """Tells a neighbor that this node is about to stop. Returns `False` if not connected."""
         return self.say(link, Leave(clock=self._core.tick()))
 
     def say_leave_ack(self, link: Link) -> None:
-        """Tells a leaving neighbor that nothing of ours is on the way behind this message."""
+        """Tells a leaving neighbor that this node will send it nothing more."""
         self.say(link, LeaveAck(clock=self._core.tick()))
 
     def say(self, link: Link, message: Message) -> bool:
@@ -460,15 +460,17 @@ class Neighborhood:
 
     def _validate(self, link: Link) -> None:
         peer, route = link.peer, link.route
-        assert route is None or self.routes.get(route) == peer, f"{peer}: a route of another"
+        assert route is None or self.routes.get(route) == peer, f"{peer}: has another peer's route"
         known = route is not None or link.outward is Outward.READY
         assert not known or link.boot is not None, f"{peer}: welcomed without a boot"
-        assert link.is_ready == (peer in self._ready), f"{peer}: ready, or not, unnoticed"
-        assert link.is_settled == (peer not in self._unsettled), f"{peer}: settled unnoticed"
+        assert link.is_ready == (peer in self._ready), f"{peer}: the ready index is stale"
+        assert link.is_settled == (peer not in self._unsettled), (
+            f"{peer}: the settled index is stale"
+        )
         waits = link.outward in (Outward.GREETED, Outward.REFUSED)
-        assert not waits or self._greetings.has(peer), f"{peer}: waits for ever"
+        assert not waits or self._greetings.has(peer), f"{peer}: no hello is scheduled"
         if link.faults >= MAX_FAULTS:
             assert route is None, f"{peer}: refused, but has a route"
             assert not link.is_ready, f"{peer}: refused, but ready"
-            assert self._greetings.has(peer), f"{peer}: refused for ever"
+            assert self._greetings.has(peer), f"{peer}: the refusal never expires"
         self._greetings.validate(peer)

@@ -1,4 +1,4 @@
-"""Keeps a node's links equal to its active view, where no node knows all members.
+"""Keeps a node's links equal to its active view, in runs where no node knows all members.
 
 Any caller of the run gets a link, over which it may ask to become a neighbor. Vectors are taken
 from neighbors alone, and from former ones for `handshake.DETACHED_S`. Our connection to a member
@@ -24,17 +24,17 @@ from p2pgan.protocol.vectors.exchanges import Exchanges
 from p2pgan.record import schema
 
 MAX_SPARE_LINKS: Final = 32
-"""Links that the views do not need: to callers and former neighbors. The oldest gives way."""
+"""The most links that the views do not need (callers, former neighbors). The oldest is dropped."""
 
 FORMER: Final = "(former)"
-"""Stands for all forgotten peers in the counts of vectors."""
+"""The name under which the vector counts of all forgotten peers are summed."""
 
 
 class ViewLinks:
-    """Takes the place of `Rewiring` under partial views.
+    """Maintains the links under partial views, in place of `Rewiring`.
 
-    Invariants: exactly the neighbors are attached, and they are dialled; every link is either
-    needed by the views or spare.
+    Invariants: exactly the neighbors are attached, and they are dialed; every link is either needed
+    by the views or spare.
     """
 
     __slots__ = ("_addresses", "_around", "_charter", "_core", "_dialled", "_exchanges",
@@ -55,7 +55,7 @@ class ViewLinks:
         """Where each linked peer listens."""
         self._dialled: dict[str, str] = {}
         self._spare: dict[str, float] = {}
-        """Since when each link that the views do not need is idle, the oldest first."""
+        """The time at which each unneeded link became idle, oldest first."""
         self._charter = b""
         self._has_left = False
         neighborhood.is_open = True
@@ -63,7 +63,7 @@ class ViewLinks:
         neighborhood.invitation = self._invitation
         neighborhood.is_witness = self.membership.is_first
 
-    # -- what the views ask ------------------------------------------------------------------------
+    # -- callbacks for the views -------------------------------------------------------------------
 
     def say(self, peer: str, message: Talk) -> bool:
         link = self._neighborhood.links.get(peer)
@@ -113,7 +113,7 @@ class ViewLinks:
             elif peer in self._dialled and now > since_s and not self._exchanges.owes(peer):
                 self._hang_up(peer)
 
-    # -- what happens ------------------------------------------------------------------------------
+    # -- events ------------------------------------------------------------------------------------
 
     def start(self, address: str) -> None:
         """Starts the views. An advertised address overrides `address`."""
@@ -122,10 +122,10 @@ class ViewLinks:
         self.membership.start(self.membership.own.address or address, wait_s)
 
     def begin(self) -> None:
-        """Training begins, which changes nothing here."""
+        """Does nothing, because the start of training does not affect partial views."""
 
     def follow(self) -> None:
-        """Links follow the views at once, so nothing is left to do."""
+        """Does nothing, because links follow the views immediately."""
 
     def tidy(self) -> None:
         """Forgets the oldest spare links, if there are too many."""
@@ -161,16 +161,16 @@ class ViewLinks:
         self.membership.lost(peer)
 
     def leave(self) -> None:
-        """The neighbors have our `Leave`, and replace us."""
+        """Stops the views. The neighbors replace this node when they receive its `Leave`."""
         self._has_left = True
         self.membership.stop()
 
     def is_dialled(self, peer: str) -> bool:
-        """Whether our shell keeps a connection to a peer, or tries to."""
+        """Returns whether the shell keeps a connection to a peer, or tries to."""
         return peer in self._dialled
 
     def _invitation(self, inquire: Inquire) -> Message:
-        """The charter is made anew for its first part alone, since the views keep changing."""
+        """Returns a part of the charter. Only part 0 rebuilds it, since views keep changing."""
         if not inquire.part or not self._charter:
             self._charter = self._around.charter(self.membership.rows())
         if not self._charter:
@@ -204,17 +204,17 @@ class ViewLinks:
         self._neighborhood.forget(peer)
         self._exchanges.forget(peer, self._neighborhood.routes)
 
-    # -- looking in --------------------------------------------------------------------------------
+    # -- inspection --------------------------------------------------------------------------------
 
     def believed(self, peer: str) -> str:
-        """A peer's unusual state (`suspect`, `degraded`, `detached`), or empty."""
+        """Returns `suspect`, `degraded` or `detached`; empty for a normal peer."""
         pulse = self.membership.beats.pulses.get(peer)
         if pulse is None:
             return "detached"
         return "suspect" if pulse.is_suspect else "degraded" if pulse.is_degraded else ""
 
     def shown(self, peers: Iterable[PeerStatistics]) -> Sequence[PeerStatistics]:
-        """The neighbors, others with which vectors were exchanged, and the sum of the forgotten."""
+        """Returns the neighbors, other peers with traffic, and one row for forgotten peers."""
         active, traffic = self.membership.views.active, self._exchanges.traffic
         none = VectorCounts()
         rows = [one for one in peers if one.peer in active or traffic[one.peer] != none]
@@ -244,10 +244,10 @@ class ViewLinks:
         attached = {peer for peer, link in links.items() if link.is_attached}
         is_idle = not (self._dialled or self._spare)  # as before the start
         assert is_idle or attached == active, (
-            f"joined with {sorted(attached)}, not {sorted(active)}"
+            f"attached to {sorted(attached)}, not {sorted(active)}"
         )
-        assert active <= self._dialled.keys() <= links.keys(), "a neighbor that is not called"
-        assert is_idle or links.keys() == {*self._dialled, *self._spare}, "a link that stays"
+        assert active <= self._dialled.keys() <= links.keys(), "a neighbor is not dialed"
+        assert is_idle or links.keys() == {*self._dialled, *self._spare}, "a link has leaked"
         assert active.isdisjoint(self._spare), "a spare neighbor"
         assert self._has_left or len(self._spare) <= MAX_SPARE_LINKS, "too many links"
 
@@ -258,7 +258,7 @@ Attachment = Rewiring | ViewLinks
 def attachment_of(
     core: Core, around: OverlaySettings, neighborhood: Neighborhood, exchanges: Exchanges
 ) -> Attachment:
-    """What keeps a machine's links: the table of all members, or partial views."""
+    """Returns the manager of a machine's links, for a full member table or for partial views."""
     if around.views is None:
         return Rewiring(core, around, neighborhood, exchanges)
     return ViewLinks(core, around, around.views, neighborhood, exchanges)

@@ -1,8 +1,10 @@
 """Detects failed neighbors of an active view, by broken connections and unanswered pings.
 
-Time counts in turns of `probe_s`, so that a node that was itself suspended suspects nobody for it.
-Each turn pings the neighbor whose last ping or answer is the oldest, and all that owe an answer.
-Only neighbors ping and answer each other, so this also finds a view that is not symmetric.
+Time is counted in turns of `probe_s`, so a node that was itself suspended does not suspect others
+because of the gap. Each turn pings the neighbor whose last ping or answer is the oldest, and all
+neighbors that have not answered yet. Only neighbors ping and answer each other, so this also
+detects asymmetric views. There are no indirect probes, because an unreachable neighbor is useless
+whether or not it is dead.
 
 There are no indirect probes: a neighbor that we cannot reach is of no use, dead or not.
 """
@@ -18,7 +20,7 @@ from p2pgan.protocol.settings import Timing
 from p2pgan.record import schema
 
 BROKEN_TURNS: Final = 2
-"""Turns for a sign of life after our connection broke: one whole turn at least."""
+"""The turns that a neighbor has to answer after our connection broke: at least one full turn."""
 
 
 class Lines(Protocol):
@@ -28,26 +30,26 @@ class Lines(Protocol):
         """Sends over any open connection; `False` if there is none."""
 
     def is_up(self, peer: str) -> bool:
-        """Whether a peer has welcomed our own connection."""
+        """Returns whether a peer has accepted the handshake on our outgoing connection."""
 
 
 @dataclass(slots=True, kw_only=True)
 class Pulse:
-    """The signs of life of one neighbor."""
+    """The liveness state of one neighbor."""
 
     down_left: int
     """Turns left for our connection to come up."""
     silent_left: int | None = None
-    """Turns left for an answer; `None`: it owes none."""
+    """Turns left for an answer; `None` if no ping is pending."""
     confirmed_s: float = -math.inf
-    """When it last showed that we are in its view."""
+    """The time at which the neighbor last confirmed that we are in its view."""
     was_up: bool = False
     is_suspect: bool = False
     is_degraded: bool = False
 
 
 class Heartbeats:
-    """The pulses of all neighbors."""
+    """Tracks the liveness of all neighbors."""
 
     __slots__ = ("_core", "_lines", "_refute", "call_turns", "patience", "pulses")
 
@@ -56,9 +58,9 @@ class Heartbeats:
         self._refute = math.ceil(timing.suspicion)
         answer = math.ceil((1 + HELP_TIMES) * timing.timeout_s / timing.probe_s)
         self.patience = answer + self._refute
-        """Turns from an unanswered ping to the neighbor's end."""
+        """Turns from an unanswered ping until the neighbor is dropped."""
         self.call_turns = 2 * self.patience
-        """Turns for a connection, a circuit in its place, and the handshake."""
+        """Turns allowed for connecting (directly or through a circuit) and for the handshake."""
         self.pulses: dict[str, Pulse] = {}
 
     def watch(self, peer: str, turns: int = 0) -> None:
@@ -75,7 +77,7 @@ class Heartbeats:
                 self._core.log(schema.PeerRecovered(peer=peer, state="suspect"))
 
     def confirmed(self, peer: str, is_degraded: bool | None = None) -> None:
-        """A neighbor has us in its view; `is_degraded`: what it says of its training."""
+        """Records that a neighbor has us in its view, and whether its training has stalled."""
         pulse = self.pulses[peer]
         pulse.confirmed_s = self._core.now
         if is_degraded is not None and is_degraded != pulse.is_degraded:
@@ -83,14 +85,14 @@ class Heartbeats:
             self._core.log(schema.PeerDegraded(peer=peer, is_degraded=is_degraded))
 
     def broken(self, peer: str) -> None:
-        """Our connection is down: the neighbor must soon answer over its own."""
+        """Handles a broken outgoing connection: the neighbor must soon answer over its own."""
         pulse = self.pulses.get(peer)
         if pulse is not None and pulse.was_up:
             pulse.silent_left = min(pulse.silent_left or BROKEN_TURNS, BROKEN_TURNS)
             self._ping(peer)
 
     def turn(self) -> list[str]:
-        """Pings, and returns the neighbors whose time is up."""
+        """Runs one turn of pings, and returns the neighbors that have timed out."""
         failed = [peer for peer, pulse in self.pulses.items() if self._fails(peer, pulse)]
         pulses = self.pulses
         idle = [p for p, pulse in pulses.items() if pulse.was_up and pulse.silent_left is None]

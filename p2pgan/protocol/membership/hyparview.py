@@ -45,7 +45,7 @@ from p2pgan.protocol.messages import (
 from p2pgan.protocol.settings import MembershipSettings, ViewSettings
 
 PASSIVE_AT: Final = 3
-"""Steps left at which a join's walk enters a passive view: the paper's PRWL."""
+"""A join's walk adds the newcomer to a passive view when this many steps are left (PRWL)."""
 
 SHUFFLED_ACTIVE: Final = 3
 SHUFFLED_PASSIVE: Final = 4
@@ -55,7 +55,7 @@ SHUFFLE_TURNS: Final = 10
 """Turns between two shuffles, and between two calls to lost members."""
 
 JOIN_TURNS: Final = 2
-"""Turns that a newcomer leaves to the walks before it fills its view itself."""
+"""Turns that a newcomer waits for its join walks before it fills its view itself."""
 
 LONGEST_REST_TURNS: Final = 32
 """The longest pause between requests that are not urgent; all other views may be full."""
@@ -67,11 +67,11 @@ MAX_WALKS: Final = 32
 """Walks handled in a turn. Honest nodes cause about one, and a few for each join."""
 
 MAX_EVICTIONS: Final = 2
-"""Neighbors dropped in a turn at the request of others."""
+"""The most neighbors dropped in one turn to make room for other nodes' requests."""
 
 
 class Connections(Lines, Protocol):
-    """The links, as the views need them."""
+    """The operations on links that the views need."""
 
     def call(self, contact: Contact) -> None:
         """Connects to a member, unless that is under way. It lasts while `HyParView.needs` it."""
@@ -80,16 +80,16 @@ class Connections(Lines, Protocol):
         """Makes a member a neighbor, and connects to it."""
 
     def detach(self, peer: str, reason: str) -> None:
-        """Ends that, for a reason of `peer_lost`."""
+        """Removes a neighbor. `reason` is logged in the `peer_lost` record."""
 
     def contact(self, peer: str) -> Contact | None:
-        """Where a linked peer listens, if that is known."""
+        """Returns a linked peer's address, if it is known."""
 
     def has_left(self, peer: str) -> bool:
-        """Whether a peer has said `Leave`."""
+        """Returns whether a peer has sent `Leave`."""
 
     def sweep(self) -> None:
-        """A turn is over."""
+        """Closes idle connections. Called at the end of each turn."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -98,7 +98,9 @@ class Errand:
 
     contact: Contact
     purpose: Literal["fill", "insist", "reply"]
-    """To ask for a free place of ours; to ask urgently, and make room; or to answer a shuffle."""
+    """`fill` asks the member to take a free place in our view; `insist` asks urgently and makes
+    room; `reply` answers a shuffle.
+    """
     turns_left: int
     contacts: tuple[Contact, ...] = ()
     """The answer to the shuffle."""
@@ -106,10 +108,10 @@ class Errand:
 
 
 class HyParView:
-    """Keeps the views.
+    """Maintains a node's active and passive views.
 
-    Invariants: exactly the neighbors have pulses; errands are bounded, and none is to a neighbor;
-    those of `PartialViews`.
+    Invariants: exactly the neighbors have a `Pulse`; the number of pending calls is bounded, and
+    none goes to a neighbor; those of `PartialViews`.
     """
 
     __slots__ = ("_core", "_errands", "_evictions", "_first", "_has_joined", "_is_degraded",
@@ -125,37 +127,37 @@ class HyParView:
         self.beats = Heartbeats(core, settings.timing, links)
         self._errands: dict[str, Errand] = {}
         self._first: set[str] = set()
-        """Neighbors of the start that have not confirmed it yet."""
+        """Initial neighbors that have not yet confirmed that we are in their view."""
         self._has_joined = False
-        """Whether any member has taken us since our start."""
+        """Whether any member has accepted us as a neighbor since we started."""
         self._shuffled: Sequence[Contact] | None = None
-        """What our unanswered shuffle has offered."""
+        """The contacts that our unanswered shuffle has offered."""
         self._is_running = self._is_degraded = False
         self._turns = self._walks = self._evictions = 0
         self._rest = self._pause = 0
-        """Turns until the next request that is not urgent, and after that."""
+        """Turns until the next non-urgent request, and the current backoff between requests."""
 
-    # -- what others see ---------------------------------------------------------------------------
+    # -- queries -----------------------------------------------------------------------------------
 
     def rows(self) -> Sequence[Member]:
-        """Ourselves, the active view and the passive one, in this order."""
+        """Returns this node, the active view and the passive view, in that order."""
         known = (*self.views.active.values(), *self.views.passive.values())
         return [self.own, *(Member(node=one.node, address=one.address) for one in known)]
 
     def needs(self, peer: str) -> bool:
-        """Whether our connection to a peer must stay."""
+        """Returns whether the connection to a peer must stay open."""
         return peer in self.views.active or peer in self._errands
 
     def is_first(self, peer: str) -> bool:
-        """Whether we began with this neighbor, and no member has taken us yet."""
+        """Returns whether this is an initial neighbor and no member has accepted us yet."""
         return not self._has_joined and peer in self._first
 
     def admits(self, contact: Contact) -> bool:
-        """Whether a member may enter a view."""
+        """Returns whether a member may enter a view."""
         is_other = contact.node != self.own.node
         return is_other and self._sizes.is_valid(contact) and self._settings.knows(contact.node)
 
-    # -- what the machine tells --------------------------------------------------------------------
+    # -- events from the machine -------------------------------------------------------------------
 
     def start(self, address: str, wait_s: float) -> None:
         """Begins with the neighbors of the settings, which have `wait_s` to appear."""
@@ -166,7 +168,7 @@ class HyParView:
             self._add(known[peer], math.ceil(wait_s / self._settings.timing.probe_s))
             self._first.add(peer)
         self._learn(known.values())
-        # Nodes that start together do not shuffle together.
+        # A random offset keeps nodes that start together from shuffling at the same time.
         self._turns = int(self._settings.order([str(turn) for turn in range(SHUFFLE_TURNS)])[0])
         self._set_timer()
 
@@ -198,7 +200,7 @@ class HyParView:
         self.beats.heard(peer)
 
     def lost(self, peer: str) -> None:
-        """Our connection to a peer broke."""
+        """Handles a broken outgoing connection to a peer."""
         if not self._is_running:
             return
         if peer in self.views.active and self._links.has_left(peer):
@@ -206,7 +208,7 @@ class HyParView:
         self.beats.broken(peer)
 
     def connected(self, peer: str) -> None:
-        """A peer has welcomed us: says what we have called for."""
+        """Sends the request for which we dialed a peer, once it has accepted the handshake."""
         if not self._is_running:
             return
         if peer in self.views.active:
@@ -219,7 +221,7 @@ class HyParView:
             self._carry_out(self._errands[peer])
 
     def stop(self) -> None:
-        """Ends all but the answers to pings."""
+        """Stops all activity except answering pings."""
         if self._is_running:
             self._is_running = False
             self._core.emit(CancelTimer(name=PROBE_TIMER))
@@ -231,7 +233,7 @@ class HyParView:
     # -- the active view ---------------------------------------------------------------------------
 
     def _add(self, contact: Contact, turns: int = 0) -> None:
-        """Takes a neighbor, in the place of a random one if the view is full."""
+        """Adds a neighbor, which replaces a random one if the view is full."""
         if not self.views.room:
             self._part(self.views.sample(self.views.active, 1)[0].node)
         self._errands.pop(contact.node, None)
@@ -271,7 +273,7 @@ class HyParView:
 
     @property
     def _free(self) -> int:
-        """Places that are neither taken nor promised."""
+        """The places in the active view that are neither taken nor reserved for a request."""
         return self.views.room - sum(errand.is_asked for errand in self._errands.values())
 
     @property
@@ -279,7 +281,7 @@ class HyParView:
         return 2 * self._free > self._sizes.active
 
     def _fill(self) -> None:
-        """Calls a passive member for each free place; ever more rarely, unless it is urgent."""
+        """Calls a passive member for each free place, with backoff unless the need is urgent."""
         self._rest -= 1
         is_joining = not self._has_joined and self._sizes.joins and bool(self._first)
         if is_joining or self._free <= 0 or (self._rest > 0 and not self._is_hurried()):
@@ -290,7 +292,7 @@ class HyParView:
             self._begin(contact, "fill")
 
     def _is_hurried(self) -> bool:
-        """Whether requests are urgent, and no walks of our join are awaited."""
+        """Returns whether requests are urgent and none of our join walks is awaited."""
         return self._is_urgent and self._pause > 0
 
     def _begin(
@@ -324,7 +326,7 @@ class HyParView:
             del self._errands[peer]
 
     def _may_ask(self) -> bool:
-        """Whether a place is free that the walks of our join are not about to fill."""
+        """Returns whether there is a free place that our join walks are not about to fill."""
         return self._free > 0 and (self._pause > 0 or self._rest <= 0)
 
     def _join(self, peer: str) -> None:
@@ -332,8 +334,10 @@ class HyParView:
         self._rest, self._pause = JOIN_TURNS, 0
 
     def _age_errands(self) -> None:
-        """Ends the calls that got no answer. A node without neighbors may itself be cut off, and
-        forgets nobody."""
+        """Ends the calls that have timed out.
+
+        A node without neighbors keeps its passive members, since it may itself be cut off.
+        """
         for peer, errand in list(self._errands.items()):
             errand.turns_left -= 1
             if errand.turns_left > 0:
@@ -356,14 +360,14 @@ class HyParView:
             )
 
     def _next_step(self, but: Sequence[str]) -> str | None:
-        """A random neighbor that is connected."""
+        """Returns a random connected neighbor that is not in `but`, or `None`."""
         peers = [peer for peer in self.views.active if peer not in but and self._links.is_up(peer)]
         return self._settings.order(peers)[0] if peers else None
 
-    # -- what members say --------------------------------------------------------------------------
+    # -- messages from members ---------------------------------------------------------------------
 
     def hear(self, peer: str, message: Talk) -> None:
-        """Handles a welcomed peer's message. The table's messages mean nothing here."""
+        """Handles a connected peer's message. Messages about the member table are ignored."""
         match message:
             case Ping():
                 self._pinged(peer)
@@ -391,7 +395,10 @@ class HyParView:
         self._links.say(peer, answer)
 
     def _accepted(self, peer: str) -> bool:
-        """A peer has us in its view. Returns whether it is in ours, if only now as we asked."""
+        """Handles the news that a peer has us in its view, and adds it if we had asked it.
+
+        Returns whether the peer is now in our view.
+        """
         errand = self._errands.get(peer)
         if errand is not None and errand.is_asked and self._is_running:
             if errand.purpose == "insist" or self.views.room:
@@ -453,13 +460,13 @@ class HyParView:
 
     def _trade(self, shuffle: Shuffle) -> None:
         """Answers a shuffle with as many passive members as it has brought."""
-        came, peer = (shuffle.origin, *shuffle.contacts), shuffle.origin.node
-        sent = tuple(self.views.sample(self.views.passive, len(came), (peer,)))
+        received, peer = (shuffle.origin, *shuffle.contacts), shuffle.origin.node
+        sent = tuple(self.views.sample(self.views.passive, len(received), (peer,)))
         if self._links.is_up(peer):
             self._links.say(peer, ShuffleReply(clock=self._core.tick(), contacts=sent))
         elif sent:
             self._begin(shuffle.origin, "reply", sent)
-        self._learn(came, sent)
+        self._learn(received, sent)
 
     # -- checks ------------------------------------------------------------------------------------
 
@@ -472,5 +479,5 @@ class HyParView:
         self.views.validate_all()
         active = self.views.active.keys()
         assert self.beats.pulses.keys() == active, "neighbors and pulses differ"
-        assert self._first <= active, "a first neighbor that is none"
-        assert active.isdisjoint(self._errands), "an errand to a neighbor"
+        assert self._first <= active, "an initial neighbor is not in the view"
+        assert active.isdisjoint(self._errands), "a pending call to a neighbor"

@@ -26,7 +26,7 @@ from p2pgan.protocol.settings import MembershipSettings
 from p2pgan.protocol.timers import Alarms, Deadline, DeadlineSettings
 
 HEALTH_MAX: Final = 8
-"""At the worst a node probes nine times as slowly as at its best; memberlist's score ends at 7."""
+"""The worst local health, at which probes are nine times slower. memberlist stops at 7."""
 
 
 class LocalHealth:
@@ -43,11 +43,11 @@ class LocalHealth:
         self.score = 0
 
     def better(self) -> None:
-        """A probe was answered in time."""
+        """Improves the score after a probe was answered in time."""
         self.score = max(0, self.score - 1)
 
     def worse(self) -> None:
-        """Neither a peer nor its helpers answered, or we had to refute a suspicion."""
+        """Worsens the score after a wholly unanswered probe, or after refuting a suspicion."""
         self.score = min(HEALTH_MAX, self.score + 1)
 
     @property
@@ -76,7 +76,7 @@ class Probe:
     peer: str
     sent_s: float
     is_pinged: bool = False
-    """Whether a ping of ours has set out."""
+    """Whether the direct ping was sent."""
     helpers: tuple[str, ...] | None = None
     """The peers asked for an indirect probe; `None` before that stage."""
     is_answered: bool = False
@@ -88,7 +88,7 @@ class Probe:
 
 
 class Probes:
-    """Probes under way, and whose turn it is.
+    """Tracks the open probes, and chooses the neighbor to probe next.
 
     Invariant: every probe under way has an alarm.
     """
@@ -133,14 +133,14 @@ class Probes:
         self._set_timer()
 
     def turn(self) -> None:
-        """The timer has fired: probes the next neighbor."""
+        """Probes the next neighbor. Called when the probe timer fires."""
         peer = self._next()
         if peer is not None:
             self.probe(peer)
         self._set_timer()
 
     def soon(self, peer: str) -> None:
-        """A peer is to be probed out of turn, as the next one."""
+        """Schedules a peer to be probed next, out of turn."""
         self._soon[peer] = None
 
     def _set_timer(self) -> None:
@@ -191,7 +191,7 @@ class Probes:
         return number
 
     def rescue(self, peer: str) -> None:
-        """A connection to a neighbor broke: helpers are asked at once."""
+        """Starts an indirect probe at once, because the connection to a neighbor broke."""
         self.probe(peer)
         number = self._under.get(peer)
         if number is not None and self._open[number].helpers is None:
@@ -224,7 +224,7 @@ class Probes:
         return self._voice.say(peer, ping)
 
     def _seek_help(self, number: int) -> None:
-        """Asks helpers, and once more ourselves: the first ping may have been lost."""
+        """Asks helpers to probe, and pings again in case the first ping was lost."""
         probe = self._open[number]
         if probe.sent_s < self._core.now:
             probe.is_pinged = self._say_ping(probe.peer, number) or probe.is_pinged
@@ -246,7 +246,7 @@ class Probes:
         return self._voice.say(helper, ask)
 
     def _limit_s(self, peer: str) -> float:
-        """How long an answer may take."""
+        """Returns the timeout for a peer's answer."""
         least_s = self._timing.timeout_s
         known = self._deadlines.get(peer)
         usual_s = least_s if known is None else min(known.limit_s, MAX_TIMES * least_s)
@@ -254,12 +254,12 @@ class Probes:
 
     def silent(self) -> list[str]:
         """Advances the probes that have timed out. Returns the neighbors to suspect."""
-        found = []
+        suspects = []
         for number in self._alarms.take():
             probe = self._open[number]
             if self._heard_s.get(probe.peer, probe.sent_s) > probe.sent_s:
                 self._close(number)
-                if not probe.is_pinged:  # it may have been on its way before the connection broke
+                if not probe.is_pinged:  # the message may predate the broken connection
                     self.soon(probe.peer)
             elif probe.asker:
                 self._close(number)
@@ -270,8 +270,8 @@ class Probes:
                 self._close(number)
                 if (probe.is_pinged or probe.helpers) and not probe.is_answered:
                     self.health.worse()
-                found.append(probe.peer)
-        return found
+                suspects.append(probe.peer)
+        return suspects
 
     def _close(self, number: int) -> None:
         probe = self._open.pop(number)
@@ -347,7 +347,7 @@ class Probes:
         self._under.clear()
 
     def validate(self) -> None:
-        assert len(self._under) <= len(self._open), "a probe that is not under way"
+        assert len(self._under) <= len(self._open), "a tracked probe is not open"
 
     def validate_all(self) -> None:
         self.validate()
@@ -355,4 +355,4 @@ class Probes:
             assert self._alarms.has(number), f"probe {number} never ends"
             self._alarms.validate(number)
         for peer, number in self._under.items():
-            assert self._open[number].peer == peer, f"{peer}: a probe of another"
+            assert self._open[number].peer == peer, f"{peer}: tracks another peer's probe"

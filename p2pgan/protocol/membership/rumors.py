@@ -20,8 +20,9 @@ from p2pgan.protocol.settings import MembershipSettings
 RUMOR_TIMER: Final = "member-rumor"
 
 SPARE: Final = 3
-"""Neighbors of the source that get a rumor anyway; memberlist's fan-out. Without a limit, a
-complete graph would send n * n messages."""
+"""The number of the source's own neighbors that get a rumor anyway (memberlist's fan-out). Without
+a limit, a complete graph would send n * n messages.
+"""
 
 PARTS_AT_ONCE: Final = 4
 """Messages per neighbor and flush, so that they do not fill its queue."""
@@ -30,7 +31,7 @@ RESTLESS_PROBES: Final = 10
 """Probe intervals between table exchanges while our table keeps changing."""
 
 MAX_ROWS_BYTES: Final = 4_096
-"""The rows of one message: half a header, and more than the longest row."""
+"""The size limit for the rows of one message: half a header, and more than the longest row."""
 
 ROW_BYTES: Final = 64
 """The largest size of a row without its texts."""
@@ -40,7 +41,7 @@ Queue = dict[str, None]
 
 
 class RumorQueues:
-    """The rows that each neighbor has yet to be sent.
+    """Queues the member rows that still have to be sent to each neighbor.
 
     Invariants: queued rows are in the table; while there are any, the timer is set.
     """
@@ -59,19 +60,19 @@ class RumorQueues:
         self._table = table
         self._news: dict[str, Queue] = {}
         self._tables: dict[str, Queue] = {}
-        """By peer, the queued rows of a table exchange."""
+        """The rows of a table exchange that are queued for each peer."""
         self._wanting: set[str] = set()
         """The peers whose table we want in return."""
         self._synced_s: dict[str, float] = {}
         """When each peer last got our table."""
         self._changed_s = -math.inf
         self._restless_s = -math.inf
-        """Since when our table has changed at least once in every probe interval."""
+        """The start of the period in which the table has changed in every probe interval."""
         self._last_s = -math.inf
         """When the timer has fired last."""
         self._is_armed = False
 
-    # -- what is to be told ------------------------------------------------------------------------
+    # -- queuing -----------------------------------------------------------------------------------
 
     def tell(self, node: str, teller: str = "") -> None:
         """Queues a changed row. `teller` is its source, or empty for ourselves."""
@@ -79,7 +80,7 @@ class RumorQueues:
         if quiet_s >= self._timing.probe_s:
             self._restless_s = self._core.now
         self._changed_s = self._core.now
-        is_doubted = self._table.state(node) != "alive"  # then it is told, and may refute it
+        is_doubted = self._table.state(node) != "alive"  # a suspect must hear it to refute it
         peers = [
             peer
             for peer in self._voice.neighbors()
@@ -124,7 +125,7 @@ class RumorQueues:
             self._give_table(peer)
 
     def wanted(self, peer: str) -> None:
-        """A peer wants our table."""
+        """Queues the whole table for a peer that has requested it."""
         if self._may_give(peer):
             self._give_table(peer)
 
@@ -133,7 +134,7 @@ class RumorQueues:
         return since_s >= self._timing.probe_s
 
     def _is_restless(self, peer: str) -> bool:
-        """Whether to postpone a table exchange, since rumors in flight explain the difference."""
+        """Returns whether to postpone a table exchange because rumors are still in flight."""
         probe_s, now = self._timing.probe_s, self._core.now
         last_s = max(self._restless_s, self._synced_s.get(peer, -math.inf))
         return now - self._changed_s < probe_s and now - last_s < RESTLESS_PROBES * probe_s
@@ -143,10 +144,10 @@ class RumorQueues:
         self._tables[peer] = dict.fromkeys(self._table.nodes())
         self.arm()
 
-    # -- telling -----------------------------------------------------------------------------------
+    # -- sending -----------------------------------------------------------------------------------
 
     def take(self, peer: str) -> tuple[Member, ...]:
-        """Rows to piggyback. A suspected peer gets its own row first, so that it can refute it."""
+        """Returns rows to piggyback. A suspect gets its own row first, so that it can refute it."""
         if self._table.state(peer) not in ("alive", None):
             self._news[peer] = {peer: None} | self._news.get(peer, {})
         queue = self._news.get(peer)
@@ -189,7 +190,7 @@ class RumorQueues:
             del queues[peer]
 
     def _cut(self, queue: Queue) -> tuple[Member, ...]:
-        """As many rows from the head of a queue as one message may have."""
+        """Removes and returns as many rows from the head of a queue as fit into one message."""
         rows: list[Member] = []
         size = 0
         for node in queue:
@@ -215,7 +216,7 @@ class RumorQueues:
 
     def validate(self) -> None:
         waits = any(self._news.values()) or any(self._tables.values())
-        assert self._is_armed or not waits, "news that is never told"
+        assert self._is_armed or not waits, "rows are queued, but the timer is not set"
 
     def validate_all(self) -> None:
         self.validate()

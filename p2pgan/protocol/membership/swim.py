@@ -78,10 +78,10 @@ class Membership:
         self._touched: set[str] = set()
         """Members whose rows have changed since they were last validated."""
         self.refused = 0
-        """The number of ignored rows and messages of strangers."""
-        assert self._table.row(core.us.node) is not None, "we are no member"
+        """The number of ignored rows and messages from non-members."""
+        assert self._table.row(core.us.node) is not None, "this node is not in the table"
 
-    # -- what others see ---------------------------------------------------------------------------
+    # -- queries -----------------------------------------------------------------------------------
 
     @property
     def own(self) -> Member:
@@ -92,7 +92,7 @@ class Membership:
         return self._table.row(node)
 
     def rows(self) -> Sequence[Member]:
-        """All members in order of their ids."""
+        """Returns all members, sorted by id."""
         return self._table.rows()
 
     @property
@@ -112,15 +112,15 @@ class Membership:
 
     @property
     def dead(self) -> int:
-        """Number of members that are taken for dead."""
+        """The number of members that are considered dead."""
         return self._table.count("dead")
 
     def take_changes(self) -> list[Change]:
-        """Members whose state, boot or address have changed since the last call, in order."""
+        """Returns the changes of state, boot or address since the last call, in order."""
         taken, self._changes = self._changes, []
         return taken
 
-    # -- what the machine tells --------------------------------------------------------------------
+    # -- events from the machine -------------------------------------------------------------------
 
     def start(self, address: str) -> None:
         """Starts probing, and announces our address."""
@@ -172,13 +172,13 @@ class Membership:
         """Merges the row that a peer gives in a handshake.
 
         Returns:
-            Whether it is a live member. If our row overrides its own, it must be told, to refute
-                that.
+            Whether the peer is a live member. If not, our row may have overridden its own, and the
+                caller must send it that row so that it can refute it.
         """
         known = self._table.row(row.node)
         if not self._is_running or row.node == self._core.us.node:
             return False
-        if known is not None:  # not all greetings say everything
+        if known is not None:  # a `Welcome` lacks these fields
             address, since = row.address or known.address, row.since or known.since
             row = replace(row, address=address, since=since)
         self._probes.heard(row.node)
@@ -205,7 +205,7 @@ class Membership:
             self._probes.stop()
             self._suspicions.stop()
 
-    # -- what members say --------------------------------------------------------------------------
+    # -- messages from members ---------------------------------------------------------------------
 
     def hear(self, peer: str, message: Talk) -> None:
         """Handles a member's message, and ignores a stranger's."""
@@ -334,7 +334,7 @@ class Membership:
             self._core.log(schema.PeerRecovered(peer=node, state=was))
 
     def _weigh(self, row: Member, *, is_heard: bool) -> None:
-        """Sets a suspect's deadline, and probes it if the suspicion is hearsay."""
+        """Sets a suspect's deadline, and probes it if the suspicion came from another node."""
         around = self._voice.around(row.node)
         self._suspicions.weigh(
             row.node, doubters=len(row.by), around=len(around), members=self._table.there
@@ -344,7 +344,7 @@ class Membership:
 
     def _known(self, node: str) -> Member:
         row = self._table.row(node)
-        assert row is not None, f"{node} is no member"
+        assert row is not None, f"{node} is not a member"
         return row
 
     # -- checks ------------------------------------------------------------------------------------
@@ -366,12 +366,12 @@ class Membership:
 
     def _validate(self, node: str) -> None:
         is_suspect = self._table.state(node) == "suspect" and self._is_running
-        assert is_suspect == self._suspicions.has(node), f"{node}: suspected for ever, or not"
+        assert is_suspect == self._suspicions.has(node), f"{node}: state and deadline disagree"
         self._suspicions.validate(node)
 
 
 def _shown(row: Member) -> tuple[str, str, str]:
-    """The fields whose change is reported as a `Change`."""
+    """Returns the fields whose change is reported as a `Change`."""
     return row.state, row.boot, row.address
 
 

@@ -24,10 +24,10 @@ from p2pgan.protocol.settings import Timing
 from p2pgan.protocol.timers import Alarms
 
 MAX_MEMBERS: Final = 4096
-"""Rows of a table; further strangers are not let in. Ids and addresses of so many take 1 MB."""
+"""The most rows in a table; further nodes cannot join. Their ids and addresses take 1 MB."""
 
 RANKS: Final[dict[MemberState, int]] = {"alive": 0, "suspect": 1, "dead": 2, "left": 3}
-"""Within an incarnation only the later state counts."""
+"""The precedence of states: within one incarnation, the higher rank wins."""
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 
@@ -63,7 +63,7 @@ def joined(a: Member, b: Member) -> Member:
 class MemberTable:
     """All rows, with a digest and counts that follow every change.
 
-    Invariants: the digest is that of the rows; so are the counts and the order.
+    Invariant: the digest, the counts and the order always match the rows.
     """
 
     __slots__ = ("_counts", "_digest", "_hashes", "_order", "_rows", "latest")
@@ -90,11 +90,11 @@ class MemberTable:
         return None if row is None else row.state
 
     def rows(self) -> Sequence[Member]:
-        """All rows, sorted by id."""
+        """Returns all rows, sorted by id."""
         return [self._rows[node] for node in self._order]
 
     def nodes(self) -> Sequence[str]:
-        """All ids, sorted."""
+        """Returns all ids, sorted."""
         return self._order
 
     def suspects(self) -> list[str]:
@@ -110,7 +110,7 @@ class MemberTable:
 
     @property
     def digest(self) -> bytes:
-        """The exclusive or of all rows' hashes: equal tables have equal ones."""
+        """The XOR of all rows' hashes. Equal tables have equal digests."""
         return self._digest.to_bytes(TABLE_DIGEST_BYTES)
 
     def put(self, row: Member) -> None:
@@ -147,12 +147,12 @@ MAX_FACTOR: Final = 6
 
 
 def least_s(timing: Timing, members: int) -> float:
-    """The shortest time to refute; a rumor needs logarithmic time to reach all members."""
+    """Returns the shortest time to refute a suspicion. Rumors spread in logarithmic time."""
     return timing.suspicion * max(1.0, math.log10(max(1, members))) * timing.probe_s
 
 
 def remaining_s(confirmations: int, expected: int, elapsed_s: float, min_s: float) -> float:
-    """The time left to a suspect, as memberlist's `remainingSuspicionTime`.
+    """Returns the seconds that a suspect has left, like memberlist's `remainingSuspicionTime`.
 
     Args:
         confirmations: independent suspicions after the first.
@@ -197,7 +197,7 @@ class Suspicions:
             self._alarms.drop(node)
 
     def take(self) -> list[str]:
-        """The suspects whose deadlines have passed."""
+        """Removes and returns the suspects whose deadlines have passed."""
         return self._alarms.take()
 
     def stop(self) -> None:
@@ -211,7 +211,7 @@ class Suspicions:
         return self._alarms.has(node)
 
     def validate(self, node: str) -> None:
-        assert (node in self._since_s) == self._alarms.has(node), f"{node}: suspected for ever"
+        assert (node in self._since_s) == self._alarms.has(node), f"{node}: stale deadline"
         self._alarms.validate(node)
 
 
@@ -222,7 +222,7 @@ class Neighbors(Protocol):
         """Sends over any open connection; `False` if there is none."""
 
     def neighbors(self) -> Sequence[str]:
-        """Our neighbors, which we probe."""
+        """Returns this node's neighbors, which it probes."""
 
     def around(self, member: str) -> Collection[str]:
-        """A member's neighbors in the overlay as it is now."""
+        """Returns a member's neighbors in the current overlay."""

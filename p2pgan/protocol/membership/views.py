@@ -1,4 +1,4 @@
-"""What a node knows of a large overlay: a few neighbors, and a few more to replace them."""
+"""A node's partial views of a large overlay: a few neighbors, and spares to replace them."""
 
 from collections.abc import Callable, Container, Iterable, Sequence
 
@@ -9,7 +9,7 @@ Contacts = dict[str, Contact]
 
 
 class PartialViews:
-    """Three bounded sets of members.
+    """Holds the active, passive and lost members, each in a set of bounded size.
 
     Invariants: each is within its size; none holds us; no neighbor is in another set.
     """
@@ -25,7 +25,7 @@ class PartialViews:
         self.passive: Contacts = {}
         """Members that we have heard of. They may be gone."""
         self.lost: Contacts = {}
-        """Members that fell silent, and may be beyond a partition; the next to call first."""
+        """Members that fell silent and may be behind a partition, in the order of calling them."""
 
     @property
     def room(self) -> int:
@@ -33,7 +33,7 @@ class PartialViews:
         return self._sizes.active - len(self.active)
 
     def sample(self, view: Contacts, count: int, but: Container[str] = ()) -> list[Contact]:
-        """Up to so many random members of a view."""
+        """Returns up to `count` random members of a view, excluding those in `but`."""
         nodes = [node for node in view if node not in but] if count > 0 else []
         return [view[node] for node in self._order(nodes)[:count]] if nodes else []
 
@@ -44,9 +44,9 @@ class PartialViews:
         self.active[contact.node] = contact
 
     def learn(self, contacts: Iterable[Contact], sent: Iterable[Contact] = ()) -> None:
-        """Adds to the passive view, in the place of those that were `sent`, or else of any.
+        """Adds contacts to the passive view. If it is full, `sent` members are evicted first.
 
-        Hearsay never changes an address that we have.
+        A second-hand contact never changes a known address.
         """
         spare = [contact.node for contact in sent]
         for contact in contacts:
@@ -58,7 +58,7 @@ class PartialViews:
             self.passive[node] = contact
 
     def miss(self, contact: Contact, *, displaces: bool) -> None:
-        """Remembers a silent member; `displaces`: even if another must be forgotten for it."""
+        """Remembers a silent member. If the list is full, does so only with `displaces`."""
         if contact.node in self.active or contact.node in self.lost:
             return
         if len(self.lost) >= self._sizes.active:
@@ -68,14 +68,14 @@ class PartialViews:
         self.lost[contact.node] = contact
 
     def next_lost(self) -> Contact | None:
-        """The silent members in turn."""
+        """Returns the next silent member in round-robin order, or `None`."""
         contact = next(iter(self.lost.values()), None)
         if contact is not None:
             self.lost[contact.node] = self.lost.pop(contact.node)
         return contact
 
     def moved(self, contact: Contact) -> None:
-        """Takes the address that a member gives itself."""
+        """Updates a member's address to the one that it reported itself."""
         for view in (self.active, self.passive, self.lost):
             if contact.node in view:
                 view[contact.node] = contact

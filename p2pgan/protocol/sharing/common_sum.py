@@ -42,16 +42,16 @@ AGAIN_MAX_S: Final = 300.0
 """All rows are repeated against losses. Without news, the interval doubles up to this."""
 
 ROSTERS_MAX: Final = 8
-"""Rosters remembered; we reveal no key for an older one."""
+"""The number of rosters that a node remembers. It reveals no key for an older one."""
 
 
 class SumState(msgspec.Struct, frozen=True, kw_only=True):
-    """The state of the common sum in a checkpoint."""
+    """The state of the secure sum in a checkpoint."""
 
     rows: tuple[Summand, ...] = ()
-    """The rows with keys."""
+    """The rows of the nodes that have revealed their keys."""
     totals: dict[int, Total] = {}
-    """By the number of the roster."""
+    """The finished totals, by roster id."""
 
 
 class MaskedSums(NamedTuple):
@@ -68,25 +68,25 @@ class Sending(NamedTuple):
     exchange: str
     number: int
     clock: int
-    """When it was sent."""
+    """The Lamport time at which it was sent."""
 
 
 class SumHost(Protocol):
-    """What a `CommonSum` asks of its machine."""
+    """The interface that a `CommonSum` needs from its machine."""
 
     def members(self) -> Sequence[Member]:
-        """All members, past and present; empty without membership."""
+        """Returns all past and present members; empty if membership is disabled."""
 
     @property
     def is_past_half(self) -> bool:
-        """Whether half of its iterations are made."""
+        """Whether the node has completed half of its iterations."""
 
 
 class CommonSum:
-    """All that a node knows of the common sum.
+    """One node's side of the secure sum of test-image statistics.
 
-    Invariants: we tell one key at most; no node is in two totals; no total is of fewer than
-    `SUMMANDS_MIN` nodes.
+    Invariants: the node reveals at most one key; no node is in two totals; every total covers at
+    least `SUMMANDS_MIN` nodes.
     """
 
     __slots__ = ("_again_s", "_alarms", "_core", "_exchanges", "_former", "_has", "_is_over",
@@ -119,16 +119,16 @@ class CommonSum:
         self._parts: dict[int, MaskedSums] = {}
         """Masked sums by `part_of`."""
         self.totals: dict[int, Total] = {}
-        """By the number of the roster."""
+        """The finished totals, by roster id."""
         self._has: dict[str, set[int]] = {}
-        """Numbers of the sums that each neighbor has."""
+        """The ids of the sums that each neighbor holds."""
         self._sending: dict[str, Sending] = {}
         self._again_s = AGAIN_S
         self._is_over = False
         self.is_describing = False
         """Whether our own sums are being computed."""
 
-    # -- our own life ------------------------------------------------------------------------------
+    # -- life cycle --------------------------------------------------------------------------------
 
     def recall(self, known: SumState) -> None:
         """Restores the state from a checkpoint."""
@@ -152,7 +152,7 @@ class CommonSum:
 
     def begin(self, sums: bytes) -> None:
         """Takes our own sums, which are fixed for this boot."""
-        assert not self._sums, "masks would be used for two things"
+        assert not self._sums, "the same masks would hide two different sums"
         self._sums, self.is_describing = sums, False
         if not self._is_over:
             self._say(is_ready=True)
@@ -191,7 +191,7 @@ class CommonSum:
     # -- neighbors ---------------------------------------------------------------------------------
 
     def _sharing(self) -> list[str]:
-        """The ready neighbors that contribute or forward."""
+        """Returns the ready neighbors that contribute or forward statistics."""
         links = self._neighborhood.links
         return [peer for peer in self._neighborhood.ready() if links[peer].scorer]
 
@@ -203,12 +203,12 @@ class CommonSum:
             self._go_on()
 
     def lost(self, peer: str) -> None:
-        """Our connection to a neighbor broke."""
+        """Handles a broken outgoing connection to a neighbor."""
         self._has.pop(peer, None)
         self._sending.pop(peer, None)
         row = self._rows.get(peer)
         if self._settings.is_hub and row is not None and not row.key and not self._is_over:
-            # Else the others wait for it. If it is there after all, it says so.
+            # Withdraw the lost node, or the others would wait for it. If it is alive, it rejoins.
             gone = msgspec.structs.replace(row, number=row.number + 1, public=b"", roster=0)
             self._rows[peer] = gone
             self._tell(self._sharing(), [gone])
@@ -270,8 +270,8 @@ class CommonSum:
         answers: int = 0,
     ) -> None:
         """Sends rows, and the ids of the sums that we hold. Only the last message `asks`."""
-        held, told = (*self.totals, *self._parts), list(rows)
-        parts = [told[k : k + MAX_RUMORS] for k in range(0, len(told), MAX_RUMORS)] or [[]]
+        held, queued = (*self.totals, *self._parts), list(rows)
+        parts = [queued[k : k + MAX_RUMORS] for k in range(0, len(queued), MAX_RUMORS)] or [[]]
         for peer in peers:
             for part in parts:
                 message = Summing(
@@ -283,20 +283,20 @@ class CommonSum:
                 )
                 self._core.emit(Send(peer=peer, message=message))
 
-    # -- who is in it ------------------------------------------------------------------------------
+    # -- participants ------------------------------------------------------------------------------
 
     def _roster(self) -> dict[str, bytes]:
-        """The roster of the next sum; empty if none is due."""
+        """Returns the participants of the next sum with their public keys; empty if none is due."""
         members = self._machine.members()
         gone = {row.node for row in members if row.state in ("dead", "left")}
-        there = [row for row in self._rows.values() if row.node not in gone]
-        waits = any(row.awaits for row in there) and not any(row.is_pressing for row in there)
-        rows = [row for row in there if row.public and not row.key]
+        live = [row for row in self._rows.values() if row.node not in gone]
+        waits = any(row.awaits for row in live) and not any(row.is_pressing for row in live)
+        rows = [row for row in live if row.public and not row.key]
         is_due = not waits and all(row.is_ready for row in rows) and len(rows) >= SUMMANDS_MIN
         return {row.node: row.public for row in rows} if is_due else {}
 
     def _is_complete(self, members: Collection[Member]) -> bool:
-        """Whether every node of the overlay file has started."""
+        """Returns whether every node of the overlay file has started."""
         if members:
             return all(row.boot or row.since for row in members)
         return all(link.boot is not None for link in self._neighborhood.links.values())
@@ -325,7 +325,7 @@ class CommonSum:
                 del self._rosters[next(iter(self._rosters))]
             self._say(roster=number)
 
-    # -- making it ---------------------------------------------------------------------------------
+    # -- computing the sum -------------------------------------------------------------------------
 
     def _go_on(self) -> None:
         """Takes every step that is possible now."""
@@ -338,9 +338,9 @@ class CommonSum:
             self._alarms.drop("plan")
             if planned:
                 self._alarms.put("plan", self._settings.wait_s)
-        made = self._made()
-        self._hold(made)
-        self._give(made)
+        pending = self._made()
+        self._hold(pending)
+        self._give(pending)
         self._finish(self._made())
         if before != ((*self.totals, *self._parts), self._own):
             self._tell(self._sharing(), ())
@@ -349,21 +349,23 @@ class CommonSum:
             self._serve(peer)
 
     def _made(self) -> dict[int, dict[str, Summand]]:
-        """The rows of each roster that has masked sums, but no total yet."""
-        made: dict[int, dict[str, Summand]] = {}
+        """Returns the rows of each roster that has masked sums but no total yet."""
+        pending: dict[int, dict[str, Summand]] = {}
         for row in self._rows.values():
             if row.roster and row.roster not in self.totals:
-                made.setdefault(row.roster, {})[row.node] = row
-        return made
+                pending.setdefault(row.roster, {})[row.node] = row
+        return pending
 
     def _hold(self, made: Mapping[int, Mapping[str, Summand]]) -> None:
         """Adds our own masked sums, and drops obsolete ones."""
-        told = {number for number, rows in made.items() if any(row.key for row in rows.values())}
+        revealed = {
+            number for number, rows in made.items() if any(row.key for row in rows.values())
+        }
         needed = {part_of(number, node) for number, rows in made.items() for node in rows}
         self._parts = {
             number: part
             for number, part in self._parts.items()
-            if number in needed or part.roster in told
+            if number in needed or part.roster in revealed
         }
         ours = self._own
         number = part_of(ours.roster, ours.node)
@@ -372,7 +374,7 @@ class CommonSum:
             self._parts[number] = MaskedSums(ours.roster, ours.node, data)
 
     def _has_all(self, number: int, rows: Mapping[str, Summand]) -> bool:
-        """Whether we have the masked sums of a whole roster."""
+        """Returns whether this node holds the masked sums of a whole roster."""
         is_whole = number_of({node: row.public for node, row in rows.items()}) == number
         return is_whole and all(part_of(number, node) in self._parts for node in rows)
 
@@ -385,8 +387,8 @@ class CommonSum:
         for number, rows in made.items():
             if ours.key or number not in self._rosters:
                 continue
-            is_told = any(row.key for row in rows.values())
-            if is_told or (ours.roster == number and self._has_all(number, rows)):
+            is_revealed = any(row.key for row in rows.values())
+            if is_revealed or (ours.roster == number and self._has_all(number, rows)):
                 key = self._settings.masks.key(self._rosters[number])
                 self._say(roster=number, key=key)
                 self._hold(self._made())
@@ -397,8 +399,8 @@ class CommonSum:
         roster = {row.node: row.public for row in (*rows.values(), former)}
         if any(row.key for row in rows.values()) and number_of(roster) == former.roster:
             key = self._settings.masks.key(roster, former.boot)
-            told = {name: getattr(former, name) for name in ("boot", "public", "roster")}
-            self._say(**told, key=key)
+            fields = {name: getattr(former, name) for name in ("boot", "public", "roster")}
+            self._say(**fields, key=key)
 
     def _finish(self, made: Mapping[int, Mapping[str, Summand]]) -> None:
         """Computes the total of every complete roster."""
@@ -413,10 +415,10 @@ class CommonSum:
             self._parts.pop(part_of(number, node), None)
         self._core.log(schema.StatisticsShared(nodes=len(self.totals[number].nodes)))
 
-    # -- sums on their way -------------------------------------------------------------------------
+    # -- sending and receiving sums ----------------------------------------------------------------
 
     def _wanted(self) -> dict[int, tuple[int, str]]:
-        """Roster and node of each missing sum; the node is empty for a total."""
+        """Returns the roster and node of each missing sum, by id. A total has an empty node."""
         wanted = {}
         for number, rows in self._made().items():
             publics = {node: row.public for node, row in rows.items()}
@@ -445,7 +447,7 @@ class CommonSum:
     def _serve(self, peer: str) -> None:
         """Sends a neighbor the next sums that it lacks, one after the other."""
         has = self._has.get(peer)
-        if peer in self._sending or has is None:  # it has said nothing yet
+        if peer in self._sending or has is None:  # its holdings are not known yet
             return
         over = {part_of(number, node) for number in has for node in self._nodes_of(number)}
         for number in (*self.totals, *self._parts):
@@ -457,11 +459,11 @@ class CommonSum:
                 return
 
     def _nodes_of(self, number: int) -> Collection[str]:
-        """The known nodes of a roster."""
+        """Returns the known nodes of a roster."""
         return [node for node, row in self._rows.items() if row.roster == number]
 
     def answered(self, out: Outgoing) -> None:
-        """A neighbor has taken sums, or needs them no more."""
+        """Sends the next sums after a neighbor has accepted or declined the previous ones."""
         under_way = self._sending.get(out.peer)
         if under_way is not None and under_way.exchange == out.exchange:
             del self._sending[out.peer]
@@ -469,7 +471,7 @@ class CommonSum:
             self._serve(out.peer)
 
     def held_bytes(self) -> int:
-        """Bytes of masked sums, without the totals."""
+        """Returns the bytes of masked sums held, without the totals."""
         return sum(len(part.data) for part in self._parts.values())
 
     def validate(self) -> None:
@@ -479,18 +481,18 @@ class CommonSum:
 
 
 def number_of(roster: Mapping[str, bytes]) -> int:
-    """The id of a roster."""
-    told = [part for node, public in sorted(roster.items()) for part in (node.encode(), public)]
-    return _hashed(told)
+    """Returns the id of a roster, a hash of its nodes and public keys."""
+    fields = [part for node, public in sorted(roster.items()) for part in (node.encode(), public)]
+    return _hashed(fields)
 
 
 def part_of(roster: int, node: str) -> int:
-    """The id of a node's masked sums."""
+    """Returns the id of a node's masked sums."""
     return _hashed([roster.to_bytes(8), node.encode()])
 
 
 def _hashed(parts: Iterable[bytes]) -> int:
-    """A number above 0 that a message can carry."""
+    """Hashes the parts to a positive number that fits into a message field."""
     digest = blake2b(digest_size=8)
     for part in parts:
         digest.update(len(part).to_bytes(4) + part)

@@ -67,7 +67,7 @@ class Sharing(Machine):
             super()._work_done(event)  # type: ignore[safe-super]
 
     def _described(self) -> None:
-        """Our own sums are computed: resumes the work that waited for them."""
+        """Resumes the work that waited for this node's own sums, which are now computed."""
 
     def _timer(self, name: str) -> None:
         if name == SUM_TIMER:
@@ -75,7 +75,7 @@ class Sharing(Machine):
         else:
             super()._timer(name)  # type: ignore[safe-super]
 
-    # -- others ------------------------------------------------------------------------------------
+    # -- peers -------------------------------------------------------------------------------------
 
     def _called(self, link: Link) -> None:
         super()._called(link)
@@ -125,7 +125,7 @@ class Sharing(Machine):
         return super()._held_bytes() + self._common.held_bytes()
 
     def _remembered(self, state: bytes) -> bytes:
-        """A machine's own state, with what is known of the sum."""
+        """Returns a machine's encoded state with the state of the secure sum added."""
         fields = msgspec.msgpack.decode(state)
         return msgspec.msgpack.encode({**fields, "common": self._common.known})
 
@@ -135,12 +135,12 @@ class Sharing(Machine):
 
 
 class SharingPeer(Sharing, PeerMachine):
-    """A peer with a part in the common sum. It trains once its own sums are computed."""
+    """A peer that takes part in the secure sum. It trains once its own sums are computed."""
 
     __slots__ = ("_begins",)
 
     _begins: bool
-    """Whether the training waits for that alone."""
+    """Whether training is ready to start and waits only for the node's own sums."""
 
     def _begin(self) -> None:
         self._begins = self._common.is_describing
@@ -160,7 +160,7 @@ class SharingPeer(Sharing, PeerMachine):
 
 
 class SharingInStar(Sharing):
-    """A coordinator or a worker with a part in the common sum."""
+    """A coordinator or a worker that takes part in the secure sum."""
 
     __slots__ = ()
 
@@ -181,7 +181,7 @@ class SharingInStar(Sharing):
             self._go_on()
 
     def _state(self) -> bytes:
-        """A worker begins anew, and hears of the sum from its coordinator."""
+        """Returns the state to save. Only the coordinator saves the sum; workers refetch it."""
         state, common = super()._state(), self._core.settings.common
         return self._remembered(state) if common is not None and common.is_hub else state
 
@@ -192,8 +192,8 @@ def _in_star(kind: type[Machine]) -> Any:
 
 
 def sharing(kind: type[Machine], settings: NodeSettings) -> Machine:
-    """A machine of that kind that shares statistics."""
-    made: Any = SharingPeer if kind is PeerMachine else _in_star(kind)
-    machine: Sharing = made(settings)
+    """Returns a machine of the given class, extended to share test statistics."""
+    cls: Any = SharingPeer if kind is PeerMachine else _in_star(kind)
+    machine: Sharing = cls(settings)
     machine.share()
     return machine

@@ -1,1 +1,1 @@
-"""Vectors in flight: their accounts, the gate that checks arrivals, and retransmission."""
+"""Vectors in flight: their bookkeeping, the validation of arrivals, and retransmission."""

@@ -1,4 +1,4 @@
-"""The accounts of vectors: sent and unanswered, accepted and waiting, mixed or dropped.
+"""Tracks every vector: sent and unanswered, accepted and waiting, mixed or dropped.
 
 Every vector logged as sent ends in exactly one acknowledgment or one `vector_dropped` record.
 """
@@ -32,13 +32,15 @@ from p2pgan.record import schema
 from p2pgan.types import Net
 
 QUIET: Final[frozenset[Purpose]] = frozenset({"batches", "feedback", "relay", "shares"})
-"""Frequent vectors. Only a refusal is logged and answered; the next message implies success."""
+"""The purposes of frequent vectors, for which only a refusal is logged and answered. The next
+message implies success.
+"""
 
 UNLOGGED: Final[frozenset[Purpose]] = frozenset({"sums"})
-"""Vectors that are acknowledged but not logged."""
+"""The purposes of vectors that are acknowledged but not logged."""
 
 KEPT: Final[frozenset[Purpose]] = LASTING | {"pair", "answer"}
-"""Vectors whose bytes the sender needs again."""
+"""The purposes of vectors whose bytes the sender keeps, because it needs them again."""
 
 NAMED: Final[frozenset[Purpose]] = KEPT | {
     *("gift", "model", "update", "masked", "move", "images", "sums", *QUIET)
@@ -46,8 +48,9 @@ NAMED: Final[frozenset[Purpose]] = KEPT | {
 """Purposes that appear in records; the others are ordinary gossip."""
 
 UNDECIDED: Final = "not_welcomed"
-"""The answer to a vector over an unwelcomed connection. It decides nothing: the receiver may have
-accepted the same vector earlier."""
+"""The answer to a vector that came without a handshake. It is not a final decision, since the
+receiver may have accepted the same vector earlier.
+"""
 
 MAX_UNACKNOWLEDGED: Final = 1024
 """Unanswered vectors per peer; a slow honest peer has about a hundred in flight."""
@@ -78,25 +81,25 @@ class Parcel(Value, frozen=True, kw_only=True):
     answers: str = ""
     trail: tuple[int, ...] = ()
     data: bytes = b""
-    """Empty: our own networks."""
+    """The bytes to send; if empty, the node's own networks are sent."""
 
 
 OWN: Final = Parcel()
-"""Our own networks, to be mixed."""
+"""The default parcel: the node's own networks, for the receiver to mix."""
 
 
 class Admission(Protocol):
-    """The vectors that a role takes and sends."""
+    """The interface by which a role describes the vectors that it accepts and sends."""
 
     def admit(self, link: Link, chunk: Chunk) -> int:
         """Calls `gate.check_header` with the role's expectations, and returns the size."""
 
     def bytes_of(self, nets: Nets) -> int:
-        """Size of our own networks, as they are sent."""
+        """Returns the size in bytes of these networks as they are sent."""
 
 
 class Exchanges:
-    """The accounts of all vectors between this node and its neighbors.
+    """Tracks all vectors between this node and its neighbors.
 
     Invariants: the ids of sent vectors are ours and unique; at most one vector waits per sender,
     group and purpose; those of `VectorGate`.
@@ -112,7 +115,7 @@ class Exchanges:
         unwanted: Look = lambda arrival: "",
         inspect: Look = lambda arrival: "",
     ) -> None:
-        """`inspect` finds faults in a vector's numbers; `unwanted` declines a valid vector."""
+        """Takes two callbacks: `inspect` finds invalid values, `unwanted` declines valid ones."""
         self._core, self._bytes_of, self._unwanted = core, gate.bytes_of, unwanted
         self._gate = VectorGate(gate.admit, inspect, core.settings.new_digest)
         self._counter = 0
@@ -137,12 +140,12 @@ class Exchanges:
 
     @property
     def life(self) -> str:
-        """Node and boot, as our exchange ids begin."""
+        """The node id and boot id with which this node's exchange ids begin."""
         return self._prefix[:-1]
 
     @property
     def sent(self) -> int:
-        """The number of vectors sent, by all boots."""
+        """The number of vectors sent, including those before restarts."""
         return self._counter
 
     @property
@@ -211,12 +214,12 @@ class Exchanges:
         return self.outstanding.pop(exchange)
 
     def meet(self, peer: str) -> None:
-        """Opens the accounts of a new peer."""
+        """Starts tracking a new peer."""
         self._unanswered.setdefault(peer, {})
         self.traffic.setdefault(peer, VectorCounts())
 
     def forget(self, peer: str, routes: dict[bytes, str]) -> None:
-        """Closes the accounts of a peer that owes no answer and has no route any more."""
+        """Stops tracking a peer that owes no answer and has no route any more."""
         self.prune(routes)
         waiting = [key for key in self.inbox if key[0] == peer]
         self.discard(tuple(self.inbox.pop(key) for key in waiting), DETACHED)
@@ -226,17 +229,16 @@ class Exchanges:
         self.traffic.forget(peer)
 
     def owes(self, peer: str) -> bool:
-        """Whether any vector to that peer is unanswered."""
+        """Returns whether any vector to that peer is unanswered."""
         return any(out.peer == peer for out in self.outstanding.values()) or peer in self._quiet
 
     def awaits(self, peer: str, exchange: str) -> bool:
-        """Whether this vector to that peer is unanswered."""
+        """Returns whether this vector to that peer is unanswered."""
         out = self.outstanding.get(exchange) or self._quiet.get(peer)
         return out is not None and (out.peer, out.exchange) == (peer, exchange)
 
     def acknowledged(self, peer: str, ack: VectorAck) -> Outgoing | None:
-        """Settles a sent vector and returns it; `None` if the answer is stale or decides
-        nothing."""
+        """Closes and returns the acknowledged vector; `None` if the ack is stale or undecided."""
         out = self.outstanding.get(ack.exchange)
         if out is not None and out.peer == peer:
             if out.purpose in LASTING and ack.reason == UNDECIDED:
@@ -325,7 +327,8 @@ class Exchanges:
         """Drops the unfinished vector that a chunk interrupts, and tells the sender.
 
         Returns:
-            Whether there was one. That is a fault, or each small chunk could add a line to our log.
+            Whether there was one. The caller counts that as a fault, since otherwise each small
+                chunk could add a line to the log.
         """
         former = self._gate.pop_interrupted(link, chunk)
         if former is not None:
@@ -361,7 +364,7 @@ class Exchanges:
         return arrival
 
     def unwelcome(self, route: bytes, chunk: Chunk) -> None:
-        """Tells a caller that was not welcomed (or no longer is) that its vector is lost."""
+        """Tells a caller without a valid handshake that its vector was not received."""
         if chunk.is_last:
             self._ack(route, chunk.exchange, UNDECIDED)
 
@@ -413,7 +416,7 @@ class Exchanges:
             self._core.log(body)
 
     def held_bytes(self) -> int:
-        """Bytes of vectors in memory, whole and unfinished."""
+        """Returns the bytes of complete and incomplete vectors in memory."""
         waiting = sum(len(arrival.data) for arrival in self.inbox.values())
         return waiting + self._gate.held_bytes()
 
@@ -440,7 +443,7 @@ class Exchanges:
         out, counter = self.outstanding[exchange], id_counter(exchange, self._prefix)
         assert exchange == out.exchange, "an outgoing vector is filed under another id"
         filed = None if out.purpose in LASTING else out
-        assert self._unanswered[out.peer].get(exchange) is filed, "or under another peer"
+        assert self._unanswered[out.peer].get(exchange) is filed, "filed under another peer"
         assert counter is not None, f"`{exchange}` is not an id of ours"
         assert 0 < counter <= self._counter, f"`{exchange}` was never sent"
 

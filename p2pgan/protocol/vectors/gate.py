@@ -33,12 +33,12 @@ REPEATED: Final = "repeated"
 
 
 def id_prefix(node: str, boot: str | None) -> str:
-    """What the exchange ids of one boot of a node begin with."""
+    """Returns the prefix of all exchange ids of one boot of a node."""
     return f"{node}.{(boot or '')[:8]}."
 
 
 def id_counter(exchange: str, prefix: str) -> int | None:
-    """The number at the end of an id that begins with `prefix`; `None` for any other id."""
+    """Returns the counter at the end of an exchange id, or `None` if it lacks `prefix`."""
     digits = exchange.removeprefix(prefix)
     well_formed = exchange.startswith(prefix) and digits.isascii() and digits.isdigit()
     return int(digits) if well_formed and len(digits) < 20 else None
@@ -50,7 +50,7 @@ class SavedWindow(msgspec.Struct, frozen=True, kw_only=True):
     prefix: str
     latest: int
     bits: bytes
-    """Little-endian."""
+    """The bitmap of the counters seen, little-endian."""
 
 
 @dataclass(slots=True)
@@ -62,9 +62,9 @@ class ReplayWindow:
 
     prefix: str
     latest: int = 0
-    """The highest number so far; those of senders begin at 1."""
+    """The highest counter seen so far. Senders count from 1."""
     _met: int = 1
-    """Bit k: whether the number `latest - k` has come."""
+    """A bitmap in which bit k is set if the counter `latest - k` was seen."""
 
     @property
     def met(self) -> SavedWindow:
@@ -78,7 +78,7 @@ class ReplayWindow:
         return cls(met.prefix, met.latest, bits | 1)
 
     def has(self, number: int) -> bool:
-        """Whether a counter was seen, or is too old to tell."""
+        """Returns whether a counter was seen, or is too old to tell."""
         age = self.latest - number
         return age >= SPAN or (age >= 0 and bool(self._met >> age & 1))
 
@@ -90,7 +90,7 @@ class ReplayWindow:
         if ahead <= 0:
             self._met |= 1 << -ahead
             return OVERTAKEN
-        # Any number may come next: one that is far ahead must not make a bitmap as long as that.
+        # A sender can choose any counter, so a large jump must not create a huge bitmap.
         self._met = 1 if ahead >= SPAN else (self._met << ahead | 1) & ((1 << SPAN) - 1)
         self.latest = number
         return ""
@@ -98,7 +98,7 @@ class ReplayWindow:
 
 @dataclass(slots=True)
 class LatestDecisions:
-    """The latest decisions for one boot of a sender."""
+    """The latest accepted and refused vectors of one boot of a sender."""
 
     prefix: str
     accepted: int = 0
@@ -110,7 +110,7 @@ class LatestDecisions:
 
 @dataclass(slots=True)
 class Decisions:
-    """The answers to retransmitted vectors.
+    """Remembers the answers to vectors that may be retransmitted.
 
     An answer may be lost, and a different second answer would double or lose the mass. So the first
     answer is final. A peer retransmits one vector at a time, so the latest answers suffice.
@@ -119,7 +119,7 @@ class Decisions:
     latest: dict[str, LatestDecisions] = field(default_factory=dict)
 
     def of(self, peer: str, prefix: str, counter: int) -> str | None:
-        """Why a vector was refused; empty if it was accepted, `None` if it is new."""
+        """Returns why a vector was refused: empty if it was accepted, `None` if it is new."""
         latest = self.latest.get(peer)
         if latest is None or latest.prefix != prefix:
             return None
@@ -127,7 +127,7 @@ class Decisions:
             return ""
         if counter == latest.refused:
             return latest.reason
-        # Settled long ago: its sender has heard the answer, and does not listen.
+        # An older vector is settled: its sender has received the answer and ignores this one.
         return REPEATED if counter < max(latest.accepted, latest.refused) else None
 
     def decide(self, peer: str, prefix: str, counter: int, reason: str) -> None:
@@ -142,48 +142,49 @@ class Decisions:
 
 
 FAULTS: Final[Mapping[str, str]] = {
-    "nets": "it carries other networks than agreed on, or is for something that is not done here",
+    "nets": "it carries unexpected networks, or has a purpose that this run does not use",
     "origin": "it names an origin that is not allowed",
-    "weight": "it has a weight where none travels, or none where one must",
-    "answers": "it answers nothing, where it must, or something, where it must not",
+    "weight": "its mixing weight is missing or unexpected",
+    "answers": "its reference to an earlier vector is missing or unexpected",
     "round": "it is for a round that the run does not have",
-    "slot": "it is for a discriminator that is not there",
+    "slot": "it is for a discriminator that the receiver does not have",
     "unasked": "it answers no request",
-    "exchange": "its id is not of its sender's present boot",
-    "repeated": "it has come before, or is too old to tell",
+    "exchange": "its id does not belong to the sender's current process",
+    "repeated": "it was received before, or is too old to check",
     "size": "the vector or one of its parts has the wrong size",
     "changed": "its parts contradict each other",
     "order": "a part is missing, or comes twice",
-    "digest": "its bytes are not those that were announced",
+    "digest": "its bytes do not match its checksum",
     "not_finite": "it has a NaN or an infinity",
     "norm": "a part of it is many times as large as usual",
-    "malformed": "its bytes are no change of these networks",
-    "positions": "feedback names places that an image does not have",
+    "malformed": "its bytes are not a valid update of these networks",
+    "positions": "the feedback names positions outside the image",
 }
-"""Reasons that count against the sender. An honest peer causes only `size` to `not_finite`, through
-a bad line or diverged training."""
+"""The reasons that count as a fault of the sender. An honest peer causes only `size` to
+`not_finite`, through a bad connection or diverged training.
+"""
 
 ACCIDENTS: Final[Mapping[str, str]] = {
-    "overtaken": "a later vector of its sender has come before",
-    "incomplete": "its rest has not come",
-    "busy": "another is being dealt with",
+    "overtaken": "a later vector from the same sender arrived first",
+    "incomplete": "some of its parts never arrived",
+    "busy": "the receiver is busy with another vector",
     "late": "its receiver no longer waits for it",
-    "not_asked": "initial networks for a node that has some by now",
-    "finished": "its receiver mixes no more",
-    "stale": "a discriminator of an earlier round than the expected one",
-    "void": "a model of a former boot of the coordinator",
-    "superseded": "a newer one of its sender has taken its place",
-    "not better": "a pair that came has lost against the one at hand",
-    "judged before": "a pair that has its vote already",
+    "not_asked": "it holds initial networks, which the receiver no longer needs",
+    "finished": "its receiver has stopped mixing",
+    "stale": "it is a discriminator from an earlier round than expected",
+    "void": "it is a model that the coordinator sent before it restarted",
+    "superseded": "a newer vector from the same sender has replaced it",
+    "not better": "its networks scored no better than those that the receiver holds",
+    "judged before": "the receiver has already voted on its networks",
     "unanswered": "its answer could not be sent, or was refused",
-    "not_welcomed": "it came over a connection that was not welcomed",
-    "detached": "the overlay has not joined its sender and its receiver for a while",
-    "peer_lost": "the connection broke before its receiver had decided",
-    "unacknowledged": "its receiver has decided nothing for too long",
-    "restarted": "its receiver was started anew before it had decided",
+    "not_welcomed": "it came over a connection without a handshake",
+    "detached": "its sender and its receiver are no longer neighbors",
+    "peer_lost": "the connection broke before its receiver had answered",
+    "unacknowledged": "its receiver did not answer in time",
+    "restarted": "its receiver restarted before it had answered",
     "no_copy": "it is the difference from a copy that its receiver does not have",
-    "no_sum": "its round has no sum that can be used, and is played again",
-    "unanswerable": "a question about masks that must not be answered",
+    "no_sum": "the secure sum of its round failed, so the round is repeated",
+    "unanswerable": "it is a secure-aggregation request that is unsafe to answer",
 }
 """Reasons that do not count against the sender."""
 
@@ -199,20 +200,21 @@ DETACHED: Final = "detached"
 NO_COPY: Final = "no_copy"
 
 LASTING: Final[frozenset[Purpose]] = frozenset({"mass", "swap"})
-"""Vectors that are sent again, also over a new connection, until the receiver has decided. A
-repetition gets the same answer as the original."""
+"""The purposes of vectors that are retransmitted, also over a new connection, until the receiver
+accepts or refuses them. A retransmission gets the same answer as the original.
+"""
 
 Look = Callable[[Arrival], str]
 """Returns the reason to refuse a complete vector, or an empty string."""
 
 
 def reason_of(told: str) -> str:
-    """The listed reason under which a log's or a peer's text is counted."""
+    """Returns the known reason under which a log's or a peer's text is counted, or `OTHER`."""
     return told if told in FAULTS or told in ACCIDENTS else OTHER
 
 
 class Expected(NamedTuple):
-    """What a role expects of a vector's header. `None` allows any value."""
+    """The header values that a role expects of a vector. `None` allows any value."""
 
     purpose: Purpose
     groups: Container[Nets]
@@ -229,7 +231,7 @@ class Expected(NamedTuple):
 
 
 def check_header(peer: str, chunk: Chunk, expected: Expected) -> int:
-    """The header is as the role expects it. Returns the size that the vector must have."""
+    """Checks a header against the role's expectations, and returns the required vector size."""
     if chunk.purpose != expected.purpose or chunk.nets not in expected.groups:
         raise _refusal("nets", peer, chunk)
     if chunk.origin not in expected.origins:
@@ -248,7 +250,7 @@ def check_header(peer: str, chunk: Chunk, expected: Expected) -> int:
 
 
 def check_new(peer: str, chunk: Chunk, window: ReplayWindow) -> None:
-    """The id is of the sender's present boot, and is its latest. Marks the id as seen."""
+    """Checks that the id is the latest of the sender's current boot, and marks it as seen."""
     counter = id_counter(chunk.exchange, window.prefix)
     if counter is None:
         raise _refusal("exchange", peer, chunk)
@@ -258,19 +260,19 @@ def check_new(peer: str, chunk: Chunk, window: ReplayWindow) -> None:
 
 
 def check_neighbor(link: Link, chunk: Chunk, now: float) -> None:
-    """The sender is a neighbor in the overlay, or was one a short time ago."""
+    """Checks that the sender is a neighbor in the overlay, or was one a short time ago."""
     if not link.is_heeded(now):
         raise _refusal(DETACHED, link.peer, chunk)
 
 
 def check_size(peer: str, chunk: Chunk, expected_bytes: int) -> None:
-    """The announced size is that of our own layout; `admit` has bounded one that may vary."""
+    """Checks the announced size against the expected one. `admit` bounds variable sizes."""
     if chunk.total_bytes != expected_bytes:
         raise _refusal("size", peer, chunk, (f"{expected_bytes} bytes", chunk.total_bytes))
 
 
 def check_continues(vector: "Assembler", chunk: Chunk, payload_bytes: int) -> None:
-    """The chunk repeats the first header, follows without a gap, and holds whole words."""
+    """Checks that a chunk repeats the first header, leaves no gap, and holds whole values."""
     head = vector.head
     if head != replace(chunk, clock=head.clock, asks=head.asks, begin=head.begin, end=head.end):
         raise _refusal("changed", vector.peer, head)
@@ -282,19 +284,19 @@ def check_continues(vector: "Assembler", chunk: Chunk, payload_bytes: int) -> No
 
 
 def check_digest(peer: str, head: Chunk, digest: bytes) -> None:
-    """The bytes are those that were sent."""
+    """Checks that the received bytes match the digest in the header."""
     if digest != head.digest:
         raise _refusal("digest", peer, head)
 
 
 def check_finite(peer: str, head: Chunk, *, is_finite: bool) -> None:
-    """There is no NaN or infinity. After the digest, so the sender is at fault, not the line."""
+    """Checks for NaN and infinity. It follows the digest check, so the sender is at fault."""
     if not is_finite and head.purpose not in OPAQUE:
         raise _refusal("not_finite", peer, head)
 
 
 def check_norms(arrival: Arrival, inspect: Look) -> None:
-    """No tensor is far larger than usual. The shell measures, as machines do no arithmetic."""
+    """Checks that no tensor is far larger than usual. The shell's `inspect` does the math."""
     if reason := inspect(arrival):
         raise _refusal(reason, arrival.peer, arrival)
 
@@ -368,8 +370,8 @@ class VectorGate:
     open; it holds no more bytes than announced.
 
     Args:
-        admit: `check_header` with the expectations of the node's role.
-        inspect: measures for `check_norms`.
+        admit: a callback that runs `check_header` with the expectations of the node's role.
+        inspect: a callback that measures a vector for `check_norms`.
     """
 
     __slots__ = ("_admit", "_inspect", "_new_digest", "_rejected", "_touched", "_unfinished",
@@ -383,7 +385,7 @@ class VectorGate:
         self.decisions = Decisions()
         self._unfinished: dict[tuple[bytes, Nets], Assembler] = {}
         self._rejected: dict[str, str] = {}
-        """By sender, the id of the latest refused vector; its other chunks are ignored."""
+        """The id of each sender's latest refused vector, whose other chunks are ignored."""
         self._touched: list[tuple[bytes, Nets]] = []
         """Keys of `_unfinished` that got a chunk since the last validation."""
 
@@ -432,7 +434,7 @@ class VectorGate:
         return vector if vector is not None and vector.exchange == chunk.exchange else None
 
     def _is_leftover(self, link: Link, chunk: Chunk) -> bool:
-        """Whether a chunk is a later part of a vector that is already settled."""
+        """Returns whether a chunk is a later part of a vector that is already settled."""
         window = self._window(link)
         if not chunk.begin or chunk.purpose in LASTING:
             return False
@@ -447,7 +449,7 @@ class VectorGate:
         return window
 
     def decision(self, link: Link, chunk: Chunk) -> str | None:
-        """The earlier answer to a `LASTING` vector, as `Decisions.of`."""
+        """Returns the earlier answer to a retransmitted vector; see `Decisions.of`."""
         if chunk.purpose not in LASTING:
             return None
         prefix = id_prefix(link.peer, link.boot)
@@ -475,7 +477,7 @@ class VectorGate:
         return self._unfinished.pop(key) if is_resent or is_later else None
 
     def pop_orphans(self, routes: Container[bytes]) -> list[Assembler]:
-        """Removes the unfinished vectors of all routes but these."""
+        """Removes and returns the unfinished vectors whose routes are not in `routes`."""
         return [self._unfinished.pop(key) for key in [*self._unfinished] if key[0] not in routes]
 
     def held_bytes(self) -> int:

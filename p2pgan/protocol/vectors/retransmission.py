@@ -34,7 +34,7 @@ FADING: Final = 0.9
 
 @dataclass(slots=True, kw_only=True)
 class Undecided:
-    """A vector of ours whose receiver has not decided."""
+    """A sent vector that its receiver has neither accepted nor refused yet."""
 
     out: Outgoing
     weight: float
@@ -48,9 +48,9 @@ class Undecided:
 
 
 class Retransmitter:
-    """The vectors in doubt.
+    """Resends vectors until their receivers accept or refuse them.
 
-    Invariants: there is at most one per receiver, and it is outstanding.
+    Invariants: there is at most one such vector per receiver, and it is outstanding.
     """
 
     __slots__ = ("_answer_s", "_core", "_exchanges", "_neighborhood", "by_peer")
@@ -135,8 +135,8 @@ class Retransmitter:
             self._core.emit(Forget(exchange=doubt.out.exchange))
 
     def lose_unreachable(self) -> None:
-        there = {doubt.out.peer for doubt in self._reachable()}
-        for peer in [peer for peer in self.by_peer if peer not in there]:
+        reachable = {doubt.out.peer for doubt in self._reachable()}
+        for peer in [peer for peer in self.by_peer if peer not in reachable]:
             self.lose(peer, "peer_lost")
 
     def set_timer(self) -> None:
@@ -156,5 +156,7 @@ class Retransmitter:
 
     def validate(self) -> None:
         for peer, doubt in self.by_peer.items():
-            assert doubt.out.peer == peer, "a doubt is filed under another receiver"
-            assert doubt.out.exchange in self._exchanges.outstanding, "a doubt that is decided"
+            assert doubt.out.peer == peer, "a vector is filed under another receiver"
+            assert doubt.out.exchange in self._exchanges.outstanding, (
+                "an answered vector is pending"
+            )

@@ -1,4 +1,4 @@
-"""Coordinators in lockstep whose workers send changes (`p2pgan.run.updates`).
+"""Lockstep coordinators whose workers send weight changes (`p2pgan.run.updates`).
 
 Between rounds every node holds the coordinator's model, as in `fl_gan`, so that it is scored.
 """
@@ -54,7 +54,7 @@ class ChangeFederation(Federation):
         return dict(zip(weights, weights_K.tolist(), strict=True))
 
     def _update(self, worker: int, base: Vectors) -> Update:
-        """A worker's update as the coordinator reads it."""
+        """Returns a worker's update as the coordinator would decode it."""
         experiment, node = self._experiment, self._experiment.nodes[worker]
         own = {net: matrix_NP[worker] for net, matrix_NP in self._exchanged.items()}
         loss = experiment.judge(base["G"], node) if experiment.config.fl.fairness else 0.0
@@ -63,15 +63,18 @@ class ChangeFederation(Federation):
         return read_update(experiment, data)
 
     def _sent(self, net: Net) -> Tensor:
-        """The coordinator's network as a worker receives it."""
+        """Returns the coordinator's network as a worker would receive it."""
         model_1P = self._servers[net].model_P[None].clone()
         self._coordinator[net].round_(model_1P)
         return model_1P[0]
 
 
 class AsyncFederation(ChangeFederation):
-    """`asgd` and `adacomp`. In a round every worker pushes once, in random order, and pulls at
-    once. So delays average `n - 1` pushes, and reach `2n - 2`."""
+    """The coordinator of `asgd` and `adacomp`.
+
+    In a round, every worker pushes once, in random order, and pulls immediately afterward. So the
+    staleness averages `n - 1` pushes and is at most `2n - 2`.
+    """
 
     STATE = (*ChangeFederation.STATE, "_parameters", "_pulled", "_versions")
 
@@ -91,14 +94,14 @@ class AsyncFederation(ChangeFederation):
 
     @torch.no_grad()
     def aggregate(self, weights: Weights) -> Weights:
-        given = {}
+        used_weights = {}
         for worker in self._rng.permutation(len(weights)).tolist():
             update = self._update(worker, {net: self._pulled[net][worker] for net in NETS})
             node, version = self._experiment.nodes[worker], self._versions[worker]
-            given[worker] = push(self._parameters, node, update, version)
+            used_weights[worker] = push(self._parameters, node, update, version)
             for net, server in self._parameters.items():
                 server.pull(node)
                 self._pulled[net][worker], self._versions[worker] = self._sent(net), server.pushes
         for net, server in self._parameters.items():
             self._exchanged[net][:] = server.model_P
-        return given
+        return used_weights

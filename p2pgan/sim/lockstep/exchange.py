@@ -47,11 +47,11 @@ class Attackers:
         return len(self._rngs)
 
     def without(self, vectors_NE: Tensor) -> Tensor:
-        """The vectors of the honest nodes."""
+        """Returns the rows of the honest nodes."""
         return vectors_NE[self._honest]
 
     def crowd(self, net: Net, vectors_NE: Tensor) -> "optional.attacks.Crowd | None":
-        """Statistics of the honest vectors, if the attack uses them."""
+        """Returns statistics of the honest vectors if the attack uses them, or else `None`."""
         is_needed = (
             self._rngs
             and self._attack.kind in optional.attacks.AIMED
@@ -67,7 +67,7 @@ class Attackers:
         own_E: Tensor,
         crowd: "optional.attacks.Crowd | None",
     ) -> Tensor:
-        """The vector that a node sends: its own if it is honest, else a forgery."""
+        """Returns the vector that a node sends: its own if it is honest, or else a forgery."""
         if sender not in self._rngs or net not in self._attack.poisoned:
             return own_E
         return optional.attacks.forged(self._attack, own_E, self._rngs[sender], receiver_E, crowd)
@@ -75,12 +75,12 @@ class Attackers:
     def swap(self, net: Net, vectors_NE: Tensor, sources: Sequence[int]) -> None:
         """Forges, in place, the vectors that attackers give away; node `i` gets `sources[i]`."""
         crowd = self.crowd(net, vectors_NE)
-        given = {
+        forgeries = {
             source: self.sent(net, source, vectors_NE[receiver], vectors_NE[source], crowd)
             for receiver, source in enumerate(sources)
             if source != receiver and source in self._rngs
         }
-        for source, given_E in given.items():
+        for source, given_E in forgeries.items():
             vectors_NE[source] = given_E
 
     def poison(self, net: Net, vectors_NE: Tensor) -> None:
@@ -96,8 +96,7 @@ class NodewiseExchange:
     STATE = ("_attackers", "_senders", "_mixers", "_memories", "_copies")
 
     def __init__(self, experiment: Experiment, exchanged: Mapping[Net, Tensor]) -> None:
-        """`exchanged` are the cohort's matrices before any training; `mix` changes them in
-        place."""
+        """Takes the cohort's untrained matrices as `exchanged`. `mix` changes them in place."""
         self._networks, self._exchanged = experiment.model.networks, exchanged
         self._attackers = Attackers(experiment)
         self._senders = {net: experiment.sender(net) for net in NETS}
@@ -135,8 +134,8 @@ class NodewiseExchange:
     ) -> list[float]:
         exchange, ids = self._experiment.own_exchange, self._experiment.nodes
         arrivals = [
-            Arrival(sender=ids[source], vector=came.vector_P, round=round_, weight=came.weight)
-            for source, came in incoming.items()
+            Arrival(sender=ids[source], vector=one.vector_P, round=round_, weight=one.weight)
+            for source, one in incoming.items()
         ]
         at = exchange.at(ids[node], round_, (net,), exchange.first[ids[node]], exchange.first)
         memory = self._memories.setdefault((net, node), {})
@@ -151,10 +150,11 @@ class NodewiseExchange:
         """Mixes one group of networks.
 
         Args:
-            rows: `W` of plain averages, which names each node's senders.
-            round_: for a user's mixer; `None` in a last step.
+            rows: the mixing matrix `W` of a plain average, which names each node's senders.
+            round_: the round, passed to a user's mixer; `None` in the last step.
         Returns:
-            `W` with the weights that the rules gave; of two networks, the lesser.
+            `W` with the weights that the rules assigned. For a group of two networks, each entry is
+                the smaller of the two weights.
         """
         heard = [_row(rows, node) for node in range(len(rows.row_of_N))]
         given = [np.ones(len(sources)) for sources, _, _ in heard]
@@ -200,7 +200,7 @@ class NodewiseExchange:
 
 
 def _row(rows: Rows, node: int) -> tuple[np.ndarray, np.ndarray, float]:
-    """A node's senders, their weights, and its own weight."""
+    """Returns a node's senders, their weights, and its own weight."""
     w_MN, row_of_N = rows
     row = slice(*w_MN.indptr[row_of_N[node] : row_of_N[node] + 2])
     columns, weights = w_MN.indices[row], w_MN.data[row]
@@ -220,7 +220,7 @@ class LossyExchange:
 
     @torch.no_grad()
     def mix(self, net: Net, w: Rows, vectors_OE: Tensor, arrivals: Arrivals | None = None) -> None:
-        """`X <- W X` in place, with every vector but a node's own rounded by the codec.
+        """Computes `X <- W X` in place. The codec rounds every vector but a node's own.
 
         Args:
             w: `W` of all nodes.
@@ -243,13 +243,13 @@ class LossyExchange:
         without_negative_moments(vectors_OE, self._networks[net])
 
     def _buffer(self, net: Net, vectors_OE: Tensor) -> Tensor:
-        """A reused buffer for rounding errors: allocating takes longer than the rounding."""
+        """Returns a reused buffer for rounding errors. Allocating is slower than the rounding."""
         if net not in self._buffers:
             self._buffers[net] = torch.empty_like(vectors_OE)
         return self._buffers[net]
 
     def _sending_rows(self, arrivals: Arrivals | None) -> Sequence[int] | None:
-        """Cohort rows of this rank's senders."""
+        """Returns the cohort rows of this rank's senders; `None` if all nodes send."""
         if arrivals is None:
             return None
         own = self._rank.own

@@ -1,4 +1,4 @@
-"""The records of a lockstep exchange: what daemons would have logged of the same vectors."""
+"""Builds the log records of a lockstep exchange, as daemons would have written them."""
 
 import math
 from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
@@ -23,7 +23,7 @@ class ExchangeLog:
     """The records of one group of networks in one round.
 
     Args:
-        round_: from 1.
+        round_: the round, counted from 1.
         nets: the networks that travel together.
         size: bytes of one vector of these networks.
         purpose: `None` for the round's ordinary exchange.
@@ -42,11 +42,11 @@ class ExchangeLog:
         self._nets, self._purpose = list(nets), purpose
         self.bytes = size
         self.sizes: Mapping[tuple[str, str], int] = {}
-        """By sender and receiver, the bytes of messages that have another size."""
+        """The sizes of the messages that differ from `bytes`, by sender and receiver."""
         self.messages = self.total_bytes = 0
 
     def between_nodes(self, arrivals: Arrivals, rows: Rows | None = None) -> Iterator[Entry]:
-        """Each node's arrivals: sent, received and mixed.
+        """Yields the sent, received and mixed records of each node's arrivals.
 
         Weights come from `rows`; without it, all arrivals of a node count the same.
         """
@@ -57,7 +57,7 @@ class ExchangeLog:
                 yield from self._passage(self._nodes[source], self._nodes[receiver], weight)
 
     def between_pairs(self, arrivals: Arrivals) -> Iterator[Entry]:
-        """Each pair: a request of the first of the two, and the answer of the other."""
+        """Yields the records of pairwise averaging: each pair's request and its answer."""
         for one, partners in enumerate(arrivals):
             for other in partners:
                 if one < other:
@@ -66,13 +66,13 @@ class ExchangeLog:
                     yield from self._passage(second, first, DIFFERENCE_SHARE, "answer")
 
     def between_partners(self, sources: Sequence[int], weight: float) -> Iterator[Entry]:
-        """A swap: each node takes the vector of its source, unless it is its own source."""
+        """Yields the records of a swap. A node that is its own source does not swap."""
         for receiver, source in enumerate(sources):
             if source != receiver:
                 yield from self._passage(self._nodes[source], self._nodes[receiver], weight, "swap")
 
     def through_coordinator(self, weights: Mapping[int, float] | None = None) -> Iterator[Entry]:
-        """Workers send to the coordinator, whose vector replaces theirs.
+        """Yields the records of the workers' updates and of the coordinator's model.
 
         If all workers take part, they get the mean at the end of the round. Otherwise the selected
         ones get the coordinator's vector at its start.
@@ -94,21 +94,21 @@ class ExchangeLog:
             yield from self._passage(COORDINATOR, self._nodes[index], 1.0)
 
     def judged(self, source: int, receiver: int, score: float) -> Iterator[Entry]:
-        """The receiver votes on a pair of networks."""
+        """Yields the records of a pair of networks that the receiver votes on."""
         sender, receiver_id = self._nodes[source], self._nodes[receiver]
         fields = yield from self._arrival(sender, receiver_id, "judge")
         yield receiver_id, schema.VectorJudged(peer=sender, score=score, **fields)
 
     def adopted(self, source: int, receiver: int) -> Iterator[Entry]:
-        """The receiver takes a pair of networks in place of its own."""
+        """Yields the records of a pair of networks that replaces the receiver's own."""
         yield from self._passage(self._nodes[source], self._nodes[receiver], 1.0, "adopt")
 
     def moved(self, sender: str, receiver: str) -> Iterator[Entry]:
-        """A discriminator moves to another worker."""
+        """Yields the records of a discriminator that moves to another worker."""
         yield from self._passage(sender, receiver, 1.0, "move")
 
     def dropped(self, source: int, receiver: int, reason: str, purpose: str) -> Iterator[Entry]:
-        """The receiver discards a pair of networks."""
+        """Yields the records of a pair of networks that the receiver discards."""
         sender, receiver_id = self._nodes[source], self._nodes[receiver]
         fields = yield from self._arrival(sender, receiver_id, purpose)
         yield receiver_id, schema.VectorDropped(peer=sender, reason=reason, **fields)
@@ -123,7 +123,7 @@ class ExchangeLog:
     def _arrival(
         self, sender: str, receiver: str, purpose: str | None = None
     ) -> Generator[Entry, None, dict[str, Any]]:
-        """Sent and received; returns the fields that all records of the vector share."""
+        """Yields the sent and received records, and returns the fields that they share."""
         size = self.sizes.get((sender, receiver), self.bytes)
         self.messages += 1
         self.total_bytes += size
@@ -140,7 +140,7 @@ class ExchangeLog:
 
 
 def _row(rows: Rows, node: int) -> Iterator[tuple[int, float]]:
-    """The nodes that have a weight for one, and their weights."""
+    """Yields the nodes in one node's row of the mixing matrix, with their weights."""
     w_MN, row_of_N = rows
     start, end = w_MN.indptr[row_of_N[node]], w_MN.indptr[row_of_N[node] + 1]
     yield from zip(w_MN.indices[start:end].tolist(), w_MN.data[start:end].tolist(), strict=True)
@@ -168,7 +168,7 @@ class FeedbackRequests:
 
     @property
     def asking(self) -> "optional.judges.Asking":
-        """The draw and the rule, for the cohort."""
+        """The cohort's settings for drawing neighbors and combining their feedback."""
         judges = self._config.judges
         return optional.judges.Asking(
             self._next, optional.judges.rule_of(judges), judges.generated_share
@@ -188,7 +188,7 @@ class FeedbackRequests:
         )
 
     def traffic(self, round_: int) -> Iterator[tuple[str, schema.Traffic]]:
-        """Each node's traffic since the last call."""
+        """Yields each node's traffic since the last call."""
         batch = self._config.batch_size or 0
         values = batch * int(np.prod(self._image_shape))
         sizes = {"batches": values, "feedback": values + batch}

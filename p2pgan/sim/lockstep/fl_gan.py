@@ -28,14 +28,14 @@ Weights = Mapping[int, float]
 
 
 class Federation:
-    """The coordinator, of which every rank has a copy."""
+    """FL-GAN's coordinator in lockstep. Every rank has its own copy."""
 
     STATE: tuple[str, ...] = ("_workers", "_coordinator", "_rng", "_servers", "_elastic")
 
     def __init__(
         self, experiment: Experiment, nodes: RankNodes, exchanged: Mapping[Net, Tensor]
     ) -> None:
-        """`exchanged` are the cohort's matrices; the coordinator starts from their first row."""
+        """Starts from the first row of `exchanged`, which holds the cohort's matrices."""
         settings, has_changes = experiment.config.fl, experiment.sends_changes
         self._rank, self._exchanged = nodes, exchanged
         self._workers = {net: experiment.sender(net) for net in NETS}
@@ -60,10 +60,10 @@ class Federation:
         self._elastic: dict[tuple[Net, int], Tensor] | None = {} if self._kept else None
         """The networks of each worker of this rank after its last training, by row."""
         self.sizes: dict[tuple[str, str], int] = {}
-        """Bytes by sender and receiver, of the last messages that were no whole networks."""
+        """The sizes of the last messages that were not whole networks, by sender and receiver."""
 
     def select(self) -> Weights:
-        """Selects the next round's workers; one call per round gives the same at every rank."""
+        """Selects the next round's workers. All ranks agree if each calls this once per round."""
         chosen = select(range(len(self._samples)), self._number, self._rng)
         weights_K = shares([self._samples[index] for index in chosen], self._weighting)
         return dict(zip(chosen, weights_K.tolist(), strict=True))
@@ -75,7 +75,7 @@ class Federation:
                 stretch(self._exchanged[net][place], own_E, self._kept)
 
     def aggregate(self, weights: Weights) -> Weights:
-        """Ends a round; returns the weights that the updates got."""
+        """Aggregates a round's updates, and returns the weights that they got."""
         self._remember(weights)
         for net in NETS:
             self.average(net, weights)

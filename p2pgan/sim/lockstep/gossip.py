@@ -3,7 +3,7 @@
 A round is one call of the cohort and, per group of networks, one product `W X`. Draws, rules and
 the training step are those of the daemons. The same code runs on one rank or several.
 
-Shape letters: N nodes, O nodes of this rank, P parameters, E exchanged values, K figures, C
+Shape letters: N nodes, O nodes of this rank, P parameters, E exchanged values, K metrics, C
 classes.
 """
 
@@ -46,7 +46,7 @@ from p2pgan.sim.parallel.workers import WorkerPool, trainees
 from p2pgan.types import NETS, Net
 
 ASKING_NODES_MAX = 5000
-"""Nodes of `gossip-feedback`, whose draw weighs all pairs in every iteration."""
+"""The node limit of `gossip-feedback`, whose draw weighs all pairs in every iteration."""
 
 
 def check_size(experiment: Experiment) -> None:
@@ -54,7 +54,9 @@ def check_size(experiment: Experiment) -> None:
     count = len(experiment.nodes)
     if experiment.algorithm.asks and count > ASKING_NODES_MAX:
         expected = f"at most {ASKING_NODES_MAX:,} nodes with `gossip-feedback`"
-        raise ConfigError(expected=expected, got=f"{count:,}", at="nodes", hint="take `gossip`")
+        raise ConfigError(
+            expected=expected, got=f"{count:,}", at="nodes", hint="use fewer nodes, or `gossip`"
+        )
 
 
 class Heard(NamedTuple):
@@ -181,7 +183,7 @@ class Lockstep(Simulation):
         self._finish_scoring(scores, dict(zip(sampled, rows, strict=True)))
 
     def _recognition(self) -> dict[str, list[float]]:
-        """How well each honest node's discriminator recognises each class."""
+        """Returns how well each honest node's discriminator recognizes each class."""
         experiment, vectors = self.experiment, self.cohort.vectors
         own_OC = [
             experiment.scoring.recognition(generator_P, discriminator_P, experiment.nodes[index])
@@ -222,11 +224,11 @@ class Lockstep(Simulation):
             self.cohort.close()
 
     def _epsilon(self, node: str) -> float | None:
-        made = int(self._iterations_N[self._index[node]])
-        return self.experiment.epsilon(made, node)
+        iterations = int(self._iterations_N[self._index[node]])
+        return self.experiment.epsilon(iterations, node)
 
     def _take_last_step(self) -> None:
-        """Skips the step where all nodes are equal already, as after a coordinator's mean."""
+        """Runs the last step, unless all nodes are already equal, as after a coordinator's mean."""
         step = self.experiment.config.final
         assert step != "none"
         agreed: int | None = len(self.experiment.nodes) if step == "agree" else None
@@ -251,7 +253,7 @@ class Lockstep(Simulation):
         )
 
     def _are_equal(self) -> bool:
-        """Whether all nodes hold the same networks, running means among them."""
+        """Returns whether all nodes hold the same networks and the same moving averages."""
         first_N = [0] * len(self.experiment.nodes)
         differ_O = np.zeros((len(self.rank.own), 1))
         for matrix_OP in (self.cohort.scored, self.cohort.vectors["G"], self.cohort.vectors["D"]):
@@ -261,13 +263,13 @@ class Lockstep(Simulation):
         return not self.rank.gather(differ_O).any()
 
     def _publish(self) -> None:
-        """Replaces each generator by its running mean, since training is over."""
+        """Replaces each generator by its moving average (EMA), since training is over."""
         vectors = self.cohort.vectors
         vectors["G"].copy_(self.cohort.scored)
         self.distances = self._distances()
 
     def _distances(self) -> dict[Net, np.ndarray]:
-        """How far the networks of the honest nodes are from their mean."""
+        """Returns the distance of each honest node's networks from their mean."""
         vectors = self.cohort.vectors
         if self._attackers:
             return {
@@ -276,7 +278,10 @@ class Lockstep(Simulation):
         return {net: self.rank.distances_from_mean(vectors[net]) for net in vectors}
 
     def _agree(self) -> tuple[int, str]:
-        """Every node adopts the best pair it knows; returns the largest group's size and origin."""
+        """Lets every node adopt the best pair of networks that it knows.
+
+        Returns the size of the largest agreeing group, and the node whose pair that group chose.
+        """
         experiment = self.experiment
         self._draw = experiment.algorithm.last_step_draw(experiment.config)
         with self._timed("exchange_s"):
@@ -291,7 +296,7 @@ class Lockstep(Simulation):
             self.last_rounds = round_
             arrivals = asked[round_ - 1] if round_ <= len(asked) else self._arrivals()
             log = self._exchange_log(experiment.algorithm.shared)
-            # Votes are scores, and dominate the time.
+            # Casting a vote means computing a score, which dominates the time.
             with self._timed("score_s"):
                 entries = list(election.play(round_, arrivals, log))
             self._end_last_round([(log, entries)])
@@ -363,7 +368,7 @@ class Lockstep(Simulation):
             sources = self._swap(swapped) if swapped else ()
         train_s = self.costs.train_s - before.train_s
         exchange_s = self.costs.exchange_s - before.exchange_s
-        with self._timed("exchange_s"):  # if this takes time, it is waiting for other processes
+        with self._timed("exchange_s"):  # any time here is spent waiting for other ranks
             own = [(d, g, train_s, exchange_s) for d, g in zip(losses.d, losses.g, strict=True)]
             figures_NK = self.rank.gather(np.array(own, dtype=np.float64))
         with self._timed("log_s"):
@@ -387,7 +392,7 @@ class Lockstep(Simulation):
         return losses
 
     def _places(self, nodes: Iterable[int]) -> list[int]:
-        """Cohort rows of those nodes that belong to this rank."""
+        """Returns the cohort rows of those given nodes that belong to this rank."""
         own = self.rank.own
         return [node - own.start for node in nodes if node in own]
 
@@ -411,7 +416,7 @@ class Lockstep(Simulation):
         return heard
 
     def _send_images(self, arrivals: Arrivals) -> None:
-        """Each sender generates one packet for all its receivers, before any is delivered."""
+        """Generates one packet of images per sender, then delivers all of them."""
         senders = {source for sources in arrivals for source in sources}
         packets = {sender: self.cohort.pack(sender, self.round) for sender in sorted(senders)}
         for receiver, sources in enumerate(arrivals):
@@ -455,11 +460,11 @@ class Lockstep(Simulation):
         return [[source for source in sources if source not in self._silent] for sources in drawn]
 
     def _networks(self, place: int) -> dict[Net, Tensor]:
-        """The networks in one row of the cohort, without moments."""
+        """Returns the networks in one row of the cohort, without Adam's moments."""
         return {net: matrix_OP[place] for net, matrix_OP in self.cohort.vectors.items()}
 
     def _without_news(self) -> frozenset[int]:
-        """Nodes that have moved less than `exchange.threshold` since they last sent."""
+        """Returns the nodes that have changed by less than `exchange.threshold` since sending."""
         if not self._movements:
             return frozenset()
         own = [[one.is_news(self._networks(i))] for i, one in enumerate(self._movements)]
@@ -524,7 +529,7 @@ class Lockstep(Simulation):
 
 
 def _travelling_weights(experiment: Experiment) -> list[Averaging | SumWeights]:
-    """The weights of all nodes, where they travel with the networks; else none."""
+    """Returns all nodes' mixing weights if these are sent with the networks, or else `[]`."""
     algorithm, config = experiment.algorithm, experiment.config.exchange
-    made = [algorithm.weighting(config, experiment.counted(node)) for node in experiment.nodes]
-    return [weights for weights in made if weights is not None and weights.travels]
+    rules = [algorithm.weighting(config, experiment.counted(node)) for node in experiment.nodes]
+    return [weights for weights in rules if weights is not None and weights.travels]

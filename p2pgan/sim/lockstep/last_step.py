@@ -1,7 +1,7 @@
 """The nodes of a lockstep run agree on the best pair (`final = "agree"`).
 
-Every rank plays the whole election, which is cheap, and judges for its own nodes. Pairs stay where
-they are until the end: what a node holds is the index of its origin.
+Every rank runs the whole election, which is cheap, but scores only for its own nodes. No networks
+are copied until the end; a node only holds the index of its chosen pair's origin.
 """
 
 from collections.abc import Iterator, Sequence
@@ -17,23 +17,24 @@ from p2pgan.sim.parallel.collectives import RankNodes
 
 
 class Election:
-    """The voters of all nodes."""
+    """Runs the vote on the best pair of networks for all nodes."""
 
     def __init__(
         self, experiment: Experiment, shares: RankNodes, generators_OP: Tensor, schedule: Schedule
     ) -> None:
-        """`generators_OP` are this rank's generators, which must not change during the election."""
+        """Takes this rank's generators, which must not change during the election."""
         self._experiment, self._rank, self._generators_OP = experiment, shares, generators_OP
         self._schedule = schedule
         self._voters = [Voter(node) for node in experiment.nodes]
         self._index = {node: index for index, node in enumerate(experiment.nodes)}
 
     def play(self, round_: int, arrivals: Arrivals, log: ExchangeLog) -> Iterator[Entry]:
-        """Plays one round of the election, counted from 1, and yields its records."""
+        """Runs one round of the election, counted from 1, and yields its records."""
         phase = self._schedule.stage(round_)
-        books = [voter.book.copy() for voter in self._voters]  # as they are when all send
+        # The votes known at the time of sending.
+        books = [voter.book.copy() for voter in self._voters]
         choices = [voter.choice for voter in self._voters] if phase is Stage.SPREADING else []
-        if phase is not Stage.JUDGING:  # pairs go alone then, as between daemons
+        if phase is not Stage.JUDGING:  # as with daemons, no votes are sent while judging
             for receiver, sources in enumerate(arrivals):
                 for source in sources:
                     self._voters[receiver].book.merge(books[source])
@@ -45,11 +46,11 @@ class Election:
                     yield from self._spread(receiver, sources, choices, log)
 
     def origins(self) -> list[int]:
-        """For every node, the index of the one whose pair it adopts."""
+        """Returns, for every node, the index of the node whose pair it adopts."""
         return [self._index[voter.choice] for voter in self._voters]
 
     def voters(self) -> Sequence[Voter]:
-        """All voters, in node order."""
+        """Returns all voters, in node order."""
         return self._voters
 
     def _judge(self, arrivals: Arrivals, log: ExchangeLog) -> Iterator[Entry]:
@@ -65,7 +66,7 @@ class Election:
                     yield from log.dropped(source, receiver, "judged before", "judge")
 
     def _scores(self, arrivals: Arrivals) -> np.ndarray:
-        """Each node's scores of its arrivals, `(N, K)`; 0 where no vote is needed."""
+        """Returns each node's scores of its arrivals, `(N, K)`; 0 where no vote is needed."""
         most = max(map(len, arrivals))
         nodes, own = self._experiment.nodes, self._rank.own
         scores_OK = np.zeros((len(own), most))

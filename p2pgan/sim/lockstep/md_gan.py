@@ -52,19 +52,19 @@ class PanelBlock:
     judged: list[Logits] = field(default_factory=list)
 
     def of(self, fakes: Fakes) -> Fakes:
-        """This block's rows of a panel's generated batches."""
+        """Returns this block's rows of a panel's generated batches."""
         return Fakes(fakes.images[self.rows], fakes.labels_NB[self.rows])
 
 
 class Panel:
-    """Discriminators of one architecture.
+    """A batch of discriminators with the same architecture.
 
-    They are one computation, or blocks of `engine.block_nodes`; in blocks of one they compute to
-    the bit what daemons do.
+    They are computed all at once, or in blocks of `engine.block_nodes`. With blocks of one, the
+    results are bit-identical to those of daemons.
     """
 
     def __init__(self, parties: Parties, network: Network, slots: Sequence[int]) -> None:
-        """Initial discriminators for these slots, which ascend."""
+        """Creates the initial discriminators for `slots`, which must be in ascending order."""
         self._parties, self._network = parties, network
         self.slots = list(slots)
         self._set(torch.cat([parties.discriminator_row(slot) for slot in slots]), 0)
@@ -72,12 +72,12 @@ class Panel:
     def criticise(
         self, real: Batch, learnt: Fakes, judged: Fakes, proportions: Iterator[Tensor]
     ) -> list[Opinion]:
-        """One iteration of every discriminator; returns the feedback in order of slots."""
+        """Trains every discriminator for one iteration. Returns the feedback in slot order."""
         game, opinions = self._parties.game, list[Opinion]()
         count = game.discriminator_steps if game.loss.penalty is not None else 0
         points = [next(proportions) for _ in range(count)]
         for block in self._blocks:
-            made = criticise(
+            result = criticise(
                 block.critics,
                 real.part(block.rows),
                 block.of(learnt),
@@ -85,13 +85,13 @@ class Panel:
                 (points_NB[block.rows] for points_NB in points),
                 logits=self._parties.judge_together,
             )
-            block.steps += made.steps
-            block.judged.append(made.judged)
-            opinions += made.opinions
+            block.steps += result.steps
+            block.judged.append(result.judged)
+            opinions += result.opinions
         return opinions
 
     def losses(self) -> Losses:
-        """Mean losses of the iterations since the last call, of which there is at least one."""
+        """Returns the mean losses since the last call. At least one iteration must have run."""
         game = self._parties.game
         losses = [mean_losses(game, block.steps, block.judged) for block in self._blocks]
         for block in self._blocks:
@@ -100,7 +100,7 @@ class Panel:
 
     @torch.inference_mode()
     def vectors(self) -> Tensor:
-        """The parameters, `(N, P)`."""
+        """Returns the discriminators' parameters, `(N, P)`."""
         for block in self._blocks:
             block.critics.player.store()
             block.critics.player.load()
@@ -153,7 +153,7 @@ class Panel:
             self._set(torch.cat(rows), 0 if is_new else self._blocks[0].critics.player.steps)
 
     def state(self) -> bytes:
-        """Networks, moments and Adam's steps."""
+        """Returns the encoded networks, Adam moments and Adam step count."""
         self.vectors()
         return packed([self._rows_NE, self._blocks[0].critics.player.steps])
 
@@ -174,7 +174,7 @@ class Panel:
 
 @dataclass(frozen=True)
 class WorkerData:
-    """The workers' own images and streams."""
+    """The workers' real images and random streams."""
 
     workers: Mapping[str, int]
     """Each worker's index."""
@@ -183,15 +183,14 @@ class WorkerData:
     batch: int
 
     def of(self, workers: Sequence[str], count: int) -> tuple[Iterator[Batch], Iterator[Tensor]]:
-        """`count` batches of each of these workers, and the proportions of their gradient
-        penalties."""
+        """Returns `count` batches per worker, and the gradient penalty's mixing proportions."""
         nodes = [self.workers[worker] for worker in workers]
         points = iter(lambda: self.proportions.proportions(nodes, self.batch), None)
         return self.real(nodes, count), points
 
 
 def panels_of(parties: Parties) -> list[Panel]:
-    """A panel for every architecture."""
+    """Returns one panel for each discriminator architecture."""
     slots = range(parties.discriminators)
     kinds = len(parties.kinds)
     return [
@@ -248,11 +247,11 @@ class MdGanLockstep(Simulation):
             if (attacker := experiment.liar(node)) is not None
         }
         self._reminder: Reminder | None = None
-        """Pulls the generator towards its state when a worker was lost."""
+        """The penalty that pulls the generator toward its weights at the last loss of a worker."""
         self._waiting: dict[int, Batches] = {}
-        """Asynchronous: what each discriminator has been sent."""
+        """The batches last sent to each discriminator, in asynchronous mode."""
         self._losses: dict[int, np.ndarray] = {}
-        """By slot, for this round: iterations, and the sums of the losses of D and of G."""
+        """Each slot's iterations and summed D and G losses in this round."""
         self._counted: dict[tuple[str, str], tuple[Count, Count]] = defaultdict(
             lambda: (Counter(), Counter())
         )
@@ -264,7 +263,7 @@ class MdGanLockstep(Simulation):
 
     def state(self) -> Iterator[bytes]:
         yield from super().state()
-        waiting = {  # without tapes: the generator learns from batches that it makes again
+        waiting = {  # no autograd tapes: the generator recomputes these batches
             slot: [one.images, one.labels_KB, one.z_KBZ, one.reading.updates, one.reading.touched]
             for slot, one in self._waiting.items()
         }
@@ -307,7 +306,7 @@ class MdGanLockstep(Simulation):
         self._finish_scoring({COORDINATOR: scores}, {COORDINATOR: self._generator})
 
     def _recognition(self) -> dict[str, list[float]]:
-        """How well each discriminator recognises each class, by its current worker."""
+        """Returns how well each discriminator recognizes each class, by its current worker."""
         return {
             self.places[slot]: self.experiment.scoring.recognition(
                 self._generator, vector_P, self.places[slot], self.parties.model(slot)
@@ -331,10 +330,10 @@ class MdGanLockstep(Simulation):
                 self._record(body, node)
 
     def close(self) -> None:
-        """There are no worker processes."""
+        """Does nothing, because this engine has no worker processes."""
 
     def _epsilon(self, node: str) -> float | None:
-        """The largest budget of a worker, assuming that it always had a discriminator."""
+        """Returns the largest epsilon of any worker, as if each always had a discriminator."""
         assert node == COORDINATOR
         return self.experiment.epsilon(self.iterations)
 
@@ -375,7 +374,7 @@ class MdGanLockstep(Simulation):
             self._record_traffic()
 
     def _iterate(self, count: int) -> None:
-        """Makes `count` global iterations, during which no discriminator moves."""
+        """Runs `count` global iterations, during which no discriminator moves."""
         feeds = [
             (panel, *self._data.of([self.places[slot] for slot in panel.slots], count))
             for panel in self._panels
@@ -385,21 +384,21 @@ class MdGanLockstep(Simulation):
             feedback: dict[int, Opinion] = {}
             for panel, real, points in feeds:
                 learnt, judged = (self._fakes(panel, batches, part) for part in ("d", "g"))
-                given = panel.criticise(next(real), learnt, judged, points)
+                opinions = panel.criticise(next(real), learnt, judged, points)
                 feedback |= {
                     slot: self._as_received(slot, truth)
-                    for slot, truth in zip(panel.slots, given, strict=True)
+                    for slot, truth in zip(panel.slots, opinions, strict=True)
                 }
             self._learn(batches, feedback)
         for panel in self._panels:
             losses = panel.losses()
             for slot, d, g in zip(panel.slots, losses.d, losses.g, strict=True):
-                made = self._losses.setdefault(slot, np.zeros(3))
-                made += count * np.array([1.0, d, g])
+                sums = self._losses.setdefault(slot, np.zeros(3))
+                sums += count * np.array([1.0, d, g])
         self._count_iterations(count)
 
     def _sent_batches(self) -> dict[int, Batches]:
-        """The generated batches of each slot: common ones, or its own in asynchronous mode."""
+        """Returns each slot's generated batches: shared ones, or its own in asynchronous mode."""
         if not self.experiment.config.md.asynchronous:
             return dict.fromkeys(sorted(self.places), self._source.generate(self.parties.batches))
         for slot in sorted(self.places):
@@ -408,22 +407,24 @@ class MdGanLockstep(Simulation):
         return self._waiting
 
     def _fakes(self, panel: Panel, batches: dict[int, Batches], part: str) -> Fakes:
-        """The batches that a panel's discriminators learn from (`d`) or judge (`g`)."""
+        """Returns the batches that a panel trains on (`part="d"`) or gives feedback on (`"g"`)."""
         chosen = [(batches[slot], self._index(slot, part)) for slot in panel.slots]
-        images = torch.stack([made.images[index] for made, index in chosen])
-        labels_NB = torch.stack([made.labels_KB[index] for made, index in chosen])
+        images = torch.stack([one.images[index] for one, index in chosen])
+        labels_NB = torch.stack([one.labels_KB[index] for one, index in chosen])
         return Fakes(self._payloads.as_received(images), labels_NB)
 
     def _index(self, slot: int, part: str) -> int:
-        """The index of that batch. Of its own batches a slot judges the first and learns from the
-        last."""
+        """Returns the index of the batch that a slot trains on (`d`) or gives feedback on (`g`).
+
+        In asynchronous mode, a slot gives feedback on its first batch and trains on its last.
+        """
         if self.experiment.config.md.asynchronous:
             return 0 if part == "g" else self.parties.own_batches - 1
         judged, learnt = self.parties.batches_of(slot)
         return judged if part == "g" else learnt
 
     def _as_received(self, slot: int, feedback: Opinion) -> Opinion:
-        """A discriminator's feedback after forgery and sparsification."""
+        """Returns a discriminator's feedback after any attack and sparsification."""
         gradient, share = feedback.gradient, self.experiment.config.md.share
         if (attacker := self._attackers.get(self.places[slot])) is not None:
             gradient = attacker.sent("G", gradient)
@@ -441,12 +442,12 @@ class MdGanLockstep(Simulation):
             self.parties.step(self._source, batches, {slot: feedback[slot]}, self._reminder)
             self._waiting[slot] = self._source.generate(self.parties.own_batches)
 
-    # -- moves and crashes--------------------------------------------------------------------------
+    # -- moves and crashes -------------------------------------------------------------------------
 
     def _move(self) -> None:
-        """Every discriminator goes to another worker."""
+        """Moves every discriminator to another worker."""
         before, self.places = self.places, moved(self.places, self.workers, self._draws)
-        if self.places == before:  # with nowhere to go
+        if self.places == before:  # no other worker is available
             return
         for panel in self._panels:
             attackers = {slot: self._attackers.get(before[slot]) for slot in panel.slots}
@@ -493,10 +494,10 @@ class MdGanLockstep(Simulation):
         self._waiting.pop(lost, None)
         self._losses.pop(lost, None)
         kinds = len(self.parties.kinds)
-        made = replacement(lost, self.places, self.workers, kinds, self._draws)
+        choice = replacement(lost, self.places, self.workers, kinds, self._draws)
         sources: dict[int, int | None] = {slot: slot for slot in self.places}
-        if made is not None:
-            sources[lost], idle = made
+        if choice is not None:
+            sources[lost], idle = choice
             if (copied := sources[lost]) is not None:
                 self._record_move(lost, self.places[copied], idle)
             self.places[lost] = idle
@@ -508,7 +509,7 @@ class MdGanLockstep(Simulation):
     # -- the log -----------------------------------------------------------------------------------
 
     def _record_round(self, train_s: float) -> None:
-        """Each active worker's losses, and the coordinator's mean of them."""
+        """Logs each active worker's losses, and their mean for the coordinator."""
         usual = schema.RoundFinished(round=self.round, iterations=self.iterations, train_s=train_s)
         for slot, (iterations, d, g) in sorted(self._losses.items()):
             body = msgspec.structs.replace(usual, loss_d=d / iterations, loss_g=g / iterations)

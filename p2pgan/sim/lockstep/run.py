@@ -40,7 +40,7 @@ from p2pgan.sim.parallel.ranks import Alone, Ranks
 from p2pgan.text.wording import count_text
 
 _SAVING_RATIO: Final = 20
-"""A run trains at least so many times as long as it saves."""
+"""Timed checkpoints are spaced so that training takes at least this many times as long."""
 
 ENGINES: Final[Mapping[SystemName, Callable[..., Simulation]]] = {
     "peers": Lockstep,
@@ -81,12 +81,12 @@ def simulate(
     except RankLostError as lost:
         at = f"{lost.at}, {run.progress()}"
         hint = "; ".join(filter(None, (run.saved(), lost.hint)))
-        raise RankLostError(expected=lost.expected, got=lost.got, at=at, hint=hint) from None
+        raise lost.changed(at=at, hint=hint) from None
 
 
 @dataclass
 class _Run:
-    """One rank's side of a run."""
+    """The part of a run that one rank (process) executes."""
 
     ranks: Ranks
     start_s: float
@@ -112,8 +112,8 @@ class _Run:
         if isinstance(out, RunDirectory):
             directory = out
         else:
-            made = ranks.from_first(lambda: str(begin(experiment, out, experiment.overlay).path))
-            directory = RunDirectory(Path(made))
+            path = ranks.from_first(lambda: str(begin(experiment, out, experiment.overlay).path))
+            directory = RunDirectory(Path(path))
         with ExitStack() as stack:
             ranks.from_first(lambda: stack.enter_context(exclusive(directory.path)) or "")
             simulation = ENGINES[experiment.algorithm.system](
@@ -174,29 +174,29 @@ class _Run:
         engine = directory.read_run_toml().get("engine", {})
         saves_by_time = engine.get("resumable") and engine.get("checkpoint_s")
         if saves_by_time and not (directory.state.exists() or directory.summary.exists()):
-            # It was ended before its first checkpoint, and starts over.
+            # The run ended before its first checkpoint, so it starts over.
             return snapshot.Head(ranks=link.count, data="", records=0, wall_s=0, samples=[])
         with snapshot.opened(directory, experiment, link.rank, link.count) as (head, pieces):
             simulation.restore(pieces)
         is_longer = experiment.config.iterations > resume.stored_config(directory).iterations
         if simulation.patience.is_over and is_longer:
             raise ConfigError(
-                expected=f"0, or more than the {simulation.patience.waited} scores waited so far",
-                got=f"`{simulation.patience.limit}`",
+                message=f"the run has stopped early after {simulation.patience.waited} scores "
+                f"without improvement (the patience is {simulation.patience.limit})",
                 at="score.patience",
-                hint="its scores had stopped improving; `--set score.patience=0` trains on",
+                hint="to train longer, raise `score.patience` or pass `--set score.patience=0`",
             )
         self.start_s -= head.wall_s
         self.earlier_records = head.records
         return head
 
     def progress(self) -> str:
-        """How far the run got, for the error about a lost rank."""
+        """Describes how far the run got, for the error about a lost rank."""
         done = self.simulation.round if self.simulation else 0
         return f"after {count_text(done, 'round')}"
 
     def saved(self) -> str:
-        """Which networks are on disk, for the error about a lost rank."""
+        """Describes which networks are on disk, for the error about a lost rank."""
         if self.simulation is None or self.simulation.saved_iterations is None:
             return "nothing was saved yet"
         nodes, iterations = (
@@ -216,7 +216,7 @@ class _Run:
             simulation.run()
         except KeyboardInterrupt:
             if not self.ranks.is_alone and not self.is_agreed:
-                raise  # in the middle of a round, where the others cannot be told
+                raise  # the other ranks cannot be notified in the middle of a round
             if simulation.scored_round != simulation.round:
                 simulation.score()
             return not (self.is_agreed and _is_whole(simulation))
@@ -294,7 +294,7 @@ def _rewind(simulation: Simulation, head: snapshot.Head) -> bool:
 
 
 def prepared(config: RunConfig, data_dir: Path, clock: Clock = "lockstep") -> Experiment:
-    """The experiment of a configuration.
+    """Prepares the experiment for a configuration and returns it.
 
     Raises:
         P2PGanError: if it cannot run in lockstep.
@@ -306,7 +306,7 @@ def prepared(config: RunConfig, data_dir: Path, clock: Clock = "lockstep") -> Ex
 
 
 def fingerprint(experiment: Experiment) -> str:
-    """A digest of the settings, overlay, data and versions that all ranks must have in common."""
+    """Returns a digest of the settings, overlay, data and versions that all ranks must share."""
     config, overlay = experiment.config, experiment.overlay
     common = msgspec.structs.replace(
         config,
@@ -318,7 +318,7 @@ def fingerprint(experiment: Experiment) -> str:
 
 
 def _is_whole(simulation: Simulation) -> bool:
-    """Whether no round, measurement or last step is left."""
+    """Returns whether no round, measurement or last step is left."""
     experiment = simulation.experiment
     more = experiment.config.score.final_samples or experiment.config.final != "none"
     return simulation.round == experiment.rounds and not more

@@ -43,7 +43,7 @@ class Simulation(ABC):
 
     experiment: Experiment
     shares: RankNodes
-    """The nodes of this process; the engines call them `rank`."""
+    """The nodes of this process. The engines use the alias `rank`."""
     directory: RunDirectory
     records: RecordWriter | None
     """`None` at all ranks but the first."""
@@ -55,7 +55,7 @@ class Simulation(ABC):
     round: int = 0
     """Rounds finished, without those of the last step."""
     last_rounds: int = 0
-    """Rounds of the last step; the log numbers them on from `round`."""
+    """Rounds of the last step. The log continues their numbers from `round`."""
     last_step: LastStep | None = None
     """The result of the last step, once it is over."""
     iterations: int = 0
@@ -77,7 +77,7 @@ class Simulation(ABC):
     quality: dict[str, Quality] = field(default_factory=dict)
     """The latest quality of every measured node."""
     recognition: dict[str, list[float]] = field(default_factory=dict)
-    """How well each honest node's discriminator recognised each class at the latest scoring."""
+    """How well each honest node's discriminator recognized each class at the latest scoring."""
     on_state: Callable[["Simulation"], None] = lambda simulation: None
     """Called between two rounds when `state` should be saved."""
 
@@ -87,7 +87,7 @@ class Simulation(ABC):
         self._is_resumed = self.is_diverged = False
 
     def state(self) -> Iterator[bytes]:
-        """All that this rank's further rounds depend on, piece by piece."""
+        """Yields, piece by piece, all state that this rank needs to resume."""
         counts = [self.round, self.iterations, self.messages, self.bytes_total]
         yield packed([counts, self.kinds, self.costs, self.patience])
         yield packed([self.scores, self.scored_round, self.distances, self.recognition])
@@ -105,7 +105,7 @@ class Simulation(ABC):
         self._is_resumed = True
 
     def run(self) -> None:
-        """Plays the remaining rounds, the final measurement and the last step."""
+        """Runs the remaining rounds, the final measurement and the last step."""
         with self._timed("log_s"):
             for node in () if self._is_resumed else self._nodes():
                 self._record(schema.NodeStarted(), node)
@@ -147,7 +147,7 @@ class Simulation(ABC):
             self.offer_state()
 
     def _has_diverged(self) -> bool:
-        """Returns whether no honest generator is finite, which no further round can mend."""
+        """Returns whether no honest generator is finite, in which case training cannot recover."""
         is_sound = any(vector_P.sum().isfinite() for vector_P in self._honest_generators())
         self.is_diverged = not self.rank.anywhere(is_sound)
         return self.is_diverged
@@ -156,7 +156,7 @@ class Simulation(ABC):
         return [self.generator]
 
     def replan(self, rounds: int) -> None:
-        """Makes the run end after so many rounds, more than it has finished, and stores that."""
+        """Sets and stores the run's length. `rounds` must exceed the rounds finished."""
         assert rounds > self.round
         old = self.experiment
         config = msgspec.structs.replace(old.config, iterations=rounds * old.exchange_every)
@@ -172,8 +172,8 @@ class Simulation(ABC):
     def offer_state(self) -> None:
         """Calls `on_state`, unless the last round is over.
 
-        That round is special (shorter, scored, no moves), so an extended run resumes from before
-        it.
+        The last round is special (shorter, scored, no moves), so an extended run resumes from the
+        state before it.
         """
         if self.round < self.experiment.rounds and not (self.last_rounds or self.is_diverged):
             with self._timed("log_s"):
@@ -190,12 +190,12 @@ class Simulation(ABC):
                 keep_if_best(experiment, last, networks, fids.get(networks.node))
 
     def _checkpoints(self) -> Iterator[Checkpoint]:
-        """The networks of all nodes with a generator; empty at all ranks but the first."""
+        """Returns the networks of all nodes with a generator; empty at all ranks but the first."""
         return iter(())
 
     @abstractmethod
     def _nodes(self) -> Iterable[str]:
-        """The nodes that appear in the log."""
+        """Returns the nodes that appear in the log."""
 
     @abstractmethod
     def _play_round(self) -> None:
@@ -222,7 +222,7 @@ class Simulation(ABC):
         """Writes all checkpoints and logs that the nodes have stopped.
 
         Raises:
-            CheckpointError: if the disk refuses.
+            CheckpointError: if a checkpoint cannot be written.
         """
 
     @abstractmethod
@@ -240,7 +240,7 @@ class Simulation(ABC):
         return {net: consensus_of(distances_N) for net, distances_N in self.distances.items()}
 
     def standing(self, *, measured: bool = True) -> Standing:
-        """The latest scores and consensus; with the quality if `measured`."""
+        """Returns the latest scores and consensus, with the quality metrics if `measured`."""
         return Standing(
             scores=[(scores.fid, scores.ms) for scores in self.scores],
             of_all=[of_all for scores in self.scores if (of_all := self._of_all(scores))],
@@ -250,7 +250,7 @@ class Simulation(ABC):
         )
 
     def _of_all(self, scores: Scores) -> OfAll | None:
-        """The FID against the test images of all nodes, if their statistics are shared."""
+        """Returns the FID against all nodes' test images, if their statistics are shared."""
         shared = self.experiment.scoring.shared_reference
         if shared is None or scores.fid_all is None:
             return None
@@ -263,7 +263,7 @@ class Simulation(ABC):
         return max((epsilon for epsilon in spent if epsilon is not None), default=None)
 
     def _is_saved_now(self) -> bool:
-        """Whether a checkpoint is due after this round; the last round's is `save`'s."""
+        """Returns whether a checkpoint is due after this round. `save` handles the last round."""
         every = self.experiment.config.engine.checkpoint_every
         return every > 0 and self.round % every == 0 and self.round < self.experiment.rounds
 
@@ -325,7 +325,7 @@ class Simulation(ABC):
 
     @abstractmethod
     def _epsilon(self, node: str) -> float | None:
-        """The privacy budget that a node has spent; `None` without privacy."""
+        """Returns the privacy budget that a node has spent; `None` without privacy."""
 
     def _record_recognition(self) -> None:
         samples = self.experiment.config.score.samples
@@ -338,8 +338,8 @@ class Simulation(ABC):
     def _record_quality(self) -> None:
         with self._timed("log_s"):
             for node, quality in self.quality.items():
-                figures = asdict(quality)
-                body = schema.Quality(round=self._log_round, iterations=self.iterations, **figures)
+                metrics = asdict(quality)
+                body = schema.Quality(round=self._log_round, iterations=self.iterations, **metrics)
                 self._record(body, node)
             self._flush()
 

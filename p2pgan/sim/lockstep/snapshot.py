@@ -31,11 +31,11 @@ class Head(msgspec.Struct, frozen=True, kw_only=True):
     """Number of records in the log."""
     wall_s: float
     samples: list[str]
-    """`sample_files` so far."""
+    """The result of `sample_files` at the time of the snapshot."""
 
 
 def data_digest(experiment: Experiment) -> str:
-    """A digest of the training images, the shards and the overlay."""
+    """Returns a digest of the training images, the shards and the overlay."""
     digest = hashlib.sha256(repr(experiment.overlay.neighbor_indices()).encode())
     data = experiment.dataset
     for array in (*experiment.shards.values(), data.images, data.labels):
@@ -44,16 +44,16 @@ def data_digest(experiment: Experiment) -> str:
 
 
 def sample_files(directory: RunDirectory) -> list[str]:
-    """Paths of the sample images saved so far, relative to the run directory."""
-    found = directory.path.glob("nodes/*/samples/[0-9]*.png")
-    return sorted(path.relative_to(directory.path).as_posix() for path in found)
+    """Returns the paths of the sample images saved so far, relative to the run directory."""
+    paths = directory.path.glob("nodes/*/samples/[0-9]*.png")
+    return sorted(path.relative_to(directory.path).as_posix() for path in paths)
 
 
 def write(directory: RunDirectory, head: Head, pieces: Iterable[tuple[str, bytes]]) -> None:
     """Writes the snapshot atomically.
 
     Raises:
-        CheckpointError: if the disk refuses.
+        CheckpointError: if the file cannot be written.
     """
     with made_whole(directory.state, CheckpointError) as part, ZipFile(part, "w") as archive:
         for name, data in itertools.chain([("head", msgspec.json.encode(head))], pieces):
@@ -64,18 +64,19 @@ def write(directory: RunDirectory, head: Head, pieces: Iterable[tuple[str, bytes
 def opened(
     directory: RunDirectory, experiment: Experiment, rank: int, ranks: int
 ) -> Iterator[tuple[Head, Iterator[bytes]]]:
-    """The head, and the pieces of one rank.
+    """Opens the snapshot, and yields its head and the pieces of one rank.
 
     Raises:
-        CheckpointError: if the state is missing, damaged or of another run; also in the block.
+        CheckpointError: if the state is missing, damaged or from another run. Errors in decoding
+            the pieces inside the `with` block are converted too.
     """
-    at, way_out = str(directory.state), "`--from CHECKPOINT` begins a new run with saved networks"
+    at = str(directory.state)
+    way_out = "to start a new run from the saved networks, use `--from CHECKPOINT`"
     if not directory.state.is_file():
         raise CheckpointError(
-            expected="the state of the simulation",
-            got="no file",
+            message="cannot resume: the run has no saved state",
             at=at,
-            hint=f"comparisons and runs of earlier versions may have none; {way_out}",
+            hint=f"comparisons and older runs may not save it; {way_out}",
         )
     try:
         with ZipFile(directory.state) as archive:
@@ -83,11 +84,11 @@ def opened(
                 raise BadZipFile("compressed entries")
             head = msgspec.json.decode(archive.read("head"), type=Head)
             if head.ranks != ranks:
-                expected = f"as many processes as before, {head.ranks}"
-                raise CheckpointError(expected=expected, got=f"`{ranks}`", at=at)
+                message = f"cannot resume: the process count was {head.ranks} and is now {ranks}"
+                raise CheckpointError(message=message, at=at, hint="use the same number as before")
             if head.data != data_digest(experiment):
-                expected = "the images, shards and overlay that the run began with"
-                raise CheckpointError(expected=expected, got="others", at=at, hint=way_out)
+                message = "cannot resume: the images, shards or overlay have changed"
+                raise CheckpointError(message=message, at=at, hint=way_out)
             yield head, (archive.read(f"{rank}/{number}") for number in itertools.count())
     except (
         BadZipFile,
@@ -100,5 +101,5 @@ def opened(
         msgspec.DecodeError,
     ) as error:
         raise CheckpointError(
-            expected="a readable state of this run", got=f"`{error}`", at=at, hint=way_out
+            message=f"cannot resume: the saved state is unreadable ({error})", at=at, hint=way_out
         ) from None

@@ -40,10 +40,9 @@ class RankNodes:
         count = ranks.link.count
         if count > nodes:
             raise ConfigError(
-                expected=f"no more processes than nodes, which are {nodes}",
-                got=f"`{count}`",
+                message=f"there are more processes ({count}) than nodes ({nodes})",
                 at="the processes of the run",
-                hint="start fewer processes, or take more `--nodes`",
+                hint="start fewer processes, or raise `--nodes`",
             )
         bounds = [rank * nodes // count for rank in range(count + 1)]
         self.nodes = nodes
@@ -55,13 +54,13 @@ class RankNodes:
 
     @torch.no_grad()
     def mix(self, w: averaging.Rows, vectors_OP: Tensor) -> None:
-        """`X <- W X` in place, where each rank holds its own rows of `X`.
+        """Computes `X <- W X` in place, where each rank holds its own rows of `X`.
 
-        A rank sends another the weighted sums of its own vectors that the other's rows need, equal
-        ones once: a coordinator's mean costs one vector for each pair of ranks, gossip one for each
-        arrival that crosses. Sums are added in the order of the ranks, so that nodes with equal
-        rows get equal vectors wherever they are. A diverged node reaches those alone who hear from
-        it.
+        A rank sends another rank the weighted sums of its own vectors that the other's rows need,
+        and sends equal sums only once. So a coordinator's mean costs one vector per pair of ranks,
+        and gossip costs one per arrival that crosses ranks. Sums are added in rank order, so that
+        nodes with equal rows get equal vectors on any rank. A diverged node affects only the nodes
+        that receive its vector.
 
         Args:
             w: `W` of all nodes, the same at every rank.
@@ -72,18 +71,20 @@ class RankNodes:
             return
         needs = [_rows_of(w, owned) for owned in self.ranges]
         mine = needs[self._link.rank]
-        given = {rank: PartialSums.of(need.w_MN, self.own) for rank, need in enumerate(needs)}
-        taken = {rank: PartialSums.of(mine.w_MN, owned) for rank, owned in enumerate(self.ranges)}
-        given.pop(self._link.rank)
+        to_send = {rank: PartialSums.of(need.w_MN, self.own) for rank, need in enumerate(needs)}
+        to_receive = {
+            rank: PartialSums.of(mine.w_MN, owned) for rank, owned in enumerate(self.ranges)
+        }
+        to_send.pop(self._link.rank)
         most = max(len(owned) for owned in self.ranges)
         for columns_OC in torch.split(vectors_OP, max(1, VALUES_AT_ONCE // most), dim=1):
-            mixed_UC = self._mixed(given, taken, columns_OC)
+            mixed_UC = self._mixed(to_send, to_receive, columns_OC)
             columns_OC.copy_(mixed_UC[mine.row_of_N])
 
     def _mixed(
         self, given: dict[int, "PartialSums"], taken: dict[int, "PartialSums"], vectors_OC: Tensor
     ) -> Tensor:
-        """This rank's distinct mixed rows, `(U, C)`, from its own and the received partial sums."""
+        """Returns this rank's distinct mixed rows, `(U, C)`, from local and received sums."""
         width = vectors_OC.shape[1]
         outgoing = {
             rank: averaging.weighted_sums(part.sums.w_MN, vectors_OC)
@@ -105,7 +106,7 @@ class RankNodes:
         return mixed_UC
 
     def distances_from_mean(self, vectors_OP: Tensor) -> np.ndarray:
-        """`‖x_i - x̄‖` of the nodes of all ranks, `(N,)` float64."""
+        """Returns `‖x_i - x̄‖` for the nodes of all ranks, `(N,)` float64."""
         if self._ranks.is_alone:
             return averaging.distances_from_mean(vectors_OP)
         sum_P = self._link.add(vectors_OP.sum(0, dtype=torch.float64).cpu())
@@ -114,7 +115,7 @@ class RankNodes:
         return self.gather(squares_O.sqrt().cpu().numpy()[:, None])[:, 0]
 
     def fetch(self, sources_N: Sequence[int], vectors_OP: Tensor) -> Sequence[Tensor]:
-        """For each own node `i`, the vector `(P,)` of node `sources_N[i]`; read-only."""
+        """Returns the read-only vector `(P,)` of node `sources_N[i]` for each local node `i`."""
         if self._ranks.is_alone:
             return [vectors_OP[source] for source in sources_N]
         copied_OP = vectors_OP.clone()
@@ -122,7 +123,7 @@ class RankNodes:
         return list(copied_OP)
 
     def rows(self, nodes: Sequence[int], vectors_OP: Tensor) -> Sequence[Tensor]:
-        """The vectors `(P,)` of these nodes; read-only. Every rank must ask for the same."""
+        """Returns these nodes' read-only vectors `(P,)`. Every rank must pass the same nodes."""
         if self._ranks.is_alone:
             return [vectors_OP[node] for node in nodes]
         return [self._row(node, vectors_OP) for node in nodes]
@@ -135,11 +136,11 @@ class RankNodes:
         return self._link.add(row_P).to(vectors_OP)
 
     def anywhere(self, holds: bool) -> bool:
-        """Returns whether something holds at any rank."""
+        """Returns whether `holds` is true at any rank."""
         return self._ranks.agree(holds)
 
     def gather(self, values_OK: np.ndarray) -> np.ndarray:
-        """A few numbers of every node, `(N, K)` float64, of which each rank gives its own rows."""
+        """Gathers each rank's rows `(O, K)` into one float64 array `(N, K)` at every rank."""
         values_NK = torch.zeros(self.nodes, values_OK.shape[1], dtype=torch.float64)
         values_NK[self.own.start : self.own.stop] = torch.from_numpy(values_OK)
         return self._link.add(values_NK).numpy()
@@ -147,7 +148,8 @@ class RankNodes:
     def collect(self, vectors: Mapping[Name, Tensor]) -> Iterator[tuple[int, dict[Name, Tensor]]]:
         """Yields every node's index and vectors `(P,)` at the first rank, and nothing elsewhere.
 
-        The first rank holds one foreign node at a time. No rank finishes before it has taken all.
+        The first rank holds one remote node at a time. No rank returns before the first rank has
+        received all nodes.
         """
         for rank, owned in enumerate(self.ranges):
             for place, node in enumerate(owned):
@@ -159,7 +161,7 @@ class RankNodes:
         self._ranks.agree(False)
 
     def collect_bytes(self, own: Iterable[bytes]) -> Iterator[tuple[str, bytes]]:
-        """As `collect`, for every rank's non-empty pieces, which are named `RANK/NUMBER`."""
+        """Yields every rank's non-empty pieces, named `RANK/NUMBER`, at the first rank only."""
         if self._ranks.is_first:
             for rank in range(self._link.count):
                 pieces = iter(partial(self._receive, rank), b"") if rank else own
@@ -192,14 +194,14 @@ class RankNodes:
 
 
 def _rows_of(w: averaging.Rows, owned: range) -> averaging.Rows:
-    """The rows of `W` of one rank's nodes."""
+    """Returns the rows of `W` that belong to one rank's nodes."""
     used, row_of_O = np.unique(w.row_of_N[owned.start : owned.stop], return_inverse=True)
     return averaging.Rows(w.w_MN[used], row_of_O.ravel())
 
 
 @dataclass(frozen=True)
 class PartialSums:
-    """The weighted sums of one rank's vectors that go into the rows of another, or its own."""
+    """The weighted sums that one rank's vectors contribute to some rank's rows of `W X`."""
 
     total: int
     """U, the number of rows."""
@@ -210,7 +212,7 @@ class PartialSums:
 
     @classmethod
     def of(cls, w_UN: csr_array, share: range) -> "PartialSums":
-        """The contribution of one rank's nodes to some rows of `W`."""
+        """Returns the contribution of one rank's nodes to some rows of `W`."""
         w_UO = w_UN[:, share.start : share.stop]
         rows = np.flatnonzero(np.diff(w_UO.indptr))
         return cls(w_UO.shape[0], rows, averaging.unique_rows(w_UO[rows]))

@@ -29,20 +29,20 @@ class RankLink(Protocol):
     """Number of ranks, this one included."""
 
     def add(self, values: Tensor) -> Tensor:
-        """The sum over all ranks of float64 values of one shape, the same at every rank.
+        """Returns the sum of a float64 tensor over all ranks (all-reduce).
 
         Raises:
-            RankLostError: if a rank is gone or silent for too long, here and below.
+            RankLostError: if a rank has ended or timed out. `swap` raises it too.
         """
 
     def swap(self, outgoing: Mapping[int, Tensor], incoming: Mapping[int, int]) -> list[Tensor]:
-        """Vectors sent to some ranks and received from some.
+        """Sends vectors to some ranks and receives vectors from others.
 
         Args:
-            outgoing: by receiving rank, float32 values of any shape, at least one.
-            incoming: by sending rank, how many values it sends.
+            outgoing: a non-empty float32 tensor of any shape for each receiving rank.
+            incoming: the number of values that each sending rank sends.
         Returns:
-            What came, flat float32 on any device, in the order of `incoming`.
+            The received vectors, flat float32 on any device, in the order of `incoming`.
         """
 
 
@@ -62,7 +62,7 @@ class Alone:
 
 
 class Ranks:
-    """Agreement between ranks on decisions, texts and errors."""
+    """Lets the ranks agree on decisions, and share texts and errors."""
 
     def __init__(self, link: RankLink) -> None:
         self.link = link
@@ -77,7 +77,7 @@ class Ranks:
         return self.link.count == 1
 
     def agree(self, wanted: bool) -> bool:
-        """Whether `wanted` is true at any rank. Also a barrier."""
+        """Returns whether `wanted` is true at any rank. This is also a barrier."""
         return bool(self.link.add(torch.tensor([float(wanted)], dtype=torch.float64)))
 
     def everywhere(self, action: Callable[[], T]) -> T:
@@ -100,7 +100,7 @@ class Ranks:
         return result  # type: ignore[return-value]
 
     def from_first(self, action: Callable[[], str]) -> str:
-        """Runs an action at the first rank and returns its text at all.
+        """Runs an action at the first rank, and returns its result at every rank.
 
         Raises:
             P2PGanError: at every rank, if the action fails.
@@ -108,7 +108,7 @@ class Ranks:
         return self.texts(self.everywhere(action if self.is_first else str))[0]
 
     def check_same(self, text: str) -> None:
-        """Refuses ranks that are about to run different things.
+        """Checks that all ranks pass the same text, so that they run the same experiment.
 
         Raises:
             ConfigError: at every rank, if their texts are not all the same.
@@ -117,14 +117,14 @@ class Ranks:
         others = [str(rank) for rank, other in enumerate(texts) if other != texts[0]]
         if others:
             raise ConfigError(
-                expected="the same settings, overlay, data and kind of device at every rank",
-                got=f"others than the first rank's at {', '.join(others)}",
+                message="the settings, overlay, data or device type differ between rank 0 and "
+                f"rank {', '.join(others)}",
                 at=f"the {self.link.count} processes of the run",
                 hint="give every process the same options and files",
             )
 
     def texts(self, own: str) -> list[str]:
-        """The texts of all ranks, in order. They are short and rare, so they travel as sums."""
+        """Returns all ranks' texts in order. They are short and rare, so `add` carries them."""
         data, me, count = own.encode(), self.link.rank, self.link.count
         sizes_R = torch.zeros(count, dtype=torch.float64)
         sizes_R[me] = len(data)
@@ -156,22 +156,22 @@ NCCL_HINT = "`NCCL_DEBUG=INFO` shows why NCCL fails; `NCCL_SOCKET_IFNAME` choose
 
 @dataclass(frozen=True, kw_only=True)
 class Place:
-    """Which of several processes this one is, and where they meet."""
+    """The position of this process among the run's processes, and their rendezvous."""
 
     rank: int
     """This process, from 0."""
     count: int
     """Processes of the run."""
     local_rank: int
-    """This process among those of its machine, from 0: its GPU."""
+    """The index of this process on its machine, from 0. It selects the GPU."""
     local_count: int
     """Processes of the run on this machine."""
     meeting: str = "env://"
-    """As torch takes it: `env://` where the environment tells it, `file://PATH`, `tcp://…`."""
+    """The `init_method` of `torch.distributed`: `env://`, `file://PATH` or `tcp://…`."""
 
 
 class Processes:
-    """A link over torch's initialised process group, which is gloo's."""
+    """A link over torch's initialized default process group, which uses gloo."""
 
     def __init__(
         self,
@@ -180,7 +180,7 @@ class Processes:
         timeout_s: float,
         group: "distributed.ProcessGroup | None" = None,
     ) -> None:
-        """Vectors travel on the device `carrier`, in NCCL's `group` if there is one."""
+        """Sends vectors from the device `carrier`, through NCCL's `group` if there is one."""
         self.rank, self.count, self._place = place.rank, place.count, place
         self._carrier, self._timeout_s, self._group = carrier, timeout_s, group
 
@@ -192,19 +192,23 @@ class Processes:
 
     def swap(self, outgoing: Mapping[int, Tensor], incoming: Mapping[int, int]) -> list[Tensor]:
         sent = {rank: vectors.contiguous().to(self._carrier) for rank, vectors in outgoing.items()}
-        came = {
+        received = {
             rank: torch.empty(size, dtype=torch.float32, device=self._carrier)
             for rank, size in incoming.items()
         }
-        ways = [distributed.P2POp(distributed.isend, sent[to], to, self._group) for to in sent]
-        ways += [distributed.P2POp(distributed.irecv, came[of], of, self._group) for of in came]
+        operations = [
+            distributed.P2POp(distributed.isend, sent[to], to, self._group) for to in sent
+        ]
+        operations += [
+            distributed.P2POp(distributed.irecv, received[of], of, self._group) for of in received
+        ]
         with self._reporting_loss():
-            for work in distributed.batch_isend_irecv(ways) if ways else ():
+            for work in distributed.batch_isend_irecv(operations) if operations else ():
                 self._wait(work)
-        return list(came.values())
+        return list(received.values())
 
     def over_nccl(self, gpu: torch.device) -> "Processes":
-        """The same link with vectors on this rank's own GPU. Every rank must call it."""
+        """Returns a link that sends vectors over NCCL on `gpu`. Every rank must call this."""
         limit = timedelta(seconds=self._timeout_s)
         with self._reporting_loss(NCCL_HINT):
             group = distributed.new_group(backend="nccl", timeout=limit)
@@ -213,7 +217,7 @@ class Processes:
         return Processes(self._place, gpu, self._timeout_s, group)
 
     def _wait(self, work: "distributed.Work") -> None:
-        """Without a limit, NCCL returns at once, and a lost rank shows in some later GPU call."""
+        """Waits with a timeout. Otherwise NCCL returns at once and a lost rank shows later."""
         work.wait(timedelta(seconds=self._timeout_s))
 
     @contextmanager
@@ -222,8 +226,8 @@ class Processes:
             yield
         except RuntimeError as error:
             raise RankLostError(
-                expected=f"all {self.count} processes to go on",
-                got=_got(error, self._timeout_s),
+                message=f"lost contact with one of the {self.count} processes: "
+                f"{_cause(error, self._timeout_s)}",
                 at=f"rank {self.rank}",
                 hint=hint,
             ) from None
@@ -231,15 +235,15 @@ class Processes:
 
 @contextmanager
 def joined(place: Place | None, device: str, timeout_s: float) -> Iterator[Ranks]:
-    """The ranks of a run, while entered.
+    """Joins the process group, and yields the ranks of the run.
 
     Args:
-        place: `None`: a run in one process.
-        device: as configured; `cpu` leaves GPUs alone. Otherwise the GPUs of a machine are dealt
-            out to its processes, and each finds its own as torch's current one.
+        place: this process's position; `None` for a run in one process.
+        device: the configured device; `cpu` uses no GPU. Otherwise a machine's GPUs are distributed
+            over its processes, and each one's becomes torch's current device.
         timeout_s: how long to wait for others, here and later.
     Raises:
-        RankLostError: if not all processes come.
+        RankLostError: if not all processes connect in time.
     """
     if place is None:
         yield Ranks(Alone())
@@ -259,10 +263,9 @@ def joined(place: Place | None, device: str, timeout_s: float) -> Iterator[Ranks
         )
     except (RuntimeError, ValueError) as error:
         raise RankLostError(
-            expected=f"{place.count} processes that meet",
-            got=_got(error, timeout_s),
+            message=f"the {place.count} processes could not connect: {_cause(error, timeout_s)}",
             at=f"rank {place.rank}",
-            hint="start all of them, with one address that all can reach",
+            hint="start all of them with one address that every machine can reach",
         ) from None
     try:
         yield Ranks(_link(place, gpu, timeout_s))
@@ -271,7 +274,7 @@ def joined(place: Place | None, device: str, timeout_s: float) -> Iterator[Ranks
 
 
 def _link(place: Place, gpu: torch.device | None, timeout_s: float) -> Processes:
-    """Over NCCL if every rank has it and no two share a GPU, which NCCL refuses.
+    """Returns a link that uses NCCL if every rank has it and its own GPU, or else gloo.
 
     GPUs are told apart by their UUIDs: launchers may show each process its own as number 0, or
     start several groups of processes on one machine.
@@ -284,11 +287,11 @@ def _link(place: Place, gpu: torch.device | None, timeout_s: float) -> Processes
     return link.over_nccl(gpu)
 
 
-def _got(error: Exception, timeout_s: float) -> str:
-    """A failure in plain words; torch's own messages name its source files."""
+def _cause(error: Exception, timeout_s: float) -> str:
+    """Describes a failure in plain words, since torch's own messages name its source files."""
     text = str(error)
     if "closed by peer" in text or "reset by peer" in text.lower():
-        return "a connection that another process has closed"
+        return "another process has closed the connection"
     if "timed out" in text.lower() or "timeout" in text.lower():
-        return f"nothing for {timeout_s:g} s"
+        return f"no answer for {timeout_s:g} s"
     return f"`{(text.splitlines() or [type(error).__name__])[0][:GOT_LETTERS_MAX]}`"

@@ -1,8 +1,8 @@
 """Worker processes that train the nodes of a simulation on the cores of one machine.
 
-Each worker is a fork with one thread and a cohort of consecutive nodes. Networks, running means and
-moments that travel lie in shared memory, where the parent mixes and scores them. The rest of the
-optimisers, samplers and streams stay in the workers.
+Each worker is a fork with one thread and a cohort of consecutive nodes. The networks, their moving
+averages and the exchanged Adam moments are in shared memory, where the parent mixes and scores
+them. The other optimizer state, the samplers and the random streams stay in the workers.
 
 Forking is safe for the same reason as in data loaders: a worker uses no lock or file of its parent.
 On macOS and Windows one process trains.
@@ -48,21 +48,23 @@ PACK: Final = -6
 TAKE: Final = -7
 STATE: Final = -8
 RESTORE: Final = -9
-"""Orders other than training, whose order is its number of iterations. An argument follows as a
-second message."""
+"""The codes of orders other than training. A training order is its positive number of iterations.
+An order's argument follows as a second message.
+"""
 
 
 _EXPLICIT: Final = ("nonsaturating", "minimax", "hinge", "lsgan")
 
 
 def trainees(experiment: Experiment, nodes: Sequence[str]) -> "Cohort | WorkerPool":
-    """A cohort of these nodes, or a pool where several processes are faster."""
+    """Returns a cohort of these nodes, or a worker pool if several processes are faster."""
     count = workers(experiment.model, len(nodes), experiment.machine)
     layers = (layer for net in experiment.model.networks.values() for layer in net.layers)
     needs_autograd = experiment.config.train.loss not in _EXPLICIT or any(
         type(layer).vjp is Layer.vjp for layer in layers
     )
-    if needs_autograd and torch.accelerator.device_count():  # it then refuses to work in a fork
+    # Autograd then refuses to run in a fork.
+    if needs_autograd and torch.accelerator.device_count():
         count = 1
     if count == 1 or not sys.platform.startswith("linux"):
         return experiment.cohort(nodes)
@@ -70,7 +72,7 @@ def trainees(experiment: Experiment, nodes: Sequence[str]) -> "Cohort | WorkerPo
 
 
 class WorkerPool:
-    """The methods of `Cohort`, served by `count` worker processes.
+    """Implements the methods of `Cohort` with `count` worker processes.
 
     They raise `RankLostError` if a worker fails or dies. Any exception, `KeyboardInterrupt`
     included, ends all workers.
@@ -83,7 +85,7 @@ class WorkerPool:
         self.judged = self.scored  # alias
         self._workers: list[multiprocessing.process.BaseProcess] = []
         self._channels: list[Connection] = []
-        atexit.register(self.close)  # `multiprocessing` would send SIGTERM, and wait for ever
+        atexit.register(self.close)  # `multiprocessing` would send SIGTERM and wait forever
         self._ranges = even(len(nodes), count)
         for owned in self._ranges:
             own = {net: matrix[owned.start : owned.stop] for net, matrix in rows.items()}
@@ -157,7 +159,8 @@ class WorkerPool:
         arguments = (experiment, nodes, rows, theirs, [*self._channels, ours])
         worker = context.Process(target=_work, args=arguments, name="p2pgan-worker", daemon=True)
         with warnings.catch_warnings():
-            # Python 3.12 and later warn of forks beside threads; see above.
+            # Python 3.12+ warns about forking with threads; the module docstring says why it is
+            # safe.
             warnings.simplefilter("ignore", DeprecationWarning)
             worker.start()
         theirs.close()
@@ -171,7 +174,7 @@ class WorkerPool:
             raise self._lost(index, "") from None
 
     def _answers(self) -> list[Losses]:
-        """The losses of all workers, read as they arrive so that a dead one is noticed at once."""
+        """Returns all workers' losses, read as they arrive so that a death is noticed at once."""
         answers: dict[Connection, Losses] = {}
         while waiting := [channel for channel in self._channels if channel not in answers]:
             for ready in wait(waiting):
@@ -184,14 +187,13 @@ class WorkerPool:
         return Losses(d=d, g=g)
 
     def _receive(self, index: int) -> bytes:
-        """A worker's answer, less its first byte."""
+        """Returns a worker's answer without its status byte, or raises the worker's error."""
         try:
             answer = self._channels[index].recv_bytes()
         except (EOFError, ConnectionResetError):
             raise self._lost(index, "") from None
         if answer[:1] == REFUSED:
-            expected, got, at, hint = msgspec.msgpack.decode(answer[1:])
-            raise ConfigError(expected=expected, got=got, at=at, hint=hint)
+            raise ConfigError(**msgspec.msgpack.decode(answer[1:], type=dict[str, str]))
         if answer[:1] == FAILED:
             raise self._lost(index, answer[1:].decode())
         return answer[1:]
@@ -201,15 +203,14 @@ class WorkerPool:
         status = self._workers[index].exitcode
         end = signal.Signals(-status).name if status and status < 0 else f"status {status}"
         return RankLostError(
-            expected=f"all {len(self._workers)} workers to go on",
-            got=reason or f"one that ended with {end}",
+            message=f"a worker process has failed: {reason or f'it ended with {end}'}",
             at=f"worker {index}",
-            hint="is there enough memory? `engine.threads=1` trains without workers",
+            hint="check for a lack of memory, or train in one process with `engine.threads=1`",
         )
 
 
 def _shared(initial: dict[Net, Tensor], nodes: int) -> dict[Net, Tensor]:
-    """A row of initial values for every node, in memory that forks share."""
+    """Returns one row of initial values per node, in memory that forked workers share."""
     matrices: dict[Net, Tensor] = {}
     for net in NETS:
         (row_P,) = initial[net]
@@ -227,11 +228,11 @@ def _work(
     channel: Connection,
     parents: Sequence[Connection],
 ) -> None:
-    """A worker's main loop, which serves orders until its parent ends."""
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is the parent's affair
+    """Runs a worker's main loop, which serves orders until its parent ends."""
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent handles Ctrl-C
     for number in ENDING:  # terminals, Slurm and systemd send them to every process
         signal.signal(number, signal.SIG_IGN)
-    for other in parents:  # else the parent's end would not close with the parent
+    for other in parents:  # otherwise the pipe would stay open after the parent ends
         other.close()
     threading.Thread(target=_end_with_parent, daemon=True).start()
     try:
@@ -243,7 +244,7 @@ def _work(
     except (EOFError, BrokenPipeError, ConnectionResetError):
         return
     except ConfigError as error:
-        channel.send_bytes(REFUSED + msgspec.msgpack.encode(error.args))
+        channel.send_bytes(REFUSED + msgspec.msgpack.encode(error.fields))
     # Every failure must reach the parent, which would otherwise see only an exit status.
     except BaseException as error:  # noqa: BLE001
         channel.send_bytes(FAILED + f"{type(error).__name__}: {error}".encode())

@@ -18,7 +18,7 @@ THRESHOLD_MAX: Final = 2**31 - 1
 
 @contextmanager
 def rare_collections(plan: RunPlan) -> Iterator[None]:
-    """Collects cycles rarely while stand-ins are played.
+    """Makes garbage collections rare during a run with stand-ins.
 
     Runs with networks keep the usual pace, since there a few dead objects can hold much memory.
     """

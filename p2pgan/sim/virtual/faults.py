@@ -1,4 +1,4 @@
-"""The outages of a run, which are drawn before it begins, and presets of fault rates.
+"""Draws the outages of a run before it begins, and defines presets of fault rates.
 
 Crashes follow the thesis, section 3.3.4: each iteration is the last with a small probability.
 Sessions come from a trace, or are log-normal as Saroiu, Gummadi and Gribble (2002) and Stutzbach
@@ -25,15 +25,15 @@ from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.virtual.hardware import read_table
 
 Kind = Literal["crash", "absence", "freeze", "pause", "partition", "full_disk", "late"]
-"""What can happen:
+"""The kinds of outage:
 
-- `crash`: the process is gone, and starts again from its checkpoint at the end, if there is one;
+- `crash`: the process dies, and restarts from its checkpoint if the outage has an end;
 - `absence`: the machine sleeps between two sessions: connections are cut, its state is kept;
-- `freeze`: the process stands still with its connections open;
-- `pause`: training stands still, the network goes on;
-- `partition`: the nodes hear nothing of the others, nor these of them;
+- `freeze`: the process is suspended with its connections open;
+- `pause`: training is suspended, but the node still communicates;
+- `partition`: no message passes between these nodes and the others;
 - `full_disk`: nothing can be saved;
-- `late`: the node has not come yet.
+- `late`: the node has not started yet.
 """
 
 KINDS: tuple[Kind, ...] = get_args(Kind)
@@ -54,7 +54,7 @@ class Outage:
     nodes: frozenset[str]
     from_s: float
     to_s: float
-    """When it is over; infinite: never."""
+    """The end time; infinite if the outage never ends."""
 
 
 def outages(
@@ -64,26 +64,26 @@ def outages(
     iteration_s: Mapping[str, float],
     seed: int,
 ) -> list[Outage]:
-    """All outages of a run, by start time.
+    """Draws all outages of a run, and returns them sorted by start time.
 
     Outages of one kind and node never overlap. Only partitions affect a node before it joins or
     after it has crashed for good.
 
     Args:
-        nodes: the first is never late, so that the run begins.
-        horizon_s: the end of the run; no outage begins later, or in the calm before it.
-        iteration_s: by node; crashes are drawn per undisturbed iteration.
+        nodes: all nodes. The first is never late, so that the run can begin.
+        horizon_s: the end of the run. No outage begins later, or in the final `calm_s`.
+        iteration_s: each node's seconds per iteration; crashes are drawn per iteration.
     Raises:
-        ConfigError: if the trace of sessions cannot be read, has sessions of one node that overlap
-            or end before they begin, or fits the nodes badly.
+        ConfigError: if the session trace cannot be read, does not match the run's nodes, or has
+            sessions that overlap or end before they begin.
     """
     plan = _Plan(config, nodes, horizon_s)
-    found = list(plan.partitions(stream(seed, EVERYONE, "outages")))
+    planned = list(plan.partitions(stream(seed, EVERYONE, "outages")))
     for place, node in enumerate(nodes):
         rngs = stream(seed, node, "outages").spawn(len(KINDS))
         streams = dict(zip(KINDS, rngs, strict=True))
-        found += plan.of_node(node, iteration_s[node], streams, may_be_late=place > 0)
-    return sorted(found, key=lambda o: (o.from_s, o.kind, sorted(o.nodes)))
+        planned += plan.of_node(node, iteration_s[node], streams, may_be_late=place > 0)
+    return sorted(planned, key=lambda o: (o.from_s, o.kind, sorted(o.nodes)))
 
 
 class _Plan:
@@ -97,7 +97,7 @@ class _Plan:
         self._trace = _trace(sessions.path, nodes) if isinstance(sessions, Table) else {}
 
     def partitions(self, rng: np.random.Generator) -> Iterator[Outage]:
-        """Each partition cuts off a random half of the nodes."""
+        """Yields the partitions, each of which cuts off a random half of the nodes."""
         half = len(self._nodes) // 2
         if half:
             config = self._config
@@ -113,7 +113,7 @@ class _Plan:
         *,
         may_be_late: bool,
     ) -> Iterator[Outage]:
-        """One node's outages, unordered."""
+        """Yields one node's outages, in no particular order."""
         config = self._config
         joins_s = self._joining_s(rngs["late"]) if may_be_late else 0.0
         if joins_s:
@@ -129,8 +129,8 @@ class _Plan:
                 config.full_disks, config.full_disk_s, rngs["full_disk"], joins_s
             ),
         }
-        for kind, found in spans.items():
-            for span in found:
+        for kind, of_kind in spans.items():
+            for span in of_kind:
                 if span[0] < dies_s or kind == "crash":
                     yield self._outage(kind, [node], span)
 
@@ -142,7 +142,7 @@ class _Plan:
         return Outage(kind=kind, nodes=frozenset(nodes), from_s=from_s, to_s=to_s)
 
     def _joining_s(self, rng: np.random.Generator) -> float:
-        """When a node joins; 0 unless it is late."""
+        """Returns the time at which a node joins; 0 unless it is late."""
         is_late = rng.random() < self._config.joins
         return rng.uniform(0, min(self._half_s, self._end_s)) if is_late else 0.0
 
@@ -162,13 +162,13 @@ class _Plan:
         if self._sessions is None:
             return iter(())
         on_s, off_s = self._sessions.on_s, self._sessions.off_s
-        # A run meets its nodes in the midst of their sessions: they shall not all leave at once.
+        # Nodes start in the middle of a session, so that they do not all leave at once.
         first_s = on_s.draw(rng) * rng.random()
         ons = chain([first_s], (on_s.draw(rng) for _ in count()))
         return self._spans(ons, (off_s.draw(rng) for _ in count()), start_s)
 
     def _recorded(self, node: str, start_s: float) -> Iterator[Span]:
-        """The trace's absences between the node's joining and the calm."""
+        """Yields the trace's absences between the node's start and the final calm period."""
         for from_s, to_s in self._trace[node]:
             if to_s > start_s and from_s < self._end_s:
                 yield max(from_s, start_s), to_s
@@ -184,7 +184,7 @@ class _Plan:
     def _spans(
         self, gaps: Iterator[float], lengths: Iterator[float], start_s: float
     ) -> Iterator[Span]:
-        """Gap, outage, gap, outage, until the calm."""
+        """Yields outages separated by gaps, until the final calm period."""
         from_s = start_s + next(gaps)
         while from_s < self._end_s:
             to_s = from_s + next(lengths)
@@ -193,7 +193,7 @@ class _Plan:
 
 
 def _trace(path: str, nodes: Sequence[str]) -> dict[str, list[Span]]:
-    """For every node the times between its sessions, before the first one and after the last."""
+    """Returns each node's absences: the times before, between and after its sessions."""
     rows = read_table(path, ("on_s", "off_s"), nodes, KEY)
     gone_s = dict.fromkeys(nodes, 0.0)
     absences: dict[str, list[Span]] = {node: [] for node in nodes}
@@ -207,8 +207,8 @@ def _trace(path: str, nodes: Sequence[str]) -> dict[str, list[Span]]:
             )
         if on_s < gone_s[row.node]:
             raise ConfigError(
-                expected=f"sessions of `{row.node}` that do not overlap",
-                got=f"one from `{on_s:g}`, before the end of another at `{gone_s[row.node]:g}`",
+                message=f"two sessions of `{row.node}` overlap: one begins at {on_s:g} s, "
+                f"before another ends at {gone_s[row.node]:g} s",
                 at=row.at,
             )
         if on_s > gone_s[row.node]:
@@ -237,7 +237,7 @@ EXTREME: Final[Mapping[str, float | str]] = {
 """The preset `extreme`, without its sessions, which depend on the length of a round."""
 
 SESSION_ROUNDS, ABSENT_ROUNDS, EXTREME_SIGMA = 9.0, 1.0, 0.5
-"""Nine tenths of the nodes are on; GoLF's SIGMA is 0.5, too."""
+"""Nodes are online nine tenths of the time. The sigma of 0.5 is the same as GoLF's."""
 
 RUN_S: Final = 600.0
 """The ranges below suit runs of this length with rounds of about 20 s. At the low end a fault hits
@@ -246,20 +246,20 @@ one node in ten or one run in three; at the high end, each node a few times."""
 
 @dataclass(frozen=True)
 class Range:
-    """Drawn log-uniformly, so that every order of magnitude is as likely as the others."""
+    """A range that is sampled log-uniformly, so that all magnitudes are equally likely."""
 
     least: float
     most: float
 
     def draw(self, rng: np.random.Generator) -> float:
-        """A value with three digits, as a person would give it."""
+        """Returns a random value, rounded to three significant digits."""
         value = math.exp(rng.uniform(math.log(self.least), math.log(self.most)))
         return float(f"{value:.3g}")
 
 
 RATES: Final[Mapping[str, Range]] = {
-    # A handful among the thousands of messages of ten nodes; every fifth, of which a vector of
-    # many messages seldom survives.
+    # From a handful of the thousands of messages of ten nodes, up to every fifth message, at which
+    # a vector of many messages seldom survives.
     "loss": Range(0.001, 0.2),
     "duplication": Range(0.001, 0.2),
     "reordering": Range(0.001, 0.2),
@@ -267,26 +267,26 @@ RATES: Final[Mapping[str, Range]] = {
     "corruption": Range(0.0001, 0.02),
     # From late within the round to three rounds late.
     "delay_rounds": Range(0.1, 3.0),
-    # One pause in two nodes; ten for each.
+    # From one pause per two nodes to ten per node, in one run.
     "pauses": Range(3.0, 60.0),
-    # One node in ten comes late; half of them do.
+    # From one late node in ten to half of the nodes.
     "joins": Range(0.1, 0.5),
-    # One in three runs; five in each.
+    # From one partition in three runs to five per run.
     "partitions": Range(2.0, 30.0),
-    # One node in six; three times each.
+    # From one outage per six nodes to three per node, in one run.
     "freezes": Range(1.0, 20.0),
     "full_disks": Range(1.0, 20.0),
 }
-"""Faults by their keys; each is 0 in half of the runs."""
+"""The ranges of fault rates, by configuration key. Each rate is 0 in half of the runs."""
 
 LENGTHS: Final[Mapping[str, Range]] = {
-    # From less than a round to a few rounds; shorter than what deadlines forgive, and longer.
+    # From under a round to a few rounds, so both shorter and longer than the timeouts.
     "pause_s": Range(1.0, 30.0),
     "partition_s": Range(5.0, 120.0),
     "freeze_s": Range(2.0, 60.0),
     "full_disk_s": Range(10.0, 120.0),
 }
-"""Mean lengths by their keys."""
+"""The ranges of the mean outage lengths, by configuration key."""
 
 CRASHES_FOR_GOOD: Final = Range(0.05, 0.5)
 """Crashes per node and run without restarts; 0.5 leaves three nodes of five. In the thesis, section
@@ -294,18 +294,19 @@ CRASHES_FOR_GOOD: Final = Range(0.05, 0.5)
 CRASHES_AND_RESTARTS: Final = Range(0.1, 3.0)
 """Crashes per node and run with restarts."""
 RESTART_S: Final = Range(2.0, 60.0)
-"""From within the round to three rounds."""
+"""The mean time until a restart: from less than a round to three rounds."""
 
 ON_S, SESSION_SIGMA, OFF_S = Range(60.0, 600.0), Range(0.3, 1.5), Range(5.0, 60.0)
-"""Sessions of three rounds or of the whole run; off for less than a round, or for three."""
+"""Sessions last from three rounds to the whole run, absences from under one round to three."""
 
 LATENCY_S, LATENCY_SIGMA = Range(0.002, 0.5), Range(0.1, 1.0)
-"""Medians from one town to a bad satellite link."""
+"""Median latencies range from a link within one town to a bad satellite link."""
 BANDWIDTH_MBPS: Final = Range(10.0, 1000.0)
 """At the low end, a vector of 4 MB takes 3.2 s."""
 HOME_ASYMMETRY: Final = Range(1.0, 10.0)
-"""How many times as fast as its uplink a home's downlink is; the same vector takes up to 32 s, more
-than a round."""
+"""The ratio of a home's downlink to its uplink. A 4 MB vector then takes up to 32 s, which is more
+than a round.
+"""
 SPEED_SIGMA: Final = Range(0.1, 1.0)
 """At 1, the fastest of twenty machines is about forty times as fast as the slowest."""
 SPEED_CLASSES: Final = "classes:0.3x10,0.4x1,0.3x0.1"
@@ -332,7 +333,7 @@ def resolved(config: VirtualConfig, seed: int, round_s: float) -> VirtualConfig:
 
 
 def drawn(rng: np.random.Generator, iteration_s: float) -> dict[str, float | str]:
-    """The keys of the preset `random`. The number of draws does not depend on their results.
+    """Draws the settings of the preset `random`. The number of draws is always the same.
 
     Crashes are drawn per run and converted with `iteration_s`, an iteration's length at speed 1.
     """
@@ -342,7 +343,7 @@ def drawn(rng: np.random.Generator, iteration_s: float) -> dict[str, float | str
 
 
 def _either(rng: np.random.Generator) -> int:
-    """0 or 1, each as likely as the other."""
+    """Returns 0 or 1 with equal probability."""
     return int(rng.integers(2))
 
 

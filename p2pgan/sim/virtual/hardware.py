@@ -24,7 +24,7 @@ NODE = "node"
 """The column of the nodes' ids."""
 
 _NAMED = 5
-"""Missing nodes that an error names."""
+"""The number of missing nodes that an error message lists."""
 
 
 class NodeRow(NamedTuple):
@@ -32,7 +32,7 @@ class NodeRow(NamedTuple):
 
     node: str
     numbers: tuple[float, ...]
-    """In the order in which the columns were asked for."""
+    """The row's numbers, in the order of the requested columns."""
     at: str
     """File and line, for errors."""
 
@@ -45,13 +45,13 @@ def read_table(
     Args:
         path: the file.
         columns: the columns of numbers, beside `node`.
-        nodes: all that the run has; each must be in the file.
+        nodes: all nodes of the run; each must be in the file.
         key: the configuration's key that names the file.
     Returns:
         The rows in the order of the file.
     Raises:
-        ConfigError: if the file cannot be read, has other columns, a line of another length, a
-            value that is no number, a node that the run has not, or lacks one that it has.
+        ConfigError: if the file cannot be read, has the wrong columns, a row of the wrong length, a
+            value that is not a number, or an unknown or missing node.
     """
     rows = list(_rows(_table(path, f"{key}: {path}"), columns, nodes))
     named = {row.node for row in rows}
@@ -60,9 +60,9 @@ def read_table(
         shown = ", ".join(f"`{node}`" for node in missing[:_NAMED])
         more = f" and {len(missing) - _NAMED} more" if len(missing) > _NAMED else ""
         raise ConfigError(
-            expected="a line for every node of the run",
-            got=f"none for {shown}{more}",
+            message=f"the file has no line for {shown}{more}",
             at=f"{key}: {path}",
+            hint="add a line for every node of the run",
         )
     return rows
 
@@ -71,9 +71,7 @@ def _table(path: str, at: str) -> tables.Table:
     try:
         data = Path(path).read_bytes()
     except OSError as error:
-        raise ConfigError(
-            expected="a CSV file that can be read", got=f"{error.strerror}", at=at
-        ) from None
+        raise ConfigError(message=f"cannot read the CSV file: {error.strerror}", at=at) from None
     return tables.table_of(decode(data, at, ConfigError).split("\n"), at, ConfigError)
 
 
@@ -127,11 +125,13 @@ class Disk:
         """Writes a file of a node.
 
         Raises:
-            CheckpointError: if its disk is full; the file that was there stays.
+            CheckpointError: if the node's disk is full. An existing file is left unchanged.
         """
         if self._full[node] > 0:
             raise CheckpointError(
-                expected=f"room for {len(data)} bytes", got="a full disk", at=str(path)
+                message=f"cannot write {len(data)} bytes: the simulated disk is full",
+                got="a full disk",
+                at=str(path),
             )
         self._store(path, data)
 
@@ -142,11 +142,11 @@ KEY = "virtual.speeds"
 def speeds(
     config: VirtualConfig, nodes: Sequence[str], rng: np.random.Generator
 ) -> dict[str, float]:
-    """The relative speed of every node's machine, from `virtual.speeds`.
+    """Returns the relative speed of every node's machine, from `virtual.speeds`.
 
     Raises:
-        ConfigError: if the file of speeds cannot be read, has a node twice or a speed that is not
-            above 0, or fits the nodes badly.
+        ConfigError: if the speed file cannot be read, lists a node twice, has a speed that is not
+            above 0, or does not match the run's nodes.
     """
     match parsed(config.speeds, KEY):
         case Classes() as classes:
@@ -159,12 +159,12 @@ def speeds(
 
 
 def iterations_s(config: VirtualConfig, speeds: Mapping[str, float]) -> dict[str, float]:
-    """Seconds that an iteration takes on each node's machine."""
+    """Returns the seconds that an iteration takes on each node's machine."""
     return {node: config.iteration_s / speed for node, speed in speeds.items()}
 
 
 def _dealt(classes: Classes, count: int) -> list[float]:
-    """One speed per machine, in shares as close as whole machines allow (largest remainders)."""
+    """Returns one speed per machine, matching the classes' shares by largest remainder."""
     total = math.fsum(classes.shares)
     exact = [count * share / total for share in classes.shares]
     sizes = [math.floor(machines) for machines in exact]
@@ -177,12 +177,12 @@ def _dealt(classes: Classes, count: int) -> list[float]:
 
 
 def _from_file(path: str, nodes: Sequence[str]) -> dict[str, float]:
-    found: dict[str, float] = {}
+    by_node: dict[str, float] = {}
     for row in read_table(path, ("speed",), nodes, KEY):
         (speed,) = row.numbers
-        if row.node in found:
-            raise ConfigError(expected="every node once", got=f"`{row.node}` again", at=row.at)
+        if row.node in by_node:
+            raise ConfigError(message=f"node `{row.node}` is listed twice", at=row.at)
         if speed <= 0:
             raise ConfigError(expected="a speed above 0", got=f"`{speed:g}`", at=row.at)
-        found[row.node] = speed
-    return {node: found[node] for node in nodes}
+        by_node[row.node] = speed
+    return {node: by_node[node] for node in nodes}

@@ -49,14 +49,14 @@ class Line:
                 place = later
                 break
             start_s = max(start_s, to_s)
-        if place and self._busy[place - 1][1] == start_s:  # one queue is one entry
+        if place and self._busy[place - 1][1] == start_s:  # merge adjacent intervals
             self._busy[place - 1] = (self._busy[place - 1][0], start_s + length_s)
         else:
             self._busy.insert(place, (start_s, start_s + length_s))
         return start_s
 
     def is_idle(self, now: float) -> bool:
-        """Whether all that it has taken is over."""
+        """Returns whether all reserved intervals have ended."""
         return not self._busy or self._busy[-1][1] <= now
 
 
@@ -65,14 +65,14 @@ class Capacity(ABC):
 
     @abstractmethod
     def send(self, ends: Ends, size_bytes: int, now: float) -> tuple[float, float]:
-        """When a message's first and last bit leave its sender."""
+        """Reserves the sender's line. Returns when the first and last bit leave."""
 
     @abstractmethod
     def receive(self, ends: Ends, size_bytes: int, bits: tuple[float, float], now: float) -> float:
-        """When a message has fully arrived, given the earliest times of its first and last bit."""
+        """Returns the arrival time, given the earliest times of the first and last bit."""
 
     def forget(self, ends: Ends, now: float) -> None:
-        """Frees what is kept for two nodes, as far as no later message depends on it."""
+        """Frees the state of a pair of nodes, unless a later message depends on it."""
         del ends, now
 
 
@@ -130,10 +130,10 @@ class PerMachine(Capacity):
 
 
 class Bandwidths:
-    """Mbit/s of every connection, the same in both directions."""
+    """The bandwidth of every connection in Mbit/s, the same in both directions."""
 
     def __init__(self, source: Distribution | PerEdge, overlay: Overlay, seed: int) -> None:
-        """Each connection draws from `source` with its own stream, or reads its edge.
+        """Takes each connection's bandwidth from a seeded draw of `source`, or from its edge.
 
         Raises:
             OverlayError: if an edge has no bandwidth, or none above 0.
@@ -143,10 +143,10 @@ class Bandwidths:
         self._known = {} if self._source else edge_numbers(overlay, "bandwidth_mbps", above_0=True)
 
     def mbps(self, ends: Ends) -> float:
-        """The bandwidth between two nodes.
+        """Returns the bandwidth between two nodes in Mbit/s.
 
         Raises:
-            OverlayError: if only edges have a bandwidth, and none joins them.
+            OverlayError: if bandwidths are given per edge, and the nodes have no edge.
         """
         if self._source is None:
             return of_edge(self._known, ends, "bandwidth_mbps")
@@ -157,27 +157,27 @@ class Bandwidths:
         return self._known[key]
 
     def forget(self, ends: Ends) -> None:
-        """Frees a drawn bandwidth; it would be drawn alike again."""
+        """Frees a drawn bandwidth. Drawing it again gives the same value."""
         if self._source is not None:
             self._known.pop((min(ends), max(ends)), None)
 
 
 def capacity(config: VirtualConfig, overlay: Overlay, seed: int) -> Capacity:
-    """The model that `virtual.bandwidth_mbps` names.
+    """Returns the bandwidth model that `virtual.bandwidth_mbps` names.
 
     Raises:
-        OverlayError: as `Bandwidths`.
+        OverlayError: if bandwidths are given per edge, and one is missing or not above 0.
     """
-    found = parse_bandwidth(config.bandwidth_mbps, "virtual.bandwidth_mbps")
-    if isinstance(found, Home):
-        return PerMachine(found)
-    if found == UNLIMITED:
+    bandwidth = parse_bandwidth(config.bandwidth_mbps, "virtual.bandwidth_mbps")
+    if isinstance(bandwidth, Home):
+        return PerMachine(bandwidth)
+    if bandwidth == UNLIMITED:
         return Unlimited()
-    return PerConnection(Bandwidths(found, overlay, seed))
+    return PerConnection(Bandwidths(bandwidth, overlay, seed))
 
 
 def edge_numbers(overlay: Overlay, name: str, *, above_0: bool) -> dict[Ends, float]:
-    """A numeric attribute of every edge.
+    """Returns the numeric attribute `name` of every edge.
 
     Raises:
         OverlayError: for a negative value, and for 0 if `above_0`.
@@ -194,17 +194,16 @@ def edge_numbers(overlay: Overlay, name: str, *, above_0: bool) -> dict[Ends, fl
 
 
 def of_edge(numbers: Mapping[Ends, float], ends: Ends, name: str) -> float:
-    """The number of the edge between two nodes.
+    """Returns the value of the edge between two nodes.
 
     Raises:
         OverlayError: if no edge joins them.
     """
     if ends not in numbers:
         raise OverlayError(
-            expected="messages along the overlay's edges only",
-            got=f"one from `{ends[0]}` to `{ends[1]}`",
+            message=f"`{ends[0]}` sends to `{ends[1]}`, but has no edge to it with a `{name}`",
             at=f"virtual.{name}",
-            hint="say it for all connections alike: some go beside the edges",
+            hint="set one value for all connections, since some are not edges of the overlay",
         )
     return numbers[ends]
 
@@ -228,10 +227,10 @@ class Delivery(NamedTuple):
 
 
 class Fate(NamedTuple):
-    """What the links do to a message, or to a vector with all its chunks."""
+    """The faults that affect one message, or one vector with all its chunks."""
 
     copies: int
-    """How often it arrives: 0 if it is lost, 2 if it is doubled."""
+    """The number of arrivals: 0 if the message is lost, 2 if it is duplicated."""
     late_s: float
     overtakes: bool
 
@@ -258,7 +257,7 @@ class Links:
     def __init__(
         self, config: VirtualConfig, overlay: Overlay, *, seed: int, round_s: float
     ) -> None:
-        """`round_s` is the length of a round at speed 1.
+        """Builds the links. `round_s` is the length of a round at speed 1.
 
         Raises:
             OverlayError: if an edge lacks a latency or bandwidth that the configuration asks for.
@@ -277,24 +276,24 @@ class Links:
         self._is_calm = self._rates == Rates()
         """Whether all rates are 0, which spares the draws."""
         self._is_faultless = self._is_calm
-        """Whether they were 0 from the start, so that no vector has a fate to keep."""
+        """Whether all rates were 0 from the start, so that no vector's faults need tracking."""
         self._vectors: dict[Ends, tuple[str, Fate]] = {}
         """The latest vector between two nodes, whose chunks are consecutive."""
 
     def passage(
         self, sender: str, receiver: str, size_bytes: int, now: float, *, vector: str | None
     ) -> list[Delivery]:
-        """The arrivals of a message sent now: none if it is lost, two if it is duplicated.
+        """Returns the arrivals of a message sent now: none if lost, two if duplicated.
 
         A lost message still occupies the sender's line.
 
         Args:
-            size_bytes: of all frames, at least 1.
+            size_bytes: the size of all frames, at least 1.
             now: never less than in the previous call.
             vector: identifies the vector of a chunk; `None` for other messages, which
                 `delay_rounds` does not affect.
         Raises:
-            OverlayError: if only edges have a latency or a bandwidth, and none joins the two.
+            OverlayError: if latency or bandwidth is given per edge, and the nodes have no edge.
         """
         ends = (sender, receiver)
         if self._is_faultless and type(self._capacity) is Unlimited:
@@ -304,12 +303,12 @@ class Links:
         return [self._delivery(ends, size_bytes, bits, now, fate) for _ in range(fate.copies)]
 
     def forget(self, ends: Ends, now: float) -> None:
-        """The sender has closed its connection; its next vector has a fate of its own."""
+        """Frees the state of a closed connection. Its next vector draws new faults."""
         self._vectors.pop(ends, None)
         self._capacity.forget(ends, now)
 
     def be_calm(self) -> None:
-        """Turns all faults off. A vector that has begun keeps its fate."""
+        """Turns all faults off. A vector that is partly sent keeps its faults."""
         self._rates, self._is_calm = Rates(), True
 
     def _fate(self, ends: Ends, vector: str | None) -> Fate:
@@ -337,23 +336,23 @@ class Links:
     ) -> Delivery:
         is_corrupt = self._happens(self._rates.corruption)
         on_the_way_s = self._latency(ends) + fate.late_s
-        there = bits[0] + on_the_way_s, bits[1] + on_the_way_s
-        at_s = self._capacity.receive(ends, size_bytes, there, now)
+        earliest = bits[0] + on_the_way_s, bits[1] + on_the_way_s
+        at_s = self._capacity.receive(ends, size_bytes, earliest, now)
         return Delivery(at_s, is_corrupt, fate.overtakes)
 
     def _happens(self, share: float) -> bool:
-        """Draws only if the probability is above 0."""
+        """Returns `True` with probability `share`. A probability of 0 uses no random number."""
         return share > 0 and self._rng.random() < share
 
 
 def _latency(
     config: VirtualConfig, overlay: Overlay, rng: np.random.Generator
 ) -> Callable[[Ends], float]:
-    """Draws the seconds of one message between two nodes."""
-    found = parse_latency(config.latency_s, "virtual.latency_s")
-    if isinstance(found, PerEdge):
+    """Returns a function that draws the latency in seconds of a message between two nodes."""
+    latency = parse_latency(config.latency_s, "virtual.latency_s")
+    if isinstance(latency, PerEdge):
         numbers = edge_numbers(overlay, "latency_s", above_0=False)
         return lambda ends: of_edge(numbers, ends, "latency_s")
-    if isinstance(found, Constant):
-        return lambda ends: found.value
-    return lambda ends: found.draw(rng)
+    if isinstance(latency, Constant):
+        return lambda ends: latency.value
+    return lambda ends: latency.draw(rng)

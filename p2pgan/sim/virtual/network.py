@@ -1,7 +1,7 @@
 """The simulated network: connections between nodes, and the messages on them.
 
 Messages use the real wire format and queues. As with ZeroMQ, two neighbors have two connections,
-one dialled by each. A session of a connection keeps the order, unless the links let a message
+one dialed by each. A session of a connection keeps the order, unless the links let a message
 overtake. It breaks when an end dies, or after a long silence from a suspension or partition. The
 chunks of a vector arrive in order, all or none; a duplicate follows the whole first copy.
 """
@@ -36,7 +36,7 @@ from p2pgan.sim.virtual.links import Delivery, Links
 from p2pgan.sim.virtual.timeline import Due, Timeline
 
 SILENCE_S: Final = (HEARTBEAT_MS + HEARTBEAT_TIMEOUT_MS) / 1000
-"""After so long without a sign of life a connection is cut."""
+"""A connection is cut after this many seconds without a sign of life."""
 
 RECONNECT_MAX_S: Final = RECONNECT_MAX_MS / 1000
 
@@ -67,7 +67,7 @@ class Lane:
     vector_s: float = 0.0
     """Arrival time of its latest chunk; chunks keep their order even if the vector overtakes."""
     doubled: list[Copy] = field(default_factory=list)
-    """Its chunks so far, if it is duplicated."""
+    """The chunks of the latest vector so far, if it is being duplicated."""
     copies: list[Copy] = field(default_factory=list)
     """Unsent chunks of the duplicate."""
     stuck: list["Passage"] = field(default_factory=list)
@@ -116,7 +116,7 @@ class Connection:
     begun: int = 0
     """Number of vectors begun, resent ones included."""
     resuming: Due | None = None
-    """When a vector that waits for credit goes on without it."""
+    """The scheduled action that continues a vector if no flow-control credit arrives."""
 
     def begins(self, vector: QueuedVector) -> None:
         """Notes that a chunk of this vector is sent."""
@@ -140,20 +140,20 @@ class WireNodes(Protocol):
     """The part of `World` that the network uses."""
 
     def is_up(self, node: str) -> bool:
-        """Whether the node's process exists, suspended or not."""
+        """Returns whether the node's process exists, suspended or not."""
 
     def is_suspended(self, node: str) -> bool:
-        """Whether the node's process is frozen or asleep."""
+        """Returns whether the node's process is frozen or asleep."""
 
     def tell(self, node: str, event: ev.Event) -> None:
         """Delivers an event to a node, as soon as it is awake."""
 
 
 class SimulatedWire:
-    """All connections of a run. `rng` draws corrupted bits and the delays of redialling.
+    """Simulates all connections of a run. `rng` draws corrupted bits and redial delays.
 
-    With `forgets`, as partial views need, nothing is left of a closed connection. Otherwise it is
-    kept, and dialled again when a partition heals; the draws of stored runs depend on that.
+    With `forgets`, which partial views need, a closed connection is deleted. Otherwise it is kept
+    and dialed again when a partition heals; the draws of stored runs depend on that.
     """
 
     def __init__(
@@ -168,7 +168,7 @@ class SimulatedWire:
     ) -> None:
         self._forgets = forgets
         self._sessions_gone = 0
-        """The highest session number of a forgotten connection, so that no route comes twice."""
+        """The highest session number of a deleted connection, so that no route is reused."""
         self._timeline, self._links, self._ends, self._rng = timeline, links, ends, rng
         self._connections = {
             (caller, callee): Connection(caller, callee)
@@ -187,12 +187,12 @@ class SimulatedWire:
         self._parted: list[frozenset[str]] = []
         """One side of each current partition."""
         self.messages_lost = 0
-        """Lost on links, with broken connections, or to full queues."""
+        """The messages lost on links, with broken connections, or to full queues."""
 
     # -- nodes come and go -------------------------------------------------------------------------
 
     def start(self, node: str) -> "Endpoint":
-        """A node starts: it dials its neighbors, and they reach it at their next attempt."""
+        """Starts a node. It dials its neighbors, and they reach it at their next attempt."""
         endpoint = Endpoint(self, node)
         self._tallies[node] = endpoint.tallies
         for connection in self._own[node]:
@@ -204,7 +204,7 @@ class SimulatedWire:
         return endpoint
 
     def crash(self, node: str) -> None:
-        """A node dies. Its sent messages still arrive; callers notice, unless partitioned off."""
+        """Ends a node. Its sent messages still arrive; callers notice unless partitioned off."""
         for connection in self._own[node]:
             session = connection.session
             if session is not None:
@@ -227,12 +227,12 @@ class SimulatedWire:
                 self.disconnect(node, connection.callee)
 
     def suspend(self, node: str) -> None:
-        """A node is suspended: its connections begin to time out."""
+        """Starts the timeouts of a suspended node's connections."""
         for connection in self._touching(node):
             self._listen(connection)
 
     def resume(self, node: str) -> None:
-        """A node wakes and receives the messages that have waited."""
+        """Delivers the waiting messages to a node that has woken up."""
         for connection in self._touching(node):
             self._reach(connection)
 
@@ -244,14 +244,14 @@ class SimulatedWire:
                 self._listen(connection)
 
     def heal(self, side: frozenset[str]) -> None:
-        """Ends that partition."""
+        """Ends the partition that separates `side` from the other nodes."""
         self._parted.remove(side)
         for connection in list(self._connections.values()):  # deliveries may add connections
             if (connection.caller in side) != (connection.callee in side):
                 self._reach(connection)
 
     def is_busy(self, caller: str, callee: str) -> bool:
-        """Whether a message is queued or in flight on a connection."""
+        """Returns whether a message is queued or in flight on a connection."""
         connection = self._connections.get((caller, callee))
         if connection is None:
             return False
@@ -260,7 +260,7 @@ class SimulatedWire:
         return bool(flying or connection.outbox.has_items)
 
     def callees(self, caller: str) -> list[str]:
-        """The nodes to which a node keeps a connection, or tries to."""
+        """Returns the nodes to which a node keeps a connection, or tries to."""
         return [connection.callee for connection in self._own[caller]]
 
     def backlog(self, caller: str, callee: str) -> Backlog:
@@ -271,7 +271,7 @@ class SimulatedWire:
         return Backlog(len(outbox.items) - vectors + len(outbox.talk), vectors, flying)
 
     def spoiled_s(self, caller: str, callee: str) -> float:
-        """When a message on a connection was last lost or corrupted; negative: never."""
+        """Returns when a connection last lost or corrupted a message; negative if never."""
         connection = self._connections.get((caller, callee))
         return self._timeline.now if connection is None else connection.spoiled_s
 
@@ -282,11 +282,11 @@ class SimulatedWire:
         return bool(self._parted) and any((node in one) != (other in one) for one in self._parted)
 
     def _passes(self, sender: str, receiver: str) -> bool:
-        """Whether a message can be delivered now."""
+        """Returns whether a message can be delivered now."""
         return not self._ends.is_suspended(receiver) and not self._is_parted(sender, receiver)
 
     def _hears(self, caller: str, callee: str) -> bool:
-        """Whether both ends of a connection hear each other."""
+        """Returns whether messages can be delivered in both directions."""
         return self._passes(caller, callee) and self._passes(callee, caller)
 
     # -- connections -------------------------------------------------------------------------------
@@ -332,7 +332,7 @@ class SimulatedWire:
             connection.dialling = self._timeline.after(delay_s, partial(self._try, connection))
 
     def _try(self, connection: Connection) -> None:
-        """Attempts to connect. An unreachable callee is dialled again when it returns."""
+        """Attempts to connect. An unreachable callee is dialed again when it returns."""
         connection.dialling = None
         caller, callee = connection.caller, connection.callee
         both_up = self._ends.is_up(caller) and self._ends.is_up(callee)
@@ -371,7 +371,7 @@ class SimulatedWire:
             )
 
     def _reach(self, connection: Connection) -> None:
-        """After an outage: delivers stuck messages, and redials a connection that was cut."""
+        """Delivers stuck messages after an outage, and redials a connection that was cut."""
         session = connection.session
         for lane in (session.forward, session.back) if session is not None else ():
             if self._passes(*lane.ends):
@@ -396,7 +396,7 @@ class SimulatedWire:
             self._down(connection, session)
 
     def _down(self, connection: Connection, session: Session) -> None:
-        """The caller learns that a session is over."""
+        """Tells the caller that a session is over, and redials."""
         if connection.session is not session:
             return
         self._close(session.back)
@@ -440,14 +440,14 @@ class SimulatedWire:
         return replaced
 
     def credit(self, caller: str, callee: str, answer: Credit | VectorAck) -> None:
-        """The callee says that a chunk or a whole vector has come."""
+        """Passes the callee's acknowledgment of a chunk or vector to the caller's queue."""
         connection = self._connections.get((caller, callee))
         if connection is not None:
             connection.outbox.credit(answer, self._timeline.now)
             self._pump(connection)
 
     def reply(self, callee: str, route: bytes, frames: Frames) -> bool:
-        """Answers a caller; `False` if it is gone, or does not read."""
+        """Answers a caller. Returns `False` if it is gone or its queue is full."""
         session = self._routes.get(route)
         if session is None or session.callee != callee or not self._has_room(session.back):
             self._lose(session)
@@ -521,10 +521,10 @@ class SimulatedWire:
         self, session: Session, lane: Lane, frames: Frames, vector: str | None
     ) -> list[Delivery]:
         size = sum(map(len, frames))
-        found = self._links.passage(*lane.ends, size, self._timeline.now, vector=vector)
-        if not found:
+        deliveries = self._links.passage(*lane.ends, size, self._timeline.now, vector=vector)
+        if not deliveries:
             self._lose(session)
-        return found
+        return deliveries
 
     def _launch(
         self,
@@ -581,7 +581,7 @@ class SimulatedWire:
             connection.spoiled_s = self._timeline.now
 
     def _corrupted(self, frames: Frames, session: Session) -> Frames:
-        """The frames with one bit flipped."""
+        """Returns the frames with one random bit flipped."""
         self._spoil(session)
         sizes = [len(frame) for frame in frames]
         bit = int(self._rng.integers(8 * sum(sizes)))
@@ -597,13 +597,13 @@ class SimulatedWire:
 
 
 def _is_last(frames: Frames) -> bool:
-    """Whether this chunk completes its vector."""
+    """Returns whether this chunk completes its vector."""
     message, _ = decode(frames)
     return isinstance(message, Chunk) and message.is_last
 
 
 class Endpoint:
-    """One incarnation's access to the network: the `Wire` of its host."""
+    """The network access of one node process. It implements the host's `Wire`."""
 
     def __init__(self, network: SimulatedWire, node: str) -> None:
         self._network, self._node = network, node

@@ -1,4 +1,4 @@
-"""Plays a run in virtual time again, to resume it or to compare the two logs."""
+"""Replays a run in virtual time, to resume it or to compare the two logs."""
 
 import math
 import shutil
@@ -20,7 +20,7 @@ from p2pgan.sim.output import Finished
 from p2pgan.sim.virtual.run import Progress, prepared, simulate
 
 ASIDE: Final = ".resumed"
-"""Folder in the run directory that holds the new play until it ends."""
+"""The folder in the run directory that holds the replay until it ends."""
 
 
 def resume(
@@ -30,9 +30,9 @@ def resume(
     on_progress: Callable[[Progress], None] = lambda progress: None,
     on_interrupt: Callable[[], None] = lambda: None,
 ) -> Finished:
-    """Resumes a run by playing it again from its beginning; arguments as for `simulate`.
+    """Resumes a run by replaying it from the start. The arguments are those of `simulate`.
 
-    The new play replaces the old one, unless it is interrupted at an earlier virtual time.
+    The replay replaces the old run, unless it is interrupted at an earlier virtual time.
     """
     if config.privacy.is_on:
         check_budget(prepared(config, data_dir), directory)
@@ -51,7 +51,11 @@ def resume(
 
 
 def _replace(directory: RunDirectory, new: Path) -> None:
-    """The summary goes first and comes last: without it, a run counts as stopped."""
+    """Replaces a run's files with the replay's.
+
+    The old summary is removed first and the new one is moved last, because a run without a summary
+    counts as stopped.
+    """
     directory.summary.unlink(missing_ok=True)
     of_nodes = ("checkpoint.safetensors", "best.safetensors", "samples/[0-9]*.png")
     for pattern in ("events.*jsonl*", *(f"nodes/*/{name}" for name in of_nodes)):
@@ -65,13 +69,13 @@ def _replace(directory: RunDirectory, new: Path) -> None:
 
 
 OWN_TO_A_PLAY: Final = ("wall",)
-"""Fields of a record that differ from one play to the next."""
+"""The fields of a record that differ between a run and its replay."""
 
 OWN_TO_A_VERSION: Final = ("versions", "commit", "shards", "class_names", "real_fid")
-"""Fields of the first record that differ from one version to the next, or that some lack."""
+"""The fields of the first record that depend on the version, or that some versions lack."""
 
 COMPUTED: Final = dict.fromkeys(("loss_d", "loss_g", "fid", "fid_all", "ms", "g", "d", "distances"))
-"""Fields that follow from the networks' values."""
+"""The fields that are computed from the networks' weights."""
 
 ROUNDING: Final = 1e-5
 """The relative difference that rounding explains, before training has amplified it."""
@@ -83,7 +87,7 @@ SHOWN_CHARACTERS: Final = 160
 
 
 def first_play(path: Path) -> tuple[RunConfig, str]:
-    """The configuration and the name of the run in a directory.
+    """Returns the configuration and the name of the run to replay.
 
     Raises:
         RecordError, ConfigError: unless it is an uninterrupted run in virtual time.
@@ -92,22 +96,22 @@ def first_play(path: Path) -> tuple[RunConfig, str]:
     about: dict[str, Any] = directory.read_run_toml().get(RUN_TABLE, {})
     if about.get("clock") != "virtual":
         raise ConfigError(
-            expected="a run in virtual time",
-            got="a run by another clock",
+            message="cannot replay this run: it did not use virtual time",
             at=str(directory.run_toml),
-            hint="`p2pgan simulate --clock virtual` makes one; others repeat by their seed",
+            hint="only runs of `p2pgan simulate --clock virtual` can be replayed; "
+            "repeat others with the same seed",
         )
     if directory.summary.is_file() and directory.read_summary().get("interrupted"):
         raise ConfigError(
-            expected="a run that went to its end",
-            got="one that was interrupted, which no seed repeats",
+            message="cannot replay this run: it was interrupted",
             at=str(directory.summary),
+            hint="finish it with `--resume` first",
         )
     config = config_from(as_replayed(read_settings(directory.run_toml)), at=str(directory.run_toml))
     if directory.start.is_file():
         config = msgspec.structs.replace(config, start_from=str(directory.start))
     engine = config.engine
-    if engine.threads is None:  # bits depend on it
+    if engine.threads is None:  # rounding depends on the thread count
         engine = msgspec.structs.replace(engine, threads=about.get("threads"))
     return msgspec.structs.replace(config, engine=engine), str(about.get("name", path.name))
 
@@ -118,9 +122,9 @@ def check_same(
     """Compares two logs record by record; returns the number of records.
 
     Args:
-        on_drift: allows for another processor's rounding, which training amplifies. If the first
-            difference is within `ROUNDING`, it gets that record's number, and from there on the
-            `COMPUTED` fields are not compared.
+        on_drift: if given, tolerates another processor's rounding, which training amplifies. If the
+            first difference is within `ROUNDING`, this is called with that record's number, and
+            from there on the `COMPUTED` fields are not compared.
     Raises:
         RecordError: at the first record that differs.
     """
@@ -137,8 +141,8 @@ def check_same(
                 expected=_short(one),
                 got=_short(other),
                 at=f"{second.events}, record {count}",
-                hint="another version or commit, other data, or another number of threads: see "
-                f"{first.run_toml}",
+                hint="the replay differs from the run; check that the version, commit, data and "
+                f"thread count match {first.run_toml}",
             )
     return count
 
@@ -156,18 +160,19 @@ def _is_near(one: Any, other: Any) -> bool:
 
 
 def _lines(directory: RunDirectory) -> Iterator[dict[str, Any]]:
-    """The records without the fields that may differ between plays."""
+    """Yields the records without the fields that may differ in a replay."""
     try:
         for chunk in iter(Lines(directory.events).take, None):
             for record in _decoder.decode_lines(chunk.lines):
                 kept = {key: value for key, value in record.items() if key not in OWN_TO_A_PLAY}
                 yield _without_machine(kept) if kept.get("kind") == "run_started" else kept
     except (OSError, msgspec.DecodeError) as error:
-        raise RecordError(expected="a log", got=str(error), at=str(directory.events)) from None
+        message = f"cannot read the log: {error}"
+        raise RecordError(message=message, at=str(directory.events)) from None
 
 
 def _without_machine(record: dict[str, Any]) -> dict[str, Any]:
-    """The first record without details of computer and version; missing keys get defaults."""
+    """Returns the first record without machine and version details, with defaults filled in."""
     config = msgspec.to_builtins(config_from(as_replayed(record["config"]), at="run_started"))
     config.pop("engine")
     config.pop("start_from")

@@ -24,7 +24,7 @@ PORTS: Final = 65_535
 
 
 def addresses_of(nodes: Iterable[str]) -> dict[str, str]:
-    """Placeholder addresses, which give membership messages their real length."""
+    """Returns placeholder addresses, which give membership messages their real length."""
     return {
         node: f"tcp://10.0.0.{1 + number // PORTS}:{1 + number % PORTS}"
         for number, node in enumerate(nodes)
@@ -34,7 +34,7 @@ def addresses_of(nodes: Iterable[str]) -> dict[str, str]:
 class CohortNodes:
     """The nodes of a gossip run, as rows of one cohort.
 
-    The cohort outlives a crash. A restart resets the node's row, streams and optimisers to its
+    The cohort outlives a crash. A restart resets the node's row, streams and optimizers to its
     checkpoint, or to their initial state if it has none.
     """
 
@@ -68,7 +68,7 @@ class CohortNodes:
 
 
 def _known_members(plan: RunPlan) -> KnownMembers | None:
-    """One set of views for all peers; `None` unless failure detection is configured."""
+    """Returns the member list that all peers share; `None` without failure detection."""
     config = plan.config.membership
     if timing_of(config, "off") is None:
         return None
@@ -77,7 +77,7 @@ def _known_members(plan: RunPlan) -> KnownMembers | None:
 
 
 def _simulated(settings: NodeSettings) -> NodeSettings:
-    """Peers are scored from outside, and save by rounds only."""
+    """Disables self-scoring and timed checkpoints, since the simulator scores the peers."""
     assert isinstance(settings, PeerSettings)
     return replace(settings, is_scored=lambda round_: False, checkpoint_s=0.0)
 

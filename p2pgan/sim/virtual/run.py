@@ -58,7 +58,7 @@ from p2pgan.text.escaping import shell_word
 from p2pgan.types import COORDINATOR, NETS, Net
 
 LOOKS_PER_RUN: Final = 10
-"""Scorings before the end, unless `virtual.score_every_s` is set."""
+"""The number of scorings during a run, unless `virtual.score_every_s` is set."""
 
 PROGRESS_EVERY_S: Final = 0.2
 """Real seconds between two reports of progress."""
@@ -66,18 +66,18 @@ PROGRESS_EVERY_S: Final = 0.2
 
 @dataclass(frozen=True, kw_only=True)
 class Progress:
-    """How far a run is."""
+    """The progress of a run, as passed to `on_progress`."""
 
     virtual_s: float
     horizon_s: float
-    """When it is expected to end."""
+    """The virtual time at which the run is expected to end."""
     living: int
     nodes: int
     iterations: int
-    """Summed over all nodes."""
+    """The iterations finished, summed over all nodes."""
     events: int
     fid: float | None
-    """Mean of the latest scoring, if any."""
+    """The mean FID of the latest scoring, if there was one."""
     scores: tuple[schema.Scores, ...] = ()
     """Scores that are new since the last report."""
     share: float = 0.0
@@ -99,7 +99,7 @@ def simulate(
         out: the run directory; `None`: a new one under `runs/`.
         on_progress: called a few times a second.
         on_interrupt: called when an interrupt has to wait.
-        name: of the run; `None`: that of its directory.
+        name: the run's name; `None` uses the name of its directory.
     Raises:
         P2PGanError: for bad settings or files, and for a violated invariant.
     """
@@ -150,30 +150,30 @@ def _simulate(
 
 
 def prepared(config: RunConfig, data_dir: Path) -> RunPlan:
-    """The plan of a configuration, with its preset resolved.
+    """Returns the run plan of a configuration, with its preset resolved.
 
     Raises:
         P2PGanError: if it cannot run in virtual time.
     """
-    design: RunPlan
+    plan: RunPlan
     if config.virtual.train != "networks":
-        design = stand_in(config)
+        plan = stand_in(config)
     else:
-        design = prepare_all(config, data_dir, clock="virtual")
-        check_own_draw(design)
+        plan = prepare_all(config, data_dir, clock="virtual")
+        check_own_draw(plan)
     if config.virtual.calm_s and config.virtual.calm_s >= config.virtual.duration_s:
         raise ConfigError(
-            expected="less than `virtual.duration_s`, at the end of which it lies",
-            got=f"`{config.virtual.calm_s:g}` of `{config.virtual.duration_s:g}` seconds",
+            expected=f"less than `virtual.duration_s` ({config.virtual.duration_s:g} s)",
+            got=f"`{config.virtual.calm_s:g}`",
             at="virtual.calm_s",
         )
-    round_s = design.exchange_every * config.virtual.iteration_s
-    played = resolved(config.virtual, config.seed, round_s)
-    return replace(design, config=msgspec.structs.replace(design.config, virtual=played))
+    round_s = plan.exchange_every * config.virtual.iteration_s
+    virtual = resolved(config.virtual, config.seed, round_s)
+    return replace(plan, config=msgspec.structs.replace(plan.config, virtual=virtual))
 
 
 def physics_of(design: RunPlan, overlay: Overlay) -> Physics:
-    """The speeds, links and faults of a run; `overlay` includes the coordinator.
+    """Returns the speeds, links and faults of a run. `overlay` includes the coordinator.
 
     Raises:
         ConfigError, OverlayError: for a bad file of speeds or sessions, or missing edge attributes.
@@ -192,26 +192,26 @@ def physics_of(design: RunPlan, overlay: Overlay) -> Physics:
 
 
 def horizon_s(design: RunPlan, iteration_s: Mapping[str, float]) -> float:
-    """When a run ends: at `duration_s`, or about when the slowest machine is done."""
+    """Returns a run's end time: `duration_s`, or about when the slowest machine finishes."""
     config = design.config
     return config.virtual.duration_s or config.iterations * max(iteration_s.values())
 
 
 @dataclass(eq=False)
 class VirtualRun:
-    """A world with its checks, scoring and log."""
+    """A run in virtual time: the simulated nodes with their checks, scoring and log."""
 
     design: RunPlan
     overlay: Overlay
-    """With the coordinator, if there is one."""
+    """The overlay, including the coordinator if there is one."""
     physics: Physics
     directory: RunDirectory
     name: str
     replay: str
-    """The command that plays it again, for a check that fails."""
+    """The command that replays the run, shown when a check fails."""
     records: RecordWriter | None = None
     busy_s: float = 0.0
-    """Real seconds, without scoring."""
+    """The wall-clock seconds that the run took, without scoring."""
     faults: dict[str, int] = field(default_factory=dict)
     """Outages that have begun, by kind."""
 
@@ -249,11 +249,11 @@ class VirtualRun:
         self._is_scored = False
         """Whether `_scores` are complete, and wait for the next report."""
         self._made: dict[str, int] = {}
-        """Iterations of each node."""
+        """The iterations that each node has finished."""
         self._looked_s = 0.0
 
     def _node_factory(self) -> tuple[Trainees | None, NodeFactory]:
-        """The common cohort, if there is one, and the factory of nodes."""
+        """Returns the shared cohort (`None` with a coordinator) and the node factory."""
         design = self.design
         if design.algorithm.has_coordinator:
             return None, CoordinatedNodes(design, self.overlay, self.directory, self.name)
@@ -266,7 +266,7 @@ class VirtualRun:
         return cohort, CohortNodes(design, cohort, self.directory, self.name)
 
     def _checked(self, cohort: Trainees | None) -> Checkers | None:
-        """The checks of a gossip run. Runs with a coordinator have none."""
+        """Returns the checks of a gossip run. Runs with a coordinator have none."""
         if cohort is None:
             return None
         return Checkers(
@@ -278,7 +278,7 @@ class VirtualRun:
         )
 
     def _calm_from_s(self) -> float:
-        """The time from which links are free of faults and all delayed messages have arrived."""
+        """Returns the time from which links are fault-free and no delayed message is left."""
         design, config = self.design, self.design.config.virtual
         faults = (config.loss, config.duplication, config.reordering, config.corruption)
         if not (any(faults) or config.delay_rounds):
@@ -289,7 +289,7 @@ class VirtualRun:
         late_s = (config.delay_rounds + HELD_ROUNDS) * round_s
         return self.horizon_s - config.calm_s + late_s
 
-    # -- playing -----------------------------------------------------------------------------------
+    # -- running -----------------------------------------------------------------------------------
 
     @property
     def horizon_s(self) -> float:
@@ -297,7 +297,7 @@ class VirtualRun:
         return horizon_s(self.design, self.physics.iteration_s)
 
     def plan(self) -> None:
-        """Schedules the scorings, the calm and the end."""
+        """Schedules the scorings, the fault-free final period and the end of the run."""
         config, timeline = self.design.config.virtual, self.world.timeline
         self._plan_look()
         if config.calm_s:
@@ -306,7 +306,7 @@ class VirtualRun:
             timeline.at(config.duration_s, self.world.stop)
 
     def play(self, interrupt: Interrupt, on_progress: Callable[[Progress], None]) -> bool:
-        """Plays to the end; returns whether an interrupt cut the run short.
+        """Runs to the end. Returns whether an interrupt cut the run short.
 
         Raises:
             CheckFailed: if an invariant is violated.
@@ -351,9 +351,13 @@ class VirtualRun:
         )
 
     def _share(self) -> float:
-        """By iterations of the coordinator or of the mean node; by time if that ends it sooner."""
-        config, made = self.design.config, self._made
-        done = made.get(COORDINATOR, sum(made.values()) / len(self.design.nodes))
+        """Returns the finished fraction of the run.
+
+        It counts the coordinator's iterations or the mean over the nodes, or the virtual time if
+        that is further along.
+        """
+        config, iterations = self.design.config, self._made
+        done = iterations.get(COORDINATOR, sum(iterations.values()) / len(self.design.nodes))
         by_time = self.world.timeline.now / (config.virtual.duration_s or math.inf)
         return min(1.0, max(done / config.iterations, by_time))
 
@@ -364,11 +368,11 @@ class VirtualRun:
 
     @property
     def survivors(self) -> list[str]:
-        """Nodes that have ended in good order."""
+        """The nodes that have shut down cleanly."""
         return [node for node, member in self.world.members.items() if member.ended is not None]
 
     def told(self) -> dict[str, Any]:
-        """The table `virtual` of the summary."""
+        """Returns the `virtual` table of the summary."""
         world = self.world
         return {
             "duration_s": world.timeline.now,
@@ -392,7 +396,7 @@ class VirtualRun:
         now, every_s = self.world.timeline.now, self.design.config.virtual.score_every_s
         if every_s is None:
             every_s = self.horizon_s / LOOKS_PER_RUN
-            if now + every_s > self.horizon_s * (1 + 1e-9):  # sums are rounded
+            if now + every_s > self.horizon_s * (1 + 1e-9):  # allow for rounding
                 every_s = max(now, every_s)
         if every_s and self._cohort is not None:
             self.world.timeline.look(every_s, self._look_again)
@@ -402,7 +406,7 @@ class VirtualRun:
         self._plan_look()
 
     def look(self) -> None:
-        """Logs the scores of some nodes and the consensus of all, as of their latest jobs."""
+        """Logs the scores of a sample of nodes, and the consensus distance of all nodes."""
         begun_s = time.monotonic()
         networks_of = self._honest_networks()
         scored = self._with_running_means(networks_of)
@@ -437,7 +441,7 @@ class VirtualRun:
         self._looked_s += time.monotonic() - begun_s
 
     def _is_cut_short(self, node: str) -> bool:
-        """Whether a node has stopped early, and has saved a generator that counts."""
+        """Returns whether a node stopped early and saved a generator that should be scored."""
         design, ended = self.design, self.world.members[node].ended
         counts = design.system.is_owner(node) and node not in design.attackers
         is_early = ended is not None and ended.reason != "finished"
@@ -460,12 +464,12 @@ class VirtualRun:
 
     def _recognise(self, node: str, vectors: Mapping[Net, Tensor]) -> None:
         state = self.world.members[node].position
-        known = recognition_of(self.design, vectors, node, state.iterations)
-        if known is not None:
-            self._write(known, node, state.clock)
+        recognition = recognition_of(self.design, vectors, node, state.iterations)
+        if recognition is not None:
+            self._write(recognition, node, state.clock)
 
     def _save_samples(self, networks_of: Mapping[str, Mapping[Net, Tensor]]) -> None:
-        if isinstance(self.design, StandIn):  # which has no images
+        if isinstance(self.design, StandIn):  # stand-ins have no images
             return
         for node, vectors in networks_of.items():
             state = self.world.members[node].position
@@ -476,15 +480,15 @@ class VirtualRun:
                 self._write(saved, node, state.clock)
 
     def _honest_networks(self) -> dict[str, dict[Net, Tensor]]:
-        """The networks of all honest nodes that are not lost, in the run's order."""
+        """Returns the networks of all honest nodes that are not lost, in the run's order."""
         members = {node: self.world.members[node] for node in self.design.honest}
-        found = {node: member.vectors(self.design) for node, member in members.items()}
-        return {node: vectors for node, vectors in found.items() if vectors}
+        networks = {node: member.vectors(self.design) for node, member in members.items()}
+        return {node: vectors for node, vectors in networks.items() if vectors}
 
     def _with_running_means(
         self, networks_of: dict[str, dict[Net, Tensor]]
     ) -> dict[str, dict[Net, Tensor]]:
-        """The networks that are scored: with `train.ema`, a generator's running mean."""
+        """Returns the networks to score. With `train.ema`, generators are moving averages."""
         config, cohort = self.design.config, self._cohort
         if cohort is None or not config.train.ema or config.revision == 1:
             return networks_of

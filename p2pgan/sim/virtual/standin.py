@@ -41,11 +41,11 @@ GIVERS: Final = 0.9
 """Fraction of the nodes that contribute statistics."""
 
 PULL: Final = 0.01
-"""How far an iteration moves a node's numbers towards its own optimum."""
+"""The fraction of the distance to its optimum that a node's values move per iteration."""
 
 
 def stand_in_model() -> Model:
-    """A minimal generator and discriminator, of 12 and 5 values."""
+    """Returns a minimal generator and discriminator, of 12 and 5 values."""
     return Model(
         name="stand-in",
         latent=2,
@@ -62,8 +62,8 @@ def stand_in_model() -> Model:
 class StandIn(RunPlan):
     """A run whose nodes have numbers in place of networks.
 
-    Every node has an optimum of its own, as it has a shard. A generator's score is its distance
-    from the mean of all optima: what the nodes could reach together, and none alone.
+    Every node has its own optimum, which stands for its shard. A generator's score is its distance
+    from the mean of all optima, which the nodes can reach together but not alone.
     """
 
     statistics: bool = False
@@ -74,7 +74,7 @@ class StandIn(RunPlan):
         return f"stand-in-{identity(self.algorithm.name)}-{self.config.final}"
 
     def moments(self, net: Net) -> str:
-        """Stand-ins have no optimiser, so no moments travel."""
+        """Returns `stay`: stand-ins have no optimizer, so no moments are sent."""
         del net
         return "stay"
 
@@ -83,7 +83,7 @@ class StandIn(RunPlan):
 
     @property
     def first_vectors(self) -> Mapping[Net, Tensor]:
-        """Ones, which is the scale of the optima."""
+        """Vectors of ones, which match the scale of the optima."""
         return {net: torch.ones(self.exchanged_size(net)) for net in NETS}
 
     @property
@@ -98,7 +98,7 @@ class StandIn(RunPlan):
         return Scores(fid=0.0, ms=1.0, samples=0)
 
     def counted(self, node: str) -> int | None:
-        """A made-up shard size between 10 and 10,000."""
+        """Returns a made-up shard size between 10 and 10,000, if the run uses sizes."""
         if not self.counts_samples:
             return None
         return int(10 ** stream(self.config.seed, f"{node} images", "stand-in").uniform(1, 4))
@@ -114,7 +114,7 @@ class StandIn(RunPlan):
         return stream(self.config.seed, f"{node} sums", "stand-in").bytes(self.sums_bytes)
 
     def optimum(self, node: str, net: Net) -> Tensor:
-        """The vector `(P,)` that a node's training approaches."""
+        """Returns the vector `(P,)` that a node's training approaches."""
         rng = stream(self.config.seed, f"{node} {net}", "stand-in")
         return torch.from_numpy(rng.normal(size=self.exchanged_size(net)).astype(np.float32))
 
@@ -134,7 +134,7 @@ class StandIn(RunPlan):
         return float((vector_P - self.optimum(judge, "G")).norm())
 
     def merit(self, net: Net, vector_P: Tensor, own: Mapping[Net, Tensor], node: str) -> float:
-        """One over the distance from the node's optimum."""
+        """Returns the inverse of the vector's distance from the node's optimum."""
         del own
         return 1 / max(1e-9, float((vector_P - self.optimum(node, net)).norm()))
 
@@ -144,7 +144,7 @@ class StandIn(RunPlan):
 
 
 class StandInCohort:
-    """`Trainees` that walk towards their optima, or stand still.
+    """`Trainees` whose values move toward their optima, or stay fixed.
 
     Each node starts at its optimum, so that mixing has a visible effect.
     """
@@ -173,13 +173,13 @@ class StandInCohort:
         return losses
 
     def forget(self, nodes: Collection[int] | None = None, nets: Collection[Net] = NETS) -> None:
-        """Stand-ins have no optimiser."""
+        """Does nothing, since stand-ins have no optimizer."""
 
     def replay(self, nodes: Collection[int]) -> None:
-        """Stand-ins have no replay store."""
+        """Does nothing, since stand-ins have no replay buffer."""
 
     def pack(self, node: int, round_: int) -> bytes:
-        """Black images of the real size."""
+        """Returns black images of the real size."""
         del node, round_
         return bytes(self._images_bytes)
 
@@ -187,16 +187,16 @@ class StandInCohort:
         """Discards the images."""
 
     def remember(self, node: int) -> Memory:
-        """Nothing: training draws nothing, and has no optimiser."""
+        """Returns an empty state, since stand-ins have no random stream or optimizer."""
         del node
         return Memory()
 
     def recall(self, node: int, memory: Memory) -> None:
-        """There is nothing to recall."""
+        """Does nothing, since stand-ins have no state to restore."""
 
 
 def stand_in(config: RunConfig) -> StandIn:
-    """The plan of a configuration, without data and networks.
+    """Returns a run plan that needs no data and no real networks.
 
     Raises:
         ConfigError, OverlayError: if it cannot be run.
@@ -215,6 +215,6 @@ def stand_in(config: RunConfig) -> StandIn:
         device="cpu",
     )
     compatibility.check(resolved, "virtual", chosen)
-    design = StandIn(resolved, chosen, overlay, stand_in_model())
-    check_own_draw(design)
-    return design
+    plan = StandIn(resolved, chosen, overlay, stand_in_model())
+    check_own_draw(plan)
+    return plan

@@ -24,12 +24,12 @@ class Due(msgspec.Struct):
 
     @property
     def is_off(self) -> bool:
-        """Whether the action was cancelled or has run."""
+        """Whether the action was canceled or has run."""
         return self.action is None
 
 
 class Timeline:
-    """A heap of actions. Those of one instant run in scheduling order; time never goes back."""
+    """A heap of scheduled actions. Ties run in scheduling order, and time never goes back."""
 
     def __init__(self) -> None:
         self.now = 0.0
@@ -39,7 +39,7 @@ class Timeline:
         self._numbers = itertools.count()
 
     def at(self, at_s: float, action: Action) -> Due:
-        """Schedules an action, for now if its time has passed."""
+        """Schedules an action. If `at_s` has already passed, the action is due now."""
         if at_s < self.now:
             at_s = self.now
         due = Due(at_s, action)
@@ -50,7 +50,10 @@ class Timeline:
         return self.at(self.now + delay_s, action)
 
     def look(self, delay_s: float, action: Action) -> None:
-        """Schedules an observation, unless only observations are left: those would never end."""
+        """Schedules an action that only observes, if any other kind of action is pending.
+
+        Otherwise repeated observations would keep the run going forever.
+        """
         looks = []
         while self.next_s is not None and self._heap[0][2].is_look:
             looks.append(heapq.heappop(self._heap))
@@ -86,8 +89,8 @@ class Timeline:
 class Timers(MutableMapping[str, float]):
     """A state machine's timers, by name. A timer is removed when it fires.
 
-    None fires while they are held. A message handled before their release can still cancel one, as
-    in a daemon that wakes and reads its sockets first.
+    No timer fires while `is_held` is set. A message handled before the release can still cancel
+    one, as in a daemon that wakes and reads its sockets first.
     """
 
     timeline: Timeline

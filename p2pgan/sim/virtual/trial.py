@@ -49,8 +49,9 @@ OVERLAYS: Final = (
 )
 
 WATCHED: Final = MembershipConfig(preset="lan", probe_s=2.0, suspicion=1.5)
-"""Rare probes, or they would be most of a trial's events, and short suspicions, so that views heal
-well before the end."""
+"""The failure detection of a trial. Probes are rare, or they would be most of its events.
+Suspicions are short, so that views heal well before the end.
+"""
 
 Choice = TypeVar("Choice")
 
@@ -62,7 +63,7 @@ class TrialResult:
     """A trial that passed all checks."""
 
     trace: str
-    """Equal for equal seeds."""
+    """A digest of all events, which is the same for the same seed."""
     events: int
     """Events that the state machines handled."""
     virtual_s: float
@@ -73,7 +74,7 @@ class TrialResult:
 def trial(
     seed: int, nodes: int = NODES, *, watched: bool = False, statistics: bool = False
 ) -> TrialResult:
-    """Plays one seed to its end.
+    """Runs the trial of one seed to its end.
 
     Args:
         watched: turns failure detection on, which then causes most events.
@@ -99,7 +100,7 @@ def trial(
 
 
 def drawn(seed: int, nodes: int = NODES, *, watched: bool = False) -> RunConfig:
-    """The configuration that `trial` plays for a seed."""
+    """Returns the configuration that `trial` runs for a seed."""
     rng = stream(seed, EVERYONE, "trial")
     virtual = VirtualConfig(
         train=_one_of(("none", "gradient-free"), rng),
@@ -134,7 +135,7 @@ def drawn(seed: int, nodes: int = NODES, *, watched: bool = False) -> RunConfig:
             drain_s=float(rng.choice((0.0, 5.0))),
             final_wait_s=float(rng.choice((10.0, 60.0))),
             checkpoint_every=int(rng.choice((0, 3, 10))),
-            # The short one fills the queue to a node that does not read.
+            # The short interval fills the queue to a node that does not read.
             final_round_s=float(rng.choice((0.1, 0.5))),
         ),
         membership=WATCHED if watched else MembershipConfig(),
@@ -143,7 +144,7 @@ def drawn(seed: int, nodes: int = NODES, *, watched: bool = False) -> RunConfig:
 
 
 def command(seed: int, nodes: int, *, watched: bool, statistics: bool) -> str:
-    """The command that replays a `trial`."""
+    """Returns the command that replays a `trial`."""
     flags = " --watched" * watched + " --statistics" * statistics
     return f"python -m tools.dst --seed {seed} --nodes {nodes}{flags}"
 
@@ -155,20 +156,20 @@ def _one_of(choices: Sequence[Choice], rng: np.random.Generator) -> Choice:
 def checked_run(
     config: RunConfig, folder: Path, replay: str = "", *, statistics: bool = False
 ) -> VirtualRun:
-    """A run of stand-ins with all checks and no log, ready to be played.
+    """Builds a run of stand-ins with all checks and no log.
 
     Args:
-        config: with its preset resolved.
-        folder: an empty one, for checkpoints.
-        replay: the command that replays the run; empty: that of a `trial`.
+        config: a configuration whose preset is resolved.
+        folder: an empty folder for checkpoints.
+        replay: the command that replays the run; empty for the command of a `trial`.
     """
-    design = replace(stand_in(config), statistics=statistics)
+    plan = replace(stand_in(config), statistics=statistics)
     watched = config.membership.preset != "auto"
-    again = command(config.seed, len(design.nodes), watched=watched, statistics=statistics)
+    again = command(config.seed, len(plan.nodes), watched=watched, statistics=statistics)
     run = VirtualRun(
-        design=design,
-        overlay=design.overlay,
-        physics=_physics(design),
+        design=plan,
+        overlay=plan.overlay,
+        physics=_physics(plan),
         directory=RunDirectory(folder),
         name="trial",
         replay=replay or again,
@@ -178,8 +179,10 @@ def checked_run(
 
 
 def _physics(design: StandIn) -> Physics:
-    """Speeds are relative to their mean, or the fastest class of machines would dominate a
-    trial."""
+    """Returns the links, outages and speeds of a trial.
+
+    Speeds are relative to their mean, or the fastest class of machines would dominate.
+    """
     config, seed, nodes = design.config.virtual, design.config.seed, design.nodes
     machines = speeds(config, nodes, stream(seed, EVERYONE, "machines"))
     mean = sum(machines.values()) / len(machines)
@@ -210,7 +213,7 @@ class SwapTrialResult:
     partner: str
     """The node that `killed` was swapping with."""
     lost: str
-    """The lost discriminator, named after the incarnation that it began at."""
+    """The lost discriminator, named after the node and boot that created it."""
     moves: int
     """How often a node's discriminator changed."""
     events: int
@@ -218,7 +221,7 @@ class SwapTrialResult:
 
 
 def drawn_swaps(seed: int) -> RunConfig:
-    """The configuration that `swap_trial` plays for a seed.
+    """Returns the configuration that `swap_trial` runs for a seed.
 
     Messages take up to a third of an iteration, so that a swap is nearly always under way. In half
     of the seeds they are also lost, duplicated and reordered.
@@ -276,10 +279,10 @@ def swap_trial(seed: int) -> SwapTrialResult:
         lost = sorted(born - {*held.values()})
         if len(lost) != 1:
             raise CheckFailed(
-                expected="one discriminator to be lost, with the dead node",
+                expected="exactly one discriminator to be lost with the killed node",
                 got=", ".join(f"`{origin}`" for origin in lost),
                 at=f"seed {seed}, in which `{killed}` was killed amid a swap with `{partner}`",
-                hint=f"play it again with `{replay}`",
+                hint=f"replay it with `{replay}`",
             )
         world.stop()
         world.run(world.timeline.now + END_S)
@@ -295,7 +298,7 @@ def swap_trial(seed: int) -> SwapTrialResult:
 
 
 def _play(world: World, until_s: float) -> int:
-    """Plays until a time; returns how often a node's discriminator changed."""
+    """Runs until `until_s`. Returns how often a node's discriminator changed."""
     moves = 0
     held: dict[str, str] = {}
     while world.timeline.now < until_s and world.step():
@@ -311,5 +314,5 @@ def _held(world: World, node: str) -> Held:
 
 
 def _swapping(world: World) -> list[str]:
-    """Nodes that are amid a swap."""
+    """Returns the nodes that are in the middle of a swap."""
     return [node for node in world.living if _held(world, node).partner]

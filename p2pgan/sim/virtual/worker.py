@@ -1,4 +1,4 @@
-"""Jobs in virtual time: a training lasts as long as its machine needs, and is computed in a batch.
+"""Runs a node's jobs in virtual time, and batches the training of several nodes.
 
 A training depends only on its own node. So none is computed until one is due, and then all that
 have begun are computed in one call, which is exact at any mix of speeds. A training that the
@@ -44,7 +44,7 @@ def one_by_one(orders: Sequence[tuple[NodeWork, int]]) -> Sequence[LossPair]:
 
 
 def together(cohort: Trainees) -> Computer:
-    """Rows of this cohort are trained in one call for each number of iterations."""
+    """Returns a `Computer` that trains all rows with equal iteration counts in one call."""
 
     def compute(orders: Sequence[tuple[NodeWork, int]]) -> Sequence[LossPair]:
         losses: list[LossPair] = [(None, None)] * len(orders)
@@ -67,14 +67,14 @@ def together(cohort: Trainees) -> Computer:
 
 @dataclass(slots=True, eq=False)
 class Training:
-    """A `Train` that has begun."""
+    """A `Train` instruction that has started."""
 
     work: NodeWork
     iterations: int
     losses: LossPair | None = None
     """`None` until it is computed."""
     ends_s: float = math.inf
-    """When it ends; infinite while a current or coming outage makes that uncertain."""
+    """The end time; infinite while a current or upcoming outage makes it uncertain."""
 
 
 @dataclass(slots=True, eq=False)
@@ -94,15 +94,16 @@ class TrainingQueue:
     def __init__(self, compute: Computer, until_s: float = math.inf) -> None:
         self._compute, self._until_s = compute, until_s
         self._waiting: dict[Training, None] = {}
-        """In the order in which they began."""
+        """The waiting trainings, in the order in which they began."""
         self.means_before: dict[int, Tensor] = {}
-        """By row of the cohort: the generator's running mean before a training that is computed
-        and not yet due."""
+        """The generator's moving average before a training that is computed but not yet due, by
+        cohort row.
+        """
         self.calls = 0
         """Number of batched calls."""
         self.trainings = 0
         self.trained = 0
-        """Iterations, of all nodes together."""
+        """The iterations computed, summed over all nodes."""
 
     def begin(self, training: Training) -> None:
         self._waiting[training] = None
@@ -114,8 +115,7 @@ class TrainingQueue:
             self.means_before.pop(training.work.row.place, None)
 
     def losses_of(self, training: Training) -> LossPair:
-        """The losses of a due training. All waiting ones that will complete are computed with
-        it."""
+        """Returns a due training's losses, computed in a batch with all others that will finish."""
         if training.losses is None:
             ready = [one for one in self._waiting if one is training or one.ends_s <= self._until_s]
             for one in ready:
@@ -137,7 +137,8 @@ class VirtualWorker:
     """The `Worker` of a host. Training and MD-GAN's steps take time; other jobs are instant.
 
     Args:
-        outcome: gets a job's result, and whether it comes after `give` has returned.
+        outcome: a callback for a job's result. Its second argument says whether `give` has already
+            returned.
         standstills_s: start times of the outages that will pause it, ascending.
     """
 
@@ -171,7 +172,7 @@ class VirtualWorker:
                 self._outcome(perform(self._work, job), False)
 
     def stop_training(self) -> None:
-        """Ends the training at its current iteration; in full if it is already computed."""
+        """Ends the training at its current iteration. An already computed one counts in full."""
         task, training = self._task, self._training
         if task is None or training is None:
             return
@@ -216,7 +217,7 @@ class VirtualWorker:
     def _begin(self, lasts_s: float, finish: Action) -> None:
         now = self._timeline.now
         self._task = Task(now, self._timeline.at(now + lasts_s, finish), finish)
-        if self._stood_s is not None:  # it stood still between two jobs as well
+        if self._stood_s is not None:  # the pause also covers the gap between two jobs
             self._stood_s = now
             self._task.due.call_off()
         self._foresee()
@@ -240,7 +241,7 @@ class VirtualWorker:
     def _stepped(self, job: Job) -> None:
         train_s = self._end()
         done = perform(self._work, job)
-        if isinstance(done.event, ev.CriticismDone):  # its time is from a real clock
+        if isinstance(done.event, ev.CriticismDone):  # replace wall time with virtual time
             done = replace(done, event=msgspec.structs.replace(done.event, train_s=train_s))
         self._outcome(done, True)
 

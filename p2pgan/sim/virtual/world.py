@@ -51,7 +51,7 @@ INCARNATIONS_MAX: Final = 2**32
 
 @dataclass(frozen=True, kw_only=True)
 class Role:
-    """A node's `NodeParts` with its work built."""
+    """The parts of a node (`NodeParts`), with its `NodeWork` already built."""
 
     machine: Machine
     work: NodeWork
@@ -80,7 +80,7 @@ class NodeFactory(Protocol):
     """Assembles every incarnation of every node."""
 
     def role(self, node: str, boot: str, write: Callable[[Path, bytes], None]) -> Role:
-        """The parts of a node that starts now; `write` saves a file to its simulated disk."""
+        """Returns the parts of a starting node. `write` saves a file to its simulated disk."""
 
 
 class MachineStep(Value, frozen=True, kw_only=True):
@@ -148,7 +148,7 @@ class ObservedMachine:
 
 @dataclass(slots=True, eq=False)
 class VirtualNode:
-    """A node through all its incarnations."""
+    """A simulated node across all its incarnations (process starts)."""
 
     node: str
     incarnation: int = 0
@@ -159,31 +159,31 @@ class VirtualNode:
     worker: VirtualWorker | None = None
     timers: Timers | None = None
     suspended: int = 0
-    """Current outages that stop the process."""
+    """The number of current outages that suspend the process."""
     paused: int = 0
-    """Current outages that stop training, those of `suspended` included."""
+    """The number of current outages that pause training, including those in `suspended`."""
     events: int = 0
     """Events handled by all incarnations."""
     deferred: list[ev.Event] = field(default_factory=list)
     """Events that arrived during a suspension."""
     ended: Ended | None = None
-    """Set once the process has ended in good order."""
+    """The result of the process, set once it has shut down cleanly."""
     left: Mapping[Net, bytes] = field(default_factory=dict)
-    """The networks that it ended with."""
+    """The networks that the node held when it ended."""
 
     def statistics(self) -> PeerMachineStatistics:
-        """The counters of the latest incarnation. The node must have started."""
+        """Returns the counters of the latest incarnation. The node must have started."""
         assert self.machine is not None
         return self.machine.statistics()
 
     @property
     def position(self) -> Position:
-        """How far the latest incarnation is. The node must have started."""
+        """The progress of the latest incarnation. The node must have started."""
         assert self.machine is not None
         return self.machine.position
 
     def vectors(self, design: RunPlan) -> dict[Net, Tensor]:
-        """The networks `(P,)` after the latest job; empty before the first and after a crash."""
+        """Returns the networks `(P,)` after the latest job; empty before it or after a crash."""
         snapshot = self.host.snapshot if self.host is not None else self.left
         return {
             net: torch.frombuffer(
@@ -194,7 +194,7 @@ class VirtualNode:
 
 
 class World:
-    """All nodes of a run, from the first start to the last end."""
+    """Simulates all nodes of a run, with their network, disks and outages."""
 
     def __init__(
         self,
@@ -272,14 +272,14 @@ class World:
         return list(self._running)
 
     def is_living(self, node: str) -> bool:
-        """Whether a node is among `living`."""
+        """Returns whether a node is in `living`."""
         return node in self._running
 
     def iteration_s(self, node: str) -> float:
-        """Seconds that an iteration takes at a node."""
+        """Returns the seconds that an iteration takes at a node."""
         return self._physics.iteration_s[node]
 
-    # -- what the network asks ---------------------------------------------------------------------
+    # -- callbacks for the network -----------------------------------------------------------------
 
     def is_up(self, node: str) -> bool:
         return self.members[node].host is not None
@@ -297,7 +297,7 @@ class World:
         else:
             self._feed(member, (event,))
 
-    # -- lives -------------------------------------------------------------------------------------
+    # -- starting and ending nodes -----------------------------------------------------------------
 
     def _start(self, node: str) -> None:
         member = self.members[node]
@@ -342,7 +342,7 @@ class World:
         self.tell(node, ev.Started())
 
     def _outcome(self, member: VirtualNode, done: JobDone, is_new: bool) -> None:
-        """Delivers a job's result; `is_new`: the host is idle and has to be woken."""
+        """Delivers a job's result. If `is_new`, the host is idle and must be woken."""
         assert member.host is not None
         member.host.take(done)
         if is_new:
@@ -418,7 +418,7 @@ class World:
                     self.disk.free(node)
 
     def crash(self, node: str, *, returns: bool) -> None:
-        """Kills a node's process; `returns`: it will restart."""
+        """Kills a node's process. `returns` says whether it will restart."""
         member = self.members[node]
         if member.host is not None:
             self._leave(member)

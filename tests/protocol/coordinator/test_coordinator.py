@@ -41,13 +41,13 @@ def test_it_goes_on_where_the_checkpoint_was_made() -> None:
 
 @pytest.mark.parametrize("state", [b"junk", msgspec.msgpack.encode({"round": 1}), b"\xc1"])
 def test_a_state_of_something_else_is_refused(state: bytes) -> None:
-    with pytest.raises(LocalProtocolError, match="the state of such a node"):
+    with pytest.raises(LocalProtocolError, match=r"saved state.* at checkpoint"):
         machine(state)
 
 
 def test_a_state_of_a_longer_run_is_refused() -> None:
     state = CoordinatorState(round=4, updates=8, clock=77, places={}, moves_due=False)
-    with pytest.raises(LocalProtocolError, match="a run of 4 rounds or more"):
+    with pytest.raises(LocalProtocolError, match=r"round 4.* at checkpoint"):
         machine(msgspec.msgpack.encode(state))
 
 

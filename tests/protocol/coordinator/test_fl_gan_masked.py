@@ -103,7 +103,7 @@ def test_with_too_few_workers_it_saves_and_ends(masked_star_of: StarOf) -> None:
         star.kill(name)
     star.settle()
     assert star.coordinator.close.reason == "alone"
-    assert "fewer than 3 workers, which a sum needs" in star.coordinator.close.failure
+    assert "3 workers" in star.coordinator.close.failure
     assert star.coordinator.kinds("checkpoint_saved")
     assert len(star.sums) == 1
 

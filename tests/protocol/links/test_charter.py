@@ -52,13 +52,13 @@ def test_parts_of_two_charters_are_never_mixed() -> None:
 
 def test_a_charter_that_changes_all_the_time_is_given_up() -> None:
     versions = [charter(str(k) * 20_000).encode() for k in range(9)] * 20
-    with pytest.raises(RemoteProtocolError, match="changed in between"):
+    with pytest.raises(RemoteProtocolError, match="5 times"):
         read(member(*versions))
 
 
 @pytest.mark.parametrize("rubbish", [b"", b"\xc1", b"\x81\xa3run\xa1x", b"\x93" * 100])
 def test_rubbish_is_no_charter(rubbish: bytes) -> None:
-    with pytest.raises(RemoteProtocolError, match="expected a run"):
+    with pytest.raises(RemoteProtocolError, match="invalid"):
         read(member(rubbish))
 
 

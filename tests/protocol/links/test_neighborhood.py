@@ -19,7 +19,7 @@ from p2pgan.protocol.links.neighborhood import (
 )
 from p2pgan.protocol.messages import PROTOCOL_VERSION, Hello, Refuse, Welcome
 from p2pgan.protocol.settings import PeerSettings
-from tests.protocol.test_timers import new_core
+from tests.protocol.cores import new_core
 
 
 @pytest.fixture

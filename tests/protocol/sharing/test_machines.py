@@ -9,7 +9,7 @@ import pytest
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.messages import Summing
-from tests.protocol.sharing.test_common_sum import common, sum_of, words_of
+from tests.protocol.sharing.sharers import common, sum_of, words_of
 from tests.protocol.star import Star
 
 COORDINATOR = "coordinator"

@@ -216,7 +216,7 @@ def test_the_first_wrong_field_of_a_header_names_the_reason() -> None:
 
 
 FOLDER = Path(p2pgan.protocol.__file__).parent
-TABLES = Path(__file__).parents[3] / "docs" / "internals" / "protocol.md"
+TABLES = Path(__file__).parents[3] / "docs" / "reference" / "states.md"
 
 
 def test_a_reason_is_a_fault_or_an_accident() -> None:

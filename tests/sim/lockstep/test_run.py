@@ -478,9 +478,7 @@ def test_more_ranks_than_nodes_write_nothing(
     simulated: Simulate, room: RoomOf, tmp_path: Path
 ) -> None:
     errors = room(3).run(lambda ranks: simulated(ranks=ranks, nodes=2))
-    assert all(
-        "no more processes than nodes, which are 2, got `3`" in str(error) for error in errors
-    )
+    assert all("(3) than nodes (2)" in str(error) for error in errors)
     assert files(tmp_path) == set()
 
 
@@ -539,7 +537,7 @@ def test_a_lost_worker_ends_the_run_and_says_what_is_saved(simulated: Simulate) 
         multiprocessing.active_children()[0].kill()
 
     engine = EngineConfig(threads=2, checkpoint_every=1)
-    with pytest.raises(RankLostError, match="one that ended with SIGKILL") as caught:
+    with pytest.raises(RankLostError, match="SIGKILL") as caught:
         simulated("run", kill, nodes=10, engine=engine)
     assert "after 1 round" in caught.value.at
     assert "every node's networks after 10 iterations or later are in" in caught.value.hint

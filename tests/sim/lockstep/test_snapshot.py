@@ -87,7 +87,7 @@ def test_worker_processes_resume(tmp_path, monkeypatch):
 
 def test_ranks_resume_if_they_are_as_many(tmp_path, room):
     room(2).run(lambda ranks: play(tmp_path, stop=3, ranks=ranks))
-    with pytest.raises(CheckpointError, match="as many processes"):
+    with pytest.raises(CheckpointError, match="was 2 and is now 1"):
         resume(tmp_path)
     whole, _ = room(2).run(lambda ranks: play(tmp_path / "whole", ranks=ranks))
     assert_same(room(2).run(lambda ranks: resume(tmp_path, ranks))[0], whole)
@@ -118,10 +118,10 @@ def test_a_damaged_or_missing_state_is_refused_and_the_log_stays(tmp_path):
     before, data = log(done), bytearray(done.directory.state.read_bytes())
     data[len(data) // 3] ^= 1
     done.directory.state.write_bytes(data)
-    with pytest.raises(CheckpointError, match="a readable state"):
+    with pytest.raises(CheckpointError, match="unreadable"):
         resume(tmp_path)
     done.directory.state.unlink()
-    with pytest.raises(CheckpointError, match="no file"):
+    with pytest.raises(CheckpointError, match="no saved state"):
         resume(tmp_path)
     assert log(done) == before
 

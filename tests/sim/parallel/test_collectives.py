@@ -219,7 +219,7 @@ def test_ranges_cover_all_nodes_evenly() -> None:
 
 
 def test_more_ranks_than_nodes_are_refused() -> None:
-    with pytest.raises(ConfigError, match="no more processes than nodes, which are 2"):
+    with pytest.raises(ConfigError, match=r"nodes \(2\) - at the processes"):
         RankNodes(Ranks(Pretending(3)), 2)
 
 

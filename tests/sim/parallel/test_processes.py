@@ -171,10 +171,7 @@ def test_a_process_that_loses_a_process_says_so_and_checkpoints_are_whole(
     status, error = first.end()
     assert status == 1
     assert "\n" not in error
-    assert error.startswith(
-        "expected all 2 processes to go on, got a connection that another process has closed - "
-        "at rank 0, after "
-    )
+    assert "closed the connection - at rank 0, after " in error
     assert f"or later are in {tmp_path}/run/nodes" in error
     iterations = int(error.split("networks after ")[1].split()[0])
     assert iterations >= 20
@@ -210,14 +207,14 @@ def test_a_process_that_is_silent_for_too_long_is_lost(start: Start) -> None:
     second.wait_for("joined")
     status, error = first.end()
     assert status == 1
-    assert "got nothing for 3 s - at rank 0, after 0 rounds" in error
+    assert "3 s - at rank 0, after 0 rounds" in error
 
 
 def test_a_process_that_waits_for_processes_that_never_come_gives_up(tmp_path: Path) -> None:
     place = Place(
         rank=0, count=2, local_rank=0, local_count=2, meeting=f"file://{tmp_path}/meeting"
     )
-    with pytest.raises(RankLostError, match="2 processes that meet"), joined(place, "cpu", 0.5):
+    with pytest.raises(RankLostError, match=r"2 processes .* at rank"), joined(place, "cpu", 0.5):
         pass
     assert not distributed.is_initialized()
 

@@ -76,7 +76,7 @@ def test_ranks_with_other_settings_are_refused_by_all(room: RoomOf) -> None:
     """They would average networks of different runs, or wait for each other for ever."""
     errors = room(3).run(lambda ranks: ranks.check_same("b" if ranks.link.rank == 2 else "a"))
     assert all(isinstance(error, ConfigError) for error in errors)
-    assert {error.got for error in errors} == {"others than the first rank's at 2"}
+    assert all("rank 2 " in str(error) for error in errors)
     assert room(3).run(lambda ranks: ranks.check_same("a")) == [None] * 3
 
 

@@ -16,7 +16,7 @@ import torch
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import EngineConfig, TrainConfig
-from p2pgan.errors import RankLostError
+from p2pgan.errors import ConfigError, RankLostError
 from p2pgan.gan.cohort import Cohort
 from p2pgan.run.batches import ShardBatches
 from p2pgan.run.experiment import Experiment
@@ -117,7 +117,7 @@ def test_a_worker_that_dies_ends_the_training_with_one_error(pool: WorkerPool) -
     os.kill(workers[1], signal.SIGKILL)
     with pytest.raises(RankLostError, match="worker 1") as caught:
         pool.train(1)
-    assert "SIGKILL" in caught.value.got
+    assert "SIGKILL" in str(caught.value)
     assert all(map(is_gone, workers))
 
 
@@ -144,6 +144,20 @@ def test_what_goes_wrong_in_a_worker_is_told(monkeypatch: pytest.MonkeyPatch) ->
     pool = WorkerPool(prepared, prepared.nodes, 2)
     with pytest.raises(RankLostError, match="MemoryError: no room"):
         pool.train(1)
+
+
+def test_a_config_error_in_a_worker_keeps_all_its_fields(monkeypatch: pytest.MonkeyPatch) -> None:
+    error = ConfigError(message="the step failed", at="own.py", hint="fix it")
+
+    def failing(self: ShardBatches, nodes: range, count: int) -> Any:
+        raise error
+
+    monkeypatch.setattr(ShardBatches, "__call__", failing)
+    prepared = experiment()
+    pool = WorkerPool(prepared, prepared.nodes, 2)
+    with pytest.raises(ConfigError) as caught:
+        pool.train(1)
+    assert caught.value.fields == error.fields
 
 
 def test_workers_leave_ctrl_c_to_their_parent(pool: WorkerPool) -> None:

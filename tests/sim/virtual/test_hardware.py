@@ -80,8 +80,8 @@ def test_speeds_come_from_a_file(tmp_path: Path) -> None:
     [
         ("0,1\n1,0\n", "expected a speed above 0, got `0` - at virtual.speeds: .*: line 3"),
         ("0,1\n1,-2\n", "expected a speed above 0, got `-2`"),
-        ("0,1\n0,1\n1,1\n", "expected every node once, got `0` again - at .*: line 3"),
-        ("0,1\n", "a line for every node of the run, got none for `1`"),
+        ("0,1\n0,1\n1,1\n", "`0` .* twice - at .*: line 3"),
+        ("0,1\n", "no line for `1` - at virtual.speeds"),
     ],
 )
 def test_a_wrong_file_is_refused(tmp_path: Path, lines: str, message: str) -> None:
@@ -106,7 +106,7 @@ def test_a_full_disk_keeps_what_it_has() -> None:
     disk.fill("a")
     with pytest.raises(CheckpointError) as caught:
         disk.write("a", PATH, b"newer")
-    assert (caught.value.expected, caught.value.got) == ("room for 5 bytes", "a full disk")
+    assert "5 bytes" in str(caught.value)
     assert caught.value.at == str(PATH)
     assert files == {PATH: b"old"}
     disk.write("b", Path("b"), b"others have room")

@@ -206,7 +206,7 @@ def test_edges_say_their_latency() -> None:
     one = links(Overlay("net", graph), latency_s="overlay")
     assert one.passage("b", "a", 9, 1.0, vector=None) == [Delivery(1.25, False, False)]
     assert one.passage("b", "c", 9, 1.0, vector=None) == [Delivery(1.0, False, False)]
-    with pytest.raises(OverlayError, match=r"got one from `c` to `a` - at virtual\.latency_s"):
+    with pytest.raises(OverlayError, match=r"`c` .* `a`.* at virtual\.latency_s"):
         one.passage("c", "a", 9, 1.0, vector=None)
     graph.edges["b", "c"]["latency_s"] = -1
     with pytest.raises(OverlayError, match="of 0 or more, got `-1` - at overlay `net`: edge `b`"):
@@ -365,7 +365,7 @@ def test_edges_say_their_bandwidth() -> None:
     lines = of("overlay", joined({"bandwidth_mbps": 8.0}))
     assert through(lines, ("b", "a", MEGABYTE, 0.0)) == pytest.approx(4)
     assert through(lines, ("b", "c", MEGABYTE, 0.0)) == pytest.approx(1)
-    with pytest.raises(OverlayError, match=r"got one from `a` to `c` - at virtual\.bandwidth_mbps"):
+    with pytest.raises(OverlayError, match=r"`a` .* `c`.* at virtual\.bandwidth_mbps"):
         through(lines, ("a", "c", 1, 0.0))
 
 

@@ -73,7 +73,7 @@ def test_a_record_that_differs_is_named(pair: tuple[RunDirectory, RunDirectory])
     assert caught.value.at == f"{second.events}, record 21"
     assert str(changed["time_s"]) in caught.value.got
     assert caught.value.got != caught.value.expected
-    assert "another version or commit" in caught.value.hint
+    assert str(first.run_toml) in caught.value.hint
 
 
 @pytest.mark.parametrize("shorter", [0, 1])
@@ -118,7 +118,7 @@ def test_a_log_that_is_none_is_one_line(
 
 def test_a_run_by_another_clock_is_refused(simulated: Callable[..., Lockstep]) -> None:
     finished = simulated(iterations=10)
-    with pytest.raises(P2PGanError, match="a run in virtual time") as caught:
+    with pytest.raises(P2PGanError, match="virtual time") as caught:
         first_play(finished.directory.path)
     assert "--clock virtual" in caught.value.hint
 
@@ -132,7 +132,7 @@ def test_a_folder_without_a_run_is_refused(tmp_path: Path) -> None:
 def test_a_run_that_was_interrupted_is_refused(virtual: Virtual) -> None:
     finished = virtual(made_up=EVENTFUL)
     finished.directory.write_summary({**finished.summary, "interrupted": True})
-    with pytest.raises(P2PGanError, match="one that was interrupted"):
+    with pytest.raises(P2PGanError, match="interrupted"):
         first_play(finished.directory.path)
 
 

@@ -360,7 +360,7 @@ def test_a_node_that_is_forgotten_is_found(
     """Nothing is due any more, and a node is left: a run does not go on for ever."""
     monkeypatch.setattr(VirtualWorker, "_trained", lambda worker: None)
     monkeypatch.setattr(BoundedWaits, "sweep", lambda invariant: None)
-    with pytest.raises(CheckFailed, match="expected every node to leave, got 3 nodes left"):
+    with pytest.raises(CheckFailed, match="3 still running"):
         virtual(made_up=MADE_UP)
 
 

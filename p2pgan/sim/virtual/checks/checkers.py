@@ -3,7 +3,8 @@
 Safety is checked when a state machine handles an event. Liveness is checked by a sweep every few
 virtual seconds, which does not change the run. A violation raises `CheckFailed`.
 
-A large run follows a sample of its nodes: only they have a story and local invariants.
+A large run follows only a sample of its nodes. Only those have an event history (`Story`) and
+checks of local invariants.
 """
 
 import math
@@ -35,7 +36,7 @@ SWEEP_S: Final = 5.0
 """Virtual seconds between two sweeps: a quarter of a trial's round."""
 
 SWEEPS_PER_WHOLE: Final = 12
-"""Where a sample is followed, only one sweep in so many covers the whole overlay."""
+"""If only a sample of nodes is followed, one sweep in this many covers all nodes."""
 
 STANDARD: Final[tuple[Callable[[Ground], Invariant], ...]] = (
     *(DeliveredOnce, BoundedWaits, LinksHeal, MemberTablesHeal, PartialViewsHeal, BoundedMemory),
@@ -46,7 +47,7 @@ STANDARD: Final[tuple[Callable[[Ground], Invariant], ...]] = (
 def invariants_of(
     plan: RunPlan, cohort: Trainees, directory: RunDirectory
 ) -> Iterator[Callable[[Ground], Invariant]]:
-    """The invariants beyond `STANDARD` that hold in this run."""
+    """Yields the invariants beyond `STANDARD` that hold in this run."""
     trade, is_honest = plan.algorithm.traits.trade, not plan.attackers
     yield partial(LoadableCheckpoints, directory=directory)
     # Recomputing every mixture is cheap only for stand-ins.
@@ -61,7 +62,7 @@ def invariants_of(
 
 
 class Handlers:
-    """The handlers of some invariants, by what they handle."""
+    """The handlers of several invariants, indexed by event, instruction and record type."""
 
     def __init__(self, invariants: Iterable[Invariant] = ()) -> None:
         self._sees: dict[type[ev.Event], list[See]] = {}
@@ -76,7 +77,7 @@ class Handlers:
                 self._orders.setdefault(order, []).append(obey)
 
     def watch(self, moment: MachineStep) -> None:
-        """Calls those of a step's event, then those of its instructions."""
+        """Calls the handlers of a step's event, then those of its instructions."""
         for see in self._sees.get(type(moment.event), ()):
             see(moment)
         if not (self._orders or self._reads):
@@ -148,7 +149,7 @@ class Checkers:
             self._of_others.watch(moment)
 
     def failed(self, moment: MachineStep, error: Exception) -> None:
-        """Reports a state machine's exception with the node's story.
+        """Reports a state machine's exception with the node's recent events.
 
         Raises:
             CheckFailed: always.
@@ -156,7 +157,7 @@ class Checkers:
         assert self._ground is not None
         self.story.add(moment)
         got = f"{type(error).__name__}: {error}"
-        self._ground.fail(moment.node, expected="a machine that can take every event", got=got)
+        self._ground.fail(moment.node, expected="the state machine to handle the event", got=got)
 
     def injected(self, outage: Outage, what: str) -> None:
         """Takes note of an outage that begins or ends."""
@@ -185,5 +186,5 @@ class Checkers:
         left = self._ground.world.living
         if left:
             self._ground.fail(
-                left[0], expected="every node to leave", got=f"{len(left)} nodes left"
+                left[0], expected="every node to stop", got=f"{len(left)} still running"
             )

@@ -31,7 +31,7 @@ class OutageHistory:
         self._healed_s = 0.0
 
     def injected(self, now: float, outage: Outage, what: str) -> None:
-        """An outage begins or ends, or a node joins."""
+        """Records that an outage has begun or ended, or that a node has joined."""
         for node in outage.nodes:
             self._since_s[node] = now
         change = {"begins": 1, "ends": -1}.get(what, 0)
@@ -47,19 +47,19 @@ class OutageHistory:
         self._since_s[node] = now
 
     def since_s(self, node: str) -> float:
-        """Since when a node is undisturbed; infinite during an outage."""
+        """Returns the time since which a node is undisturbed; infinite during an outage."""
         return math.inf if self._lasting[node] else self._since_s[node]
 
     def last_s(self, node: str) -> float:
-        """The latest start or end of a node's process or of one of its outages."""
+        """Returns the latest start or end of a node's process or of one of its outages."""
         return self._since_s[node]
 
     def whole_since_s(self) -> float:
-        """Since when the overlay is in one piece; infinite while it is not."""
+        """Returns the time at which the last partition healed; infinite during a partition."""
         return math.inf if self._partitions else self._healed_s
 
     def calm_since_s(self) -> float:
-        """Since when links are free of faults."""
+        """Returns the time from which links are free of faults."""
         return self._calm_s
 
 
@@ -70,7 +70,7 @@ Obey = Callable[[MachineStep, Any], None]
 
 
 def handlers(by_body: Mapping[type[schema.Body], Obey]) -> Mapping[str, Read]:
-    """`Invariant.records` for handlers that take a record's typed body."""
+    """Adapts handlers that take a record's typed body for use in `Invariant.records`."""
 
     def read(handler: Obey) -> Read:
         return lambda step, record: handler(step, record.body)
@@ -80,14 +80,14 @@ def handlers(by_body: Mapping[type[schema.Body], Obey]) -> Mapping[str, Read]:
 
 @dataclass(kw_only=True)
 class Ground:
-    """One world, as checks see it."""
+    """The state of a simulation that invariants inspect."""
 
     world: World
     design: RunPlan
     weather: OutageHistory
     story: Story
     replay: str
-    """The command that plays the same run again."""
+    """The command that replays the run."""
     followed: Collection[str]
     """The nodes whose local invariants are checked, in the run's order."""
 
@@ -99,35 +99,35 @@ class Ground:
         return self.world.members[node]
 
     def peer(self, node: str) -> PeerMachine:
-        """The state machine of a node that has started."""
+        """Returns the state machine of a node that has started."""
         machine = self.member(node).machine
         assert isinstance(machine, PeerMachine)
         return machine
 
     def calm_s(self) -> float:
-        """How long there have been no partitions and no faults of links."""
+        """Returns the seconds since the last partition or link fault."""
         return self.now - max(self.weather.whole_since_s(), self.weather.calm_since_s())
 
     def followed_living(self) -> list[str]:
-        """The followed nodes whose process runs or will wake."""
+        """Returns the followed nodes whose process runs or will wake."""
         return [node for node in self.followed if self.world.is_living(node)]
 
     def is_awake(self, node: str) -> bool:
-        """Whether a node's process runs and is not suspended."""
+        """Returns whether a node's process runs and is not suspended."""
         return self.world.is_up(node) and not self.world.is_suspended(node)
 
     def quiet_s(self, *nodes: str) -> float:
-        """How long these nodes have been undisturbed; negative during an outage."""
+        """Returns how long these nodes have been undisturbed; negative during an outage."""
         return self.now - max(map(self.weather.since_s, nodes))
 
     def fail(self, node: str, *, expected: str, got: str) -> NoReturn:
-        """Raises `CheckFailed` with the node's story and the command that replays the run."""
+        """Raises `CheckFailed` with the node's recent events and the replay command."""
         seed = self.design.config.seed
         error = CheckFailed(
             expected=expected,
             got=got,
             at=f"`{node}`, {self.now:.6f} virtual seconds, seed {seed}",
-            hint=f"play it again with `{self.replay}`",
+            hint=f"replay it with `{self.replay}`",
         )
         error.story = self.story.of(node)
         raise error
@@ -137,22 +137,23 @@ class Invariant:
     """A property that holds under all faults. Subclasses name the handlers that check it."""
 
     IS_LOCAL: ClassVar[bool] = False
-    """Whether it can be checked at some nodes alone. Then its handlers get only the steps of
-    `Ground.followed`, and its sweep keeps to those nodes."""
+    """Whether the invariant can be checked on a sample of nodes. If so, its handlers get only the
+    steps of `Ground.followed`, and its sweep covers only those nodes.
+    """
 
     def __init__(self, ground: Ground) -> None:
         self.ground = ground
 
     def events(self) -> Mapping[type[ev.Event], See]:
-        """Handlers by type of event; they run before those of the resulting instructions."""
+        """Returns handlers by event type. They run before the instructions' handlers."""
         return {}
 
     def orders(self) -> Mapping[type[do.Instruction], Obey]:
-        """Handlers by type of instruction."""
+        """Returns handlers by instruction type."""
         return {}
 
     def records(self) -> Mapping[str, Read]:
-        """Handlers by kind of record."""
+        """Returns handlers by record kind."""
         return {}
 
     def sweep(self) -> None:

@@ -17,7 +17,7 @@ from p2pgan.sim.virtual.network import RECONNECT_MAX_S, SILENCE_S
 from p2pgan.sim.virtual.world import World
 
 HANDSHAKE_S: Final = 10.0
-"""For the dialling, a greeting and its answer, with latencies of seconds."""
+"""The time allowed for dialing and a handshake, with latencies of seconds."""
 
 HEALED_S: Final = (
     SILENCE_S + RECONNECT_MAX_S + max(GREET_AGAIN_MAX_S, REFUSED_S) + HANDSHAKE_S
@@ -28,7 +28,7 @@ LEAVES: Final = frozenset({Phase.SAVING, Phase.LEAVING, Phase.CLOSED})
 
 
 class LinksHeal(Invariant):
-    """Between long undisturbed neighbors, a link is ready exactly if the peer is awake.
+    """Checks that links between long undisturbed nodes are ready exactly if the peer is awake.
 
     Nodes that are about to leave are exempt, and partial views do not keep the overlay's edges.
     """
@@ -51,7 +51,7 @@ class LinksHeal(Invariant):
         ground = self.ground
         machine = ground.peer(node)
         is_there = ground.is_awake(peer)
-        # An absent peer is settled by the length of its absence, though its outage goes on.
+        # For an absent peer, count from the start of its absence, since its outage continues.
         settled_s = ground.quiet_s(peer) if is_there else ground.now - ground.weather.last_s(peer)
         if settled_s <= HEALED_S or is_leaving(ground, node) or is_leaving(ground, peer):
             return
@@ -66,22 +66,26 @@ class LinksHeal(Invariant):
 
 
 def is_leaving(ground: Ground, node: str) -> bool:
-    """Whether a process is about to end, which is a matter of seconds."""
+    """Returns whether a process is shutting down, which takes a few seconds."""
     machine = ground.member(node).machine
     return machine is not None and ground.world.is_up(node) and machine.phase in LEAVES
 
 
 SUSPICIONS: Final = 12
-"""In probe intervals times the suspicion factor: an unconfirmed suspicion lasts up to six, and poor
-local health stretches them."""
+"""The longest suspicion, in units of `suspicion * probe_s`. An unconfirmed suspicion lasts up to
+six units, and poor local health stretches that.
+"""
 
 NEWS_S: Final = 30.0
 """Time for news to spread, and for lost news to be repaired by comparing tables."""
 
 
 class MemberTablesHeal(Invariant):
-    """With failure detection, every node eventually lists exactly the awake nodes of its component
-    as alive."""
+    """Checks that member tables converge after the last fault.
+
+    With failure detection, every node must eventually list exactly the awake nodes of its component
+    as alive.
+    """
 
     def __init__(self, ground: Ground) -> None:
         super().__init__(ground)
@@ -101,7 +105,7 @@ class MemberTablesHeal(Invariant):
                     self._check(node, component)
 
     def _is_settled(self, node: str, settled_s: float) -> bool:
-        """Whether a node has long been there, or has long been away."""
+        """Returns whether a node has been up, or down, for longer than `settled_s`."""
         ground = self.ground
         if ground.is_awake(node):
             return ground.quiet_s(node) > settled_s and not is_leaving(ground, node)
@@ -124,26 +128,26 @@ class MemberTablesHeal(Invariant):
             for peer in sorted(adjacency_now(ground.design.overlay, (), gone)[node]):
                 is_busy = peer not in component or ground.world.network.is_busy(node, peer)
                 if not is_busy and not machine.is_ready(peer):
-                    self._fail(node, f"`{peer}` to be ready", "a peer that is not")
+                    self._fail(node, f"`{peer}` to be ready", "a link that is not ready")
 
     def _fail(self, node: str, expected: str, got: str) -> None:
-        told = f"{expected} after {self._settled_s:.0f} s"
-        self.ground.fail(node, expected=told, got=got)
+        in_time = f"{expected} after {self._settled_s:.0f} s"
+        self.ground.fail(node, expected=in_time, got=got)
 
 
 def settled_s(timing: Timing) -> float:
-    """How long it may take until all agree, after the links have healed."""
+    """Returns the longest time for links to heal and for all member tables to agree."""
     return HEALED_S + SUSPICIONS * timing.suspicion * timing.probe_s + NEWS_S
 
 
 def has_views(design: RunPlan) -> bool:
-    """Whether the nodes of a run in virtual time have partial views."""
+    """Returns whether the nodes of a run in virtual time have partial views."""
     is_watched = timing_of(design.config.membership, "off") is not None
     return is_watched and has_partial_views(design)
 
 
 def active_views(world: World) -> dict[str, set[str]]:
-    """The neighbors of each awake node, whatever the state of their links."""
+    """Returns the neighbors of each awake node, whatever the state of their links."""
     views = {}
     for node in world.living:
         if not world.is_suspended(node):
@@ -153,23 +157,24 @@ def active_views(world: World) -> dict[str, set[str]]:
 
 
 def pieces(views: Mapping[str, Collection[str]]) -> int:
-    """The connected components of these nodes, by the edges that both ends have."""
+    """Returns the number of connected components, counting only edges that both ends have."""
     unseen, count = set(views), 0
     while unseen:
         count += 1
         reached = [unseen.pop()]
         for node in reached:
-            found = [peer for peer in views[node] if peer in unseen and node in views[peer]]
-            unseen.difference_update(found)
-            reached += found
+            mutual = [peer for peer in views[node] if peer in unseen and node in views[peer]]
+            unseen.difference_update(mutual)
+            reached += mutual
     return count
 
 
 class PartialViewsHeal(Invariant):
-    """Partial views stay within their sizes. After calm they are symmetric, hold only awake nodes,
-    and connect all of those.
+    """Checks that partial views stay within their sizes and heal after the last fault.
 
-    Views go on changing, so a flaw counts only if two sweeps in a row see it.
+    Healed views are symmetric, hold only awake nodes, and connect all of those.
+
+    Views keep changing, so a flaw counts only if two sweeps in a row see it.
     """
 
     def __init__(self, ground: Ground) -> None:
@@ -188,7 +193,7 @@ class PartialViewsHeal(Invariant):
         for node in ground.world.living:
             known, most = len(ground.peer(node).members()) - 1, self._config
             if known > most.active + most.passive:
-                expected = f"views of {most.active} and {most.passive} members"
+                expected = f"at most {most.active} active and {most.passive} passive members"
                 ground.fail(node, expected=expected, got=f"{known}")
         before, self._flaws = self._flaws, self._found() if self._is_calm(settled_s) else set()
         for node, expected, got in sorted(before & self._flaws, reverse=True):
@@ -204,11 +209,11 @@ class PartialViewsHeal(Invariant):
     def _found(self) -> set[tuple[str, str, str]]:
         views = active_views(self.ground.world)
         flaws = {
-            (node, "symmetric views of awake nodes", f"`{peer}` in this one alone")
+            (node, "symmetric views of awake nodes", f"a one-sided edge to `{peer}`")
             for node, peers in views.items()
             for peer in peers
             if node not in views.get(peer, ())
         }
         if (count := pieces(views)) > 1:
-            flaws.add((min(views), "connected views", f"{count} pieces"))
+            flaws.add((min(views), "connected views", f"{count} components"))
         return flaws

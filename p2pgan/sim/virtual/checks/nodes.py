@@ -35,8 +35,7 @@ WORK_DONE: Final = (
 
 
 class BoundedWaits(Invariant):
-    """An awake node makes progress: every phase ends within its training time or configured
-    wait."""
+    """Checks that an awake node ends every phase within its training time or timeout."""
 
     IS_LOCAL = True
 
@@ -45,11 +44,11 @@ class BoundedWaits(Invariant):
         self._since_s: dict[str, float] = {}
         """When each node last made progress."""
         self._seen: dict[str, tuple[Phase, float]] = {}
-        """In what phase each node was seen last, and since when."""
+        """The phase in which each node was last seen, and when it was first seen in it."""
         self._at_work_s = 0.0
         """When a node with iterations left was last seen."""
         self._alone_s = 0.0
-        """How long all had been undisturbed and none at work, when a node last waited for that."""
+        """The seconds without any outage or training, measured when a node was last settling."""
 
     def events(self) -> Mapping[type[ev.Event], See]:
         return dict.fromkeys(WORK_DONE, self._goes_on)
@@ -78,23 +77,23 @@ class BoundedWaits(Invariant):
         if waited_s > limit_s:
             self.ground.fail(
                 node,
-                expected=f"an end of {phase.value} within {limit_s:.3f} s",
-                got=f"{waited_s:.3f} s in which nothing disturbed it",
+                expected=f"phase `{phase.value}` to end within {limit_s:.3f} s",
+                got=f"{waited_s:.3f} s without progress or any outage",
             )
         if phase is not Phase.SETTLING:
             return
         alone_s = self._alone_s
-        # One wait begins when the last one was seen at work, and is looked at part by part.
+        # The wait starts when a node was last seen training, and is polled in several parts.
         wait_s = 2 * self.ground.design.config.daemon.final_wait_s + SLACK_S
         if alone_s > wait_s:
             self.ground.fail(
                 node,
                 expected=f"the last step to begin within {wait_s:.3f} s of the last iteration",
-                got=f"a node that waits while no node has worked for {alone_s:.3f} s",
+                got=f"a node still waiting although none has trained for {alone_s:.3f} s",
             )
 
     def _limit_s(self, node: str, phase: Phase) -> float:
-        """How long a phase may last without progress."""
+        """Returns how long a phase may last without progress."""
         design, daemon = self.ground.design, self.ground.design.config.daemon
         match phase:
             case Phase.GATHERING:
@@ -115,27 +114,28 @@ class BoundedWaits(Invariant):
 
 
 def waited_s_of_all(ground: Ground) -> float:
-    """How long the whole cluster has been undisturbed."""
+    """Returns how long the whole cluster has been undisturbed."""
     whole_s = ground.now - ground.weather.whole_since_s()
     return min(whole_s, ground.quiet_s(*ground.design.nodes))
 
 
 HELD_PER_NEIGHBOR: Final = 4
-"""Pairs of networks from one neighbor: one that comes in, one to be mixed, one to be averaged and
-one to be judged."""
+"""The most network pairs held per neighbor: one arriving, one to be mixed, one to be averaged and
+one to be judged.
+"""
 
 HELD_BESIDES: Final = 2
-"""Pairs: the best one that came, and the one that is being judged."""
+"""The pairs held in addition: the best one received, and the one being judged."""
 
 QUEUED_PER_NET: Final = 2
-"""Vectors to one neighbor: one that has begun, and the latest."""
+"""The most vectors queued per network and neighbor: one partly sent, and the latest."""
 
 DOUBLED: Final = 2
 """The last message that a lane admits may be duplicated."""
 
 
 class BoundedMemory(Invariant):
-    """Held vectors and queues are bounded by the number of neighbors, however long a run lasts."""
+    """Checks that held vectors and queues are bounded by the number of neighbors."""
 
     IS_LOCAL = True
 
@@ -144,7 +144,7 @@ class BoundedMemory(Invariant):
         design, self._neighbors = ground.design, ground.world.neighbors
         pair_bytes = sum(design.codecs[net].bytes for net in NETS)
         self._vector_bytes = max(pair_bytes, design.images_bytes)
-        # Joint, independent, or the other one of the two in the last step.
+        # Each network may be sent alone, and both may be sent together.
         self._queued_max = QUEUED_PER_NET * (len(NETS) + 1)
 
     def records(self) -> Mapping[str, Read]:
@@ -152,13 +152,13 @@ class BoundedMemory(Invariant):
 
     def _takes(self, step: MachineStep, record: schema.VectorReceived) -> None:
         machine = self.ground.peer(step.node)
-        # Any member may become a neighbor, where they watch each other.
+        # With failure detection, any member may become a neighbor.
         neighbors = max(len(self._neighbors[step.node]), len(machine.members()) - 1)
         limit = self._vector_bytes * (HELD_PER_NEIGHBOR * neighbors + HELD_BESIDES)
         if machine.held_bytes > limit:
             self.ground.fail(
                 step.node,
-                expected=f"at most {limit} bytes of vectors of {neighbors} neighbors",
+                expected=f"at most {limit} bytes of vectors from {neighbors} neighbors",
                 got=f"{machine.held_bytes}",
             )
 
@@ -174,7 +174,7 @@ class BoundedMemory(Invariant):
         limits = {
             "messages": (backlog.messages, CONTROL_QUEUE_MAX + TALK_QUEUE_MAX),
             "vectors": (backlog.vectors, self._queued_max),
-            "messages on their way": (backlog.in_flight, HIGH_WATER_MARK - 1 + DOUBLED),
+            "messages in flight": (backlog.in_flight, HIGH_WATER_MARK - 1 + DOUBLED),
         }
         for what, (count, most) in limits.items():
             if count > most:
@@ -186,7 +186,7 @@ class BoundedMemory(Invariant):
 
 
 class LoadableCheckpoints(Invariant):
-    """A checkpoint can be loaded after a save, after a failed save, and at a restart."""
+    """Checks that a checkpoint loads after a save, after a failed save, and at a restart."""
 
     IS_LOCAL = True
 
@@ -219,7 +219,9 @@ class LoadableCheckpoints(Invariant):
 
 
 class UniqueDiscriminators(Invariant):
-    """No two nodes hold the same discriminator, unless one gave up a living partner as dead.
+    """Checks that no two nodes hold the same discriminator.
+
+    The exception is a node that wrongly considered its swap partner dead.
 
     Every node starts and ends with one, so this also shows that only a crash loses any.
     """
@@ -227,7 +229,7 @@ class UniqueDiscriminators(Invariant):
     def __init__(self, ground: Ground) -> None:
         super().__init__(ground)
         self._parted: set[str] = set()
-        """Discriminators that may be in two places, since their holders gave each other up."""
+        """Discriminators that may be duplicated, since their holders lost contact in a swap."""
 
     def records(self) -> Mapping[str, Read]:
         return handlers({schema.PeerLost: self._loses, schema.VectorMixed: self._takes})
@@ -242,7 +244,7 @@ class UniqueDiscriminators(Invariant):
             }
 
     def _takes(self, step: MachineStep, record: schema.VectorMixed) -> None:
-        if record.purpose == "swap" and step.node in self.ground.followed:  # it visits every node
+        if record.purpose == "swap" and step.node in self.ground.followed:  # costs O(nodes)
             self._check(step.node)
 
     def sweep(self) -> None:
@@ -257,5 +259,5 @@ class UniqueDiscriminators(Invariant):
             self.ground.fail(
                 node,
                 expected="every discriminator to be at one node",
-                got=f"that of `{doubled[0]}` at {certain[doubled[0]]}",
+                got=f"the discriminator of `{doubled[0]}` at {certain[doubled[0]]} nodes",
             )

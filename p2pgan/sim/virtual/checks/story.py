@@ -44,12 +44,12 @@ class Story:
         self._of(moment.node).append(line)
 
     def befell(self, now: float, outage: Outage, what: str) -> None:
-        """An outage has begun or ended."""
+        """Adds the start or end of an outage to its nodes' histories."""
         for node in outage.nodes:
             self._of(node).append((now, f"{outage.kind} {what}"))
 
     def of(self, node: str) -> str:
-        """A node's story, one line per event, the latest last."""
+        """Returns a node's recent events as text, one per line, the latest last."""
         lines = self._lines.get(node, ())
         return "\n".join([f"the last {len(lines)} events of `{node}`:", *map(_line_text, lines)])
 
@@ -96,7 +96,7 @@ class Trace:
 
 
 def _what(event: ev.Event) -> str:
-    """The detail that distinguishes an event from others of its type."""
+    """Returns the detail that distinguishes an event from others of its type."""
     if type(event) is ev.Received or type(event) is ev.Answered:
         message = event.message
         if type(message) is Chunk or type(message) is VectorAck:
@@ -164,7 +164,7 @@ def _instructions_text(answers: Iterable[object]) -> Iterable[str]:
 
 
 def _message_text(message: object) -> str:
-    """A message without its clock, and a chunk without its digest."""
+    """Returns a short text for a message, without its clock or digest."""
     kind = type(message).__name__
     if isinstance(message, Chunk):
         return f"{kind} {message.exchange} {message.end}/{message.total_bytes}"

@@ -25,7 +25,7 @@ from p2pgan.types import NETS, SUMMANDS_MIN, Net
 
 
 class CommonSums(Invariant):
-    """Every total of statistics is the exact sum over at least `SUMMANDS_MIN` nodes.
+    """Checks that every total of statistics is the exact sum of at least `SUMMANDS_MIN` nodes.
 
     No node is in two different totals, whose difference would reveal a smaller group, and no node
     announces two keys.
@@ -34,9 +34,9 @@ class CommonSums(Invariant):
     def __init__(self, ground: Ground) -> None:
         super().__init__(ground)
         self._rosters: dict[str, tuple[str, ...]] = {}
-        """By node: all nodes of its total."""
+        """The nodes of the total that each node is part of."""
         self._keys: dict[str, tuple[int, bytes]] = {}
-        """By node: the roster number and key that it announced."""
+        """The roster id and key that each node has announced."""
 
     def records(self) -> Mapping[str, Read]:
         return handlers({schema.StatisticsShared: self._adds_up})
@@ -49,13 +49,15 @@ class CommonSums(Invariant):
         for total in machine.totals():
             words = [np.frombuffer(self.ground.design.sums(node), WORD) for node in total.nodes]
             if np.sum(words, axis=0, dtype=np.uint64).tobytes() != total.data:
-                self._fail(step, "the sum of what its nodes have", f"another of {total.nodes}")
+                self._fail(
+                    step, "the exact sum of the statistics", f"a wrong total of {total.nodes}"
+                )
             if len(total.nodes) < SUMMANDS_MIN:
-                self._fail(step, f"a sum of {SUMMANDS_MIN} nodes", f"one of {total.nodes}")
+                self._fail(step, f"a sum of at least {SUMMANDS_MIN} nodes", f"one of {total.nodes}")
             for node in total.nodes:
                 known = self._rosters.setdefault(node, total.nodes)
                 if known != total.nodes:
-                    got = f"`{node}` in those of {known} and of {total.nodes}"
+                    got = f"`{node}` in the sums of {known} and of {total.nodes}"
                     self._fail(step, "every node in one sum", got)
 
     def _tells(self, step: MachineStep, order: do.Send) -> None:
@@ -87,7 +89,7 @@ EXACT: Final = 1e-9
 
 @dataclass(slots=True, kw_only=True)
 class Piece:
-    """Mass between its first sending and the end of the mixing that it went into."""
+    """A piece of push-sum mass, tracked from its first sending until it is mixed."""
 
     sender: str
     receiver: str
@@ -99,7 +101,7 @@ class Piece:
 
 
 class Masses(Invariant):
-    """Push-sum conserves mass, except for what a node holds when it dies.
+    """Checks that push-sum conserves mass, except for what a node holds when it dies.
 
     A piece is merged by one node, in its next mixing. Its sender forgets it only once another node
     has it. Between undisturbed nodes no piece stays in doubt.
@@ -152,7 +154,7 @@ class Masses(Invariant):
     # -- nodes -------------------------------------------------------------------------------------
 
     def _numbers(self, node: str) -> Amount:
-        """A node's amount per unit of weight."""
+        """Returns a node's amount per unit of weight."""
         row = self._rows[node]
         parts = (
             [self._vectors[net][row].numpy(force=True) for net in self._nets]
@@ -162,7 +164,7 @@ class Masses(Invariant):
         return np.concatenate([[1.0], *parts]).astype(np.float64)
 
     def _begins(self, step: MachineStep) -> None:
-        """A new incarnation brings its own mass; that of the previous one is lost."""
+        """Replaces a restarted node's lost mass with the mass of its new incarnation."""
         node = step.node
         for exchange, piece in list(self._pieces.items()):
             if piece.holder == node:
@@ -197,7 +199,7 @@ class Masses(Invariant):
         if left:
             self.ground.fail(
                 step.node,
-                expected="a round to mix all pieces that were there when it was trained",
+                expected="a round to mix all pieces that had arrived when its training ended",
                 got=f"`{min(left)}` left over",
             )
 
@@ -222,7 +224,7 @@ class Masses(Invariant):
         if piece is None or piece.holder:
             self.ground.fail(
                 step.node,
-                expected="a piece of mass to be taken once",
+                expected="a piece of mass to be accepted once",
                 got=f"`{exchange}`, which {piece.holder if piece else 'no node'} has",
             )
         piece.holder = step.node
@@ -241,7 +243,7 @@ class Masses(Invariant):
         elif step.node == piece.holder and self.ground.peer(step.node).phase not in LEAVES:
             self.ground.fail(
                 step.node,
-                expected="what is taken of a mass to be mixed",
+                expected="every accepted piece of mass to be mixed",
                 got=f"`{exchange}` dropped: `{reason}`",
             )
 
@@ -293,8 +295,8 @@ class Masses(Invariant):
         if error[0] > EXACT or error.max() > self._rounding:
             self.ground.fail(
                 self.ground.design.nodes[0],
-                expected=f"a weight of {self._all[0]:.9f} at all nodes and between them",
-                got=f"{error[0]:.3g} more or less, and {error.max():.3g} in the weighted sums",
+                expected=f"a total weight of {self._all[0]:.9f} at the nodes and in flight",
+                got=f"an error of {error[0]:.3g}, and of {error.max():.3g} in the weighted sums",
             )
         if self.ground.calm_s() > DECIDED_S:
             for exchange, piece in self._open.items():
@@ -309,26 +311,26 @@ class Masses(Invariant):
             ground.fail(
                 piece.sender,
                 expected=f"an answer about a piece within {DECIDED_S:.0f} s",
-                got=f"`{exchange}`, in doubt for {waited_s:.3f} s in which nothing disturbed",
+                got=f"`{exchange}` unanswered for {waited_s:.3f} s without any outage",
             )
 
 
 Exact = npt.NDArray[np.float64]
 
 TOLERANCE: Final = 1e-5
-"""For float32 numbers around 1 that are summed in another order."""
+"""The tolerance for float32 values around 1 that are summed in a different order."""
 
 
 class Begun(NamedTuple):
     """A mixing under way, and the node's vectors before it."""
 
     mix: do.Mix
-    """Completed with the vectors that the host keeps."""
+    """The instruction, completed with the vectors that the host keeps."""
     before: Mapping[Net, Exact]
 
 
 class Mixtures(Invariant):
-    """A mixing gives the weighted mean of its inputs, plus half of each pairwise difference.
+    """Checks that mixing gives the weighted mean, plus half of each pairwise difference.
 
     The mean lies within the range of the inputs, and the logged weights are those that the state
     machine asked for.
@@ -373,12 +375,16 @@ class Mixtures(Invariant):
             moved = np.zeros(len(before[net]))
             for one in parts:
                 if one.base is not None:
-                    came, base = self._numbers(one.arrival, net), self._numbers(one.base, net)
-                    moved += logged[one.exchange] * (came - base)
+                    received, base = self._numbers(one.arrival, net), self._numbers(one.base, net)
+                    moved += logged[one.exchange] * (received - base)
             self._check(step.node, net, inputs, [1 - sum(weights), *weights], moved)
 
     def _own_weight(self, mix: do.Mix, parts: list[MixedArrival]) -> float:
-        """In a swap a node keeps `swap.kept` of its own, or none if its vector is returned."""
+        """Returns the weight of the node's own networks in a mix.
+
+        In a swap, a node keeps the share `swap.kept` of its network, or none if its vector was
+        refused and comes back.
+        """
         swapped = [one for one in parts if one.arrival.purpose == "swap"]
         if not swapped:
             return mix.own
@@ -416,5 +422,5 @@ class Mixtures(Invariant):
             self.ground.fail(
                 node,
                 expected=f"the mean of {len(inputs)} vectors of {net} with weights {logged}",
-                got=f"another, {error:.2g} away",
+                got=f"a result that differs by {error:.2g}",
             )

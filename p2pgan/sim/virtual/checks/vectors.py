@@ -21,7 +21,7 @@ REJECTIONS: Final = frozenset({*FAULTS, "overtaken", "incomplete"})
 
 @dataclass(slots=True)
 class Sent:
-    """A vector that its sender knows to be on its way."""
+    """A vector that was sent and is not yet acknowledged."""
 
     peer: str
     sent_s: float
@@ -47,7 +47,7 @@ class Life:
 
 
 class DeliveredOnce(Invariant):
-    """Every vector is sent, accepted and mixed once, and none from an earlier incarnation.
+    """Checks that every vector is sent, accepted and mixed once, and none by an old process.
 
     A vector is acknowledged exactly if it is accepted. A node that leaves in good order has
     accounted for all its vectors.
@@ -103,8 +103,8 @@ class DeliveredOnce(Invariant):
         if incarnation < met.get(peer, 0):
             self.ground.fail(
                 step.node,
-                expected="no node to meet an earlier life of a peer after a later one",
-                got=f"life {incarnation} of `{peer}` after {met[peer]}",
+                expected="no handshake with an older incarnation of a peer",
+                got=f"incarnation {incarnation} of `{peer}` after {met[peer]}",
             )
         met[peer] = incarnation
 
@@ -135,7 +135,7 @@ class DeliveredOnce(Invariant):
         del life.sent[ack.exchange]
 
     def sweep(self) -> None:
-        """On an idle, intact connection between awake nodes, no vector is unanswered."""
+        """Checks that no vector is unanswered on an idle, intact link between awake nodes."""
         network = self.ground.world.network
         for node, life in self._lives.items():
             if not life.sent or not self.ground.is_awake(node):
@@ -148,8 +148,8 @@ class DeliveredOnce(Invariant):
                 ):
                     self.ground.fail(
                         node,
-                        expected=f"`{sent.peer}` to have answered, since nothing is on its way",
-                        got=f"`{exchange}` of {sent.sent_s:.6f} s without an answer",
+                        expected=f"`{sent.peer}` to have answered, since nothing is in flight",
+                        got=f"`{exchange}` unanswered since {sent.sent_s:.6f} s",
                     )
 
     # -- the receiver's side -----------------------------------------------------------------------
@@ -163,7 +163,7 @@ class DeliveredOnce(Invariant):
         if sender != record.peer or incarnation != met:
             self.ground.fail(
                 step.node,
-                expected=f"vectors of life {met} of `{record.peer}`, the latest that it has met",
+                expected=f"vectors from the latest known incarnation of `{record.peer}` ({met})",
                 got=f"`{exchange}`",
             )
         key, this = (sender, tuple(record.nets)), (incarnation, number)
@@ -171,8 +171,8 @@ class DeliveredOnce(Invariant):
         if this <= before:
             self.ground.fail(
                 step.node,
-                expected=f"a number above {before[1]} in life {before[0]} of `{sender}`",
-                got=f"`{exchange}`, again or too late",
+                expected=f"a number above {before[1]} in incarnation {before[0]} of `{sender}`",
+                got=f"`{exchange}`, which is repeated or out of order",
             )
         life.latest[key] = this
         life.held.add(exchange)
@@ -188,7 +188,7 @@ class DeliveredOnce(Invariant):
                 return
         self.ground.fail(
             step.node,
-            expected="everything that is taken to be acknowledged at once",
+            expected="every accepted vector to be acknowledged at once",
             got=f"no acknowledgment of `{exchange}`",
         )
 
@@ -199,8 +199,8 @@ class DeliveredOnce(Invariant):
         if exchange not in held:
             self.ground.fail(
                 step.node,
-                expected="every vector that was taken to end once",
-                got=f"`{schema.kind_of(type(record))}` of `{exchange}`, which is not there",
+                expected="every accepted vector to be mixed, judged or dropped once",
+                got=f"`{schema.kind_of(type(record))}` of `{exchange}`, which is not held",
             )
         held.discard(exchange)
 
@@ -222,12 +222,12 @@ class DeliveredOnce(Invariant):
             self.ground.fail(
                 step.node,
                 expected="a node that leaves to have accounted for every vector",
-                got=f"`{left[0]}` and {len(left) - 1} others without an end",
+                got=f"`{left[0]}` and {len(left) - 1} others still open",
             )
 
 
 def parsed(exchange: str) -> tuple[str, int, int]:
-    """Sender, incarnation and number of an exchange id."""
+    """Returns the sender, incarnation and number of an exchange id."""
     sender, boot, number = exchange.rsplit(".", 2)
     return sender, int(boot, 16), int(number)
 

@@ -63,7 +63,7 @@ def test_a_forgotten_timer_is_found(
     with forgotten(monkeypatch, timer), pytest.raises(CheckFailed) as caught:
         recorded.play()
     assert phase in caught.value.expected
-    assert "nothing disturbed it" in caught.value.got
+    assert "without progress" in caught.value.got
 
 
 def test_a_training_that_never_ends_is_found(tmp_path: Path) -> None:
@@ -71,7 +71,7 @@ def test_a_training_that_never_ends_is_found(tmp_path: Path) -> None:
     worker = recorded.world.members["1"].worker
     assert worker is not None
     worker.hold()
-    with pytest.raises(CheckFailed, match="an end of training") as caught:
+    with pytest.raises(CheckFailed, match="`training`") as caught:
         recorded.until(60.0)
     assert "`1`" in caught.value.at
 
@@ -98,16 +98,16 @@ def test_the_last_step_begins_though_a_node_is_gone(tmp_path: Path) -> None:
 def test_memory_of_vectors_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     recorded = Recorded(tmp_path).until(15.0)
     monkeypatch.setattr(Exchanges, "held_bytes", lambda self: 10_000)
-    with pytest.raises(CheckFailed, match="bytes of vectors of 2 neighbors"):
+    with pytest.raises(CheckFailed, match=r"bytes .* 2 neighbors"):
         recorded.until(40.0)
 
 
-@pytest.mark.parametrize("what", ["messages", "vectors", "messages on their way"])
+@pytest.mark.parametrize("what", ["messages", "vectors", "messages in flight"])
 def test_queues_are_bounded(tmp_path: Path, what: str) -> None:
     recorded = Recorded(tmp_path).until(15.0)
     connection = recorded.world.network._connections["1", "2"]
     frames: list[bytes | memoryview] = [b"x"]
-    if what == "messages on their way":
+    if what == "messages in flight":
         assert connection.session is not None
         connection.session.back.in_flight = 66
     elif what == "messages":

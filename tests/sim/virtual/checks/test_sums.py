@@ -97,11 +97,11 @@ def drifting(patch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize(
     ("broken", "complaint"),
     [
-        (too_heavy, "a weight of 3.000000000 at all nodes"),
+        (too_heavy, "weight of 3.000000000"),
         (kept_back, "a round to mix all pieces"),
         (merged_twice, "a weight of 0.0 for"),
         (forgotten, "a piece to be forgotten once another has it"),
-        (superseded, "what is taken of a mass to be mixed"),
+        (superseded, "dropped: `superseded`"),
     ],
     ids=lambda value: getattr(value, "__name__", ""),
 )
@@ -120,9 +120,9 @@ def test_the_weighted_numbers_are_summed_too(
     run = recorded(tmp_path)
     # The mixture itself would be caught by another invariant.
     monkeypatch.setattr("p2pgan.sim.virtual.checks.sums.TOLERANCE", 1.0)
-    with pytest.raises(CheckFailed, match="at all nodes") as caught:
+    with pytest.raises(CheckFailed, match="total weight") as caught:
         run.until(60.0)
-    assert caught.value.got.startswith("0 more or less")
+    assert caught.value.got.startswith("an error of 0,")
 
 
 def test_a_piece_does_not_stay_in_doubt(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -193,6 +193,6 @@ def test_sums_of_statistics_are_checked(tmp_path, monkeypatch):
     assert all(play("right"))
     counter = itertools.count()
     monkeypatch.setattr(StandIn, "sums", lambda plan, _: next(counter).to_bytes(plan.sums_bytes))
-    with pytest.raises(CheckFailed, match="the sum of what its nodes have") as caught:
+    with pytest.raises(CheckFailed, match="wrong total") as caught:
         play("wrong")
     assert "--statistics" in caught.value.hint

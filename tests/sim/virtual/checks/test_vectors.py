@@ -42,7 +42,7 @@ def test_a_vector_is_taken_once(recorded: Recorded) -> None:
     moment, record = recorded.find("vector_received")
     error = complaint(recorded, moment)
     assert record.fields["exchange"] in error.got
-    assert "again or too late" in error.got
+    assert "repeated" in error.got
 
 
 def test_numbers_of_what_is_taken_rise(recorded: Recorded) -> None:
@@ -50,7 +50,7 @@ def test_numbers_of_what_is_taken_rise(recorded: Recorded) -> None:
     sender, incarnation, number = parsed(record.fields["exchange"])
     assert number > 1
     older = f"{sender}.{incarnation:08x}.{number - 1}"
-    assert "too late" in complaint(recorded, said(moment, record, exchange=older)).got
+    assert "out of order" in complaint(recorded, said(moment, record, exchange=older)).got
 
 
 def test_nothing_of_an_earlier_life_is_taken(recorded: Recorded) -> None:
@@ -70,8 +70,8 @@ def test_nothing_of_an_earlier_life_is_taken(recorded: Recorded) -> None:
                      if name != "boot"}, boot=f"{5:08x}")  # fmt: skip
     recorded.checkers.watch(replace(met, event=replace(met.event, message=hello)))
     late = said(moment, record, exchange=f"{sender}.00000001.{number + 1}")
-    assert "life 5" in complaint(recorded, late).expected
-    assert "life 1" in complaint(recorded, met).got
+    assert "(5)" in complaint(recorded, late).expected
+    assert "incarnation 1" in complaint(recorded, met).got
 
 
 def test_a_node_that_answers_is_met_as_well(recorded: Recorded) -> None:
@@ -101,7 +101,7 @@ def test_a_vector_ends_once(recorded: Recorded, kind: str) -> None:
     again = replace(
         record, kind=kind, fields={**record.fields, "reason": "superseded", "score": 1.0}
     )
-    assert "is not there" in complaint(recorded, said(moment, again)).got
+    assert "not held" in complaint(recorded, said(moment, again)).got
 
 
 def test_a_repetition_may_be_dropped_as_often_as_it_comes(recorded: Recorded) -> None:
@@ -134,14 +134,14 @@ def test_a_node_that_leaves_has_accounted_for_all(recorded: Recorded) -> None:
     stopped = do.Record.of(NodeStopped(reason="stopped", iterations=30, rounds=3), record.clock)
     sent = said(moment, record, exchange=f"{moment.node}.00000001.99")
     both = replace(sent, instructions=[*sent.instructions, stopped])
-    assert "without an end" in complaint(recorded, both).got
+    assert "still open" in complaint(recorded, both).got
 
 
 def test_what_is_on_its_way_to_nowhere_is_missed(recorded: Recorded) -> None:
-    """It was sent, says the sender, and nothing is on its way."""
+    """It was sent, says the sender, and unanswered."""
     moment, record = recorded.find("vector_sent")
     recorded.checkers.watch(said(moment, record, exchange=f"{moment.node}.00000001.99"))
-    with pytest.raises(CheckFailed, match="nothing is on its way"):
+    with pytest.raises(CheckFailed, match="unanswered"):
         recorded.until(40.0)
 
 

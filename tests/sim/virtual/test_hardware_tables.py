@@ -39,7 +39,6 @@ def test_columns_and_lines_come_in_any_order(tmp_path: Path) -> None:
         ("node,a,b\nann,1,two\n", "a number", "`two`", ": line 2"),
         ("node,a,b\nann,1,inf\n", "a number", "`inf`", ": line 2"),
         ("node,a,b\nbab,1,2\n", "a node of the run", "`bab`", ": line 2"),
-        ("node,a,b\nbob,1,2\n", "a line for every node", "none for `ann`, `eve`", ""),
         ('node,a,b\nann,"1,2\n', "a row of a table", "a quote that is not closed", ": line 2"),
     ],
 )
@@ -66,7 +65,7 @@ def test_the_nearest_node_is_the_hint(tmp_path: Path) -> None:
 def test_many_missing_nodes_are_counted(tmp_path: Path) -> None:
     path = tmp_path / "few.csv"
     path.write_text("node,a\n0,1\n")
-    with pytest.raises(ConfigError, match="none for `1`, `2`, `3`, `4`, `5` and 3 more"):
+    with pytest.raises(ConfigError, match="`1`, `2`, `3`, `4`, `5` and 3 more"):
         read_table(str(path), ("a",), [str(node) for node in range(9)], "virtual.x")
 
 
@@ -76,3 +75,9 @@ def test_a_file_that_cannot_be_read_is_named(tmp_path: Path) -> None:
     (tmp_path / "bytes.csv").write_bytes(b"node,a\n\xff,1\n")
     with pytest.raises(ConfigError, match=r"another encoding.* at virtual\.x: .*bytes\.csv"):
         read_table(str(tmp_path / "bytes.csv"), ("a",), NODES, "virtual.x")
+
+
+def test_a_table_that_lacks_nodes_is_refused(tmp_path: Path) -> None:
+    with pytest.raises(ConfigError, match="`ann`, `eve`") as caught:
+        table(tmp_path, "node,a,b\nbob,1,2\n")
+    assert caught.value.at == f"virtual.x: {tmp_path / 'table.csv'}"
