@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     from p2pgan.mixing.own import Arrival as Arrival
     from p2pgan.mixing.own import Exchange as Exchange
     from p2pgan.mixing.own import Rule as Rule
-else:  # hidden from type checkers, to which `__getattr__` would make any name right
+else:  # hidden from type checkers, which would accept any name because of `__getattr__`
     _HOMES = {
         "Model": "gan.modules.model",
         "Learner": "gan.modules.learner",

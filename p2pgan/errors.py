@@ -1,36 +1,37 @@
-"""Every error that p2pgan raises at the world: bad options, files, messages, peers and disks.
+"""The errors that p2pgan raises for bad options, files, messages, peers and disks.
 
     P2PGanError
     ├── ConfigError           an option, a configuration file, an environment variable
     ├── OverlayError          a graph that cannot serve as an overlay, or its file
     ├── DataError             a data set that is missing, corrupt or too small
     ├── ProtocolError
-    │   ├── LocalProtocolError    we used a machine wrongly
+    │   ├── LocalProtocolError    this node misused a state machine
     │   └── RemoteProtocolError   a peer broke the protocol
     ├── TransportError        an address that cannot be bound, reached or read
-    ├── RankLostError         another process of a simulation that is gone or silent
+    ├── RankLostError         another process of a simulation has exited or stopped answering
     ├── RecordError           a log or run directory that cannot be read or written
     ├── CheckpointError       saved weights that are missing, corrupt or of another model
-    └── CheckFailed           what must never happen has happened, in virtual time or a replay
+    └── CheckFailed           an invariant was violated in virtual time or a replay
 
-Each message is one line that says what was expected, what came, where, and what to do. The command
-line prints it and exits with status 1. `assert` is kept for mistakes of our own.
+Each message is one line that says what happened, where, and what to do. The command line prints it
+and exits with status 1. `assert` is reserved for bugs in p2pgan.
 """
 
 import difflib
+import re
 from collections.abc import Iterable
 from functools import partial
-from typing import Self
+from typing import Final, Self
 
 from p2pgan.text.escaping import printable
 
 
 class P2PGanError(Exception):
-    """Base of all errors that a user can cause and mend.
+    """Base class of all errors that a user can cause and fix.
 
     Args:
-        expected: what would have been right, as the object of "expected".
-        got: what came instead, with literals in backticks.
+        expected: a description of valid values, to follow the word "expected".
+        got: the value that was given instead, with literals in backticks.
         at: the place: a file and position, an option, a peer and round.
         hint: what to do about it; empty when the rest already says it.
         message: what happened, where "expected X, got Y" would not say it well.
@@ -48,7 +49,7 @@ class P2PGanError(Exception):
         return printable(f"{line} (hint: {self.hint})" if self.hint else line)
 
     def __reduce__(self) -> tuple[object, ...]:
-        """Pickling between our own processes keeps the keyword-only fields."""
+        """Keeps the keyword-only fields when an error is pickled between p2pgan's processes."""
         return partial(type(self), at=self.at), (), vars(self) | {"args": self.args}
 
     @property
@@ -70,7 +71,7 @@ class OverlayError(P2PGanError):
 
 
 class DataError(P2PGanError):
-    """A data set is missing, corrupt or too small for what is asked of it."""
+    """A data set is missing, corrupt or too small for the run."""
 
 
 class ProtocolError(P2PGanError):
@@ -78,11 +79,11 @@ class ProtocolError(P2PGanError):
 
 
 class LocalProtocolError(ProtocolError):
-    """Our own side used a machine wrongly."""
+    """This node misused one of the protocol's state machines."""
 
 
 class RemoteProtocolError(ProtocolError):
-    """A peer sent what the protocol does not allow."""
+    """A peer sent a message that the protocol does not allow."""
 
 
 class TransportError(P2PGanError):
@@ -90,7 +91,7 @@ class TransportError(P2PGanError):
 
 
 class RankLostError(P2PGanError):
-    """Another process of the same simulation is gone, or has been silent for too long."""
+    """Another process of the same simulation has exited or has not answered in time."""
 
 
 class RecordError(P2PGanError):
@@ -102,10 +103,10 @@ class CheckpointError(P2PGanError):
 
 
 class CheckFailed(P2PGanError):  # noqa: N818 - the user is not at fault
-    """What must never happen has happened in virtual time, or a machine that is told the same once
-    more answers something else: a mistake of ours.
+    """A bug in p2pgan: an invariant was violated in virtual time, or a replayed state machine gave
+    another output for the same input.
 
-    `story` tells the last events of the node where it showed, a line each.
+    `story` lists the last events of the affected node, one per line.
     """
 
     story: str = ""
@@ -114,12 +115,12 @@ class CheckFailed(P2PGanError):  # noqa: N818 - the user is not at fault
 def unknown_name(
     kind: type[P2PGanError], what: str, name: str, known: Iterable[str], at: str
 ) -> P2PGanError:
-    """The error for a name that is not in a list, with the nearest match as its hint.
+    """Returns the error for a name that is not in a list, with the nearest match as its hint.
 
     Args:
         kind: class of the error to build (it is returned, for the caller to raise).
         what: what the name should be, such as "an algorithm".
-        name: the name that came.
+        name: the name that was given.
         known: the names that exist.
         at: where the name came from.
     """
@@ -129,7 +130,38 @@ def unknown_name(
     return kind(expected=f"{what} ({listed})", got=f"`{name}`", at=at, hint=hint)
 
 
+# fmt: off
+_SYNONYMS: Final = {
+    "fl-gan": "fedavg fedgan fedprox fl federated federatedaveraging federatedlearning",
+    "centralised": "central centralized pooled",
+    "standalone": "local solo alone isolated",
+    "gossip": "dpsgd dsgd decentralized decentralised p2p",
+    "push-sum": "sgp",
+    "asgd": "async fedasync fedbuff downpour parameterserver",
+    "md-gan": "split splitlearning",
+    "nonsaturating": "bce ns vanilla",
+    "wgan-gp": "wasserstein",
+    "dirichlet:ALPHA": "noniid",
+    "train.learning_rate": "lr trainlr",
+    "train.learning_rate_g": "lrg glr trainlrg",
+    "train.learning_rate_d": "lrd dlr trainlrd",
+    "train.discriminator_steps": "ncritic dsteps",
+    "batch_size": "bs batch",
+    "iterations": "epochs steps rounds",
+    "nodes": "clients workers peers",
+    "overlay": "topology graph",
+    "size": "resolution imagesize",
+    "privacy.epsilon": "eps",
+}
+"""Common names for p2pgan's algorithms, values and keys, in lower case without punctuation."""
+# fmt: on
 def nearest(name: str, known: Iterable[str]) -> str:
-    """The hint that names the nearest match, or nothing where none is near."""
-    near = difflib.get_close_matches(name, list(known), n=1, cutoff=0.4)
+    """Returns a "did you mean" hint, or "" if no known name is close.
+
+    A synonym wins, then a key that lacks only its table, then the most similar spelling.
+    """
+    names, word = list(known), re.sub(r"[\W_]", "", name.lower())
+    near = [one for one in names if word in _SYNONYMS.get(one, "").split()]
+    near = near or [one for one in names if one.endswith(f".{name}")]
+    near = near or difflib.get_close_matches(name, names, n=1, cutoff=0.4)
     return f"did you mean `{near[0]}`?" if near else ""

@@ -1,5 +1,7 @@
-"""Writing a file so that a crash, a full disk or a power cut leaves the old one or the new one; and
-the order of names."""
+"""Atomic file writes, and the natural sort order of names.
+
+A crash, a full disk or a power cut during a write leaves either the old file or the new one.
+"""
 
 import errno
 import os
@@ -16,17 +18,17 @@ from typing import Final, TypeVar
 from p2pgan.errors import P2PGanError
 
 Reached = Callable[[str], None]
-"""Told of every point in writing at which a process may end."""
+"""A callback that is called at each step of a write, so that tests can crash there."""
 
 POINTS: Final = ("begun", "written", "synced", "linked", "kept", "renamed", "done")
-"""Those points, in order; `linked` and `kept` where the former file is kept."""
+"""The steps of a write, in order. `linked` and `kept` occur only if the old file is kept."""
 
 WITHOUT_LINKS: Final = (errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS, errno.EMLINK)
-"""What file systems answer that have no hard links, or no more of them."""
+"""The errors of file systems that lack hard links or have run out of them."""
 
 
 def unwatched(point: str) -> None:
-    """Nobody wants to know."""
+    """The default `Reached` callback, which does nothing."""
 
 
 NO_ROOM: Final = (errno.ENOSPC, errno.EDQUOT)
@@ -38,7 +40,7 @@ _Result = TypeVar("_Result")
 
 @contextmanager
 def waiting_for_room(say: Callable[[str], None]) -> Iterator[None]:
-    """While entered, a write that meets a full disk tells `say` and waits for room."""
+    """Within this context, a write to a full disk warns through `say` and waits for space."""
     token = _waiting.set(say)
     try:
         yield
@@ -47,7 +49,7 @@ def waiting_for_room(say: Callable[[str], None]) -> Iterator[None]:
 
 
 def with_room(write: Callable[[], _Result]) -> _Result:
-    """Calls `write`. Within `waiting_for_room`, it calls it again while the disk is full."""
+    """Calls `write`. Within `waiting_for_room`, it retries while the disk is full."""
     say, reasons, waited_s = _waiting.get(), [*map(os.strerror, NO_ROOM)], 0.0
     while True:
         try:
@@ -72,17 +74,17 @@ def write_atomic(
     previous: Path | None = None,
     reached: Reached = unwatched,
 ) -> None:
-    """Writes beside the place, flushes to the disk, renames, and flushes the folder.
+    """Writes a file atomically: to a temporary file, which is flushed and then renamed.
 
     Args:
         path: the file; its folder is made if it is missing.
         data: all of its content.
         error: class of the error to raise.
-        previous: where the file that was there stays, if it is wanted; in the same folder. One of
-            the two is there and whole at every moment.
-        reached: told of `POINTS`.
+        previous: a path in the same folder at which to keep the old file. At every moment, at least
+            one of the two paths holds a complete file.
+        reached: called with each of `POINTS`.
     Raises:
-        error: if the disk refuses; the file that was there stays.
+        error: if the write fails; the old file is then unchanged.
     """
     with_room(lambda: _write_atomic(path, data, error, previous, reached))
 
@@ -110,10 +112,10 @@ def _write_atomic(
         with suppress(OSError):
             part.unlink(missing_ok=True)
         raise error(
-            expected=f"room for {len(data)} bytes in a folder that can be written",
+            message=f"cannot write {len(data)} bytes: {refusal.strerror or refusal}",
             got=refusal.strerror or str(refusal),
             at=str(path),
-            hint="make room, or choose another place with `--out`",
+            hint="check free space and permissions, or choose another path with `--out`",
         ) from None
 
 
@@ -121,34 +123,33 @@ def _write_atomic(
 def made_whole(
     path: Path, error: type[P2PGanError], *, outlasts_power_cut: bool = True
 ) -> Iterator[Path]:
-    """A place beside `path` for what is too large to be held: a file, or a folder of files.
+    """Yields a temporary path beside `path`, to write a large file or a folder atomically.
 
-    What was made there takes the name `path` when the block ends, and is removed when the block
-    is left by an error.
+    The temporary path is renamed to `path` when the block ends, and removed if the block raises.
 
     Args:
-        path: the file, or the folder, which may be there if it is empty; its own folder is made.
+        path: the file or folder to create; an empty folder may exist there. Its parent is created.
         error: class of the error to raise.
-        outlasts_power_cut: whether it is on the disk at the end. That takes milliseconds for each
-            file, which thousands that can be made again are not worth.
+        outlasts_power_cut: whether to flush everything to disk. That takes milliseconds per file,
+            which is too slow for thousands of files that can be regenerated.
     Raises:
-        error: if the disk refuses, in the block or after it.
+        error: if a write fails, in the block or after it.
     """
     part = path.absolute().with_name(f".{path.absolute().name}.{os.getpid()}.part")
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
         yield part
-        for made in (*part.rglob("*"), part) if outlasts_power_cut else ():
-            _sync(made)
+        for written in (*part.rglob("*"), part) if outlasts_power_cut else ():
+            _sync(written)
         part.replace(path)
         if outlasts_power_cut:
             _sync(path.parent)
     except OSError as refusal:
         raise error(
-            expected="room in a folder that can be written",
+            message=f"cannot write this file or folder: {refusal.strerror or refusal}",
             got=refusal.strerror or str(refusal),
             at=str(path),
-            hint="make room, or choose another place with `--out`",
+            hint="check free space and permissions, or choose another path with `--out`",
         ) from None
     finally:
         if part.is_dir():
@@ -158,15 +159,17 @@ def made_whole(
 
 
 def remove_parts(folder: Path) -> None:
-    """Removes what processes have left that ended while they wrote there."""
+    """Removes the temporary files that crashed writers left in a folder."""
     for part in folder.glob(".*.part"):
         with suppress(OSError):
             part.unlink()
 
 
 def _keep(path: Path, previous: Path, reached: Reached) -> None:
-    """Gives a file a second name, replacing any file so named. Without links it loses the first
-    one for a moment, in which the second is there."""
+    """Hard-links `path` as `previous`, replacing any file of that name.
+
+    Without hard links the file is renamed, so that for a moment only `previous` exists.
+    """
     link = previous.with_name(f".{previous.name}.{os.getpid()}.part")
     try:
         link.unlink(missing_ok=True)
@@ -181,10 +184,10 @@ def _keep(path: Path, previous: Path, reached: Reached) -> None:
 
 
 def _sync(path: Path) -> None:
-    """Makes a file, or the names in a folder, outlive a power cut, where the system can.
+    """Flushes a file, or a folder's entries, to disk where the system supports it.
 
-    Windows opens no folder, and flushes only files that are open for writing. Some network and
-    shared-folder file systems flush no folder.
+    Windows cannot open folders, and flushes only files that are open for writing. Some network and
+    shared-folder file systems cannot flush folders.
     """
     is_folder, is_windows = path.is_dir(), sys.platform == "win32"
     if is_folder and is_windows:
@@ -200,7 +203,7 @@ def _sync(path: Path) -> None:
 
 
 def natural(name: str) -> list[tuple[int, str]]:
-    """Sort key by which `n2` comes before `n10`."""
+    """Returns a sort key that puts `n2` before `n10`."""
     return [
         (int(part), "") if part.isascii() and part.isdigit() else (-1, part)
         for part in re.split(r"([0-9]+)", name)

@@ -1,8 +1,8 @@
-"""Modules of earlier releases under the names that programs import them by.
+"""Keeps the module names of earlier releases importable.
 
 `import p2pgan.design` gives a module whose names are those of `p2pgan.run.plan`, with a warning
-that says so. A module that still exists answers to the names that have left it. Nothing in the
-package itself uses an old name, and the type checker knows none.
+that says so. A module that still exists also resolves the names that were moved out of it. Nothing
+in the package itself uses an old name, and the type checker knows none.
 """
 
 import importlib
@@ -488,13 +488,13 @@ RENAMED: Final = {
     "sim.virtual.world.Surfaces": "Observers",
     "sim.virtual.world.Watched": "ObservedMachine",
 }
-"""Old names, each behind its old module, and what they are called now."""
+"""The current name of each renamed object, by its old module and name."""
 
 FOLDERS: Final = {name.rpartition(".")[0] for name in MOVED}
 
 
 def names_of(module: str) -> Callable[[str], Any]:
-    """The `__getattr__` of the module with this full name."""
+    """Returns a module `__getattr__` that resolves the old names of `module`."""
     old = module.removeprefix(f"{PACKAGE}.")
 
     def find(name: str) -> Any:
@@ -514,7 +514,7 @@ def names_of(module: str) -> Callable[[str], Any]:
 
 
 def _exported(old: str) -> list[str]:
-    """The names that `from ... import *` takes from an old module."""
+    """Returns the names that `from ... import *` takes from an old module."""
     names = {key.rpartition(".")[2] for key in RENAMED if key.rpartition(".")[0] == old}
     for place in (old, *MOVED[old].split()):
         names.update(vars(importlib.import_module(f"{PACKAGE}.{place}")))
@@ -522,7 +522,7 @@ def _exported(old: str) -> list[str]:
 
 
 class WithOldNames(SourceFileLoader):
-    """Loads a module that names have left."""
+    """Loads a module that still exists, and makes the names that moved out of it resolvable."""
 
     def exec_module(self, module: ModuleType) -> None:
         super().exec_module(module)
@@ -530,7 +530,7 @@ class WithOldNames(SourceFileLoader):
 
 
 class OldModules:
-    """Finds the modules of `MOVED`, and stands in for those that are gone."""
+    """Finds the modules of `MOVED`, and creates stand-ins for the removed ones."""
 
     def find_spec(
         self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
@@ -554,12 +554,12 @@ class OldModules:
         places = MOVED.get(name.removeprefix(f"{PACKAGE}."), "").split()
         if not places:  # a folder of old modules
             return
-        told = " and ".join(f"{PACKAGE}.{place}" for place in places)
-        warnings.warn(f"`{name}` is in `{told}` now", DeprecationWarning, stacklevel=2)
+        homes = " and ".join(f"{PACKAGE}.{place}" for place in places)
+        warnings.warn(f"`{name}` is in `{homes}` now", DeprecationWarning, stacklevel=2)
         module.__getattr__ = names_of(name)  # type: ignore[method-assign]
 
 
 def install() -> None:
-    """Lets programs import old modules; once is enough."""
+    """Installs the import hook for old module names, unless it is installed already."""
     if not any(isinstance(finder, OldModules) for finder in sys.meta_path):
         sys.meta_path.insert(0, OldModules())

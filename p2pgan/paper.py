@@ -1,4 +1,5 @@
-"""The style of all figures, and their files: a column wide, fonts embedded, legible in grey.
+"""The style and file formats of all figures: one column wide, with embedded fonts, and legible in
+grayscale.
 
 A figure has no title. Its caption is its label, which goes into the metadata of its files.
 """
@@ -28,7 +29,7 @@ if TYPE_CHECKING:
 
 COLUMN_INCHES: Final = 3.5
 PAGE_INCHES: Final = 7.16
-"""One and two columns of an IEEE journal."""
+"""The widths of one and two columns of an IEEE journal."""
 
 SCREEN_DPI: Final = 200
 PRINT_DPI: Final = 300
@@ -36,7 +37,8 @@ INK: Final = "#222222"
 
 AMOUNTS: Final = ("#c3dcee", "#08306b")
 SCORES: Final = ("#9fd4f5", "#f0b455", "#b23300")
-"""From little to much and from better to worse, as in the dashboard: in grey, from pale to dark."""
+"""Color ramps for amounts (low to high) and scores (good to bad), as in the dashboard. In grayscale
+both run from light to dark."""
 
 _MARKERS: Final = (
     *("o", "s hollow", "^", "*", "x", "o hollow", "s", "^ hollow", "+", "<", "> hollow", "d", "1"),
@@ -54,18 +56,18 @@ _MARKERS: Final = (
         "p hollow",
     ),
 )
-"""Tell lines apart without their colors; those that differ most come first."""
+"""Markers that distinguish lines without color. The most distinct ones come first."""
 
 _MARKS_MAX: Final = 8
-"""On one line."""
+"""Maximum number of markers on one line."""
 _CLASSES: Final = (
     *("#77aadd", "#ee8866", "#eedd88", "#ffaabb", "#99ddff"),
     *("#44bb99", "#bbcc33", "#c3a6e8", "#aaaa00", "#c8c8c8"),
 )
-"""As in the dashboard."""
+"""The colors of classes, as in the dashboard."""
 _HATCHES: Final = ("", "////", "...", "\\" * 4, "xxx", "----", "oo", "||||", "+++", "/" * 9, "**")
 _KEYS_MAX: Final = 20
-"""Classes that a key has room for."""
+"""Maximum number of classes in a legend."""
 
 _STYLE: Final[dict[Any, Any]] = {
     # Both come with matplotlib. STIX matches Times, and is embedded in a fifth of the time.
@@ -73,7 +75,7 @@ _STYLE: Final[dict[Any, Any]] = {
     "font.size": 8,
     "axes.labelsize": 9,
     "axes.titlesize": 9,
-    "axes.titley": 1.0,  # to find a place for it takes as long as to draw the axes
+    "axes.titley": 1.0,  # automatic placement takes as long as drawing the axes
     "axes.titlepad": 4,
     "axes.linewidth": 0.6,
     "axes.spines.top": False,
@@ -100,15 +102,15 @@ _UNDATED: Final[Mapping[str, Mapping[str, None]]] = {
     "pdf": {"CreationDate": None},
     "svg": {"Date": None},
 }
-"""By format, the metadata without which the same figure gives the same bytes."""
+"""The metadata that omits the date in each format, so that equal figures give equal bytes."""
 
 _DRAWING: Final = threading.RLock()
-"""matplotlib's settings belong to the whole process."""
+"""Serializes drawing, because matplotlib's settings are global to the process."""
 
 
 @contextmanager
 def styled() -> Iterator[None]:
-    """The style, for a block or a function that draws."""
+    """Applies the figure style within a block or a decorated function."""
     import matplotlib
 
     with _DRAWING, matplotlib.rc_context(_STYLE):
@@ -116,7 +118,7 @@ def styled() -> Iterator[None]:
 
 
 def new_figure(height: float, width: float = COLUMN_INCHES, caption: str = "") -> "Figure":
-    """An empty figure; sizes are in inches."""
+    """Returns an empty figure; sizes are in inches."""
     from matplotlib.backends.backend_agg import FigureCanvasAgg
     from matplotlib.figure import Figure
 
@@ -127,7 +129,7 @@ def new_figure(height: float, width: float = COLUMN_INCHES, caption: str = "") -
 
 @styled()
 def rendered(figure: "Figure", form: str) -> bytes:
-    """The figure as a `png`, `pdf` or `svg` file. The first call fixes its layout for all."""
+    """Renders the figure as `png`, `pdf` or `svg`. The first call freezes its layout."""
     if engine := figure.get_layout_engine():
         without_mathtext(figure)
         if any(axes.get_subplotspec() for axes in figure.axes):
@@ -152,7 +154,7 @@ def publish(figure: "Figure", path: Path) -> None:
 
 
 def marker(series: int, points: int = 1) -> dict[str, Any]:
-    """The markers of a line. A long one has a few, at other places than the next series."""
+    """Returns the marker style of a line. Long lines get a few markers, staggered by series."""
     shape, *hollow = _MARKERS[series % len(_MARKERS)].split()
     step = max(1, -(-points // _MARKS_MAX))
     return {
@@ -165,14 +167,14 @@ def marker(series: int, points: int = 1) -> dict[str, Any]:
 
 @cache
 def ramp(stops: tuple[str, ...] = AMOUNTS) -> "Colormap":
-    """The colors between evenly spaced stops."""
+    """Returns a colormap that interpolates between evenly spaced colors."""
     from matplotlib.colors import LinearSegmentedColormap
 
     return LinearSegmentedColormap.from_list("ramp", stops, 32)
 
 
 def color_bar(axes: "Axes", colors: "ScalarMappable", **place: Any) -> "Colorbar":
-    """The key to a `ramp`, without seams between its steps in a vector file."""
+    """Adds a color bar for a `ramp`, with no seams between its steps in vector formats."""
     bar = axes.figure.colorbar(colors, **{"ax": axes, "aspect": 30, "pad": 0.02, **place})
     assert bar.solids is not None
     bar.solids.set_edgecolor("face")
@@ -181,13 +183,13 @@ def color_bar(axes: "Axes", colors: "ScalarMappable", **place: Any) -> "Colorbar
 
 
 def short(name: str, letters: int = 20) -> str:
-    """A name that fits beside an axis. Its middle is left out: names differ at their ends."""
+    """Shortens a name to fit beside an axis. It cuts the middle, as names differ at their ends."""
     name, half = printable(name), letters // 2
     return name if len(name) <= letters else f"{name[: half - 1]}…{name[-half:]}"
 
 
 def name_ticks(axis: "Axis", names: Sequence[str], most: int) -> None:
-    """Names at 0, 1, 2 and so on; of more than `most`, evenly spaced ones."""
+    """Labels the ticks 0, 1, 2, … with names, thinned out evenly to at most `most`."""
     step = max(1, -(-len(names) // most))
     axis.set_ticks(range(0, len(names), step), [short(name) for name in names[::step]])
     axis.set_tick_params(length=0)
@@ -196,7 +198,7 @@ def name_ticks(axis: "Axis", names: Sequence[str], most: int) -> None:
 def class_bars(
     axes: "Axes", nodes: Sequence[str], classes: Sequence[str], counts_NC: npt.NDArray[Any]
 ) -> None:
-    """A stacked bar for each of N nodes; each of C classes has a color and a hatching."""
+    """Draws a stacked bar for each of N nodes, with a color and hatching for each of C classes."""
     from matplotlib.collections import PolyCollection
 
     ends_NC, half = np.cumsum(counts_NC, axis=1), 0.4 if len(nodes) <= 50 else 0.5
@@ -234,6 +236,6 @@ def class_bars(
 
 
 def class_bars_inches(nodes: int, classes: Sequence[str]) -> float:
-    """The height that `class_bars` needs."""
+    """Returns the height in inches that `class_bars` needs."""
     letters = min(len(classes), _KEYS_MAX) * (4 + min(12, max(map(len, classes), default=0)))
     return 0.85 + 0.14 * min(nodes, 20) + letters / 220

@@ -1,4 +1,4 @@
-"""Pixels as data sets have them, and as networks do."""
+"""Converts pixels between the bytes of data sets and the floats that networks take."""
 
 from typing import Any
 
@@ -10,22 +10,22 @@ ImagesU8 = npt.NDArray[np.uint8]
 
 
 def to_float(images: ImagesU8) -> Floats:
-    """Pixels `0 … 255` as float32 in [-1, 1], the range of the generators' tanh."""
+    """Converts pixels in `0 … 255` to float32 in [-1, 1], the range of the generators' tanh."""
     floats: Floats = scaled(images.astype(np.float32))
     return floats
 
 
 def scaled(pixels: Any) -> Any:
-    """The same of float32 pixels, in an array or a tensor."""
+    """Scales float32 pixels, in an array or a tensor, from `0 … 255` to [-1, 1]."""
     return pixels / 127.5 - 1.0
 
 
 def to_uint8(images: Floats) -> ImagesU8:
-    """Inverse of `to_float`: [-1, 1] to the nearest of `0 … 255`, what lies outside clipped."""
+    """Converts floats in [-1, 1] to the nearest of `0 … 255`, clipping values outside the range."""
     pixels: ImagesU8 = np.clip(np.rint((images + 1.0) * 127.5), 0, 255).astype(np.uint8)
     return pixels
 
 
 def as_inputs(values: Any) -> Any:
-    """A tensor as networks take it: bytes are pixels, and floats stay as they are."""
+    """Returns a tensor as network input: bytes are scaled as pixels, and floats are unchanged."""
     return values if values.is_floating_point() else scaled(values.float())

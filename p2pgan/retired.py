@@ -32,7 +32,7 @@ globals().update(TABLE)
 
 
 def check_images(config: RunConfig, chosen: Algorithm) -> None:
-    """Refuses settings that do not go together, as `compatibility.check` does."""
+    """Rejects incompatible settings, as `compatibility.check` does."""
     compatibility.check(config, None, chosen)
 
 
@@ -51,5 +51,5 @@ def check_apart(chosen: Algorithm) -> None:
 
 def unread(config: RunConfig, given: Mapping[str, Any]) -> list[str]:
     """Returns the given keys that the run's algorithm ignores under every clock."""
-    found = {key for keys in compatibility.idle(config, None, given).values() for key in keys}
-    return sorted(found - {"overlay", "allow_disconnected"})
+    ignored = {key for keys in compatibility.idle(config, None, given).values() for key in keys}
+    return sorted(ignored - {"overlay", "allow_disconnected"})

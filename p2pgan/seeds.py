@@ -1,4 +1,4 @@
-"""One seed for everything random, split by (node, purpose).
+"""Independent random streams, derived from one seed for each pair of node and purpose.
 
 A stream is a numpy generator whose draws do not depend on any other stream, nor on how many values
 are drawn at a time, so that a node sees the same batches and latents whether it is trained alone or
@@ -62,14 +62,14 @@ Purpose = Literal[
     "sheet",
     "audit",
 ]
-"""What a stream is for. A new purpose gets a new name, so that old runs stay reproducible."""
+"""The purposes of streams. A new purpose gets a new name, so that old runs stay reproducible."""
 
 EVERYONE = ""
 """The node of a stream that belongs to the run as a whole."""
 
 
 def stream(seed: int, node: str, purpose: Purpose) -> np.random.Generator:
-    """The generator of `(seed, node, purpose)`, at its start.
+    """Returns a new random generator for `(seed, node, purpose)`.
 
     Args:
         seed: the run's seed, any integer.
@@ -81,17 +81,17 @@ def stream(seed: int, node: str, purpose: Purpose) -> np.random.Generator:
 
 
 def position(generator: np.random.Generator) -> str:
-    """Where a stream stands, as text that `go_to` takes."""
+    """Returns the state of a stream as text that `go_to` accepts."""
     state = generator.bit_generator.state
     inner = state["state"]
     return f"{inner['state']:x} {inner['inc']:x} {state['has_uint32']:x} {state['uinteger']:x}"
 
 
 def go_to(generator: np.random.Generator, position: str) -> None:
-    """Sets a stream to where another of its kind stood.
+    """Restores a stream to a state that `position` returned.
 
     Raises:
-        ValueError: if the text is no `position`.
+        ValueError: if the text is not such a state.
     """
     state, inc, has_uint32, uinteger = (int(part, 16) for part in position.split(" "))
     generator.bit_generator.state = {

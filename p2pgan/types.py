@@ -1,4 +1,4 @@
-"""Words that every layer shares."""
+"""Types and constants that all layers share."""
 
 from typing import Literal
 
@@ -11,15 +11,15 @@ COORDINATOR = "coordinator"
 """Id of the coordinator, in overlays and in the log."""
 
 LEAST_WEIGHT = 2.0**-512
-"""The least that a node's weight may be, where weights travel: a node that only ever sends comes
-there after five hundred rounds. Quotients of any two weights are still far from float64's ends."""
+"""The minimum mixing weight of a node, in algorithms that send weights. A node that only sends
+reaches it after about 500 rounds. The ratio of any two weights still fits well within float64."""
 
 MOST_WEIGHT = 2.0**40
-"""The most that a vector may carry. Weights of a run add up to the number of its nodes, and one for
-each that was started again, which is far less."""
+"""The maximum mixing weight that a vector may carry. The weights of a run sum to far less: the
+number of nodes, plus one for each restart."""
 
 SUMMANDS_MIN = 3
-"""Fewest nodes whose statistics are added up: of two, each knows the other's by the sum."""
+"""Minimum number of nodes in a sum of statistics. With two, each could infer the other's."""
 
 SITE_SEPARATOR = "|"
-"""Follows each path where the data set `sites:` lists its sites instead of naming their folder."""
+"""Ends each path in a `sites:` data set that lists its sites instead of naming their folder."""

@@ -1,10 +1,10 @@
-"""Networks, algorithms, rules and losses that a user brings as Python.
+"""Loads and names the networks, algorithms, rules and losses that a user writes in Python.
 
-A *source* says where code lies: `FILE.py:NAME` or `package.module:NAME`. It is loaded only where
-the user of this process has named it (`run.own_code.loading`), and is then kept in a `Registry`
-under an *own name*, `own-LABEL-DIGEST`. Configurations, logs and messages hold own names, which
-have no path. Looking a name up never loads anything, so neither a member nor a stored run can make
-a node run code.
+A *source* says where code is: `FILE.py:NAME` or `package.module:NAME`. It is loaded only if the
+user of this process has named it (`run.own_code.loading`), and is then kept in a `Registry` under
+an *own name*, `own-LABEL-DIGEST`. Configurations, logs and messages hold own names, which have no
+path. Looking a name up never loads anything, so neither a peer nor a stored run can make a node run
+code.
 """
 
 import hashlib
@@ -37,7 +37,7 @@ _PACKAGE: Final = Path(__file__).parent
 
 
 class Brought(NamedTuple):
-    """An object of a user's, and where it comes from."""
+    """An object from the user's code, with its name and location."""
 
     value: object
     label: str
@@ -47,21 +47,21 @@ class Brought(NamedTuple):
 
 
 def is_source(text: str) -> bool:
-    """Whether a text says where code lies."""
+    """Returns whether the text has the form `FILE.py:NAME` or `package.module:NAME`."""
     return _SOURCE.fullmatch(text) is not None
 
 
 def is_own(name: str) -> bool:
-    """Whether a name in a configuration stands for a user's code, loaded or not."""
+    """Returns whether a name in a configuration refers to user code, loaded or not."""
     return _OWN_NAME.fullmatch(name) is not None or is_source(name)
 
 
 def own_name(label: str, content: str) -> str:
-    """The name of a user's code in configurations.
+    """Returns the name, `own-LABEL-DIGEST`, by which configurations refer to user code.
 
     Args:
-        label: what the user calls it.
-        content: equal for code that does the same, on any machine.
+        label: the user's name for the code.
+        content: the text to hash. It must be equal for equivalent code on any machine.
     """
     plain = re.sub(r"\W+", "_", label, flags=re.ASCII).strip("_")[:LABEL_MAX] or "code"
     digest = hashlib.blake2b(content.encode(), digest_size=DIGEST_BYTES).hexdigest()
@@ -69,18 +69,18 @@ def own_name(label: str, content: str) -> str:
 
 
 def identity(name: str) -> str:
-    """A name without the label, which is each user's choice; built-in names stay as they are."""
-    found = _OWN_NAME.fullmatch(name)
-    return name if found is None else f"{OWN}-{found['digest']}"
+    """Returns an own name without its label, which users choose freely. Other names are kept."""
+    match = _OWN_NAME.fullmatch(name)
+    return name if match is None else f"{OWN}-{match['digest']}"
 
 
 def one_line(text: str) -> str:
-    """A name or a line of an outline, from anywhere, fit for a terminal and a message."""
+    """Escapes and truncates untrusted text, so that it is safe in a terminal or a message."""
     return ascii(text)[1:-1][:LINE_MAX]
 
 
 class Registry(Generic[Value]):
-    """The code of one kind that this process's user has brought, by own name.
+    """The user code of one kind that this process has loaded, by own name.
 
     Args:
         what: the kind, such as "the networks".
@@ -92,7 +92,7 @@ class Registry(Generic[Value]):
         self._values: dict[str, Value] = {}
 
     def add(self, name: str, value: Value) -> str:
-        """Keeps a value under its own name, which is returned."""
+        """Stores a value under its own name, and returns that name."""
         self._values[name] = self._values[identity(name)] = value
         return name
 
@@ -100,30 +100,29 @@ class Registry(Generic[Value]):
         return identity(name) in self._values
 
     def __getitem__(self, name: str) -> Value:
-        """The value of that name, or of another label with the same digest.
+        """Returns the value with this name, or with the same digest under another label.
 
         Raises:
-            ConfigError: if the user has brought none.
+            ConfigError: if the user has not loaded that code.
         """
         if name not in self:
             raise ConfigError(
-                expected=f"your own copy of {self._what} `{one_line(name)}`",
-                got="the name alone",
+                message=f"this needs your own copy of {self._what} `{one_line(name)}`",
                 at=self._option.partition("=")[0].removesuffix(" FILE.py:FUNCTION"),
-                hint=f"name it with `{self._option}`, or as an argument in Python; code that a "
-                "file of settings or another node names is never loaded",
+                hint=f"name it with `{self._option}`, or as an argument in Python; p2pgan never "
+                "loads code that only a settings file or another node names",
             )
         return self._values.get(name, self._values[identity(name)])
 
 
 def brought(value: object, at: str) -> Brought:
-    """What a source stands for, which runs its file; or an object, with its place.
+    """Loads the object that a source names, which runs its file, or wraps a given object.
 
     Args:
-        value: as the user of this process has given it.
+        value: a source or an object, given by the user of this process.
         at: the option or argument that it was given as.
     Raises:
-        ConfigError: if the file is not there, raises, or has nothing of that name.
+        ConfigError: if the file is missing, raises, or does not define the name.
     """
     if not isinstance(value, str):
         label = getattr(value, "__name__", "")
@@ -131,31 +130,31 @@ def brought(value: object, at: str) -> Brought:
     where, _, name = (f"{value}:" if value.endswith(".py") else value).rpartition(":")
     module = _from_file(where, at) if where.endswith(".py") else _imported(where, at)
     if not hasattr(module, name):
-        names = [known for known, found in vars(module).items() if _is_offered(module, found)]
+        names = [known for known, member in vars(module).items() if _is_offered(module, member)]
         names = [known for known in names if not known.startswith("_")]
         raise ConfigError(
-            expected=f"`{where}:NAME`, with a name that it defines",
+            expected=f"`{where}:NAME`, where NAME is defined in that code",
             got=f"`{name}`" if name else "no name",
             at=at,
             hint=nearest(name, names) or f"it defines {', '.join(names[:10]) or 'nothing'}",
         )
-    found = getattr(module, name)
-    return Brought(found, name, defined_at(found) or _assigned_at(module, name) or where)
+    member = getattr(module, name)
+    return Brought(member, name, defined_at(member) or _assigned_at(module, name) or where)
 
 
 def absolute(source: str) -> str:
-    """A source that means the same in any working directory."""
+    """Returns the source with an absolute path, so that it works in any working directory."""
     where, _, name = source.rpartition(":")
     return f"{Path(where).expanduser().absolute()}:{name}" if where.endswith(".py") else source
 
 
 @contextmanager
 def blamed(expected: str, place: str, hint: str = "") -> Iterator[None]:
-    """While entered, what a user's code raises becomes one error that names its file and line.
+    """Converts exceptions from user code into a `ConfigError` that names the file and line.
 
     Args:
-        expected, hint: of the error.
-        place: named if no line of the user's is in the traceback.
+        expected, hint: the fields of the error.
+        place: the error's location if the traceback has no line of user code.
     Raises:
         ConfigError: with the exception as its cause.
     """
@@ -164,28 +163,27 @@ def blamed(expected: str, place: str, hint: str = "") -> Iterator[None]:
     except P2PGanError:
         raise
     except (Exception, SystemExit) as error:
-        said, at = str(error), _innermost(traceback.extract_tb(error.__traceback__))
+        reason, at = str(error), _innermost(traceback.extract_tb(error.__traceback__))
         if isinstance(error, SyntaxError) and error.filename:
-            said, at = error.msg, _place(error.filename, error.lineno)
-        got = ": ".join([type(error).__name__, *said.strip().splitlines()[:1]])
+            reason, at = error.msg, _place(error.filename, error.lineno)
+        got = ": ".join([type(error).__name__, *reason.strip().splitlines()[:1]])
         raise ConfigError(expected=expected, got=f"`{got}`", at=at or place, hint=hint) from error
 
 
 def caller() -> str:
-    """`FILE:LINE` of the user's code that has called p2pgan; empty if there is none."""
+    """Returns `FILE:LINE` of the user code that called p2pgan, or "" if there is none."""
     return _innermost(traceback.extract_stack())
 
 
 def _from_file(where: str, at: str) -> ModuleType:
-    """Runs a file once for each content that it has. It can import its neighbors, as a script."""
+    """Imports a file, once per version of its content. Like a script, it can import siblings."""
     path = Path(where).expanduser().absolute()
     try:
         content = path.read_bytes()
     except OSError as error:
         beside = [other.name for other in path.parent.glob("*.py") if other != path]
         raise ConfigError(
-            expected="a readable Python file",
-            got=error.strerror or str(error),
+            message=f"cannot read the Python file: {error.strerror or error}",
             at=f"{at} {where}",
             hint=nearest(path.name, beside),
         ) from None
@@ -197,7 +195,7 @@ def _from_file(where: str, at: str) -> ModuleType:
         _search_in(path.parent)
         try:
             with blamed("a file that can be imported", where):
-                # Not by the loader, whose cached bytecode misses edits within one second.
+                # The standard loader is avoided: its bytecode cache misses edits within one second.
                 exec(compile(content, path, "exec"), vars(module))
         except BaseException:
             del sys.modules[name]
@@ -207,25 +205,27 @@ def _from_file(where: str, at: str) -> ModuleType:
 
 def _imported(name: str, at: str) -> ModuleType:
     _search_in(Path.cwd())
-    with blamed("a module that can be imported", f"{at} {name}", "a file is named `FILE.py:NAME`"):
+    with blamed(
+        "a module that can be imported", f"{at} {name}", "for a file, write `FILE.py:NAME`"
+    ):
         return importlib.import_module(name)
 
 
 def _search_in(folder: Path) -> None:
-    """Last of all places, so that no file there hides an installed package."""
+    """Appends a folder to `sys.path`: last, so that its files hide no installed package."""
     if str(folder) not in sys.path:
         sys.path.append(str(folder))
 
 
 def _is_offered(module: ModuleType, value: object) -> bool:
-    """Whether a module has defined a function itself, or made an object of ours."""
+    """Returns whether a value is a function defined in `module`, or an instance of our classes."""
     if inspect.isfunction(value):
         return value.__module__ == module.__name__
     return type(value).__module__.startswith(f"{_PACKAGE.name}.")
 
 
 def defined_at(value: object) -> str:
-    """`FILE:LINE` of a function; empty for anything else."""
+    """Returns `FILE:LINE` of a function, or "" for any other object."""
     code = getattr(value, "__code__", None)
     return _place(code.co_filename, code.co_firstlineno) if code else ""
 
@@ -239,7 +239,7 @@ def _assigned_at(module: ModuleType, name: str) -> str:
 
 
 def _innermost(frames: traceback.StackSummary) -> str:
-    """The last line that is neither ours, nor Python's, nor an installed package's."""
+    """Returns `FILE:LINE` of the last frame outside p2pgan, Python and installed packages."""
     others = (str(_PACKAGE), sysconfig.get_path("stdlib"), sysconfig.get_path("scripts"))
     for frame in reversed(frames):
         path = Path(frame.filename)

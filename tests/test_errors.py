@@ -4,7 +4,10 @@ import pickle
 
 import pytest
 
+from p2pgan.config.toml import keys
+from p2pgan.data.partition import SCHEMES
 from p2pgan.errors import (
+    _SYNONYMS,
     CheckFailed,
     CheckpointError,
     ConfigError,
@@ -20,6 +23,9 @@ from p2pgan.errors import (
     nearest,
     unknown_name,
 )
+from p2pgan.gan.losses import LOSSES
+from p2pgan.library.sources import Sources
+from p2pgan.mixing.algorithms import ALGORITHMS, algorithm
 
 KINDS = [
     CheckFailed,
@@ -87,3 +93,46 @@ def test_long_lists_are_cut() -> None:
     assert "`n19`, …" in str(error)
     assert "`n20`" not in str(error)
     assert "\n" not in str(error)
+
+
+@pytest.mark.parametrize(
+    ("name", "meant"),
+    [
+        ("fedavg", "fl-gan"),
+        ("FedAvg", "fl-gan"),
+        ("federated_averaging", "fl-gan"),
+        ("fedbuff", "asgd"),
+        ("D-PSGD", "gossip"),
+        ("local", "standalone"),
+        ("pooled", "centralised"),
+        ("gosip", "gossip"),
+    ],
+)
+def test_a_common_name_suggests_its_algorithm(name: str, meant: str) -> None:
+    with pytest.raises(ConfigError) as caught:
+        algorithm(name)
+    assert f"`{meant}`" in caught.value.hint
+
+
+@pytest.mark.parametrize(
+    ("key", "meant"),
+    [
+        ("lr", "train.learning_rate"),
+        ("train.lr", "train.learning_rate"),
+        ("lr_d", "train.learning_rate_d"),
+        ("learning_rate", "train.learning_rate"),
+        ("ema", "train.ema"),
+        ("epochs", "iterations"),
+        ("clients", "nodes"),
+    ],
+)
+def test_a_common_name_or_a_key_without_its_table_suggests_the_key(key: str, meant: str) -> None:
+    with pytest.raises(ConfigError) as caught:
+        Sources({}, assignments=[f"{key}=0.5"]).config()
+    assert caught.value.at == "--set"
+    assert f"`{meant}`" in caught.value.hint
+
+
+def test_a_synonym_is_suggested_only_where_it_is_a_known_name() -> None:
+    assert nearest("fedavg", ["ring", "torus"]) == ""
+    assert {*_SYNONYMS} <= {*ALGORITHMS, *keys(), *LOSSES, *SCHEMES}

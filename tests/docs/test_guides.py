@@ -66,7 +66,7 @@ CHECKS = {
 @pytest.mark.parametrize("guide", [name for name in GUIDES if name != "three-hospitals"])
 def test_a_guide_works_as_written(guide, monkeypatch):
     """The hospitals need several machines: see `test_three_hospitals.py`."""
-    if guide == "own-images":
+    if guide in ("own-images", "release"):
         for site, shade in (("north", "dark"), ("south", "light"), ("east", "dark")):
             write_shaded(Path(site), shade)
         monkeypatch.setenv("P2PGAN_BATCH_SIZE", "2")

@@ -12,7 +12,17 @@ from p2pgan.cli.app import app
 from p2pgan.record.rundir import RunDirectory
 from tests.docs.pages import ROOT, anchors, commands, links
 
-PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")])
+MANUAL = sorted(ROOT.glob("docs/**/*.md"))
+PAGES = [*sorted(ROOT.glob("*.md")), ROOT / "examples/README.md", ROOT / "tools/README.md", *MANUAL]
+GENERATED = {
+    "commands",
+    "compatibility",
+    "configuration",
+    "defaults",
+    "models",
+    "records",
+    "states",
+}
 ROOT_COMMAND: Any = typer.main.get_command(app)
 
 
@@ -96,5 +106,17 @@ def test_links_lead_somewhere(page: Path) -> None:
     assert [(path, name) for path, name in links(page) if name and name not in anchors(path)] == []
 
 
-def test_the_readme_links_to_every_page() -> None:
-    assert set(ROOT.glob("docs/**/*.md")) <= {path for path, _ in links(ROOT / "README.md")}
+def test_the_table_of_contents_links_to_every_page() -> None:
+    contents = ROOT / "docs/README.md"
+    assert set(MANUAL) - {contents} <= {path for path, _ in links(contents)}
+
+
+def test_every_picture_is_used() -> None:
+    used = {path.resolve() for page in PAGES for path, _ in links(page)}
+    assert {path.resolve() for path in ROOT.glob("docs/pictures/*")} <= used
+
+
+def test_the_manual_is_short() -> None:
+    """Counts words as `wc -w` does, without the generated reference pages."""
+    written = [page for page in MANUAL if page.stem not in GENERATED]
+    assert sum(len(page.read_text("utf-8").split()) for page in written) <= 30_000

@@ -10,7 +10,7 @@ import pytest
 
 from p2pgan.inspect.exports.tables import write_parquet
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.record.schema import VectorMixed, VectorReceived, VectorSent
+from p2pgan.record.schema import VectorReceived, VectorSent
 from p2pgan.record.writer import RecordWriter
 
 GUIDE = Path(__file__).parents[2] / "docs" / "guides" / "inspecting.md"
@@ -35,7 +35,6 @@ def demo(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     ) as writer:
         writer.write(VectorSent(peer="b", bytes=1, **vector))
         writer.write(VectorReceived(peer="a", bytes=1, **vector), node="b")
-        writer.write(VectorMixed(peer="a", staleness_rounds=3, **vector), node="b")
     write_parquet(run, Path("tables"))
 
 
@@ -43,4 +42,4 @@ def demo(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 def test_the_queries_of_the_guide_find_the_vector() -> None:
     with duckdb.connect() as database:
         found = [database.execute(query).fetchall() for query in QUERIES]
-    assert found == [[("a", "b", 1, timedelta(seconds=2))], [("a", "b", 1, 3.0)]]
+    assert found == [[("a", "b", 1, timedelta(seconds=2))]]

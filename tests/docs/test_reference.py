@@ -15,7 +15,7 @@ ROOT = Path(__file__).parents[2]
 REFERENCE = ROOT / "docs" / "reference"
 
 
-@pytest.mark.parametrize("name", ["configuration.md", "commands.md", "compatibility.md"])
+@pytest.mark.parametrize("name", tool.PAGES)
 def test_the_page_is_up_to_date(name: str) -> None:
     """If not: `python tools/make_reference.py`."""
     assert (REFERENCE / name).read_text(encoding="utf-8") == tool.PAGES[name]()
