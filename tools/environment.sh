@@ -2,26 +2,31 @@
 
 PYTHON=${PYTHON:-python3}
 CONSTRAINTS=constraints/py311-cpu.txt
+CPU_BUILDS=https://download.pytorch.org/whl/cpu
 
 # Modules are compiled once, at their first import: most of what is installed is never imported.
 unset PYTHONDONTWRITEBYTECODE
 
 # install_into_venv WHAT: installs the project (`.` or `.[dev]`) unless that is done already.
-# A stamp holds what was asked for and a hash of the files that decide the outcome.
+# A stamp holds what was asked for and a checksum of the files that decide the outcome.
 install_into_venv() {
     local what=$1 stamp=.venv/.installed wanted
-    wanted="$what $(cat pyproject.toml "$CONSTRAINTS" | sha256sum)"
+    wanted="$what $(cat pyproject.toml "$CONSTRAINTS" | cksum)"
     if [ -f "$stamp" ] && grep -qxF "$wanted" "$stamp"; then
         return
     fi
     "$PYTHON" -c 'import sys; sys.exit(sys.version_info < (3, 11))' || {
-        echo "expected Python 3.11 or later, got $("$PYTHON" --version) (hint: PYTHON=python3.12 $0)" >&2
+        echo "p2pgan needs Python 3.11 or later. Name one, as in: PYTHON=python3.12 $0" >&2
         exit 1
     }
     [ -x .venv/bin/python ] || "$PYTHON" -m venv .venv
     echo "Installing into .venv (once, a few minutes) …" >&2
-    # First torch alone: with the constraint, pip takes the build that is meant for this machine.
-    .venv/bin/python -m pip install --quiet --no-compile --constraint "$CONSTRAINTS" torch
-    .venv/bin/python -m pip install --quiet --no-compile --constraint "$CONSTRAINTS" --editable "$what"
+    local install=(.venv/bin/python -m pip install --quiet --no-compile --constraint "$CONSTRAINTS")
+    # PyPI's build for Linux brings several gigabytes of CUDA, which only a GPU needs.
+    if [ "$(uname)" = Linux ] && ! nvidia-smi >/dev/null 2>&1; then
+        "${install[@]}" --no-deps --retries 0 --index-url "$CPU_BUILDS" torch 2>/dev/null ||
+            echo "PyTorch's own index is out of reach, so pip's usual one is used." >&2
+    fi
+    "${install[@]}" --editable "$what"
     echo "$wanted" >>"$stamp"
 }
