@@ -46,6 +46,11 @@ class CommandGroup(TyperGroup):
         for flag in (word.partition("=")[0] for word in words):
             if flag in _MISTAKEN and flag not in options and {"--set", "-i"} <= options.keys():
                 ctx.fail(f"No such option: {flag} (hint: {_MISTAKEN[flag]})")
+        if [word.partition("=")[0] for word in words].count("--labels") > 1:
+            ctx.fail(
+                "--labels takes one table (hint: start each row's path with its site's folder, or "
+                "save a `metadata.csv` in each site's folder)"
+            )
         if "--resume" in words and "--resume" in options and not options["--resume"].is_flag:
             after = words.index("--resume") + 1
             if after == len(words) or words[after].startswith("-"):

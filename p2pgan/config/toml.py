@@ -130,6 +130,8 @@ def told_settings(config: RunConfig) -> str:
     if config.algorithm != "gossip-sites":
         tables["train"].pop("precision", None)
     tables["privacy"].pop("budget", None)
+    tables["engine"].pop("checkpoint_s", None)
+    tables["device"] = config.device.partition(":")[0]  # a GPU's number is local
     if config.algorithm != "md-gan":
         del tables["md"]["logarithm"]
     return tomli_w.dumps(tables)

@@ -38,6 +38,7 @@ from p2pgan.data.images.sources import (
     labelled,
 )
 from p2pgan.data.images.tree import (
+    _MASK,
     DICOM,
     ImageEntry,
     ImageTree,
@@ -144,9 +145,12 @@ NAMED_MAX: Final = 10
 """The maximum number of damaged files or classes that a message lists."""
 
 _PATIENT: Final = re.compile(
-    r"(?<![a-z])(patient|person|subject|sub|case)[-_ ]?[0-9]+", re.IGNORECASE
+    r"(?<![a-z])(patient|person|subject|sub|case)[-_ ]?0*([0-9]+)", re.IGNORECASE
 )
 """Matches a patient id in the name of a file or folder."""
+
+_VOLUME_OF: Final = re.compile(r"(?:^|/)([^/]*[0-9][^/]*)/\1[-_][^/]*\.nii(\.gz)?$")
+"""Matches a volume that is named after its patient's folder, such as `B_001/B_001_t1.nii`."""
 
 _SCREEN: Final = re.compile(r"screen.?(shot|cap)|bildschirmfoto|capture d.écran", re.IGNORECASE)
 
@@ -310,7 +314,9 @@ def _grouped(
 
 
 def _patient_in(path: str) -> str:
-    return match[0].casefold() if (match := _PATIENT.search(path)) else ""
+    if match := _PATIENT.search(path):
+        return f"{match[1].casefold()}-{match[2]}"
+    return match[1] if (match := _VOLUME_OF.search(path)) else ""
 
 
 def _read(path: Path, wanted: ImageSpec, kept: Path | None, say: Say) -> FittedImages:
@@ -352,6 +358,12 @@ def _doubts(tree: ImageTree) -> list[str]:
         lines.append(
             f"warning: {len(screens):,} files, such as `{screens[0]}`, are named as screen "
             "captures, which may show a patient's name"
+        )
+    masks = [path for file in tree.files if _MASK.search(path := "/".join(file.stored))]
+    if 0 < len(masks) < len(tree.files) and not RULES.get().keep_masks:
+        lines.append(
+            f"warning: {len(masks):,} files, such as `{masks[0]}`, are named as masks, but have "
+            "many shades and are trained on; move them away if they are masks"
         )
     if _are_ids(tree):
         some = f"subfolders such as `{tree.names[0]}` look like patients or storage"

@@ -81,7 +81,7 @@ def diverged(at: str) -> CheckpointError:
     return CheckpointError(
         message="cannot generate images: the generator has diverged",
         at=at,
-        hint="choose another node, or omit `--node` to use the one with the best score",
+        hint="choose another node with `--node`, or earlier networks with `--checkpoint best`",
     )
 
 

@@ -237,7 +237,7 @@ def check_rows(text: str, key: str, rows: int, what: str) -> None:
             expected=f"at least {rule.rows_min} {what}",
             got=f"`{rows}`",
             at=f"{key}, with `{text}`",
-            hint="lower the rule's number of attackers, or use `geometric-median`, which needs none",
+            hint="lower the rule's number of attackers, or use `geometric-median`, which has none",
         )
 
 

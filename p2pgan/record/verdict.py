@@ -160,7 +160,9 @@ def remedy(
     if has_attackers and isinstance(robust, Mapping) and robust.get("generator") == "mean":
         return "attackers take part: try `gossip` with `--set robust.generator=clipped-gossip`"
     if tendency in ("diverged", "worse"):
-        return "`--checkpoint best` has the best networks; a lower `train.learning_rate` may help"
+        return (
+            "try a lower `train.learning_rate`; `--checkpoint best` has any earlier good networks"
+        )
     if settings.get("algorithm") not in _FOR_UNEVEN and are_uneven(shards):
         return SWAP_HINT
     if tendency in ("learning", "unknown"):

@@ -301,7 +301,9 @@ def test_volumes_are_slices_that_stay_together(scans):
         if number % 2:
             image = image.as_reoriented([[2, -1], [0, -1], [1, 1]])
         image.to_filename(scans / f"{number}.nii{'.gz' * (number < 3)}")
-    image.to_filename(scans / "5_seg.nii.gz")
+    nibabel.Nifti1Image((volume > 400).astype(np.uint8), np.eye(4)).to_filename(
+        scans / "5_seg.nii.gz"
+    )
     data = read(scans)[0].dataset
     assert sorted(numbers(data.images) + numbers(data.test_images)) == sorted([*range(6)] * 4)
     assert {*numbers(data.images)}.isdisjoint(numbers(data.test_images))
@@ -362,3 +364,73 @@ def test_check_counts_and_draws(scans, monkeypatch):
         assert report["all"]["patients_in_training"] + report["all"]["patients_in_tests"] == 20
         assert "warning: 2 images, such as `40.png`, have no class" in result.stderr
     assert Image.open(io.BytesIO((scans / "contact-sheet.png").read_bytes())).width > 160
+
+
+def table(path, *rows):
+    path.write_text("\n".join(rows))
+    return {"labels": str(path)}
+
+
+def test_a_table_for_several_sites_gives_each_its_own_rows(scans, tmp_path):
+    fill(scans, [f"{n}.png" for n in range(8)])
+    rows = [f"{site}/{n}.png,{site}{n % 2}" for site in ("other", "scans") for n in range(8)]
+    found, _ = read(scans, site=table(tmp_path / "all.csv", "file,label", *rows))
+    assert classes(found) == ["scans0", "scans1"] * 4
+    _, said = read(scans, site=table(tmp_path / "all.csv", "file,label", *rows[:8]))
+    assert "warning: the table's paths lead through `other`" in said
+
+
+def test_contradicting_classes_that_the_run_does_not_use_leave_the_patients(scans):
+    fill(scans, [f"{n}.png" for n in range(12)])
+    rows = [f"{n}.png,a,{n // 3}" for n in range(12)]
+    table(scans / "metadata.csv", "file,label,person_id", *rows, "0.png,b,0")
+    found, said = read(scans)
+    assert found.classes == ()
+    assert "each of 4 patients" in said
+    assert "without classes" in said
+
+
+def test_an_unrelated_table_leaves_the_class_folders(scans):
+    fill(scans, [f"{'ab'[n % 2]}/{n}.png" for n in range(8)])
+    table(scans / "metadata.csv", "key,value", "scanner,old")
+    found, said = read(scans, **CONDITIONAL)
+    assert classes(found) == ["a", "b"] * 4
+    assert "the table is ignored" in said
+
+
+def test_volumes_are_masks_by_their_values_and_stay_with_their_patient(scans):
+    for n in range(4):
+        (folder := scans / "segmentation" / f"B20_00{n}").mkdir(parents=True)
+        for k, kind in enumerate(("t1", "t2", "seg")):
+            values = noise(3 * n + k, 16, 16, 2) // (100 if kind == "seg" else 1)
+            nibabel.save(nibabel.Nifti1Image(values, np.eye(4)), folder / f"B20_00{n}_{kind}.nii")
+    found, said = read(scans / "segmentation")
+    assert count(found) == 16
+    assert "each of 4 patients" in said
+    assert "4 masks" in said
+    assert count(read(scans)[0]) == 16
+
+
+def test_spellings_of_one_patient_are_one_group(scans):
+    fill(scans, [f"{form.format(n)}.png" for n in range(1, 5) for form in ("sub-0{}", "Sub_{}_b")])
+    assert "each of 4 patients" in read(scans)[1]
+
+
+def test_files_named_as_masks_with_many_shades_get_a_warning(scans):
+    fill(scans, [f"{n}{end}.png" for n in range(4) for end in ("", "_mask")])
+    assert "warning: 4 files, such as `0_mask.png`, are named as masks" in read(scans)[1]
+
+
+def test_large_images_stay_in_memory_without_a_cache(tmp_path, monkeypatch):
+    (tmp_path / "file").touch()
+    monkeypatch.setattr(_rules, "_IN_MEMORY_BYTES", 0)
+    token = _rules.RULES.set(_rules.Rules(scratch=tmp_path / "file" / "store"))
+    try:
+        assert _rules.room_for((2, 1, 4, 4)).flags.owndata
+    finally:
+        _rules.RULES.reset(token)
+
+
+def test_a_second_table_is_refused(scans):
+    result = CliRunner().invoke(app, ["train", str(scans), "--labels", "a", "--labels=b"])
+    assert (result.exit_code, "--labels takes one table" in result.output) == (2, True)

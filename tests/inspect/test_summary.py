@@ -365,8 +365,10 @@ def test_who_was_not_there_at_the_last_step_is_named(tmp_path: Path, write: Any)
     assert summarise(path).warnings == [
         "did not take the last step: `d`",
         "found nobody to take the last step with: `c`",
-        "after the last step not all nodes hold the same pair: "
-        "2 with the pair of `b`, 1 with the pair of `c`",
+        (
+            "after the last step not all nodes hold the same pair: "
+            "2 with the pair of `b`, 1 with the pair of `c`"
+        ),
     ]
 
 

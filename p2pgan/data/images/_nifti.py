@@ -1,7 +1,7 @@
 """Cuts NIfTI volumes into slices, oriented as a radiological viewer shows them."""
 
 import gzip
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from importlib.util import find_spec
 from typing import Any, Final
 
@@ -13,12 +13,22 @@ SUFFIXES: Final = (".nii", ".nii.gz")
 
 INSTALL: Final = "the extra `nifti`, or `pip install nibabel`, reads NIfTI"
 
+_MASK_SHADES: Final = 32
+
 _AIR: Final = -900
 """A volume with values this low is a CT scan in Hounsfield units."""
 
 
 def is_installed() -> bool:
     return find_spec("nibabel") is not None
+
+
+def is_mask(read: Callable[[], bytes]) -> bool:
+    """Returns whether a volume has as few shades as a segmentation."""
+    try:
+        return all(len(np.unique(frame.values)) <= _MASK_SHADES for frame in slices(read()))
+    except (OSError, UnreadableError):  # decoding it reports the damage
+        return False
 
 
 def slices(content: bytes) -> Iterator[DicomFrame]:
@@ -34,6 +44,7 @@ def slices(content: bytes) -> Iterator[DicomFrame]:
     except Exception:  # noqa: BLE001 - nibabel raises many kinds for damaged files
         raise UnreadableError("a NIfTI file that is damaged or is not grayscale", "") from None
     axis = max((2, 1, 0), key=lambda one: (volume.shape[one] == 1, round(sizes[one], 1)))
+    notes += ("not axial",) * (axis != 2 and volume.shape[axis] > 1)
     across, down = (size for one, size in enumerate(sizes) if one != axis)
     if (black := volume.min()) <= _AIR:
         (black, white), notes = HOUNSFIELD, (*notes, "ct")

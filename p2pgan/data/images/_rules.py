@@ -7,7 +7,7 @@ import os
 import tempfile
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -67,7 +67,10 @@ def room_for(shape: tuple[int, ...]) -> ImagesU8:
     try:
         if folder is None or size <= _IN_MEMORY_BYTES:
             return np.empty(shape, np.uint8)
-        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        with suppress(OSError):
+            folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        if not os.path.isdir(folder) or not os.access(folder, os.W_OK):
+            return np.empty(shape, np.uint8)  # the user is told that nothing is cached
         with tempfile.TemporaryFile(dir=folder) as file:
             file.truncate(size)
             mapped = mmap.mmap(file.fileno(), size)

@@ -18,12 +18,16 @@ from p2pgan.text.wording import names_text
 _FILE: Final = re.compile(r"(file|image|img)(name|path|file|filename|id|index)?|path|datei(name)?")
 _LABEL: Final = re.compile(r"(class|label|category|diagnosis|dx|target|findinglabel)(s|name|id)?")
 _PATIENT: Final = re.compile(
-    r"(patient(en)?|subject|participant|case|pat)(id|no|nr|number)?|pid|mrn"
+    r"(patient(en)?|subject|participant|person|case|pat)(id|no|nr|number)?|patientname|pid|mrn"
 )
 """Patterns for column headers, matched in lower case without spaces or punctuation."""
 
 _MISSING: Final = re.compile(r"|n/?a|nan|null|\?|#(n/a|nv|.*[!?])", re.IGNORECASE)
 _SUFFIX: Final = re.compile(r"\.(nii\.gz|[a-z][a-z0-9]{1,4})$")
+
+
+class _UnrelatedError(DataError):
+    """A table does not list the images."""
 
 
 def with_tables(tree: ImageTree, notes: list[str]) -> dict[tuple[str, ...], ImageEntry] | None:
@@ -42,7 +46,13 @@ def with_tables(tree: ImageTree, notes: list[str]) -> dict[tuple[str, ...], Imag
         else:
             rows = table_of(text.split("\n"), at, DataError).rows
         files = [file for file in tree.files if file.inside[: len(folder)] == folder]
-        entries = (entries or {}) | _listed(rows, _Names(files), at, notes)
+        names = _Names(files, tree.root.name)
+        try:
+            entries = (entries or {}) | _listed(rows, names, at, notes)
+        except _UnrelatedError as error:
+            if RULES.get().labels or names.are_flat:
+                raise
+            notes.append(f"warning: the table is ignored, and subfolders are used: {error}")
     return entries
 
 
@@ -83,7 +93,8 @@ def _json_rows(text: str, at: str) -> list[Row] | None:
 class _Names:
     """Finds the images that a table's cell names, even with other leading folders or suffixes."""
 
-    def __init__(self, files: Sequence[ImageEntry]) -> None:
+    def __init__(self, files: Sequence[ImageEntry], site: str) -> None:
+        self.site = plain(site).casefold()
         self._ends: dict[str, list[ImageEntry]] = defaultdict(list)
         self.are_flat = len({file.inside[:-1] for file in files}) == 1
         for file in files:
@@ -108,6 +119,12 @@ class _Names:
                 if files:
                     return files
         return []
+
+    def folder_above(self, cell: str) -> str | None:
+        """Returns the folder that a cell names above the image's own path, if it names one."""
+        parts, files = plain(cell).casefold().replace("\\", "/").split("/"), self.find(cell)
+        above = parts[: -len(files[0].inside)] if files else []
+        return above[-1] if above and above[-1] != "." else None
 
 
 def _number(cell: str) -> str:
@@ -137,7 +154,16 @@ def _listed(
                     f"warning: `{header[label]}`, the only other column, is taken as classes"
                 )
     entries: dict[tuple[str, ...], ImageEntry] = {}
-    strangers = []
+    strangers, conflict = [], None
+    above = [*map(names.folder_above, columns[place])]
+    # A table for several sites names this one's folder. Its other rows are not about these images.
+    foreign = {*above} - {None, names.site}
+    if foreign and names.site not in above:
+        notes.append(
+            f"warning: the table's paths lead through `{min(map(str, foreign))}`, which "
+            f"is taken to be `{names.site}`"
+        )
+        foreign = set()
     for number, row in enumerate(rows):
         cell, line = columns[place][number], f"{at}: line {row.line}"
         cells = ["" if n is None else columns[n][number] for n in (label, patient)]
@@ -146,13 +172,18 @@ def _listed(
         if len(files := names.find(cell)) > 1:
             message = f"`{cell}` matches {names_text(('/'.join(f.stored) for f in files), 3)}"
             raise DataError(message=message, at=line, hint="write the path with its suffix")
-        if not files:
+        if not files or above[number] in foreign:
             strangers.append(cell)
             continue
         entry = replace(files[0], label=kind, patient=who)
-        if entries.setdefault(entry.inside, entry) != entry:
+        if (earlier := entries.setdefault(entry.inside, entry)) != entry:
             message = f"`{cell}` has another class or patient in an earlier row"
-            raise DataError(message=message, at=line, hint="keep one row for each image")
+            conflict = DataError(message=message, at=line, hint="keep one row for each image")
+            if earlier.patient != who or rules.needs_labels:
+                raise conflict
+    if conflict:  # the patients are still valid
+        notes.append(f"warning: the images are read without classes: {conflict}")
+        entries, label = {key: replace(one, label="") for key, one in entries.items()}, None
     kinds = {file.label for file in entries.values()}
     if odd := sorted(
         one for one in kinds if (same := _number(one.rstrip("."))) != one and same in kinds
@@ -160,7 +191,8 @@ def _listed(
         notes.append(f"warning: the class `{odd[0]}` may be a misspelling of another class")
     used = {"files": place, "classes": label, "patients": patient}
     taken = (f"no {k}" if n is None else f"{k} in `{header[n]}`" for k, n in used.items())
-    notes.append(f"`{Path(at).name}` lists {len(entries):,} images: {', '.join(taken)}")
+    level = "warning: " if label is None and patient is None else ""
+    notes.append(f"{level}`{Path(at).name}` lists {len(entries):,} images: {', '.join(taken)}")
     if strangers:
         notes.append(f"{len(strangers):,} of its rows name no image here, such as `{strangers[0]}`")
     return entries
@@ -181,7 +213,7 @@ def _header(rows: list[Row], width: int, at: str) -> tuple[list[str], list[Row]]
 
     first = max(rows[:20], key=lambda row: (known(row), len(row.cells)), default=None)
     if first is None or width < 2:
-        raise DataError(
+        raise _UnrelatedError(
             message="the table has fewer than two columns",
             at=at,
             hint="give it a column of files and one of classes",
@@ -204,7 +236,7 @@ def _file_column(header: list[str], columns: list[list[str]], names: _Names, at:
         ranks.append((bool(count and _FILE.fullmatch(_key(name))), count))
     best = [n for n, rank in enumerate(ranks) if rank == max(ranks)]
     if not max(ranks)[1]:
-        raise DataError(message="no column holds the names of these images", at=at)
+        raise _UnrelatedError(message="no column holds the names of these images", at=at)
     meant = ([*map(names.find, columns[n])] for n in best)
     if len(best) > 1 and (first := next(meant)) and any(one != first for one in meant):
         message = f"several columns name images: {names_text(header[n] for n in best)}"

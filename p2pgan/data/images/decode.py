@@ -267,20 +267,22 @@ def _is_transparency(pixels_HW4: ImagesU8) -> bool:
 def _resized(
     image: Image.Image, size: tuple[int, int], aspect: float, black: int
 ) -> tuple[npt.NDArray[Any], tuple[str, ...]]:
-    """Makes the pixels square, then crops or pads. The note says if cropping loses much."""
+    """Makes the pixels square, then crops or pads. The notes say what changed much."""
+    notes: tuple[str, ...] = ()
     if 0.05 <= aspect <= 20 and abs(aspect - 1) > 0.01 and not RULES.get().is_old:
         sides = image.width * max(1, 1 / aspect), image.height * max(1, aspect)
         image = image.resize((round(sides[0]), round(sides[1])), _FILTER)
+        notes = ("stretched",)
     ratio = image.width * size[1] / (image.height * size[0])
     if RULES.get().fit == "crop":
         lost = ("cropped",) * (min(ratio, 1 / ratio) < _CROP_KEEPS)
-        return np.asarray(ImageOps.fit(image, size, _FILTER)), lost
+        return np.asarray(ImageOps.fit(image, size, _FILTER)), notes + lost
     inner = max(1, round(size[0] * min(1, ratio))), max(1, round(size[1] / max(1, ratio)))
     padded = Image.new(image.mode, size, black)
     padded.paste(
         image.resize(inner, _FILTER), ((size[0] - inner[0]) // 2, (size[1] - inner[1]) // 2)
     )
-    return np.asarray(padded), ()
+    return np.asarray(padded), notes
 
 
 _FILTER: Final = Image.Resampling.LANCZOS

@@ -53,6 +53,8 @@ _NOTES: Final = {
     "capture": "warning: {} are secondary captures or screens, which may show a patient's name",
     "localizer": "warning: {} are localizers, not slices of a scan",
     "volumes": "warning: {} are from files with several volumes, of which the first is read",
+    "not axial": "{} are coronal or sagittal, because their volumes are thickest that way",
+    "stretched": "{} are stretched, because their files say that the pixels are not square",
     "flat": "warning: {} have almost no contrast; if they are stored with an offset, subtract it",
 }
 

@@ -186,7 +186,7 @@ def _is_mask(file: ImageEntry, read: Callable[[], bytes]) -> bool:
     if rules.is_old or rules.keep_masks or not _MASK.search("/".join(file.inside)):
         return False
     if key not in _KNOWN_MASKS:
-        _KNOWN_MASKS[key] = _suffix(file.inside[-1]) in _nifti.SUFFIXES
+        _KNOWN_MASKS[key] = _suffix(file.inside[-1]) in _nifti.SUFFIXES and _nifti.is_mask(read)
         with suppress(*_UNREADABLE), Image.open(io.BytesIO(read())) as image:
             values = np.asarray(image if len(image.getbands()) == 1 else image.convert("L"))
             # JPEG blurs a mask's edges.

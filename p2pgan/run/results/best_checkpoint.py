@@ -41,6 +41,14 @@ def keep_if_best(plan: RunPlan, last: Path, networks: Checkpoint, fid: float | N
         part.write_bytes(data)
 
 
+def _keep_before_divergence(plan: RunPlan, directory: RunDirectory) -> None:
+    """Makes the last checkpoint the best one of each node that has none, so that diverged
+    networks do not replace the only finite ones."""
+    for last in map(directory.checkpoint, plan.generators):
+        if last.is_file() and not last.with_name(BEST).exists():
+            last.rename(last.with_name(BEST))
+
+
 def best_summary(plan: RunPlan, directory: RunDirectory) -> dict[str, Any] | None:
     """Returns the summary's `best`: the best checkpoint of any honest node, or `None`."""
     paths = {n: directory.checkpoint(n).with_name(BEST) for n in (COORDINATOR, *plan.honest)}

@@ -23,6 +23,7 @@ from p2pgan.run import resume
 from p2pgan.run.components import Clock
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare_all
+from p2pgan.run.results.best_checkpoint import _keep_before_divergence
 from p2pgan.run.results.summary import Outcome, summary
 from p2pgan.run.start import begin, first_record, versions
 from p2pgan.run.validation import check_own_draw
@@ -139,6 +140,8 @@ class _Run:
                     interrupted = self._play(simulation)
                 finally:
                     simulation.close()
+                if simulation.is_diverged and ranks.is_first:
+                    _keep_before_divergence(experiment, directory)
                 simulation.save("interrupted" if interrupted else "finished")
                 result = self._close(simulation, interrupted)
         is_stop_wanted = interrupted or self.is_agreed or self.interrupt.is_noted
@@ -173,7 +176,8 @@ class _Run:
         resume.check_budget(experiment, directory)
         engine = directory.read_run_toml().get("engine", {})
         saves_by_time = engine.get("resumable") and engine.get("checkpoint_s")
-        if saves_by_time and not (directory.state.exists() or directory.summary.exists()):
+        saved = (directory.state, directory.summary, *map(directory.checkpoint, experiment.nodes))
+        if saves_by_time and not any(path.exists() for path in saved):
             # The run ended before its first checkpoint, so it starts over.
             return snapshot.Head(ranks=link.count, data="", records=0, wall_s=0, samples=[])
         with snapshot.opened(directory, experiment, link.rank, link.count) as (head, pieces):

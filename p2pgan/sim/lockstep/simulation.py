@@ -142,9 +142,9 @@ class Simulation(ABC):
     def checkpoint(self) -> None:
         """Saves the networks, and the state to resume from, between two rounds."""
         if self.round < self.experiment.rounds and not (self.last_rounds or self.is_diverged):
+            self.offer_state()  # first, so that saved networks always have a state to resume
             with self._timed("log_s"):
                 self._save()
-            self.offer_state()
 
     def _has_diverged(self) -> bool:
         """Returns whether no honest generator is finite, in which case training cannot recover."""

@@ -116,3 +116,28 @@ def test_real_processes_resume_after_each_stop_signal():
     words = [sys.executable, "-m", "tools.reliability.interruptions", "--count", "3"]
     done = subprocess.run(words, capture_output=True, text=True, check=False)
     assert done.stdout.startswith("3 of 3 resumed"), done.stdout + done.stderr
+
+
+def test_diverged_networks_do_not_replace_the_only_finite_ones(tmp_path, monkeypatch):
+    monkeypatch.setattr(Simulation, "_keep_best", lambda simulation: None)
+    flush = Simulation._flush
+
+    def flushing(simulation):
+        flush(simulation)
+        if simulation.round == 2 and simulation.saved_iterations == 4:
+            simulation.cohort.vectors["G"].fill_(torch.nan)
+
+    monkeypatch.setattr(Simulation, "_flush", flushing)
+    with pytest.warns(UserWarning, match="diverged"):
+        p2pgan.simulate(out=tmp_path / "run", engine={"checkpoint_every": 1}, **SMALL)
+    words = ["sample", str(tmp_path / "run"), "--node", "0", "--out", str(tmp_path / "a.png")]
+    assert CliRunner().invoke(app, words).exit_code == 1
+    assert CliRunner().invoke(app, [*words, "--checkpoint", "best"]).exit_code == 0
+
+
+def test_a_run_whose_state_is_gone_does_not_start_over_on_its_networks(tmp_path):
+    p2pgan.simulate(out=tmp_path, **SMALL)
+    for name in ("state.zip", "summary.json"):
+        (tmp_path / name).unlink()
+    with pytest.raises(p2pgan.P2PGanError):
+        p2pgan.simulate(resume=tmp_path, progress=False)
