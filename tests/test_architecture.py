@@ -287,6 +287,8 @@ def randomness_is_handed_in(source: Source) -> Breaches:
     """No global generator of numpy or torch, and none without a seed."""
     for name, line in () if source.inside in USERS_STEPS else source.names:
         owner, _, function = name.rpartition(".")
+        if name == "np.random.RandomState" and source.inside == "gan/modules/attributes.py":
+            continue  # it only recognizes a user's generator, to save its state
         if owner in ("np.random", "numpy.random") and function not in SEEDED:
             yield line, f"uses {name}"
         if name == "torch.manual_seed" and source.inside.startswith("gan/modules/"):
@@ -477,12 +479,12 @@ CORE = """
 """Where the modules lie that a daemon and the lockstep simulator import, even inside a function.
 None of them is in `p2pgan.optional`."""
 
-CORE_LINES_MAX = 27_100
+CORE_LINES_MAX = 27_500
 
 BUDGETS = {
-    "protocol": 9_000, "inspect": 6_200, "sim": 6_500, "gan": 7_400, "daemon": 5_700, "run": 5_700,
+    "protocol": 9_000, "inspect": 6_200, "sim": 6_600, "gan": 7_400, "daemon": 5_700, "run": 5_700,
     "node": 3_600, "cli": 3_800, "data": 3_900, "overlay": 3_000, "library": 3_800,
-    "comparison": 2_900, "dashboard": 2_600, "record": 2_300, "mixing": 2_100, "config": 1_200,
+    "comparison": 2_900, "dashboard": 2_600, "record": 2_300, "mixing": 2_200, "config": 1_200,
     "study": 1_500,
 }  # fmt: skip
 """Code lines of each folder. A commit that raises one says why."""

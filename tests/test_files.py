@@ -44,7 +44,7 @@ def test_a_refusal_keeps_the_old_file_and_leaves_no_part(
         monkeypatch.setattr(os, "fsync", refuse)
     else:
         monkeypatch.setattr(Path, "replace", refuse)
-    with pytest.raises(CheckpointError, match=r"room for 3 bytes.*No space left") as caught:
+    with pytest.raises(CheckpointError, match=r"3 bytes.*No space left") as caught:
         write_atomic(path, b"new", CheckpointError)
     assert caught.value.at == str(path)
     assert path.read_bytes() == b"old"

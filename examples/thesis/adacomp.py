@@ -19,7 +19,7 @@ import p2pgan
 
 METHODS = {"ASGD": "asgd", "Comp-ASGD": "asgd", "AdaComp": "adacomp"}
 RATES = {"ASGD": 0.03, "Comp-ASGD": 0.1, "AdaComp": 0.01}  # the best of --search, for the MLP
-SEARCHED = (0.003, 0.01, 0.03, 0.1, 0.3)
+SEARCHED = {"ASGD": (0.01, 0.03, 0.1), "Comp-ASGD": (0.03, 0.1), "AdaComp": (0.003, 0.01)}
 CLASSES = "classes:0.3x100,0.4x10,0.3x1"  # section 3.3.5
 
 
@@ -38,8 +38,6 @@ def train(method: str, updates: int, share: float, rate: float, **settings: Any)
         batch_size=10,
         train={"optimizer": "sgd", "learning_rate": rate},
         codec={} if method == "ASGD" else {"sparse": f"top:{share}", "bits": 8},
-        gate={"norm": 0},  # the thesis refuses no update
-        coordinator={"checkpoint_every": 0},
         progress=False,
         **settings,
     )
@@ -48,6 +46,8 @@ def train(method: str, updates: int, share: float, rate: float, **settings: Any)
 def measure(method: str, seeds: int, faults: dict[str, Any], **settings: Any) -> Curve:
     """Runs in virtual time, where a random latency shuffles the updates (section 3.3.1)."""
     virtual = {"iteration_s": 1, "speeds": "lognormal:0.1", "latency_s": "uniform:0,0.2"} | faults
+    # The thesis refuses no update.
+    settings |= {"gate": {"norm": 0}, "coordinator": {"checkpoint_every": 0}}
     accuracy, sizes = [], []
     for seed in range(seeds):
         run = train(method, clock="virtual", virtual=virtual, seed=seed, **settings)
@@ -96,9 +96,12 @@ def main(
     model = f"classifier-{data}" + "-cnn" * cnn
     common = {"data": data, "model": model, "nodes": workers, "updates": updates, "share": share}
     if search:
-        for method, tried in ((method, tried) for method in METHODS for tried in SEARCHED):
-            run = train(method, rate=tried, score={"every": 0, "samples": 500}, **common)
-            print(f"{method:<10}{tried:<7}{run.summary['scores']['accuracy']['mean'] or 0:.1%}")
+        for method in METHODS:
+            for tried in [rate] if rate else SEARCHED[method]:
+                run = train(method, rate=tried, **common)
+                print(
+                    f"{method:<10}{tried:<7}{max(row['accuracy'] or 0 for row in run.scores):.2%}"
+                )
         return {}
 
     cases = {method: (method, seeds, {}, {}) for method in METHODS if only != "faults"}

@@ -77,8 +77,7 @@ def compare(
         list[str] | None,
         typer.Option(
             metavar="KEY=V,V,…",
-            help="Also vary this setting; repeatable. Separate values that contain commas with "
-            "semicolons.",
+            help="Also vary this setting; repeatable. Use `;` between values that contain commas.",
             autocompletion=assignments,
         ),
     ] = None,

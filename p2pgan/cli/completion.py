@@ -26,6 +26,8 @@ def values(key: str) -> list[str]:
     """Returns the named values that a setting accepts."""
     if key in built_in()["values"]:
         return list(built_in()["values"][key])
+    if key == "device":  # a pattern, so the setting declares no choices
+        return ["auto", "cpu", "cuda"]
     from p2pgan.config.reference import settings
 
     return [choice for setting in settings() if setting.key == key for choice in setting.choices]

@@ -74,9 +74,7 @@ def dashboard(
     ] = 0,
     url: Annotated[
         str | None,
-        typer.Option(
-            help="Public URL of the page behind a proxy, such as https://hub.example/proxy/8765/."
-        ),
+        typer.Option(help="Public URL behind a proxy, such as https://hub.example/proxy/8765/."),
     ] = None,
     prefix: Annotated[
         str | None,

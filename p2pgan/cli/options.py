@@ -74,7 +74,7 @@ RUN_OPTIONS: dict[str, Any] = {
         default="none",
     ),
     "seed": _option(int, "Seed of all random draws.", default="0"),
-    "device": _option(str, "Where to train: auto, cpu, cuda or cuda:N.", default="auto"),
+    "device": _named("device", "Where to train: {} or cuda:N.", "auto"),
     "keys": _option(
         str,
         "Daemons' keys: a folder from `p2pgan keys new`, none, or auto (`up` makes them).",

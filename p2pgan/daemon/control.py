@@ -272,6 +272,7 @@ def peers_answer(
 
 def scores_answer(statistics: PeerMachineStatistics, scorer: str = "") -> ScoresAnswer:
     known = {} if statistics.scores is None else asdict(statistics.scores)
+    known.pop("metrics", None)  # a task's own metrics are in the log
     return ScoresAnswer(node=statistics.node, scorer=scorer, **known)
 
 

@@ -212,7 +212,7 @@ def _joined(*figures: str) -> str:
 
 
 STOPPING = "Stopping after this round; Ctrl-C again stops at once."
-KEPT = "It is saved at the end of the round, and can then be resumed."
+KEPT = "The run will be saved and can be resumed."
 STOPPING_ALL = "Stopping all nodes; Ctrl-C again stops at once."
 
 

@@ -203,5 +203,5 @@ def test_no_room_for_the_output_is_one_line() -> None:
             timeout=60,
         )
     assert result.returncode == 1
-    assert result.stderr.startswith("p2pgan: expected room for the output, got ")
+    assert result.stderr.startswith("p2pgan: cannot write the output")
     assert len(result.stderr.splitlines()) == 1

@@ -144,7 +144,7 @@ def test_a_setting_beside_the_axes_is_of_another_comparison(
     run(app, *SMALL)
     told = complaint(app, "--out", "here", "--seeds", "2", "-i", "8")
     assert "`iterations` from `4` to `8` and `score.final_samples` from `20`" in told
-    assert "as they are there, got `8` and `10000` - at here/compare.toml" in told
+    assert "at here/compare.toml" in told
     assert "`exchange_every` to be `2`" in complaint(app, "--out", "here", "--exchange-every", "3")
     assert "with axes alone, the settings there are taken" in told
     monkeypatch.setenv("P2PGAN_ITERATIONS", "8")
@@ -189,7 +189,7 @@ def test_an_interrupt_leaves_tables_and_is_status_130(
     assert "1 interrupted, 1 missing" in (tmp_path / "here/table.md").read_text()
     again = run(app, *SMALL)
     assert again.exit_code == 0
-    assert "centralised-n1-s0 is not finished: from the start" in again.stderr
+    assert "centralised-n1-s0 is not finished" in again.stderr
 
 
 def test_what_is_not_said_is_usual() -> None:

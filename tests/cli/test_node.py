@@ -205,7 +205,7 @@ def test_where_others_can_call_it_a_node_wants_keys(two: Path, tmp_path: Path) -
     assert not list((tmp_path / "run").glob("nodes/*/events.jsonl"))
     create(tmp_path / "keys", "X")
     assert "got `X` - at --id" in refused(*words, "--keys", str(tmp_path / "keys"))
-    assert "key pair of node `A`" in refused("--id", "A", *words, "--keys", str(tmp_path / "keys"))
+    assert "A.key_secret" in refused("--id", "A", *words, "--keys", str(tmp_path / "keys"))
 
 
 @pytest.mark.parametrize("missing", ["A", "B"])

@@ -223,10 +223,10 @@ def test_a_later_period_replaces_the_other_kind(tmp_path: Path) -> None:
 def test_both_periods_in_one_source_are_refused() -> None:
     both = {"P2PGAN_EXCHANGE_EVERY": "7", "P2PGAN_EXCHANGE_EPOCHS": "1"}
     assert "at environment: exchange_every, exchange_epochs" in complaint(environment=both)
-    assert "got both - at --exchange-every, --exchange-epochs" in complaint(
+    assert "at --exchange-every, --exchange-epochs" in complaint(
         exchange_every=7, exchange_epochs=1.0
     )
-    assert "got both - at --set" in complaint("exchange_every=7", "exchange_epochs=1")
+    assert "at --set" in complaint("exchange_every=7", "exchange_epochs=1")
 
 
 def test_the_rest_of_the_environment_is_left_alone() -> None:

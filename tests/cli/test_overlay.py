@@ -95,7 +95,7 @@ def test_nothing_is_overwritten_unless_forced(tmp_path: Path, words: tuple[str, 
 
 def test_new_in_pieces_must_be_asked_for() -> None:
     words = ("new", "erdos-renyi:0", "-n", "3")
-    assert "3 components" in refused(*words).got
+    assert "3 components" in str(refused(*words))
     assert json.loads(done(*words, "--allow-disconnected"))["edges"] == []
 
 

@@ -145,7 +145,7 @@ def test_recipes_are_listed_and_nothing_is_run(app: typer.Typer, tmp_path: Path)
         (["--train", "none"], "expected `--clock virtual`, got `--clock lockstep` - at --train"),
         (["--clock", "virtual", "--train", "none", "--algorithm", "md-gan"], "`--train networks`"),
         (["--clock", "virtual", "--final", "agree", "--algorithm", "fl-gan"], "at --final"),
-        (["--clock", "virtual", "--set", "virtual.loss=-0.1"], "a share in [0, 1], got `-0.1`"),
+        (["--clock", "virtual", "--set", "virtual.loss=-0.1"], "in [0, 1], got `-0.1`"),
         (["--clock", "virtual", "--set", "virtual.los=0.1"], "did you mean `virtual.loss`"),
         (
             ["--clock", "virtual", "--set", "virtual.preset=extrem"],
@@ -159,7 +159,7 @@ def test_recipes_are_listed_and_nothing_is_run(app: typer.Typer, tmp_path: Path)
         (["--overlay", "rign"], "did you mean `ring`?"),
         (["--partition", "by-class:11"], "K from 1 to 10"),
         (["--nodes", "0"], "at --nodes"),
-        (["--exchange-every", "5", "--exchange-epochs", "1"], "got both"),
+        (["--exchange-every", "5", "--exchange-epochs", "1"], "cannot both"),
         (["--set", "train.loss=hing"], "did you mean `hinge`?"),
         (["--dataset", "mnist"], "p2pgan data download mnist"),
     ],
@@ -249,5 +249,5 @@ def test_torchrun_with_more_processes_than_nodes_is_one_line(tmp_path: Path) -> 
     assert done.returncode == 1
     told = [line for line in done.stderr.splitlines() if line.startswith("p2pgan: ")]
     assert len(told) == 1
-    assert "expected no more processes than nodes, which are 1, got `2`" in told[0]
+    assert "processes (2) than nodes (1)" in told[0]
     assert list(tmp_path.iterdir()) == []

@@ -41,7 +41,7 @@ def test_unlike_sites_give_one_generator_and_a_sheet():
     for said in ("north: ", "`dark` 24", "model: projected-32 for", "Mbit/s", "p2pgan export run"):
         assert said in result.output
     assert "iid" not in result.output
-    assert result.output.count("learned by heart") == 2
+    assert result.output.count("memoriz") == 2
     opened = p2pgan.open("run")
     assert (opened.classes, opened.summary["scorer"]) == (("dark", "light"), "dinov2")
     assert [site["name"] for site in opened.summary["sites"]] == ["north", "south"]
@@ -71,7 +71,7 @@ def test_a_named_model_needs_its_weights_and_damaged_ones_are_refused():
 
 
 @pytest.mark.usefixtures("offline")
-@pytest.mark.filterwarnings("ignore:this run takes")
+@pytest.mark.filterwarnings("ignore:this run falls back")
 def test_the_clock_decides_the_iterations_and_a_run_can_get_more_time(monkeypatch):
     """On this clock a round takes 10 seconds, and all else none."""
     now = [0.0]

@@ -12,7 +12,6 @@ from typer.testing import CliRunner, Result
 
 from p2pgan.cli import logs, results
 from p2pgan.cli import virtual as cli
-from p2pgan.cli.show import KEPT
 from p2pgan.cli.simulate import simulate
 from p2pgan.errors import P2PGanError
 from p2pgan.sim.virtual import run as sim
@@ -48,7 +47,7 @@ def test_it_prints_scores_faults_and_places(app: typer.Typer, tmp_path: Path) ->
     lines = result.stdout.splitlines()
     assert lines[0] == "gossip on digits (iid), 3 nodes, overlay complete-3, seed 0"
     assert any(line.startswith("virtual time 0.4 s, ") for line in lines)
-    assert "outages: none; 0 messages lost; 3 nodes ended in good order" in lines
+    assert "outages: none; 0 messages lost; 3 nodes ended normally" in lines
     assert lines[-1] == "here/summary.json"
     for line in lines[-4:]:
         assert (tmp_path / line).is_file()
@@ -124,7 +123,7 @@ def test_processes_do_not_share_a_run_in_virtual_time(
     for arguments in (MADE_UP, ["--replay", "first"]):
         result = CliRunner().invoke(app, arguments)
         assert isinstance(result.exception, P2PGanError)
-        assert "one process, got `2` - at WORLD_SIZE" in str(result.exception)
+        assert "at WORLD_SIZE" in str(result.exception)
     assert list(tmp_path.iterdir()) == []
 
 
@@ -137,7 +136,9 @@ def test_a_replay_is_the_same(app: typer.Typer, tmp_path: Path) -> None:
     result = run(app, "--replay", "first", "--out", "second")
     assert result.exit_code == 0
     count = len((tmp_path / "first/events.jsonl").read_text().splitlines())
-    assert result.stderr.splitlines()[-1] == f"the same as first: {count} records"
+    assert (
+        result.stderr.splitlines()[-1] == f"the replay produced the same as first: {count} records"
+    )
 
 
 def test_logs_replay_plays_the_whole_run_again_and_leaves_nothing(
@@ -146,7 +147,7 @@ def test_logs_replay_plays_the_whole_run_again_and_leaves_nothing(
     run(app, *MADE_UP, "--out", "first")
     count = len((tmp_path / "first/events.jsonl").read_text().splitlines())
     result = CliRunner().invoke(logs.app, ["replay", "first"])
-    assert result.stdout == f"the same {count} records\n"
+    assert result.stdout == f"the replay produced the same {count} records\n"
     result = CliRunner().invoke(logs.app, ["replay", "first", "--json"])
     assert json.loads(result.stdout) == {"records": count}
     result = CliRunner().invoke(logs.app, ["replay", "first", "--node", "1"])
@@ -167,10 +168,10 @@ def test_a_changed_log_is_noticed(app: typer.Typer, tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("arguments", "told"),
     [
-        (["--train", "none"], "got `none` - at --replay"),
-        (["-n", "5", "--set", "virtual.loss=0.1"], "no settings beside `--replay`"),
-        (["quickstart"], "got `quickstart` - at --replay"),
-        ([], "expected a run directory"),
+        (["--train", "none"], "`none`"),
+        (["-n", "5", "--set", "virtual.loss=0.1"], "at --replay"),
+        (["quickstart"], "`quickstart`"),
+        ([], "not a run directory"),
     ],
 )
 def test_wrong_input_is_one_line_and_writes_nothing(
@@ -190,4 +191,4 @@ def test_a_bar_goes_to_terminals_only(capsys: pytest.CaptureFixture[str]) -> Non
         on_progress(sim.Progress(**values, iterations=5, events=6, fid=7.25))
         assert capsys.readouterr().err == ""
         on_interrupt()
-    assert capsys.readouterr().err.splitlines() == [cli.STOPPING, KEPT]
+    assert capsys.readouterr().err.splitlines() == [cli.STOPPING]

@@ -260,7 +260,7 @@ def test_what_compare_has_not_made_is_never_removed(out: Path) -> None:
     link.symlink_to(out / "elsewhere")
     (link / "summary.json").unlink()
     told = complaint(out, Grid(algorithms=("centralised",)))
-    assert "`gossip-n2-s0`" in told
+    assert "`centralised-n1-s0`" in told
 
 
 def test_two_at_a_time_are_refused(out: Path) -> None:

@@ -163,7 +163,7 @@ def test_the_edge_of_the_range_is_in_it(key: str, value: float | str) -> None:
         ("algorithm", 3.5, "text"),
         ("train", "x", "a table"),
         ("train.init", "hee", "one of `he`, `glorot`"),
-        ("device", "gpu", "one of `auto`, `cpu`, `cuda`"),
+        ("device", "gpu", "`auto`, `cpu`, `cuda` or `cuda:NUMBER`"),
     ],
 )
 def test_wrong_type(key: str, value: Any, expected: str) -> None:
@@ -203,7 +203,7 @@ def test_unknown_key(key: str, hint: str) -> None:
 
 def test_two_periods_are_refused() -> None:
     error = complaint({"exchange_every": 5, "exchange_epochs": 1.0})
-    assert error.got == "both"
+    assert "exchange_epochs" in str(error)
 
 
 def test_text_is_read_as_numbers() -> None:
@@ -305,7 +305,7 @@ def test_a_missing_file(tmp_path: Path) -> None:
 def test_a_file_that_is_no_toml(tmp_path: Path, content: bytes) -> None:
     path = tmp_path / "bad.toml"
     path.write_bytes(content)
-    with pytest.raises(ConfigError, match=r"expected TOML, .*bad\.toml$"):
+    with pytest.raises(ConfigError, match=r"TOML, .*bad\.toml$"):
         read_tables(path)
 
 

@@ -104,7 +104,7 @@ def test_a_run_goes_on_with_its_test_images(tmp_path: Path) -> None:
 def test_only_who_has_a_log_can_go_on(tmp_path: Path, node: str) -> None:
     experiment = experiment_of(tmp_path, algorithm="fl-gan")
     path = tmp_path / "run"
-    with pytest.raises(RecordError, match=r"a run directory, with a `run.toml`"):
+    with pytest.raises(RecordError, match=r"not a run directory"):
         share_directory(experiment, path, "name", node, resume=True)
     directory = share_directory(experiment, path, "name", node)
     with pytest.raises(RecordError, match=f"node `{node}`.*without `--resume`"):

@@ -64,7 +64,9 @@ def test_a_missing_way_is_logged_once_and_shown_until_it_is_there():
     reach, deaf = Reach(), link("direct", "none", reason="why")
     told = [reach.look(deaf, now) for now in (0, ONE_WAY_S, 99)]
     assert told == [[], [deaf["b"]], []]
-    assert reach.gaps == [Gap(is_one_way=True, text="node b is reached, and cannot reach us (why)")]
+    assert reach.gaps == [
+        Gap(is_one_way=True, text="node b is reachable, but cannot reach us (why)")
+    ]
     assert reach.look(link("direct", "direct"), 100)
     assert reach.gaps == []
 

@@ -45,10 +45,10 @@ def log(tmp_path: Path) -> Callable[[Written], tuple[Log, list[str]]]:
         ("vector_mixed", {**VECTOR, "bytes": 4, "weight": 0.5, "staleness_rounds": -1}, None),
         ("peer_joined", {"peer": "1"}, "node 1 joined"),
         ("peer_lost", {"peer": "1", "reason": "left"}, "node 1 left"),
-        ("peer_refused", {"peer": "1", "reason": "run", "by": "us"}, "refused node 1: it is"),
+        ("peer_refused", {"peer": "1", "reason": "run", "by": "us"}, "refused node 1"),
         ("peer_refused", {"peer": "1", "reason": "new", "by": "them"}, "node 1 refuses us: new"),
         ("scores", {"round": 2, "iterations": 4, "fid": 7.0, "ms": 3.0, "samples": 9}, "FID 7.0"),
-        ("checkpoint_failed", {"reason": "no room"}, "warning: not saved: no room"),
+        ("checkpoint_failed", {"reason": "no room"}, "warning: checkpoint not saved: no room"),
         ("node_stopped", {"reason": "finished", "iterations": 4, "rounds": 2}, None),
     ],
 )

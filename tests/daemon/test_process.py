@@ -284,7 +284,7 @@ def test_a_full_disk_keeps_nobody_from_starting_again(
         assert process.run_node(again, said.append, experiment) == process.EXIT_DONE
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, (soft, hard))
-    assert sum("warning: expected a log that can be written" in line for line in said) == 1
+    assert sum(line.startswith("warning") and "No space" in line for line in said) == 1
     after = logged(tmp_path)
     assert after[: len(before)] == before
     assert "run_started" not in [record["kind"] for record in after[len(before) :]]
@@ -301,7 +301,7 @@ def test_a_worker_without_its_coordinator_gives_up(tmp_path, closed_address) -> 
     plan = plan_of(experiment, tmp_path, overlay_file=overlay_file)
     with pytest.raises(TransportError, match="coordinator gone") as caught:
         process.run_node(plan, lambda line: None, experiment)
-    assert caught.value.hint == "start `coordinator` again, then this node"
+    assert caught.value.hint == "restart `coordinator`, then restart this node"
     kinds = [record["kind"] for record in logged(tmp_path)]
     assert kinds[-2:] == ["checkpoint_saved", "node_stopped"]
 

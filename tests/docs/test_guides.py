@@ -69,6 +69,7 @@ def test_a_guide_works_as_written(guide, monkeypatch):
     if guide in ("own-images", "release"):
         for site, shade in (("north", "dark"), ("south", "light"), ("east", "dark")):
             write_shaded(Path(site), shade)
+    if guide == "own-images":
         monkeypatch.setenv("P2PGAN_BATCH_SIZE", "2")
     printed = follow(guide)
     if guide in CHECKS:

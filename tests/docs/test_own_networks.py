@@ -57,7 +57,7 @@ def test_a_stored_run_says_which_networks_it_needs_and_how_others_differ():
     assert name in str(p2pgan("score run").exception)
     assert name in str(p2pgan("score run --model mlp-digits").exception)
     said = str(p2pgan("score run --model other.py:pair").exception)
-    assert re.search(r"slope=0.2\)`, got .*slope=0.1\)` - at other.py:4", said)
+    assert re.search(r"slope=0.2\)`.*slope=0.1\)` - at other.py:4", said)
     Path("renamed.py").write_text(FILE.replace("pair", "mine"))
     done("score run --model renamed.py:mine")
 
@@ -71,13 +71,13 @@ def test_code_that_a_file_of_settings_names_is_never_run():
         *("simulate --config run/run.toml", "compare --config run/run.toml --out grid"),
         "node start --resume --out run --id 0",
     ):
-        assert "is never loaded" in str(p2pgan(command).exception), command
+        assert "never loads" in str(p2pgan(command).exception), command
     Path("theirs.toml").write_text('model = "theirs.py:other"')
     resumed = p2pgan("node start --resume --out run --id 0 --config theirs.toml")
-    assert "is never loaded" in str(resumed.exception)
+    assert "never loads" in str(resumed.exception)
     for grid in ('algorithms = ["theirs.py:pair"]', 'vary = { model = ["theirs.py:pair"] }'):
         Path("recipe.toml").write_text(f'[recipe]\nabout = "theirs"\n[recipe.grid]\n{grid}')
-        assert "is never loaded" in str(p2pgan("compare recipe.toml --out grid").exception)
+        assert "never loads" in str(p2pgan("compare recipe.toml --out grid").exception)
     assert not Path("ran").exists()
 
 

@@ -25,8 +25,8 @@ def test_slopes_are_those_written_out(name):
 @pytest.mark.parametrize(
     ("real", "said"),
     [
-        (lambda a: a.mean(), "leave out the mean"),
-        (lambda a: a - a.mean(), "each logit on its own"),
+        (lambda a: a.mean(), "do not average"),
+        (lambda a: a - a.mean(), "its own logit"),
         (lambda a: -a.log(), "not probabilities"),
         (lambda a: a.detach(), "autograd can differentiate"),
         (lambda a: 1.0, "got `float`"),
@@ -48,7 +48,11 @@ def test_an_overflow_is_told_unless_the_networks_have_diverged():
 
 @pytest.mark.parametrize(
     ("spoil", "said"),
-    [(torch.mean, "for each image"), (torch.detach, "create_graph"), (torch.log, "finite")],
+    [
+        (torch.mean, "for each image"),
+        (torch.detach, "create_graph"),
+        (torch.log, "NaN or infinity"),
+    ],
 )
 def test_a_wrong_penalty_is_told(spoil, said):
     images, found = torch.zeros(2, 3, 1, 2, 2), loss(penalty=lambda d, real, *_: spoil(d(real)))

@@ -73,7 +73,7 @@ def test_one_network_alone_comes_back(path: Path, net: Net) -> None:
 def test_who_has_no_generator_says_who_has(path: Path) -> None:
     both = some_checkpoint()
     alone = dataclasses.replace(both, vectors={"D": both.vectors["D"]})
-    with pytest.raises(CheckpointError, match="expected a generator") as caught:
+    with pytest.raises(CheckpointError, match="only a discriminator") as caught:
         alone.generator  # noqa: B018
     assert caught.value.at == "checkpoint of node `node-é`"
     assert "coordinator" in caught.value.hint
@@ -87,7 +87,7 @@ def test_another_running_mean_is_noticed(path: Path) -> None:
     tensors = safetensors.torch.load_file(path)
     tensors["G_ema"][5] = 2
     safetensors.torch.save_file(tensors, path, metadata)
-    with pytest.raises(CheckpointError, match=r"SHA-256 .*, got others"):
+    with pytest.raises(CheckpointError, match=r"SHA-256"):
         load(path, DIGITS)
 
 
@@ -131,7 +131,7 @@ def test_equal_networks_make_equal_files(path: Path) -> None:
 
 
 def test_a_missing_file(path: Path) -> None:
-    with pytest.raises(CheckpointError, match=r"got no file.*checkpoint\.safetensors"):
+    with pytest.raises(CheckpointError, match=r"not exist.*checkpoint\.safetensors"):
         load(path, DIGITS)
 
 
@@ -140,7 +140,7 @@ def test_every_truncation_is_noticed(path: Path) -> None:
     data = path.read_bytes()
     for length in (0, 1, 7, 8, 100, len(data) // 2, len(data) - 1):
         path.write_bytes(data[:length])
-        with pytest.raises(CheckpointError, match="a readable checkpoint"):
+        with pytest.raises(CheckpointError, match="cannot read"):
             load(path, DIGITS)
 
 
@@ -151,14 +151,14 @@ def test_a_flipped_bit_in_a_weight_is_noticed(path: Path, offset: int) -> None:
     data = bytearray(path.read_bytes())
     data[offset] ^= 0x10
     path.write_bytes(data)
-    with pytest.raises(CheckpointError, match=r"SHA-256 .*, got others"):
+    with pytest.raises(CheckpointError, match=r"SHA-256"):
         load(path, DIGITS)
 
 
 def test_rubbish_is_noticed(path: Path) -> None:
     path.parent.mkdir(parents=True)
     path.write_bytes(bytes(range(256)) * 20)
-    with pytest.raises(CheckpointError, match="a readable checkpoint"):
+    with pytest.raises(CheckpointError, match="cannot read"):
         load(path, DIGITS)
 
 
@@ -197,12 +197,12 @@ SIZES = {"G": DIGITS.generator.size, "D": DIGITS.discriminator.size}
 @pytest.mark.parametrize(
     ("sizes", "metadata", "message"),
     [
-        (SIZES, None, "a readable checkpoint"),
+        (SIZES, None, "cannot read"),
         (SIZES, metadata_of(layout="other"), "got one of `mlp-digits`, layout `other`"),
-        (SIZES, metadata_of(iterations="many"), "a readable checkpoint"),
+        (SIZES, metadata_of(iterations="many"), "cannot read"),
         (SIZES | {"G": 3}, GOOD, r"28992 float32 values, got \(3,\)"),
         (SIZES | {"G_ema": 3}, GOOD, r"28992 float32 values, got \(3,\)"),
-        ({"other": 3}, GOOD, "expected a network"),
+        ({"other": 3}, GOOD, "no network"),
     ],
     ids=[
         "no-metadata",
@@ -247,7 +247,7 @@ def test_one_network_is_enough_and_what_goes_with_it_comes_back(path: Path) -> N
 def test_a_discriminator_alone_has_no_images(path: Path) -> None:
     vectors: dict[Net, torch.Tensor] = {"D": some_checkpoint().vectors["D"]}
     save(path, dataclasses.replace(some_checkpoint(), vectors=vectors), DIGITS)
-    with pytest.raises(CheckpointError, match="expected a generator, got a discriminator alone"):
+    with pytest.raises(CheckpointError, match="only a discriminator"):
         _ = load(path, DIGITS).generator
 
 
@@ -258,5 +258,5 @@ def test_another_state_is_seen(path: Path, change: dict[str, str]) -> None:
         about = json.loads(file.metadata()[METADATA_KEY])
         tensors = {name: file.get_tensor(name) for name in ("G", "D")}
     safetensors.torch.save_file(tensors, path, {METADATA_KEY: json.dumps(about | change)})
-    with pytest.raises(CheckpointError, match=r"got others|a readable checkpoint"):
+    with pytest.raises(CheckpointError, match=r"SHA-256|cannot read"):
         load(path, DIGITS)

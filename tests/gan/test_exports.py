@@ -120,7 +120,7 @@ def test_without_its_packages_onnx_is_refused(
     monkeypatch.setattr(
         "p2pgan.gan.exports.find_spec", lambda name: None if name == missing else there(name)
     )
-    with pytest.raises(ConfigError, match=rf"no `{missing}`.*p2pgan\[onnx\]"):
+    with pytest.raises(ConfigError, match=rf"`{missing}`.*p2pgan\[onnx\]"):
         encode(generator(DIGITS), ".onnx", "{}")
 
 

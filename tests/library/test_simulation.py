@@ -67,7 +67,7 @@ def test_a_generator_that_takes_labels_is_trained_with_them():
         ({"clock": "real"}, "a clock"),
         ({"virtual": {"loss": 0.1}}, "--clock virtual"),
         ({"data": "mnsit"}, "did you mean `mnist`"),
-        ({"data": pixels(), "dataset": "mnist"}, "got both"),
+        ({"data": pixels(), "dataset": "mnist"}, "not both"),
         ({"dataset": pixels()}, "as `data`"),
         ({"data": [pixels()] * 2, "nodes": 3}, "images for each of 3 nodes"),
         ({"data": pixels(20, (9, 9)), "model": pair}, r"\(1, 9, 9\).*given.py:\d+"),

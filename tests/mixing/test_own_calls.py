@@ -31,15 +31,15 @@ def line_of(function):
 @pytest.mark.parametrize(
     ("draw", "said"),
     [
-        (lambda at: ["c"], "neighbors from the draw.*got `'c'`"),
-        (lambda at: ["a"], "neighbors from the draw"),
-        (lambda at: ["z"], "neighbors from the draw"),
+        (lambda at: ["c"], "only neighbors.*got `'c'`"),
+        (lambda at: ["a"], "only neighbors"),
+        (lambda at: ["z"], "only neighbors"),
         (lambda at: "b", "a list of ids"),
         (lambda at: [1], "a list of ids"),
         (lambda at: None, "a list of ids"),
-        (lambda at: ["b", "b"], "once at most"),
+        (lambda at: ["b", "b"], "at most once"),
         (lambda at: (1 / 0 for _ in "b"), "ZeroDivisionError"),
-        (lambda at: at.memory.update(x=1), "a draw that runs"),
+        (lambda at: at.memory.update(x=1), "`draw` to run"),
     ],
 )
 def test_a_wrong_draw_is_told_with_its_line(draw, said):
@@ -59,7 +59,7 @@ def test_targets_have_the_overlays_order():
 @pytest.mark.parametrize(
     ("mix", "said"),
     [
-        (lambda at, own, came: own.mean(), r"shape \(3,\) from the mixer, got .* shape \(\)"),
+        (lambda at, own, came: own.mean(), r"shape \(3,\), got .* shape \(\)"),
         (lambda at, own, came: None, "got `None`"),
         (lambda at, own, came: own.numpy(), "NumPy"),
         (lambda at, own, came: own.long(), "int64"),

@@ -119,7 +119,7 @@ def test_without_fixed_points_everyone_hears_or_the_overlay_is_refused(
 @pytest.mark.parametrize("nodes", [1, 3, 6])
 def test_a_star_has_no_permutation_without_fixed_points(nodes: int) -> None:
     star = neighbors_of(nx.star_graph(nodes - 1))
-    with pytest.raises(OverlayError, match=r"exchange\.fixed_points.*draw by `push`"):
+    with pytest.raises(OverlayError, match=r"exchange\.fixed_points.*draw=push"):
         permutation(fixed_points=False)(star, rng())
 
 

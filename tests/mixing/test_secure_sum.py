@@ -322,15 +322,15 @@ def test_a_worker_answers_each_question_once_and_nothing_after_a_wrong_one() -> 
     _, workers, coordinator = circle()
     rosters = coordinator.introduce({p: w.introduce() for p, w in workers.items()})
     told = coordinator.relay({p: w.share(rosters[p]) for p, w in workers.items()})
-    with pytest.raises(RemoteProtocolError, match="the next question"):
+    with pytest.raises(RemoteProtocolError, match="out of order"):
         workers[1].share(rosters[1])
-    with pytest.raises(RemoteProtocolError, match="the next question"):
+    with pytest.raises(RemoteProtocolError, match="out of order"):
         workers[1].meet(told[1])
     workers[2].meet(told[2])
     workers[2].mask(np.zeros(1, WORD))
     survivors = packed(dict.fromkeys((1, 2, 3), b""))
     workers[2].reveal(survivors)
-    with pytest.raises(RemoteProtocolError, match="the next question"):
+    with pytest.raises(RemoteProtocolError, match="out of order"):
         workers[2].reveal(survivors)
 
 
@@ -344,7 +344,7 @@ def test_keys_that_a_coordinator_puts_in_the_place_of_others_open_nothing() -> N
     theirs = {p: unpacked(data, SEALED_BYTES) for p, data in sealed.items()}
     told = packed({1: theirs[1][2], 3: theirs[2][3]})
     workers[3].share(rosters[3])
-    with pytest.raises(RemoteProtocolError, match="sealed for us"):
+    with pytest.raises(RemoteProtocolError, match="cannot decrypt"):
         workers[2].meet(told)
 
 
@@ -371,7 +371,7 @@ def test_workers_that_know_each_other_are_not_taken_in() -> None:
         if is_taken_in:
             assert worker.meet(told[1]) == (1, 2, 3)
             continue
-        with pytest.raises(RemoteProtocolError, match="sealed for us"):
+        with pytest.raises(RemoteProtocolError, match="cannot decrypt"):
             worker.meet(told[1])
 
 
@@ -388,11 +388,11 @@ def test_workers_that_know_each_other_have_their_sum() -> None:
 @pytest.mark.parametrize(
     ("change", "match"),
     [
-        (lambda table: {p: k for p, k in table.items() if p != 1}, "our own keys"),
-        (lambda table: {**table, 1: bytes(INTRODUCTION_BYTES)}, "our own keys"),
+        (lambda table: {p: k for p, k in table.items() if p != 1}, "worker's public keys"),
+        (lambda table: {**table, 1: bytes(INTRODUCTION_BYTES)}, "worker's public keys"),
         (lambda table: {p: k for p, k in table.items() if p != 3}, "3 to 3 workers"),
         (lambda table: {**table, 4: table[3]}, "3 to 3 workers"),
-        (lambda table: {**table, 2: bytes(INTRODUCTION_BYTES)}, "a public key"),
+        (lambda table: {**table, 2: bytes(INTRODUCTION_BYTES)}, "public key"),
     ],
 )
 def test_a_roster_is_looked_at(change: Callable[[Any], Any], match: str) -> None:
@@ -424,7 +424,7 @@ def test_a_wrong_share_costs_the_round_and_not_the_model(
         return packed({**told, 4: bytes(SECRET_BYTES)}) if self._place == 1 else packed(told)
 
     monkeypatch.setattr(Masker, "reveal", lie)
-    with pytest.raises(RemoteProtocolError, match="shares of a worker's"):
+    with pytest.raises(RemoteProtocolError, match="cannot recover"):
         play(values_of(5), FIVE, drops)
 
 

@@ -78,7 +78,7 @@ def test_an_unknown_suffix_lists_the_known(tmp_path: Path) -> None:
 
 def test_a_place_that_cannot_be_written_is_an_error_and_nothing_is_left(tmp_path: Path) -> None:
     (tmp_path / "o.png").mkdir()
-    with pytest.raises(OverlayError, match="in a folder that can be written"):
+    with pytest.raises(OverlayError, match="cannot write"):
         draw(family("ring", 4), tmp_path / "o.png")
     assert [path.name for path in tmp_path.iterdir()] == ["o.png"]
 

@@ -121,7 +121,7 @@ def test_a_graph_is_found_by_its_name_with_its_edges_and_order(graph):
 
 @pytest.mark.parametrize(
     ("graph", "said"),
-    [(nx.DiGraph([(0, 1)]), "directed"), (nx.Graph([(1, "1")]), "twice"), ([(0, 1)], "`list`")],
+    [(nx.DiGraph([(0, 1)]), "directed"), (nx.Graph([(1, "1")]), "same id"), ([(0, 1)], "`list`")],
 )
 def test_what_is_no_overlay_is_refused(graph, said):
     with pytest.raises(OverlayError, match=said):

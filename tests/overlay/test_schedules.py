@@ -85,9 +85,9 @@ def test_functions_and_directed_graphs_with_shares(tmp_path):
         ([[["a", "z"]]], "SENDER"),
         ([[["a", "b", 2]]], "share in"),
         ([[], [["a", "c"]]], "along edges.*round 2"),
-        ([[["a", "b"], ["a", "b"]]], "none twice"),
+        ([[["a", "b"], ["a", "b"]]], "at most once"),
         ([[["a", "b", 0.6], ["c", "b", 0.6]]], "at most 1"),
-        ([[["a", "b", 0.6], ["c", "b"]]], "every message"),
+        ([[["a", "b", 0.6], ["c", "b"]]], "all messages"),
     ],
 )
 def test_a_wrong_schedule_is_refused(schedule, expected):

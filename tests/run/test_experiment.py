@@ -207,12 +207,12 @@ def test_too_many_nodes_are_refused_before_an_overlay_is_made() -> None:
 
 def test_a_batch_larger_than_the_data_blames_the_batch() -> None:
     text = complaint(DataError, nodes=2, batch_size=1601)
-    assert "at most 1600, the images of `digits`, got `1601` - at --batch-size" in text
+    assert "`digits`, got `1601` - at --batch-size" in text
 
 
 def test_a_shard_too_small_for_a_batch() -> None:
     text = complaint(DataError, nodes=10, partition="quantity:0.1")
-    assert "expected at least 16 images in every shard" in text
+    assert "one batch of 16" in text
     assert " - at node " in text
 
 

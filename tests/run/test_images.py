@@ -191,7 +191,7 @@ def test_images_of_a_group_stay_in_one_part(tmp_path: Path) -> None:
 def test_one_sites_data_is_refused_for_all_and_gives_way_to_sites(sites, tmp_path):
     file = tmp_path / "site.toml"
     file.write_text(f'data = "{sites / "a"}"\nmodel = "mlp-digits"')
-    with pytest.raises(ConfigError, match="images for each of 10 nodes"):
+    with pytest.raises(ConfigError, match="10 nodes"):
         prepare_all(Sources({}, file).config(), tmp_path)
     config = Sources({"dataset": f"sites:{sites}"}, file).config()
     assert len(prepare_all(config, tmp_path).nodes) == 3

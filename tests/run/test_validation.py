@@ -135,7 +135,7 @@ def test_other_algorithms_do_not_mind(algorithm: str) -> None:
 
 def test_one_generator_has_no_last_step() -> None:
     config = RunConfig(algorithm="md-gan", final="agree")
-    with pytest.raises(ConfigError, match="nothing to agree on"):
+    with pytest.raises(ConfigError, match="at --final"):
         check_parties(config, DIGITS, 4, 16)
 
 
@@ -158,8 +158,12 @@ CLIPPED = RobustConfig(generator="clipped-gossip")
             {"robust": CLIPPED, "exchange": ExchangeConfig(moments="travel")},
             r"cannot be combined with `exchange.moments=travel`",
         ),
-        ("gossip-ind", {"robust": RobustConfig(generator="centred-clipping")}, r"its own centre"),
-        ("fl-gan", {"robust": CLIPPED}, r"makes one vector of many"),
+        (
+            "gossip-ind",
+            {"robust": RobustConfig(generator="centred-clipping")},
+            r"at robust.generator",
+        ),
+        ("fl-gan", {"robust": CLIPPED}, r"at robust.generator"),
         ("fl-gan", {"robust": BOTH, "nodes": 8}, r"at least 9 workers in a round, got `8`"),
         ("fl-gan", {"robust": BOTH, "fl": FederatedConfig(fraction=0.5)}, r"got `5`"),
         ("fl-gan", {"robust": BOTH, "final": "average"}, r"`final=average`"),
@@ -171,7 +175,7 @@ CLIPPED = RobustConfig(generator="clipped-gossip")
             },
             r"`centred-clipping` without a distance",
         ),
-        ("md-gan", {"robust": BOTH, "md": SplitConfig(batches=1)}, r"are never made one"),
+        ("md-gan", {"robust": BOTH, "md": SplitConfig(batches=1)}, r"at robust.discriminator"),
         (
             "md-gan",
             {"robust": RobustConfig(generator="krum:2")},
@@ -209,7 +213,7 @@ def test_rules_that_would() -> None:
 )
 def test_attacks_that_would_do_nothing(name: str, kind: Any, fine: Any) -> None:
     """Whoever tries a rule against them would think that it withstands."""
-    with pytest.raises(ConfigError, match=rf"got `{kind}` - at attack\.kind"):
+    with pytest.raises(ConfigError, match=rf"{kind}`.* - at attack\.kind"):
         check_attack(RunConfig(attack=AttackConfig(kind=kind)), algorithm(name))
     check_attack(RunConfig(attack=AttackConfig(kind=fine)), algorithm(name))
 
@@ -229,7 +233,7 @@ def test_a_rule_that_never_has_enough_to_choose_from(
 ) -> None:
     config = RunConfig(robust=RobustConfig(generator=rule), exchange=exchange)
     overlay = resolve(family, 10, stream(0, "", "overlay"), allow_disconnected=False)
-    with pytest.raises(ConfigError, match=f"at least {needed} arrivals in a round"):
+    with pytest.raises(ConfigError, match=f"at least {needed} received vectors"):
         check_arrivals(config, algorithm("gossip"), overlay)
 
 
@@ -247,10 +251,10 @@ def test_rules_that_have_enough() -> None:
 @pytest.mark.parametrize(
     ("attack", "settings", "expected"),
     [
-        (AttackConfig(kind="noise", nodes=3), {}, "so that a node is honest"),
-        (AttackConfig(kind="noise", members=("0", "1", "2")), {}, "so that a node is honest"),
-        (AttackConfig(kind="noise", members=("7",)), {}, "ids of nodes, got `7`"),
-        (AttackConfig(kind="noise"), {"final": "agree"}, "attacks on votes"),
+        (AttackConfig(kind="noise", nodes=3), {}, "is honest"),
+        (AttackConfig(kind="noise", members=("0", "1", "2")), {}, "is honest"),
+        (AttackConfig(kind="noise", members=("7",)), {}, "nodes, got `7`"),
+        (AttackConfig(kind="noise"), {"final": "agree"}, "at attack.kind"),
     ],
 )
 def test_members_that_cannot_be(
@@ -315,7 +319,7 @@ def test_what_has_to_stay_exact_is_not_rounded(settings: dict[str, Any]) -> None
 def test_only_one_plain_mean_counts_by_images(name: str) -> None:
     exchange = ExchangeConfig(weighting="samples")
     config = RunConfig(algorithm=name, exchange=exchange)
-    with pytest.raises(ConfigError, match="`gossip` counts by images"):
+    with pytest.raises(ConfigError, match=r"at exchange.weighting"):
         check_weighting(config, algorithm(name))
     check_weighting(RunConfig(exchange=exchange), algorithm("gossip"))
     wary = RunConfig(exchange=exchange, robust=RobustConfig(generator="median"))
@@ -377,7 +381,7 @@ def test_whoever_learns_from_poison_may_send_images() -> None:
     [
         ("mlp-mnist", {"train": TrainConfig(conditional=True)}, "train.conditional"),
         ("cnn-mnist", {}, "looks at each image alone"),
-        ("mlp-digits", {"train": TrainConfig(loss="wgan-gp")}, "others have no odds"),
+        ("mlp-digits", {"train": TrainConfig(loss="wgan-gp")}, "log odds"),
         ("mlp-digits", {"attack": AttackConfig(kind="noise")}, "attack.kind"),
         ("mlp-digits", {"md": SplitConfig(asynchronous=True)}, "md.asynchronous"),
         ("mlp-digits", {"robust": RobustConfig(generator="median")}, "robust.generator"),
@@ -441,7 +445,7 @@ def test_own_networks_are_no_further_discriminators_and_have_no_dropout_with_pri
     with pytest.raises(ConfigError, match=r"a model.*md\.models"):
         check_parties(RunConfig(md=SplitConfig(models=(name,))), DIGITS, 4, 16)
     with pytest.raises(
-        ConfigError, match=rf"with dropout.*{Path(__file__).name}:\d+, with `privacy`"
+        ConfigError, match=rf"dropout.*{Path(__file__).name}:\d+, with `privacy`"
     ):
         check_privacy(RunConfig(), model(name))
 
@@ -452,5 +456,5 @@ def test_a_buffer_that_never_fills_is_refused():
         return RunConfig(algorithm="asgd", nodes=2, iterations=5, exchange_every=2, fl=fl)
 
     assert prepare(config(6), Path()).config.fl.buffer == 6
-    with pytest.raises(ConfigError, match="at most the 6 updates"):
+    with pytest.raises(ConfigError, match=r"at fl.buffer"):
         prepare(config(7), Path())

@@ -186,7 +186,7 @@ def test_the_unit_waits_long_enough_and_starts_again() -> None:
     config = Sources({}).config()
     assert float(service["TimeoutStopSec"]) > config.daemon.drain_s + 10
     assert float(service["WatchdogSec"]) > 12 * config.daemon.stalled_s
-    assert "MemoryMax" in service
+    assert "MemoryMax" not in service, "no one limit suits all models and images"
 
 
 def test_the_unit_s_variables_are_settings() -> None:
@@ -282,7 +282,8 @@ def test_the_cluster_s_settings_and_places_are_real(tmp_path: Path) -> None:
     words = after_start(container()["args"][0])
     assert words[1].startswith(mounts["state"])
     assert option(words, "--overlay") == f"{mounts['settings']}/overlay.json"
-    (variable,) = container()["env"]
+    variable, cache = container()["env"]
+    assert cache["value"].startswith(mounts["state"])
     assert variable == {"name": "P2PGAN_KEYS", "value": mounts["keys"]}
     assert pod["terminationGracePeriodSeconds"] > Sources({}).config().daemon.drain_s + 10
     assert pod["enableServiceLinks"] is False, "its variables would be taken for settings"

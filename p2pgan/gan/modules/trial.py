@@ -179,17 +179,10 @@ def _image_shape(made: Shape, said: Sequence[int] | None, at: str) -> tuple[int,
 def _discriminator(
     model: Model, shapes: Sequence[Shape], at: str, *, is_unit: bool
 ) -> DiscriminatorForm:
-    names, required = _arguments(model.discriminator)
-    if required > 1 and not model.classes:
-        got = f"`forward({', '.join(names)})`"
-        raise _error("a discriminator that takes only images", got, at, _LABELS_HINT)
-    labels = model.classes if required > 1 or names[1:2] in _LABEL_NAMES else 0
+    labels, required = _labels_taken(model, at)
     with blamed(f"a discriminator that takes generated images of shape {shapes[0]}", at, OWN_STEP):
         more, (shape, output, sigmoids) = _with_labels(model.discriminator, shapes, labels)
     parts = heads(output)
-    if not model.classes and names[1:2] in _LABEL_NAMES:
-        line = f"the discriminator at {at} gets no labels without `p2pgan.Model(G, D, classes=...)`"
-        warnings.warn(line, stacklevel=1)
     if not parts or not all(isinstance(p, Tensor) and p.shape[:1] == (batch(),) for p in parts):
         raise _error(
             f"a discriminator with outputs for each of {batch()} images", _told(output), at
@@ -233,15 +226,7 @@ def _discriminator(
         and (ends := [n for n in (1, 2) if sum(sizes[:n]) == 1 + model.classes])
     ):
         counted, parts, outputs = ends[0], parts[: ends[0]], 1 + model.classes  # features follow
-    if outputs != 1 + model.classes:
-        wanted = f"1 + {model.classes} outputs" if model.classes else "one output"
-        hint = "return patches as `(B, 1, H, W)`; only outputs for classes need `classes=`"
-        hint = (
-            f"{hint}; {OWN_STEP}"
-            if outputs > 1
-            else "return the real/fake logit, then one per class"
-        )
-        raise _error(f"a discriminator with {wanted} per image", f"{outputs}", at, hint)
+    _check_outputs(model, outputs, at)
     if len(parts) > 1 and parts[0].numel() != batch():
         raise _error("the real/fake logit as the discriminator's first output", _told(output), at)
     last = _last_step(parts[0])
@@ -260,6 +245,31 @@ def _discriminator(
         outputs=counted,
         is_reversed=is_reversed,
     )
+
+
+def _labels_taken(model: Model, at: str) -> tuple[int, int]:
+    """Returns the number of classes that a discriminator takes, and its required arguments."""
+    names, required = _arguments(model.discriminator)
+    if required > 1 and not model.classes:
+        got = f"`forward({', '.join(names)})`"
+        raise _error("a discriminator that takes only images", got, at, _LABELS_HINT)
+    labels = model.classes if required > 1 or names[1:2] in _LABEL_NAMES else 0
+    if not model.classes and names[1:2] in _LABEL_NAMES:
+        line = f"the discriminator at {at} gets no labels without `p2pgan.Model(G, D, classes=...)`"
+        warnings.warn(line, stacklevel=1)
+    return labels, required
+
+
+def _check_outputs(model: Model, outputs: int, at: str) -> None:
+    if outputs != 1 + model.classes:
+        wanted = f"1 + {model.classes} outputs" if model.classes else "one output"
+        hint = "return patches as `(B, 1, H, W)`; only outputs for classes need `classes=`"
+        hint = (
+            f"{hint}; {OWN_STEP}"
+            if outputs > 1
+            else "return the real/fake logit, then one per class"
+        )
+        raise _error(f"a discriminator with {wanted} per image", f"{outputs}", at, hint)
 
 
 def _is_logit(part: Tensor) -> bool:

@@ -117,7 +117,7 @@ def test_a_second_call_submits_nothing_twice(slurm):
     slurm.steps = [meanwhile, kill]
     with pytest.raises(KilledError):
         compared()
-    with pytest.raises(p2pgan.RecordError, match="no jobs work on, got job 7_0"):
+    with pytest.raises(p2pgan.RecordError, match="job 7_0"):
         compared(cluster=None)
     slurm.write("squeue.error", "no controller")
     with pytest.raises(p2pgan.RecordError, match=r"are over, got `no controller` \(squeue\)"):

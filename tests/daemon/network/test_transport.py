@@ -300,7 +300,7 @@ def test_with_few_descriptors_few_neighbors_are_called_and_that_is_said_once(
         until(lambda: len(party.of(ev.LinkUp)) == 2)
         a.dial("G", b.transport.address)
         assert len(said) == 1
-        assert "no more than 2" in said[0]
+        assert "only 2" in said[0]
         a.hang_up("B")
         a.dial("G", b.transport.address)
         until(lambda: [event.peer for event in party.of(ev.LinkUp)][2:] == ["G"])

@@ -298,7 +298,7 @@ def test_an_interrupt_in_the_middle_of_starting_forgets_nobody(
 
 def test_a_directory_in_use_is_refused_before_anything_starts(tmp_path: Path) -> None:
     (tmp_path / "thesis.tex").write_text("mine")
-    with pytest.raises(RecordError, match="something in it"):
+    with pytest.raises(RecordError, match="not empty"):
         run(CONFIG, tmp_path, lambda progress: None)
     assert [path.name for path in tmp_path.iterdir()] == ["thesis.tex"]
 

@@ -192,7 +192,7 @@ def test_all_mirrors_down_is_one_line_with_each_reason(server: Server, tmp_path:
     line = str(caught.value)
     assert "`file.gz`" in line
     assert f"{server.url}/absent/: 404 Not Found" in line
-    assert f"{server.url}/bad/: SHA-256" in line
+    assert f"{server.url}/bad/: the SHA-256" in line
     assert "\n" not in line
     assert (tmp_path / "file.gz").read_bytes() == b"what was there before"
 
@@ -204,7 +204,7 @@ def test_no_network_is_one_clear_line(tmp_path: Path) -> None:
     with pytest.raises(DataError, match="Temporary failure in name resolution") as caught:
         download("mnist", tmp_path, opener=refused)
     assert "network" in caught.value.hint
-    assert "yann.lecun.com" in caught.value.got
+    assert "yann.lecun.com" in str(caught.value)
 
 
 def tiny_catalog(monkeypatch: pytest.MonkeyPatch, server: Server) -> dict[str, bytes]:

@@ -181,7 +181,7 @@ def test_a_torchvision_for_another_torch_is_no_traceback(
     (tmp_path / "torch_fidelity.py").write_text("raise RuntimeError('no operator nms')")
     monkeypatch.syspath_prepend(tmp_path)
     monkeypatch.delitem(sys.modules, "torch_fidelity", raising=False)
-    with pytest.raises(ConfigError, match=r"a torchvision built for this torch.*no operator nms"):
+    with pytest.raises(ConfigError, match=r"torchvision.*no operator nms"):
         load_scorer("inception")
 
 
@@ -260,14 +260,14 @@ def test_weights_of_another_architecture_are_refused(copied: Path, change: str) 
         tensors["output.weight"] = weight[:, :-1].contiguous()
     path.write_bytes(save(tensors))
     rewrite_card(copied, sha256=hashlib.sha256(path.read_bytes()).hexdigest())
-    with pytest.raises(CheckpointError, match="another name or shape for `o"):
+    with pytest.raises(CheckpointError, match="tensor `o"):
         load_scorer("digits", folder=copied)
 
 
 @pytest.mark.parametrize("raw", [b"", b"{}", b"[1]", b'{"dataset": 3}'])
 def test_a_damaged_card_is_refused(copied: Path, raw: bytes) -> None:
     (copied / "digits.json").write_bytes(raw)
-    with pytest.raises(CheckpointError, match="the card of a scorer"):
+    with pytest.raises(CheckpointError, match=r"digits.json"):
         load_scorer("digits", folder=copied)
 
 

@@ -82,7 +82,8 @@ def test_a_resumed_run_equals_an_uninterrupted_one(sites, tmp_path):
 
 @pytest.mark.usefixtures("pretrained")
 def test_large_images_train_in_bfloat16_too(sites, monkeypatch):
-    monkeypatch.setattr(task, "_has_bfloat16", lambda: True)
+    for module in ("sites.task", "hardware"):
+        monkeypatch.setattr(f"p2pgan.gan.{module}.has_bfloat16", lambda device: True)
     settings = {"iterations": 3, "batch_size": 2, "engine": {"threads": 1}, "final": "none"}
     run = simulate(sites, model="projected-100", **settings)
     assert run.sample(2).isfinite().all()

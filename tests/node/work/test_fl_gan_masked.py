@@ -215,5 +215,5 @@ def test_workers_that_were_given_different_models_tell_nothing(tmp_path: Path) -
         data = bytes(len(model.data)) if node == "2" else model.data
         worker.adopt(replace(model, data=data))
         worker.train(1)
-    with pytest.raises(RemoteProtocolError, match="sealed for us"):
+    with pytest.raises(RemoteProtocolError, match="cannot decrypt"):
         team.unmask()

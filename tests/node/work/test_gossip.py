@@ -542,7 +542,7 @@ def test_a_newcomer_names_the_same_code_and_resumes_with_its_memory(tmp_path, ov
     with p2pgan.Node("0", algorithm=mine, out=tmp_path / "a", **settings, **QUIET) as member:
         newcomer = {"address": "tcp://127.0.0.1:*", "out": tmp_path / "b", **QUIET}
         other = newcomer | {"algorithm": p2pgan.Algorithm(mix=mix), "out": tmp_path / "c"}
-        with pytest.raises(p2pgan.ConfigError, match="other code"):
+        with pytest.raises(p2pgan.ConfigError, match="at --join"):
             p2pgan.Node("other", join=member.address, **other).start()
         # Members refuse it too, should it call all the same.
         monkeypatch.setattr("p2pgan.library.node_plan._check_same_code", lambda *_: None)

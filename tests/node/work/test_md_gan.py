@@ -240,7 +240,7 @@ def test_a_worker_saves_its_discriminator_alone(tmp_path: Path) -> None:
     saved = load(path, parties.experiment.model)
     assert (saved.node, saved.iterations, set(saved.vectors)) == ("2", 1, {"D"})
     assert not saved.kept, "nobody goes on from it"
-    with pytest.raises(CheckpointError, match="expected a generator, got a discriminator alone"):
+    with pytest.raises(CheckpointError, match="only a discriminator"):
         _ = saved.generator
 
 

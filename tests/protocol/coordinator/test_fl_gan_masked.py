@@ -231,7 +231,7 @@ def test_a_worker_that_was_asked_wrongly_says_why_and_nothing_more(masked_star_o
     star.settle()
     told = w0.kinds("sum_failed")
     assert {f["round"] for f in told} == {1}
-    assert all("expected the next question" in f["reason"] for f in told)
+    assert all("out of order" in f["reason"] for f in told)
     assert star.now == 0.0, "nobody waits for it"
     assert star.sums[0] == (1, 9)
     assert star.sums[-1] == (3, 10)

@@ -565,5 +565,5 @@ def test_the_story_names_the_last_events(party_of: Callable[..., Any]) -> None:
     party = party_of(PAIR)
     party.start()
     party.settle(until=lambda: isinstance(party.members["A"].work, do.Train))
-    with pytest.raises(LocalProtocolError, match=r"training.*MixingDone.*Answered\(Welcome\)"):
+    with pytest.raises(LocalProtocolError, match=r"MixingDone.*training.*Answered\(Welcome\)"):
         party.tell("A", ev.MixingDone(weights=()))

@@ -144,13 +144,13 @@ def test_a_node_that_saved_nothing(copy: Path) -> None:
     (copy / "nodes/1/checkpoint.safetensors").unlink()
     run = Run.open(copy)
     assert run.saved_nodes == ["0"]
-    assert "expected a checkpoint, got no file" in complaint(CheckpointError, run, "1")
+    assert "does not exist" in complaint(CheckpointError, run, "1")
     assert run.scores(NOWHERE).keys() == {"0"}
 
 
 def test_nothing_saved_at_all(copy: Path) -> None:
     shutil.rmtree(copy / "nodes")
-    with pytest.raises(RecordError, match="expected saved networks, got none"):
+    with pytest.raises(RecordError, match="no saved networks"):
         Run.open(copy).scores(NOWHERE)
 
 
@@ -174,14 +174,14 @@ def test_what_is_no_run(tmp_path: Path, made: bool) -> None:
     place = tmp_path / "nothing"
     if made:
         place.mkdir()
-    with pytest.raises(RecordError, match="expected a run directory"):
+    with pytest.raises(RecordError, match="not a run directory"):
         Run.open(place)
 
 
 @pytest.mark.parametrize(
     ("content", "told"),
     [
-        ("model = [", "expected TOML"),
+        ("model = [", "valid TOML"),
         ("iterations = 0", "run.toml: iterations"),
         ("itertions = 5", "did you mean `iterations`?"),
     ],

@@ -247,7 +247,7 @@ def test_an_existing_directory_is_refused_and_untouched(
     place = tmp_path / "run"
     place.mkdir()
     (place / "thesis.txt").write_text("years of work")
-    with pytest.raises(RecordError, match="a new or empty folder"):
+    with pytest.raises(RecordError, match="not empty"):
         simulated()
     assert files(place) == {"thesis.txt"}
 
@@ -294,7 +294,7 @@ def test_what_cannot_run_writes_nothing(
 def test_a_star_runs_with_push(simulated: Simulate) -> None:
     exchange = ExchangeConfig(draw="push", fixed_points=False)
     assert simulated(overlay="star", exchange=exchange).summary["traffic"]["messages"] == 3 * 4
-    with pytest.raises(OverlayError, match="draw by `push`"):
+    with pytest.raises(OverlayError, match=r"at exchange.fixed_points"):
         simulated("other", overlay="star", exchange=ExchangeConfig(fixed_points=False))
 
 
@@ -493,7 +493,7 @@ def test_ranks_with_other_settings_write_nothing(
 def test_a_place_that_is_taken_is_told_by_all(simulated: Simulate, room: RoomOf) -> None:
     simulated()
     errors = room(2).run(lambda ranks: simulated(ranks=ranks))
-    assert all("a new or empty folder" in str(error) for error in errors)
+    assert all("not empty" in str(error) for error in errors)
 
 
 def test_costs_are_measured_apart(simulated: Simulate) -> None:

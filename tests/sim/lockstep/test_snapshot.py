@@ -127,5 +127,5 @@ def test_a_damaged_or_missing_state_is_refused_and_the_log_stays(tmp_path):
 
 
 def test_a_running_simulation_is_refused(tmp_path, simulated):
-    with pytest.raises(RecordError, match="one that is running"):
+    with pytest.raises(RecordError, match="already running"):
         simulated(on_round=lambda _: resume(tmp_path))

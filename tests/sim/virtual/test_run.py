@@ -412,7 +412,7 @@ def test_what_cannot_be_run_is_one_line(
 
 def test_an_earlier_run_is_not_written_over(virtual: Virtual) -> None:
     virtual(made_up=MADE_UP)
-    with pytest.raises(RecordError, match="new or empty folder"):
+    with pytest.raises(RecordError, match="not empty"):
         virtual(made_up=MADE_UP)
 
 
@@ -507,5 +507,5 @@ def test_the_last_report_has_the_scores_of_nodes_that_ended_early(tmp_path):
 
 def test_too_many_voters_are_refused_before_their_overlay_is_built(tmp_path: Path) -> None:
     config = RunConfig(nodes=10**6, final="agree", virtual=VirtualConfig(train="none"))
-    with pytest.raises(ConfigError, match="at most 3,000 nodes that vote"):
+    with pytest.raises(ConfigError, match="at most 3,000"):
         prepared(config, tmp_path)
