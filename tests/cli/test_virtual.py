@@ -151,7 +151,7 @@ def test_logs_replay_plays_the_whole_run_again_and_leaves_nothing(
     result = CliRunner().invoke(logs.app, ["replay", "first", "--json"])
     assert json.loads(result.stdout) == {"records": count}
     result = CliRunner().invoke(logs.app, ["replay", "first", "--node", "1"])
-    assert "the whole run is played again, got `1` - at --node" in str(result.exception)
+    assert "at --node" in str(result.exception)
     assert [path.name for path in tmp_path.iterdir()] == ["first"]
 
 

@@ -264,7 +264,7 @@ def test_a_node_that_is_about_to_end_declines(
     control.request(address, control.StopRequest(), 30.0)
     declined = control.request(address, control.PauseRequest(), 30.0)
     go_on.set()
-    assert declined == control.Declined(node="A", reason="it is about to end")
+    assert declined == control.Declined(node="A", reason="it is shutting down")
     until(lambda: a.ended)
 
 

@@ -284,7 +284,7 @@ def test_a_full_disk_keeps_nobody_from_starting_again(
         assert process.run_node(again, said.append, experiment) == process.EXIT_DONE
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, (soft, hard))
-    assert sum(line.startswith("warning") and "No space" in line for line in said) == 1
+    assert sum(line.startswith("warning") and "cannot write the log" in line for line in said) == 1
     after = logged(tmp_path)
     assert after[: len(before)] == before
     assert "run_started" not in [record["kind"] for record in after[len(before) :]]

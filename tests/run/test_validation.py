@@ -323,7 +323,7 @@ def test_only_one_plain_mean_counts_by_images(name: str) -> None:
         check_weighting(config, algorithm(name))
     check_weighting(RunConfig(exchange=exchange), algorithm("gossip"))
     wary = RunConfig(exchange=exchange, robust=RobustConfig(generator="median"))
-    with pytest.raises(ConfigError, match="no node counts for more"):
+    with pytest.raises(ConfigError, match=r"at exchange.weighting"):
         check_weighting(wary, algorithm("gossip"))
 
 

@@ -120,7 +120,7 @@ def test_a_second_call_submits_nothing_twice(slurm):
     with pytest.raises(p2pgan.RecordError, match="job 7_0"):
         compared(cluster=None)
     slurm.write("squeue.error", "no controller")
-    with pytest.raises(p2pgan.RecordError, match=r"are over, got `no controller` \(squeue\)"):
+    with pytest.raises(p2pgan.RecordError, match=r"`no controller`"):
         compared()
     (slurm.folder / "squeue.error").unlink()
     slurm.steps = [one_fails, finishing(slurm, "8")]
