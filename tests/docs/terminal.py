@@ -28,8 +28,7 @@ from tests.daemon.forked import DEADLINE_S, Forked
 from tests.docs.pages import FILE_NAME, ROOT, blocks, files, prompts
 
 NOT_RUN = {
-    "git clone ": "needs the repository's address",
-    "python3 -m venv ": "prepares the installation in that clone",
+    "tools/demo": "installs packages",
     "pip install ": "downloads packages",
     "tools/test": "runs this test",
     "p2pgan data download ": "downloads a data set",
@@ -94,7 +93,9 @@ def follow(guide):
         for language, text in blocks(guide):
             if language == "python" and not FILE_NAME.match(text):
                 exec(text, names)
-            for _, command, shown in prompts(text):
+            for machine, command, shown in prompts(text):
+                if guide == "README" and machine:  # `test_three_hospitals.py` runs a study
+                    continue
                 if not command.startswith(tuple(NOT_RUN)):
                     printed[command] = terminal.run(command)
                     assert not shown or printed[command] == shown, printed[command]

@@ -66,10 +66,10 @@ CHECKS = {
 @pytest.mark.parametrize("guide", [name for name in GUIDES if name != "three-hospitals"])
 def test_a_guide_works_as_written(guide, monkeypatch):
     """The hospitals need several machines: see `test_three_hospitals.py`."""
-    if guide in ("own-images", "release"):
+    if guide in ("README", "own-images", "release"):
         for site, shade in (("north", "dark"), ("south", "light"), ("east", "dark")):
             write_shaded(Path(site), shade)
-    if guide == "own-images":
+    if guide in ("README", "own-images"):
         monkeypatch.setenv("P2PGAN_BATCH_SIZE", "2")
     printed = follow(guide)
     if guide in CHECKS:
