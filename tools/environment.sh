@@ -25,7 +25,7 @@ install_into_venv() {
     # PyPI's build for Linux brings several gigabytes of CUDA, which only a GPU needs.
     if [ "$(uname)" = Linux ] && ! nvidia-smi >/dev/null 2>&1; then
         "${install[@]}" --no-deps --retries 0 --index-url "$CPU_BUILDS" torch 2>/dev/null ||
-            echo "PyTorch's own index is out of reach, so pip's usual one is used." >&2
+            echo "PyTorch's own index is out of reach, so pip's usual one is used; its build may include CUDA." >&2
     fi
     "${install[@]}" --editable "$what"
     echo "$wanted" >>"$stamp"
