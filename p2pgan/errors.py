@@ -54,11 +54,11 @@ class P2PGanError(Exception):
 
     @property
     def fields(self) -> dict[str, str]:
-        """The arguments that build this error."""
+        """The keyword arguments with which an equal error can be constructed."""
         return {name: getattr(self, name) for name in ("expected", "got", "at", "hint", "message")}
 
     def changed(self, **fields: str) -> Self:
-        """Returns the same error with another place, hint or other field."""
+        """Returns a copy of this error with the given fields, such as `at` or `hint`, replaced."""
         return type(self)(**self.fields | fields)
 
 
@@ -67,7 +67,7 @@ class ConfigError(P2PGanError):
 
 
 class OverlayError(P2PGanError):
-    """A graph cannot serve as an overlay, or its file cannot be read."""
+    """The overlay (the graph of which nodes connect) is invalid, or its file is unreadable."""
 
 
 class DataError(P2PGanError):
@@ -75,11 +75,11 @@ class DataError(P2PGanError):
 
 
 class ProtocolError(P2PGanError):
-    """A rule of the protocol was broken."""
+    """This node or a peer broke a rule of the peer-to-peer protocol."""
 
 
 class LocalProtocolError(ProtocolError):
-    """This node misused one of the protocol's state machines."""
+    """This node's own code gave the protocol an invalid event, setting or saved state."""
 
 
 class RemoteProtocolError(ProtocolError):
@@ -87,7 +87,7 @@ class RemoteProtocolError(ProtocolError):
 
 
 class TransportError(P2PGanError):
-    """An address cannot be bound, reached or read."""
+    """A network address cannot be parsed, listened on or connected to."""
 
 
 class RankLostError(P2PGanError):
@@ -99,14 +99,14 @@ class RecordError(P2PGanError):
 
 
 class CheckpointError(P2PGanError):
-    """Saved weights are missing, corrupt or of another model."""
+    """Saved weights are missing or corrupt, or belong to a different model."""
 
 
 class CheckFailed(P2PGanError):  # noqa: N818 - the user is not at fault
-    """A bug in p2pgan: an invariant was violated in virtual time, or a replayed state machine gave
-    another output for the same input.
+    """An internal consistency check failed, which indicates a bug in p2pgan.
 
-    `story` lists the last events of the affected node, one per line.
+    Either a simulation violated an invariant, or a node that was replayed from its recorded inputs
+    gave different outputs. `story` lists the last events of the affected node, one per line.
     """
 
     story: str = ""
@@ -156,9 +156,10 @@ _SYNONYMS: Final = {
 """Common names for p2pgan's algorithms, values and keys, in lower case without punctuation."""
 # fmt: on
 def nearest(name: str, known: Iterable[str]) -> str:
-    """Returns a "did you mean" hint, or "" if no known name is close.
+    """Returns a "did you mean" hint for a mistyped name, or "" if no known name is close.
 
-    A synonym wins, then a key that lacks only its table, then the most similar spelling.
+    It prefers a known synonym (`lr` for `train.learning_rate`), then a setting that was given
+    without its section (`ema` for `train.ema`), then the most similar spelling.
     """
     names, word = list(known), re.sub(r"[\W_]", "", name.lower())
     near = [one for one in names if word in _SYNONYMS.get(one, "").split()]

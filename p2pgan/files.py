@@ -28,7 +28,7 @@ WITHOUT_LINKS: Final = (errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS, errno.EMLIN
 
 
 def unwatched(point: str) -> None:
-    """The default `Reached` callback, which does nothing."""
+    """Does nothing. It is the default for the `reached` test hook of `write_atomic`."""
 
 
 NO_ROOM: Final = (errno.ENOSPC, errno.EDQUOT)
@@ -40,7 +40,10 @@ _Result = TypeVar("_Result")
 
 @contextmanager
 def waiting_for_room(say: Callable[[str], None]) -> Iterator[None]:
-    """Within this context, a write to a full disk warns through `say` and waits for space."""
+    """Makes writes inside the `with` block wait up to 30 minutes if the disk is full.
+
+    It affects writes that go through `with_room`. `say` prints a warning when a wait begins.
+    """
     token = _waiting.set(say)
     try:
         yield
@@ -49,7 +52,10 @@ def waiting_for_room(say: Callable[[str], None]) -> Iterator[None]:
 
 
 def with_room(write: Callable[[], _Result]) -> _Result:
-    """Calls `write`. Within `waiting_for_room`, it retries while the disk is full."""
+    """Calls `write` and returns its result.
+
+    Inside a `waiting_for_room` block, the call is repeated every second while the disk is full.
+    """
     say, reasons, waited_s = _waiting.get(), [*map(os.strerror, NO_ROOM)], 0.0
     while True:
         try:
@@ -166,9 +172,10 @@ def remove_parts(folder: Path) -> None:
 
 
 def _keep(path: Path, previous: Path, reached: Reached) -> None:
-    """Hard-links `path` as `previous`, replacing any file of that name.
+    """Keeps the file at `path` under the name `previous`, before `path` is overwritten.
 
-    Without hard links the file is renamed, so that for a moment only `previous` exists.
+    It uses a hard link. Where the file system has none, it renames the file, so that for a moment
+    only `previous` exists. `reached` is a test hook that is called after each step.
     """
     link = previous.with_name(f".{previous.name}.{os.getpid()}.part")
     try:

@@ -494,7 +494,7 @@ FOLDERS: Final = {name.rpartition(".")[0] for name in MOVED}
 
 
 def names_of(module: str) -> Callable[[str], Any]:
-    """Returns a module `__getattr__` that resolves the old names of `module`."""
+    """Returns a module-level `__getattr__` that finds names moved out of `module` or renamed."""
     old = module.removeprefix(f"{PACKAGE}.")
 
     def find(name: str) -> Any:
@@ -514,7 +514,7 @@ def names_of(module: str) -> Callable[[str], Any]:
 
 
 def _exported(old: str) -> list[str]:
-    """Returns the names that `from ... import *` takes from an old module."""
+    """Returns the names that `import *` should provide for a module of an earlier release."""
     names = {key.rpartition(".")[2] for key in RENAMED if key.rpartition(".")[0] == old}
     for place in (old, *MOVED[old].split()):
         names.update(vars(importlib.import_module(f"{PACKAGE}.{place}")))
@@ -522,7 +522,7 @@ def _exported(old: str) -> list[str]:
 
 
 class WithOldNames(SourceFileLoader):
-    """Loads a module that still exists, and makes the names that moved out of it resolvable."""
+    """An import loader that lets a module still provide the names that were moved out of it."""
 
     def exec_module(self, module: ModuleType) -> None:
         super().exec_module(module)
@@ -530,7 +530,10 @@ class WithOldNames(SourceFileLoader):
 
 
 class OldModules:
-    """Finds the modules of `MOVED`, and creates stand-ins for the removed ones."""
+    """An import hook that keeps the module names of earlier releases importable.
+
+    For a module that no longer exists, it creates a stand-in that forwards to the new location.
+    """
 
     def find_spec(
         self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None

@@ -110,7 +110,7 @@ _DRAWING: Final = threading.RLock()
 
 @contextmanager
 def styled() -> Iterator[None]:
-    """Applies the figure style within a block or a decorated function."""
+    """Applies p2pgan's matplotlib style inside a `with` block or a decorated function."""
     import matplotlib
 
     with _DRAWING, matplotlib.rc_context(_STYLE):
@@ -142,10 +142,10 @@ def rendered(figure: "Figure", form: str) -> bytes:
 
 
 def publish(figure: "Figure", path: Path) -> None:
-    """Writes `NAME.png`, and beside it `NAME.pdf`, `NAME.svg` and the caption as `NAME.txt`.
+    """Saves a figure at `path` as PNG, PDF and SVG, and its caption as a `.txt` file.
 
     Raises:
-        RecordError: if one cannot be written.
+        RecordError: if a file cannot be written.
     """
     for form in _UNDATED:
         write_atomic(path.with_suffix(f".{form}"), rendered(figure, form), RecordError)
@@ -154,7 +154,11 @@ def publish(figure: "Figure", path: Path) -> None:
 
 
 def marker(series: int, points: int = 1) -> dict[str, Any]:
-    """Returns the marker style of a line. Long lines get a few markers, staggered by series."""
+    """Returns matplotlib's marker arguments for line number `series` of a plot.
+
+    `points` is the number of points on the line. A long line gets only a few markers, offset from
+    those of other lines so that they do not overlap.
+    """
     shape, *hollow = _MARKERS[series % len(_MARKERS)].split()
     step = max(1, -(-points // _MARKS_MAX))
     return {
@@ -174,7 +178,7 @@ def ramp(stops: tuple[str, ...] = AMOUNTS) -> "Colormap":
 
 
 def color_bar(axes: "Axes", colors: "ScalarMappable", **place: Any) -> "Colorbar":
-    """Adds a color bar for a `ramp`, with no seams between its steps in vector formats."""
+    """Adds a color bar beside `axes`, drawn so that PDF and SVG show no gaps between its colors."""
     bar = axes.figure.colorbar(colors, **{"ax": axes, "aspect": 30, "pad": 0.02, **place})
     assert bar.solids is not None
     bar.solids.set_edgecolor("face")
@@ -183,7 +187,7 @@ def color_bar(axes: "Axes", colors: "ScalarMappable", **place: Any) -> "Colorbar
 
 
 def short(name: str, letters: int = 20) -> str:
-    """Shortens a name to fit beside an axis. It cuts the middle, as names differ at their ends."""
+    """Shortens a name to `letters` characters for an axis label, by cutting out its middle."""
     name, half = printable(name), letters // 2
     return name if len(name) <= letters else f"{name[: half - 1]}…{name[-half:]}"
 
@@ -198,7 +202,10 @@ def name_ticks(axis: "Axis", names: Sequence[str], most: int) -> None:
 def class_bars(
     axes: "Axes", nodes: Sequence[str], classes: Sequence[str], counts_NC: npt.NDArray[Any]
 ) -> None:
-    """Draws a stacked bar for each of N nodes, with a color and hatching for each of C classes."""
+    """Draws how many images of each class every node has, as one stacked bar per node.
+
+    `counts_NC` has a row for each node and a column for each class.
+    """
     from matplotlib.collections import PolyCollection
 
     ends_NC, half = np.cumsum(counts_NC, axis=1), 0.4 if len(nodes) <= 50 else 0.5
@@ -236,6 +243,6 @@ def class_bars(
 
 
 def class_bars_inches(nodes: int, classes: Sequence[str]) -> float:
-    """Returns the height in inches that `class_bars` needs."""
+    """Returns the figure height in inches that the chart of `class_bars` needs."""
     letters = min(len(classes), _KEYS_MAX) * (4 + min(12, max(map(len, classes), default=0)))
     return 0.85 + 0.14 * min(nodes, 20) + letters / 220

@@ -27,5 +27,5 @@ def to_uint8(images: Floats) -> ImagesU8:
 
 
 def as_inputs(values: Any) -> Any:
-    """Returns a tensor as network input: bytes are scaled as pixels, and floats are unchanged."""
+    """Prepares a tensor for a network: 0 … 255 integers are scaled to [-1, 1], floats are kept."""
     return values if values.is_floating_point() else scaled(values.float())

@@ -32,7 +32,7 @@ globals().update(TABLE)
 
 
 def check_images(config: RunConfig, chosen: Algorithm) -> None:
-    """Rejects incompatible settings, as `compatibility.check` does."""
+    """Raises a `ConfigError` for incompatible settings. Kept for code of earlier releases."""
     compatibility.check(config, None, chosen)
 
 
@@ -40,16 +40,20 @@ check_weighting = check_codec = check_attack = check_tracking = check_images
 
 
 def check_voters(plan: RunPlan) -> None:
-    """Refuses to simulate `final=agree` with too many nodes."""
+    """Raises a `ConfigError` for settings that the lockstep simulator does not support.
+
+    One example is a final vote on the best model (`final=agree`) among too many nodes. Kept for
+    code of earlier releases.
+    """
     compatibility.refuse(compatibility.ROWS, plan.config, plan.algorithm, "lockstep")
 
 
 def check_apart(chosen: Algorithm) -> None:
-    """Refuses an algorithm that daemons cannot run."""
+    """Raises a `ConfigError` if the algorithm cannot run with one process (daemon) per node."""
     compatibility.check(RunConfig(algorithm=chosen.name), "daemons", chosen)
 
 
 def unread(config: RunConfig, given: Mapping[str, Any]) -> list[str]:
-    """Returns the given keys that the run's algorithm ignores under every clock."""
+    """Returns the keys of the `given` settings that have no effect with the run's algorithm."""
     ignored = {key for keys in compatibility.idle(config, None, given).values() for key in keys}
     return sorted(ignored - {"overlay", "allow_disconnected"})

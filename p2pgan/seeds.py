@@ -81,14 +81,14 @@ def stream(seed: int, node: str, purpose: Purpose) -> np.random.Generator:
 
 
 def position(generator: np.random.Generator) -> str:
-    """Returns the state of a stream as text that `go_to` accepts."""
+    """Returns a random generator's state as text, from which `go_to` can restore it."""
     state = generator.bit_generator.state
     inner = state["state"]
     return f"{inner['state']:x} {inner['inc']:x} {state['has_uint32']:x} {state['uinteger']:x}"
 
 
 def go_to(generator: np.random.Generator, position: str) -> None:
-    """Restores a stream to a state that `position` returned.
+    """Restores a random generator to a state that the function `position` returned.
 
     Raises:
         ValueError: if the text is not such a state.
@@ -114,7 +114,7 @@ class SecretStream:
         return np.reshape(((words >> np.uint64(12)).astype(np.float64) + 0.5) / 2.0**52, size)
 
     def standard_normal(self, size: int | tuple[int, ...]) -> npt.NDArray[np.float64]:
-        """Returns normal numbers, by the method of Box and Muller."""
+        """Returns standard normal random numbers, using the Box-Muller transform."""
         lengths = np.sqrt(-2 * np.log(self.random(size)))
         return np.asarray(lengths * np.cos(2 * np.pi * self.random(size)))
 

@@ -37,7 +37,7 @@ _PACKAGE: Final = Path(__file__).parent
 
 
 class Brought(NamedTuple):
-    """An object from the user's code, with its name and location."""
+    """An object loaded from the user's Python code, with its name and where it is defined."""
 
     value: object
     label: str
@@ -57,7 +57,9 @@ def is_own(name: str) -> bool:
 
 
 def own_name(label: str, content: str) -> str:
-    """Returns the name, `own-LABEL-DIGEST`, by which configurations refer to user code.
+    """Returns the name by which settings and logs refer to a piece of the user's code.
+
+    It has the form `own-LABEL-DIGEST`, where DIGEST is a hash of `content`.
 
     Args:
         label: the user's name for the code.
@@ -69,7 +71,10 @@ def own_name(label: str, content: str) -> str:
 
 
 def identity(name: str) -> str:
-    """Returns an own name without its label, which users choose freely. Other names are kept."""
+    """Reduces a user-code name `own-LABEL-DIGEST` to `own-DIGEST`; other names are unchanged.
+
+    The same code then compares equal, whatever label each user has given it.
+    """
     match = _OWN_NAME.fullmatch(name)
     return name if match is None else f"{OWN}-{match['digest']}"
 
@@ -80,11 +85,13 @@ def one_line(text: str) -> str:
 
 
 class Registry(Generic[Value]):
-    """The user code of one kind that this process has loaded, by own name.
+    """Holds the user-written objects of one kind, such as losses, that this process has loaded.
+
+    They are stored under names of the form `own-LABEL-DIGEST` (see `own_name`).
 
     Args:
-        what: the kind, such as "the networks".
-        option: how a user names it on the command line.
+        what: the kind of object, for error messages, such as "the networks".
+        option: the command-line option that loads such an object, for hints.
     """
 
     def __init__(self, what: str, option: str) -> None:
@@ -92,7 +99,7 @@ class Registry(Generic[Value]):
         self._values: dict[str, Value] = {}
 
     def add(self, name: str, value: Value) -> str:
-        """Stores a value under its own name, and returns that name."""
+        """Stores a user's object under `name` (made by `own_name`), and returns that name."""
         self._values[name] = self._values[identity(name)] = value
         return name
 
@@ -100,27 +107,29 @@ class Registry(Generic[Value]):
         return identity(name) in self._values
 
     def __getitem__(self, name: str) -> Value:
-        """Returns the value with this name, or with the same digest under another label.
+        """Returns the user's object with this `own-LABEL-DIGEST` name. Only the digest must match.
 
         Raises:
             ConfigError: if the user has not loaded that code.
         """
         if name not in self:
             raise ConfigError(
-                message=f"this needs your own copy of {self._what} `{one_line(name)}`",
+                message=f"the run uses custom Python code that is not loaded: you need your own "
+                f"copy of {self._what} `{one_line(name)}`",
                 at=self._option.partition("=")[0].removesuffix(" FILE.py:FUNCTION"),
-                hint=f"name it with `{self._option}`, or as an argument in Python; p2pgan never "
-                "loads code that only a settings file or another node names",
+                hint=f"pass it with `{self._option}`, or as an argument in Python; for safety, "
+                "p2pgan never loads code just because a settings file or another node names it",
             )
         return self._values.get(name, self._values[identity(name)])
 
 
 def brought(value: object, at: str) -> Brought:
-    """Loads the object that a source names, which runs its file, or wraps a given object.
+    """Returns an object of the user's code with its name and location, importing it if needed.
 
     Args:
-        value: a source or an object, given by the user of this process.
-        at: the option or argument that it was given as.
+        value: the object itself, or `FILE.py:NAME` or `package.module:NAME`. Importing runs that
+            code, so the value must come from the local user and never from a peer.
+        at: the option or argument that `value` was given as, for error messages.
     Raises:
         ConfigError: if the file is missing, raises, or does not define the name.
     """
@@ -133,8 +142,9 @@ def brought(value: object, at: str) -> Brought:
         names = [known for known, member in vars(module).items() if _is_offered(module, member)]
         names = [known for known in names if not known.startswith("_")]
         raise ConfigError(
-            expected=f"`{where}:NAME`, where NAME is defined in that code",
-            got=f"`{name}`" if name else "no name",
+            message=f"`{where}` does not define `{name}`"
+            if name
+            else f"no name follows the file: write `{where}:NAME` to choose an object in it",
             at=at,
             hint=nearest(name, names) or f"it defines {', '.join(names[:10]) or 'nothing'}",
         )
@@ -143,18 +153,19 @@ def brought(value: object, at: str) -> Brought:
 
 
 def absolute(source: str) -> str:
-    """Returns the source with an absolute path, so that it works in any working directory."""
+    """Makes the path in `FILE.py:NAME` absolute. `package.module:NAME` is returned unchanged."""
     where, _, name = source.rpartition(":")
     return f"{Path(where).expanduser().absolute()}:{name}" if where.endswith(".py") else source
 
 
 @contextmanager
 def blamed(expected: str, place: str, hint: str = "") -> Iterator[None]:
-    """Converts exceptions from user code into a `ConfigError` that names the file and line.
+    """Turns an exception in the `with` block into a `ConfigError` at the user's file and line.
 
     Args:
-        expected, hint: the fields of the error.
+        expected: what the user's code should have been, such as "a file that can be imported".
         place: the error's location if the traceback has no line of user code.
+        hint: what the user can do about it.
     Raises:
         ConfigError: with the exception as its cause.
     """
@@ -176,7 +187,11 @@ def caller() -> str:
 
 
 def _from_file(where: str, at: str) -> ModuleType:
-    """Imports a file, once per version of its content. Like a script, it can import siblings."""
+    """Imports the Python file at `where`, unless the same content is already imported.
+
+    Like a script, the file can import other files in its folder. `at` is the option that named it,
+    for error messages.
+    """
     path = Path(where).expanduser().absolute()
     try:
         content = path.read_bytes()
@@ -212,13 +227,17 @@ def _imported(name: str, at: str) -> ModuleType:
 
 
 def _search_in(folder: Path) -> None:
-    """Appends a folder to `sys.path`: last, so that its files hide no installed package."""
+    """Adds a folder to the end of `sys.path`, so that its files cannot
+    shadow installed packages."""
     if str(folder) not in sys.path:
         sys.path.append(str(folder))
 
 
 def _is_offered(module: ModuleType, value: object) -> bool:
-    """Returns whether a value is a function defined in `module`, or an instance of our classes."""
+    """Returns whether to suggest `value` when the user asks for a name that `module` lacks.
+
+    Functions defined in that module and instances of p2pgan's classes are suggested.
+    """
     if inspect.isfunction(value):
         return value.__module__ == module.__name__
     return type(value).__module__.startswith(f"{_PACKAGE.name}.")

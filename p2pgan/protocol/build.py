@@ -9,7 +9,7 @@ from p2pgan.protocol.settings import NodeSettings, PeerSettings
 
 
 def machine_of(settings: NodeSettings) -> Machine:
-    """Returns the state machine of a peer, a coordinator or a worker."""
+    """Creates the protocol state machine (peer, coordinator or worker) that `settings` describe."""
     is_peer = isinstance(settings, PeerSettings)
     kind: Any = PeerMachine if is_peer else optional.coordinator_machines.kind_of(settings)
     if settings.common is not None:

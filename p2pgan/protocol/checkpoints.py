@@ -24,7 +24,8 @@ S = TypeVar("S")
 
 
 class PeerState(msgspec.Struct, frozen=True, kw_only=True):
-    """The state of a peer's machine in a checkpoint."""
+    """The protocol state that a gossip node saves in a checkpoint, such as
+    its progress counters."""
 
     round: int
     """Rounds finished."""
@@ -43,10 +44,10 @@ class PeerState(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def decoded(data: bytes, kind: type[S]) -> S:
-    """Decodes a machine's state.
+    """Decodes the protocol state that was saved in a checkpoint, as type `kind`.
 
     Raises:
-        LocalProtocolError: if the data is not of that kind.
+        LocalProtocolError: if the data is corrupt or of another type.
     """
     try:
         return msgspec.msgpack.decode(data, type=kind)
@@ -54,12 +55,15 @@ def decoded(data: bytes, kind: type[S]) -> S:
         raise LocalProtocolError(
             message=f"cannot read the node's saved state: {error}",
             at="checkpoint",
-            hint="resume from a checkpoint that this node wrote in the same role",
+            hint="resume from a checkpoint that this node wrote with the same algorithm",
         ) from None
 
 
 class CheckpointSchedule:
-    """The checkpoint schedule: `every` rounds and `every_s` seconds apart; 0 turns either off."""
+    """Decides when to write a checkpoint: after `every` rounds or `every_s` seconds.
+
+    A value of 0 turns that trigger off.
+    """
 
     __slots__ = ("_every", "_every_s", "_failed", "_last_s", "is_wanted", "problem")
 
@@ -91,7 +95,8 @@ class CheckpointSchedule:
 
     @property
     def retry_s(self) -> float | None:
-        """Seconds to wait before retrying a failed save; `None` if `every_s` is 0."""
+        """Seconds to wait before retrying a failed checkpoint; `None` if checkpoints
+        are not timed."""
         if not self._every_s:
             return None
         wait_s = RETRY_FIRST_S * 2.0 ** min(self._failed - 1, 10)

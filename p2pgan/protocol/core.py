@@ -9,7 +9,11 @@ from p2pgan.record.schema import Body
 
 
 class Core:
-    """Settings, time, the Lamport clock, and the instructions for the current event."""
+    """The state that all parts of a node's state machine share.
+
+    It holds the settings, the current time, the Lamport clock, and the instructions (actions for
+    the I/O layer) that handling the current event has produced.
+    """
 
     __slots__ = ("_instructions", "clock", "now", "settings", "view")
 
@@ -26,15 +30,15 @@ class Core:
         return self.settings.identity
 
     def tick(self) -> int:
-        """Advances the clock for a new message or record, and returns it."""
+        """Increments the Lamport clock for a new message or log record, and returns its value."""
         self.clock += 1
         return self.clock
 
     def observe(self, clock: int) -> None:
-        """Advances the clock past a message's, by at most `MAX_CLOCK_JUMP`.
+        """Advances the Lamport clock past `clock`, the timestamp of a received message.
 
-        A clock further ahead is not a fault: a hostile node may have pushed an honest sender's
-        clock.
+        The jump is capped at `MAX_CLOCK_JUMP`. A larger timestamp is not held against the sender,
+        whose own clock a hostile node may have pushed ahead.
         """
         self.clock = max(self.clock, min(clock, self.clock + MAX_CLOCK_JUMP)) + 1
 
@@ -42,14 +46,16 @@ class Core:
         self._instructions.append(instruction)
 
     def log(self, body: Body) -> None:
-        """Emits a record."""
+        """Queues an instruction to write `body` to the node's log."""
         self._instructions.append(Record.of(body, self.tick()))
 
     def record(self, kind: str, **fields: Any) -> None:
-        """Emits a log record from untyped fields. Programs written for 0.1.0 use this."""
+        """Queues a log record given as a kind and keyword fields. Kept for code
+        written for 0.1.0."""
         self.emit(Record(kind=kind, fields=fields, clock=self.tick()))
 
     def take(self) -> list[Instruction]:
-        """Returns and clears the instructions for the current event."""
+        """Returns the instructions queued while handling the current event, and
+        empties the queue."""
         taken, self._instructions = self._instructions, []
         return taken

@@ -4,7 +4,10 @@ import math
 
 
 class Patience:
-    """Counts the scores since the lowest FID; `limit` is `score.patience`."""
+    """Early stopping: ends training after `limit` scores in a row without a new lowest FID.
+
+    A limit of 0 turns it off.
+    """
 
     STATE = ("lowest", "waited")
 
@@ -12,12 +15,13 @@ class Patience:
         self.limit, self.lowest, self.waited = limit, math.inf, 0
 
     def note(self, fid: float | None) -> None:
-        """Counts a score. `None` means a diverged generator and counts as no improvement."""
+        """Records an FID score. `None` means a diverged generator, and counts as no improvement."""
         self.waited += 1
         if fid is not None and fid < self.lowest:
             self.lowest, self.waited = fid, 0
 
     @property
     def is_over(self) -> bool:
-        """Whether the patience is used up, so that training should end."""
+        """Whether the FID has not improved for `limit` scores in a row, so that training should
+        end."""
         return 0 < self.limit <= self.waited

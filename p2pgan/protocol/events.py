@@ -11,7 +11,7 @@ from p2pgan.protocol.structs import Value
 
 
 class Event(Value, frozen=True):
-    """Base of all events."""
+    """Base class of the inputs to a node's state machine, such as a message or an expired timer."""
 
 
 class FromNetwork(Event, frozen=True):
@@ -19,11 +19,11 @@ class FromNetwork(Event, frozen=True):
 
 
 class WorkDone(Event, frozen=True):
-    """Base of all events that report the result of a work instruction."""
+    """Base class of the events that report the result of a job, such as training or saving."""
 
 
 class Started(Event, frozen=True, kw_only=True):
-    """The shell is up: sockets are bound, the networks are built."""
+    """The node has started: its sockets are bound and its neural networks are built."""
 
     pid: int | None = None
     address: str | None = None
@@ -31,19 +31,19 @@ class Started(Event, frozen=True, kw_only=True):
 
 
 class LinkUp(FromNetwork, frozen=True, kw_only=True):
-    """Our connection to `peer` is open; the handshake has yet to confirm the peer."""
+    """This node's outgoing connection to `peer` has opened. The handshake has not happened yet."""
 
     peer: str
 
 
 class LinkDown(FromNetwork, frozen=True, kw_only=True):
-    """Our connection to `peer` broke, and its queue is lost."""
+    """This node's outgoing connection to `peer` broke, and the messages queued on it are lost."""
 
     peer: str
 
 
 class Received(FromNetwork, frozen=True, kw_only=True):
-    """A message came over an incoming connection. `route` names the connection, not the node."""
+    """A message arrived on a connection that a peer opened. `route` is that connection's id."""
 
     PAYLOAD = "payload"
 
@@ -57,14 +57,20 @@ class Received(FromNetwork, frozen=True, kw_only=True):
 
 
 class Answered(FromNetwork, frozen=True, kw_only=True):
-    """A message came back over our connection to `peer`. Never follows its `LinkDown`."""
+    """A reply arrived on the connection that this node opened to `peer`.
+
+    It is never reported after the `LinkDown` event of that connection.
+    """
 
     peer: str
     message: Message
 
 
 class Malformed(FromNetwork, frozen=True, kw_only=True):
-    """Undecodable bytes came from a caller (`route`) or over our own connection (`peer`)."""
+    """Bytes arrived that are not a valid message.
+
+    `route` is set if they came on an incoming connection, and `peer` if on an outgoing one.
+    """
 
     route: bytes | None = None
     peer: str | None = None
@@ -73,7 +79,10 @@ class Malformed(FromNetwork, frozen=True, kw_only=True):
 
 
 class Flooded(FromNetwork, frozen=True, kw_only=True):
-    """A connection was cut for sending too much: ours (`peer`) or a caller's (`route`)."""
+    """A connection was closed because the other side sent too much data.
+
+    `route` is set if it was an incoming connection, and `peer` if it was an outgoing one.
+    """
 
     peer: str | None = None
     route: bytes | None = None
@@ -82,7 +91,10 @@ class Flooded(FromNetwork, frozen=True, kw_only=True):
 
 
 class VectorReplaced(Event, frozen=True, kw_only=True):
-    """A newer vector to `peer` replaced this one in the send queue."""
+    """Weights queued for `peer` were replaced by newer ones before they were sent.
+
+    `exchange` is the id of the transfer that was dropped.
+    """
 
     peer: str
     exchange: str
@@ -95,7 +107,7 @@ class TimerFired(Event, frozen=True, kw_only=True):
 
 
 class TrainingDone(WorkDone, frozen=True, kw_only=True):
-    """`Train` is done, or was cut short by `StopTraining`."""
+    """The training that a `Train` instruction started has finished, or was stopped early."""
 
     iterations: int
     """The number of iterations completed."""
@@ -107,25 +119,25 @@ class TrainingDone(WorkDone, frozen=True, kw_only=True):
 
 
 class MixingDone(WorkDone, frozen=True, kw_only=True):
-    """`Mix` is done."""
+    """Received weights have been merged into this node's networks, as a `Mix` instruction asked."""
 
     weights: tuple[tuple[str, float], ...]
     """The weight of each received vector in the average, by exchange id."""
 
 
 class JudgingDone(WorkDone, frozen=True, kw_only=True):
-    """`Judge` is done."""
+    """Another node's generator has been scored on this node's data, as `Judge` asked."""
 
     score: float
     """Lower is better; infinity for diverged networks."""
 
 
 class AdoptingDone(WorkDone, frozen=True, kw_only=True):
-    """`Adopt` is done."""
+    """This node's networks have been replaced with received ones, as `Adopt` asked."""
 
 
 class Described(WorkDone, frozen=True, kw_only=True):
-    """`Describe` is done."""
+    """The feature statistics of this node's test images have been computed, as `Describe` asked."""
 
     PAYLOAD = "sums"
 
@@ -134,7 +146,7 @@ class Described(WorkDone, frozen=True, kw_only=True):
 
 
 class Packed(WorkDone, frozen=True, kw_only=True):
-    """`Pack` is done."""
+    """A worker has serialized the data that it will send, as `Pack` or `Mask` asked."""
 
     PAYLOAD = "data"
 
@@ -148,14 +160,15 @@ class Packed(WorkDone, frozen=True, kw_only=True):
 
 
 class AveragingDone(WorkDone, frozen=True, kw_only=True):
-    """`Average` is done."""
+    """The coordinator has averaged the workers' updates into the next model."""
 
     weights: tuple[tuple[str, float], ...]
     """Share of each update in the mean, by exchange id."""
 
 
 class Relayed(WorkDone, frozen=True, kw_only=True):
-    """`Relay` is done."""
+    """The coordinator has prepared each worker's next secure-aggregation request,
+    as `Relay` asked."""
 
     PAYLOAD = "parcels"
 
@@ -164,13 +177,14 @@ class Relayed(WorkDone, frozen=True, kw_only=True):
 
 
 class SumFailed(WorkDone, frozen=True, kw_only=True):
-    """`Relay` or `Unmask` found that the round has no usable sum."""
+    """Secure aggregation failed in this round, so the sum of the workers' updates
+    is not available."""
 
     reason: str
 
 
 class Generated(WorkDone, frozen=True, kw_only=True):
-    """`Generate` is done."""
+    """MD-GAN's coordinator has generated the image batches for the discriminators."""
 
     PAYLOAD = "payloads"
 
@@ -182,18 +196,18 @@ class Generated(WorkDone, frozen=True, kw_only=True):
 
 
 class LearningDone(WorkDone, frozen=True, kw_only=True):
-    """`Learn` is done."""
+    """MD-GAN's coordinator has updated the generator from the discriminators' gradients."""
 
     refused: tuple[int, ...] = ()
     """Slots whose feedback had positions out of range, and was skipped."""
 
 
 class DiscriminatorReady(WorkDone, frozen=True, kw_only=True):
-    """`MakeDiscriminator` or `TakeDiscriminator` is done."""
+    """An MD-GAN worker has created a new discriminator, or loaded a received one."""
 
 
 class CriticismDone(WorkDone, frozen=True, kw_only=True):
-    """`Criticise` is done."""
+    """An MD-GAN worker has trained its discriminator and computed gradients for the generator."""
 
     PAYLOAD = "data"
 
@@ -207,7 +221,7 @@ class CriticismDone(WorkDone, frozen=True, kw_only=True):
 
 
 class ScoringDone(WorkDone, frozen=True, kw_only=True):
-    """`Score` is done."""
+    """This node's generator has been scored, as a `Score` instruction asked."""
 
     samples: int
     fid: float | None = None
@@ -221,14 +235,14 @@ class ScoringDone(WorkDone, frozen=True, kw_only=True):
 
 
 class SavingDone(WorkDone, frozen=True, kw_only=True):
-    """`Save` is done."""
+    """A checkpoint has been written, as a `Save` instruction asked."""
 
     path: str
     """The path of the checkpoint; empty if there was nothing to save."""
 
 
 class SavingFailed(WorkDone, frozen=True, kw_only=True):
-    """`Save` could not write. The previous checkpoint is intact."""
+    """A checkpoint could not be written; `text` says why. The previous checkpoint is intact."""
 
     text: str
 
@@ -246,13 +260,13 @@ class StopRequested(Event, frozen=True, kw_only=True):
 
 
 class Abort(Event, frozen=True, kw_only=True):
-    """Stop at once, without saving or waiting."""
+    """The node must stop at once, without saving a checkpoint or waiting for its peers."""
 
     reason: str = "aborted"
 
 
 class PauseRequested(Event, frozen=True, kw_only=True):
-    """The operator pauses training; the node keeps answering."""
+    """The operator asks to pause training. The node keeps responding to its peers."""
 
 
 class ResumeRequested(Event, frozen=True, kw_only=True):
@@ -264,11 +278,11 @@ class CheckpointRequested(Event, frozen=True, kw_only=True):
 
 
 class ScoresRequested(Event, frozen=True, kw_only=True):
-    """The operator asks for scores."""
+    """The operator asks for the generator to be scored now."""
 
 
 class WorkStalled(Event, frozen=True, kw_only=True):
-    """The training thread has stopped responding, or responds again."""
+    """The training thread has stopped responding (`is_stalled`), or has recovered."""
 
     is_stalled: bool
 
@@ -284,13 +298,16 @@ def kinds(event: Event) -> Kinds:
 
 
 def in_short(kinds: Kinds) -> str:
-    """Returns a trace entry as text, such as `Received(Chunk)`."""
+    """Formats the class of an event and of its message for a trace, such as `Received(Chunk)`."""
     event, message = kinds
     return event.__name__ if message is None else f"{event.__name__}({message.__name__})"
 
 
 def joined(first: TrainingDone, second: TrainingDone) -> TrainingDone:
-    """Merges two parts of an interrupted round: mean losses and total time."""
+    """Combines the results of the two parts of a training round that was interrupted.
+
+    Iterations and times are added, and losses are averaged over the iterations.
+    """
     iterations = first.iterations + second.iterations
     if not first.iterations or not second.iterations:
         return first if first.iterations else second

@@ -44,18 +44,18 @@ _decoder: msgspec.msgpack.Decoder[Message] = msgspec.msgpack.Decoder(Message)
 
 
 def encode(message: Message, payload: bytes | memoryview = b"") -> list[bytes | memoryview]:
-    """Encodes a message and returns its frames.
+    """Encodes a message as ZeroMQ frames: a header and, for a `Chunk`, its payload.
 
     Args:
         message: any message of the protocol.
-        payload: bytes of a `Chunk`; empty for all others.
+        payload: the data bytes if the message is a `Chunk`; empty for all others.
     Raises:
         LocalProtocolError: if payload and message do not belong together, or are too large.
     """
     header = sealed(_encoder.encode(message))
     size = len(payload)
     if (type(message) is Chunk) != (size > 0):
-        raise _local("a payload if and only if the message is a chunk", f"{size} bytes")
+        raise _local("a payload with `Chunk` messages and with no others", f"{size} bytes")
     if size > MAX_CHUNK_BYTES or len(header) > MAX_HEADER_BYTES:
         limits = f"at most {MAX_HEADER_BYTES} header and {MAX_CHUNK_BYTES} payload bytes"
         raise _local(limits, f"{len(header)} and {size}")
@@ -63,42 +63,43 @@ def encode(message: Message, payload: bytes | memoryview = b"") -> list[bytes | 
 
 
 def sealed(body: bytes | bytearray) -> bytes:
-    """Appends the checksum to an encoded header."""
+    """Returns an encoded message header with its CRC-32 checksum appended."""
     return bytes(body) + zlib.crc32(body).to_bytes(CHECKSUM_BYTES)
 
 
 def decode(frames: Sequence[bytes | memoryview]) -> tuple[Message, bytes | memoryview]:
-    """Returns the message in `frames` and its payload. Only a `Chunk` has a payload.
+    """Decodes received ZeroMQ frames into a message and its payload (empty except for a `Chunk`).
 
     Raises:
-        RemoteProtocolError: for any input but one well-formed message. The error names the frame,
-            and never shows its bytes.
+        RemoteProtocolError: unless the frames hold exactly one well-formed message. The error never
+            quotes the received bytes.
     """
     if not 1 <= len(frames) <= MAX_FRAMES:
-        raise _remote("one or two frames", f"{len(frames)}", "message")
+        raise _remote("a ZeroMQ message of one or two frames", f"{len(frames)}", "message")
     header, payload = frames[0], frames[1] if len(frames) == MAX_FRAMES else b""
     if len(header) > MAX_HEADER_BYTES:
-        raise _remote(f"at most {MAX_HEADER_BYTES} bytes", f"{len(header)}", "frame 0")
+        raise _remote(f"a header of at most {MAX_HEADER_BYTES} bytes", f"{len(header)}", "frame 0")
     if len(payload) > MAX_CHUNK_BYTES:
-        raise _remote(f"at most {MAX_CHUNK_BYTES} bytes", f"{len(payload)}", "frame 1")
+        raise _remote(f"a payload of at most {MAX_CHUNK_BYTES} bytes", f"{len(payload)}", "frame 1")
     body = memoryview(header)[:-CHECKSUM_BYTES]
     if zlib.crc32(body) != int.from_bytes(header[-CHECKSUM_BYTES:]):
         raise _remote("a header with a valid checksum", "a checksum mismatch", "frame 0")
     try:
         message = _decoder.decode(body)
     except msgspec.ValidationError as error:
-        raise _remote("a message of this protocol", _place_of(error), "frame 0") from None
+        raise _remote("a valid p2pgan message", _place_of(error), "frame 0") from None
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
-        raise _remote("a message of this protocol", "invalid msgpack", "frame 0") from None
+        raise _remote("a valid p2pgan message", "invalid msgpack", "frame 0") from None
     if isinstance(message, Chunk) != bool(len(payload)):
         raise _remote(
-            "a payload if and only if the message is a chunk", f"{len(payload)} bytes", "frame 1"
+            "a payload with `Chunk` messages and with no others", f"{len(payload)} bytes", "frame 1"
         )
     return message, payload
 
 
 def _place_of(error: msgspec.ValidationError) -> str:
-    """Describes where a message is invalid. Omits the value, to keep peers' text out of errors."""
+    """Returns text that names the invalid field of a message, without the
+    peer's untrusted value."""
     _, _, path = str(error).rpartition(" - at ")
     return f"an invalid value at {path}" if path.startswith("`$") else "an invalid message"
 
@@ -112,7 +113,10 @@ def _local(expected: str, got: str) -> LocalProtocolError:
 
 
 class VectorError(RemoteProtocolError):
-    """An incoming vector failed validation. `reason` is a key of `vectors.gate.MEANINGS`."""
+    """Weights or other bulk data from a peer failed validation.
+
+    `reason` is a short code, which `vectors.gate.MEANINGS` explains.
+    """
 
     def __init__(self, reason: str, *, expected: str, got: str, at: str) -> None:
         self.reason = reason
@@ -120,7 +124,10 @@ class VectorError(RemoteProtocolError):
 
 
 class Arrival(Value, frozen=True, kw_only=True):
-    """A fully received and validated vector. Its header fields are those of `Chunk`."""
+    """Weights or other bulk data from `peer`, completely received and validated.
+
+    The `Chunk` message documents the header fields.
+    """
 
     PAYLOAD = "data"
 
@@ -162,7 +169,7 @@ def digest_of(data: bytes | memoryview) -> bytes:
 
 
 class VectorHeader(Protocol):
-    """The header fields of a vector to be sent; `SendVector` has them."""
+    """The header fields of weights or other bulk data to be sent. `SendVector` implements this."""
 
     @property
     def exchange(self) -> str: ...
@@ -189,7 +196,7 @@ class VectorHeader(Protocol):
 
 
 class Splitter:
-    """Cuts a non-empty vector into chunks, each of a size that the sender chooses."""
+    """Splits the bytes of weights or other bulk data into `Chunk` messages, one at a time."""
 
     __slots__ = ("_data", "_digest", "_order", "_sent")
 
@@ -200,15 +207,15 @@ class Splitter:
 
     @property
     def left(self) -> int:
-        """Bytes not yet cut."""
+        """The number of bytes that have not been put into a chunk yet."""
         return len(self._data) - self._sent
 
     def cut(self, chunk_bytes: int, *, asks: bool = False) -> tuple[Chunk, memoryview]:
-        """Returns the next chunk and its payload, which is a view into the data.
+        """Returns the next `Chunk` message and its bytes, which are a view into the data.
 
         Args:
-            chunk_bytes: its maximum size; rounded down to whole words.
-            asks: whether it requests a `Credit`.
+            chunk_bytes: the chunk's maximum size; rounded down to a multiple of 4.
+            asks: whether the receiver should confirm this chunk, for flow control.
         """
         assert self.left, "the whole vector has already been sent"
         self._digest = self._digest or digest_of(self._data)
@@ -239,7 +246,10 @@ class Splitter:
 def split(
     data: bytes, order: VectorHeader, *, chunk_bytes: int
 ) -> Iterator[tuple[Chunk, memoryview]]:
-    """Cuts a whole vector into chunks of one size."""
+    """Yields `data` as `Chunk` messages, each with its at most `chunk_bytes` bytes.
+
+    `order` supplies the header fields that every chunk repeats.
+    """
     splitter = Splitter(data, order)
     while splitter.left:
         yield splitter.cut(chunk_bytes)

@@ -10,18 +10,21 @@ from p2pgan.protocol.vectors.exchanges import Outgoing
 
 
 class Hooks:
-    """The methods that a role may override; by default they do nothing."""
+    """Optional callbacks that the state machine of a peer, coordinator or worker may override."""
 
     __slots__ = ()
 
     def _go_on(self) -> None:
-        """Called after every network event."""
+        """Called after every network event, so that the node can take any step that became
+        possible."""
 
     def _let_go(self) -> None:
-        """Drops the vectors that the role holds. Called when the node shuts down."""
+        """Called when the node shuts down, to drop the received data that the
+        subclass still holds."""
 
     def _hear(self, link: Link, message: Message) -> bool:
-        """Handles a role-specific message. Returns `False` if the message is unexpected."""
+        """Handles a message that the base class does not know. Returns `False` if
+        it is unexpected."""
         del link, message
         return False
 
@@ -29,7 +32,7 @@ class Hooks:
         """Called after this node has accepted a peer's handshake."""
 
     def _welcomed(self, link: Link) -> None:
-        """Called after a peer has accepted this node's handshake, so vectors can be sent to it."""
+        """Called after a peer has accepted this node's handshake, so weights can be sent to it."""
 
     def _left(self, link: Link) -> None:
         """Called when a peer announces that it is about to stop."""
@@ -38,29 +41,29 @@ class Hooks:
         """Called when the outgoing connection to a peer breaks."""
 
     def _spoiled(self, link: Link, reason: str) -> None:
-        """Called when a peer's vector fails validation."""
+        """Called when weights or other bulk data from a peer fail validation for `reason`."""
 
     def _unwanted(self, arrival: Arrival) -> str:
-        """Returns the reason to refuse a valid vector for now, or an empty string."""
+        """Returns the reason to refuse valid data from a peer, or an empty string to accept it."""
         del arrival
         return ""
 
     def _accepted(self, out: Outgoing) -> None:
-        """Called when a peer accepts a vector from this node."""
+        """Called when a peer accepts weights or other bulk data that this node sent."""
 
     def _returned(self, out: Outgoing, reason: str) -> None:
-        """Called when a peer refuses a vector from this node."""
+        """Called when a peer refuses weights or other bulk data that this node sent."""
 
     def _objection(self, wish: ev.Event) -> str:
-        """Returns why the role cannot grant an operator's request, or an empty string."""
+        """Returns why this node cannot pause, resume or score on request; empty if it can."""
         del wish
         return "this is only possible in a run without a coordinator"
 
     def _grant(self, wish: ev.Event) -> None:
-        """Grants an operator's request as soon as possible."""
+        """Carries out the operator's request to pause, resume or score, as soon as possible."""
 
     def _saved(self) -> None:
-        """Called after the final `Save`, just before the node leaves."""
+        """Called after the final checkpoint is written, just before the node leaves the run."""
 
     def _kept(self) -> None:
         """Called after a checkpoint during the run was written or has failed."""
@@ -69,7 +72,7 @@ class Hooks:
         """Called when a checkpoint is requested ahead of schedule."""
 
     def _state(self) -> bytes:
-        """Returns the role's encoded state for a checkpoint."""
+        """Returns the subclass's protocol state, encoded for a checkpoint."""
         return b""
 
     def _held_bytes(self) -> int:
@@ -79,7 +82,8 @@ class Hooks:
         return False
 
     def totals(self) -> tuple[Total, ...]:
-        """Returns the shared statistics of test images that are known so far."""
+        """Returns the test-image statistics that were summed over several nodes,
+        for computing FID."""
         return ()
 
     def _scores(self) -> ScoreStatistics | None:

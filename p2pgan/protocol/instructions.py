@@ -17,25 +17,25 @@ from p2pgan.record.schema import KINDS, Body, kind_of
 
 
 class Instruction(Value, frozen=True):
-    """Base of all instructions."""
+    """Base class of the actions that a node's state machine asks its I/O layer to perform."""
 
 
 class Send(Instruction, frozen=True, kw_only=True):
-    """Send over our own connection to `peer`, behind everything already queued there."""
+    """Send a message on this node's outgoing connection to `peer`, after those already queued."""
 
     peer: str
     message: Message
 
 
 class Reply(Instruction, frozen=True, kw_only=True):
-    """Reply on the incoming connection `route`. It is not an error if the caller is gone."""
+    """Send a message back on the incoming connection `route`. Do nothing if it has closed."""
 
     route: bytes
     message: Message
 
 
 class SendVector(Instruction, frozen=True, kw_only=True):
-    """Send a vector to `peer` in chunks. Its header fields are those of `Chunk`."""
+    """Send weights or other bulk data to `peer`, in chunks. `Chunk` documents the header fields."""
 
     PAYLOAD = "data"
 
@@ -60,20 +60,21 @@ class SendVector(Instruction, frozen=True, kw_only=True):
 
 
 class Resend(Instruction, frozen=True, kw_only=True):
-    """Send a kept vector again, unchanged."""
+    """Send the transfer with the id `exchange` again, from the copy kept when it was first sent."""
 
     exchange: str
     clock: int
 
 
 class Forget(Instruction, frozen=True, kw_only=True):
-    """Release a kept vector, once earlier instructions have used it."""
+    """Free the kept copy of the sent transfer `exchange`, once earlier instructions
+    have used it."""
 
     exchange: str
 
 
 class Train(Instruction, frozen=True, kw_only=True):
-    """Train, then report `TrainingDone`."""
+    """Train the networks for `iterations` iterations, then report `TrainingDone`."""
 
     iterations: int
 
@@ -83,10 +84,10 @@ class StopTraining(Instruction, frozen=True, kw_only=True):
 
 
 class Mix(Instruction, frozen=True, kw_only=True):
-    """Mix the received vectors into the node's networks, then report `MixingDone`.
+    """Merge weights received from peers into this node's networks, then report `MixingDone`.
 
-    Arrivals without a base are combined with the node's networks in a weighted mean. For an arrival
-    with a base, half of the difference is added: `x <- x + (arrival - base) / 2`.
+    By default the result is a weighted mean. In pairwise averaging, `bases` names the weights that
+    this node sent to the same peer, and the update is `x <- x + (received - sent) / 2`.
     """
 
     PAYLOAD = "kept"
@@ -104,22 +105,30 @@ class Mix(Instruction, frozen=True, kw_only=True):
 
     @property
     def came(self) -> tuple[Arrival, ...]:
-        """The arrivals that peers sent, without this node's own refused vectors."""
+        """The entries of `arrivals` that peers sent, without this node's own that
+        a peer refused."""
         return tuple(arrival for arrival in self.arrivals if arrival.data)
 
     @property
     def needed(self) -> frozenset[str]:
-        """Exchange ids of the kept vectors that this mix uses."""
+        """The ids of the transfers sent by this node whose saved copies are needed
+        for this merge."""
         returned = {arrival.exchange for arrival in self.arrivals if not arrival.data}
         return frozenset(returned.union(self.bases.values()))
 
     def with_kept(self, kept: Mapping[str, bytes]) -> "Mix":
-        """Returns a copy with the `needed` vectors filled in."""
+        """Returns a copy of this instruction that includes the previously sent weights it needs.
+
+        `kept` maps transfer ids to the bytes that this node sent.
+        """
         return replace(self, kept={exchange: kept[exchange] for exchange in self.needed})
 
 
 class OwnMix(Mix, frozen=True, kw_only=True):
-    """A `Mix` by a user's mixer. Weights in `MixingDone` are NaN unless it computes a mean."""
+    """Merge received weights with the user's own mixing function, then report `MixingDone`.
+
+    The coefficients in `MixingDone` are NaN unless that function computes a weighted mean.
+    """
 
     round: int
     ready: tuple[str, ...]
@@ -129,7 +138,7 @@ class OwnMix(Mix, frozen=True, kw_only=True):
 
 
 class Judge(Instruction, frozen=True, kw_only=True):
-    """Score a received generator on the node's own shard, then report `JudgingDone`."""
+    """Score a received generator on this node's own data, then report `JudgingDone`."""
 
     arrival: Arrival
 
@@ -147,13 +156,13 @@ class Describe(Instruction, frozen=True, kw_only=True):
 class Pack(Instruction, frozen=True, kw_only=True):
     """Serialize the data that a worker will send, then report `Packed`.
 
-    In FL-GAN this is the update. In MD-GAN it is the discriminator, with its Adam moments if the
-    run sends them.
+    In FL-GAN this is the worker's model update. In MD-GAN it is the discriminator, with its Adam
+    moments if the run is configured to send them.
     """
 
 
 class Average(Instruction, frozen=True, kw_only=True):
-    """Average the updates into the next model, then report `AveragingDone` (FL-GAN)."""
+    """Average the workers' updates into the next model, then report `AveragingDone` (FL-GAN)."""
 
     updates: tuple[Arrival, ...]
 
@@ -165,7 +174,7 @@ class Mask(Instruction, frozen=True, kw_only=True):
 
 
 class Relay(Instruction, frozen=True, kw_only=True):
-    """Turn the answers to one secure-aggregation request into a payload for each worker.
+    """Build each worker's next secure-aggregation request from the workers' latest `answers`.
 
     FL-GAN's coordinator does this, then reports `Relayed` or `SumFailed`.
     """
@@ -174,7 +183,7 @@ class Relay(Instruction, frozen=True, kw_only=True):
 
 
 class Unmask(Instruction, frozen=True, kw_only=True):
-    """Unmask the sum of the updates and build the next model from it.
+    """Remove the secure-aggregation masks from the sum of the updates, and build the next model.
 
     FL-GAN's coordinator does this, then reports `AveragingDone` or `SumFailed`.
     """
@@ -185,10 +194,10 @@ class Unmask(Instruction, frozen=True, kw_only=True):
 
 
 class Generate(Instruction, frozen=True, kw_only=True):
-    """Generate batches for these discriminators, then report `Generated` (MD-GAN).
+    """Generate image batches for the discriminators numbered `slots`, then report `Generated`.
 
-    The batches are kept until their feedback is applied, or until new batches are generated for the
-    same slots.
+    MD-GAN's coordinator keeps the batches until it has applied the gradients returned for them, or
+    has generated new batches for the same discriminators.
     """
 
     iteration: int
@@ -206,7 +215,8 @@ class Feedback(Value, frozen=True, kw_only=True):
 
 
 class Learn(Instruction, frozen=True, kw_only=True):
-    """Take one generator step from the feedback, then report `LearningDone` (MD-GAN)."""
+    """Update the generator with the discriminators' gradients, then
+    report `LearningDone` (MD-GAN)."""
 
     iteration: int
     """The iteration in which the batches were generated."""
@@ -215,7 +225,7 @@ class Learn(Instruction, frozen=True, kw_only=True):
 
 
 class MakeDiscriminator(Instruction, frozen=True, kw_only=True):
-    """Initialize the discriminator of `slot`, then report `DiscriminatorReady` (MD-GAN)."""
+    """Create discriminator number `slot` anew, then report `DiscriminatorReady` (MD-GAN)."""
 
     slot: int
 
@@ -227,7 +237,8 @@ class TakeDiscriminator(Instruction, frozen=True, kw_only=True):
 
 
 class Criticise(Instruction, frozen=True, kw_only=True):
-    """Train the discriminator for `L` steps and compute feedback on the received batches.
+    """Train the discriminator on received generated images, and compute gradients for the
+    generator.
 
     MD-GAN's worker does this, then reports `CriticismDone`.
     """
@@ -267,20 +278,24 @@ class SetTimer(Instruction, frozen=True, kw_only=True):
 
 
 class CancelTimer(Instruction, frozen=True, kw_only=True):
-    """Cancel the timer if it is still set."""
+    """Cancel the timer called `name`, if it is still set."""
 
     name: str
 
 
 class Dial(Instruction, frozen=True, kw_only=True):
-    """Connect to a peer, replacing any earlier connection and its queue."""
+    """Connect to `peer` at `address`. An earlier connection to it is dropped with its unsent
+    messages."""
 
     peer: str
     address: str
 
 
 class HangUp(Instruction, frozen=True, kw_only=True):
-    """Close our connection to a peer once its queue is sent. No `LinkDown` follows."""
+    """Close the outgoing connection to `peer` once its queued messages are sent.
+
+    No `LinkDown` event is reported for it.
+    """
 
     peer: str
 
@@ -290,9 +305,10 @@ _WITH_ALL_FIELDS: Final = frozenset({"node_started", "overlay_changed", "round_f
 
 
 class Record(Instruction, frozen=True, kw_only=True, dict=True):
-    """Write a line to the log, before any later instruction takes effect.
+    """Write a line to the node's log, before any later instruction takes effect.
 
-    Make one with `of` and read its `body`; `kind` and `fields` are the form that a tape stores.
+    Create one with `Record.of`, and read its content from `body`. `kind` and `fields` hold the same
+    content in the untyped form that replay recordings store.
     """
 
     kind: str
@@ -301,7 +317,8 @@ class Record(Instruction, frozen=True, kw_only=True, dict=True):
 
     @classmethod
     def of(cls, body: Body, clock: int) -> Self:
-        """Returns the record for a typed body at the given Lamport time."""
+        """Returns the instruction to log `body`, a struct of `record.schema`, at Lamport time
+        `clock`."""
         kind, fields = kind_of(type(body)), asdict(body)
         if kind not in _WITH_ALL_FIELDS:
             fields = {name: value for name, value in fields.items() if value is not None}
@@ -311,7 +328,7 @@ class Record(Instruction, frozen=True, kw_only=True, dict=True):
 
     @cached_property
     def body(self) -> Body:
-        """The fields, as the struct of their kind in `record.schema`."""
+        """The content of the log line, as the matching struct of `record.schema`."""
         return msgspec.convert(self.fields, KINDS[self.kind])
 
 

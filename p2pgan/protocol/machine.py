@@ -67,14 +67,12 @@ class Position(NamedTuple):
 
 
 class Machine(Hooks, ABC):
-    """One node of a run, without any I/O.
+    """The base state machine of a node: it takes events and returns actions, and does no I/O.
 
-    Invariants (`validate` asserts them after every event):
-    - the phase was reached along `TRANSITIONS`;
-    - the Lamport clock never goes back;
-    - only a leaving node waits for acknowledgments of its leave, and only from neighbors;
-    - a closed node holds nothing;
-    - those of `Neighborhood` and `Exchanges`.
+    Invariants, which `validate` asserts after every event: phases change only as `TRANSITIONS`
+    allows; the Lamport clock never goes back; only a node that is leaving waits for neighbors to
+    confirm that; a closed node holds no received data. The invariants of `Neighborhood` and
+    `Exchanges` hold too.
     """
 
     TRANSITIONS: ClassVar[Mapping[Phase, Mapping[Cause, Phase]]]
@@ -115,7 +113,7 @@ class Machine(Hooks, ABC):
         self._story: deque[tuple[float, Phase, ev.Kinds]] = deque(maxlen=STORY_EVENTS)
 
     def handle(self, event: ev.Event, now: float) -> list[do.Instruction]:
-        """Takes one event, and returns the instructions for the shell.
+        """Processes one event, and returns the actions that the daemon or simulator must perform.
 
         Args:
             now: seconds on the monotonic clock that timers use.
@@ -145,19 +143,20 @@ class Machine(Hooks, ABC):
 
     @abstractmethod
     def _halt(self) -> None:
-        """Handles a stop request by saving as soon as the current work ends."""
+        """Handles a request to stop, by saving a checkpoint as soon as the running job ends."""
 
     @abstractmethod
     def _work_done(self, event: ev.Event) -> None:
-        """Handles the result of any work but `Save`."""
+        """Handles the result of a job such as training or scoring. Checkpoints are handled
+        elsewhere."""
 
     @abstractmethod
     def _timer(self, name: str) -> None:
-        """Handles a timer of the role."""
+        """Handles the expiry of the timer `name`, which the subclass has set."""
 
     @abstractmethod
     def _take(self, arrival: Arrival, link: Link) -> None:
-        """Handles an accepted vector."""
+        """Handles weights or other bulk data that this node has accepted from a peer."""
 
     # -- life cycle --------------------------------------------------------------------------------
 
@@ -191,7 +190,8 @@ class Machine(Hooks, ABC):
                 raise self._impossible(event)
 
     def objection(self, wish: ev.Event) -> str:
-        """Returns why the node cannot pause, resume, score or save now, or an empty string."""
+        """Returns why the node cannot pause, resume, score or save as `wish` asks; empty
+        if it can."""
         ends = (Phase.SAVING, Phase.LEAVING, Phase.CLOSED)
         if self.phase is Phase.IDLE:
             return "it has not started yet"
@@ -200,7 +200,7 @@ class Machine(Hooks, ABC):
         return "" if isinstance(wish, ev.CheckpointRequested) else self._objection(wish)
 
     def _stalled(self, event: ev.WorkStalled) -> None:
-        """Logs a stall of the training thread, or its end, and tells the members."""
+        """Logs that the training thread has stalled or recovered, and lets the other nodes know."""
         if self.phase is not Phase.CLOSED and event.is_stalled != self._is_degraded:
             self._is_degraded = event.is_stalled
             if self._attachment is not None:
@@ -311,10 +311,11 @@ class Machine(Hooks, ABC):
         self._core.emit(do.Save(state=self._state()))
 
     def _leave(self, cause: Cause) -> None:
-        """Sends `Leave` to every peer that has not left itself.
+        """Starts the shutdown: tells the peers that this node is leaving, and waits for them to
+        confirm.
 
-        The node waits only for peers to which it has an outgoing connection, because only the loss
-        of that connection shows that a peer has stopped.
+        It waits only for peers to which it has an outgoing connection, because only the loss of
+        that connection would show that a peer has stopped and will never confirm.
         """
         self._enter(cause)
         self._let_go()
@@ -348,7 +349,7 @@ class Machine(Hooks, ABC):
     # -- peers -------------------------------------------------------------------------------------
 
     def _follow(self) -> None:
-        """Adapts the links to changes of membership."""
+        """Updates this node's connections after members have joined, left or failed."""
         if self._attachment is None or self.phase in (Phase.LEAVING, Phase.CLOSED):
             return
         self._attachment.follow()
@@ -385,11 +386,16 @@ class Machine(Hooks, ABC):
         self._close_if_drained()
 
     def _is_closed(self, peer: str) -> bool:
-        """Returns whether this node has hung up on a peer, whose events may still be queued."""
+        """Returns whether this node has closed its connection to `peer`, so late events can be
+        ignored."""
         return self._attachment is not None and not self._attachment.is_dialled(peer)
 
     def _received(self, event: ev.Received) -> None:
-        """Dispatches a caller's message. Before a welcome, only `Inquire` and `Hello` count."""
+        """Dispatches a message that arrived on an incoming connection.
+
+        Until the sender has completed a handshake, only its handshake (`Hello`) and requests for
+        the run's description (`Inquire`) are handled.
+        """
         message, route = event.message, event.route
         if isinstance(message, Inquire):
             invitation = self._neighborhood.invitation(message)
@@ -422,7 +428,8 @@ class Machine(Hooks, ABC):
             self._neighborhood.blame(link)
 
     def _answered(self, link: Link, message: Message) -> None:
-        """Dispatches a reply over our own connection, unless that is down by now."""
+        """Dispatches a reply that arrived on an outgoing connection, unless that has since gone
+        down."""
         if link.outward is Outward.DOWN:
             return
         self._core.observe(message.clock)
@@ -463,9 +470,9 @@ class Machine(Hooks, ABC):
         self._neighborhood.refused(link, refuse, is_new=is_new)
 
     def _heed_refusals(self) -> None:
-        """Stops if most neighbors say that another process has our id.
+        """Stops this node if most neighbors say that another process already uses its node id.
 
-        A node that has begun to train saves first, since the neighbors may be wrong.
+        A node that has begun to train saves a checkpoint first, since the neighbors may be wrong.
         """
         awaited = [Outward.GREETED]
         if self.phase is Phase.GATHERING:
@@ -515,14 +522,15 @@ class Machine(Hooks, ABC):
     # -- inspection --------------------------------------------------------------------------------
 
     def is_ready(self, peer: str) -> bool:
-        """Returns whether a vector may be sent to a neighbor."""
+        """Returns whether weights may be sent to the neighbor `peer` now."""
         link = self._neighborhood.links.get(peer)
         return link is not None and link.is_ready
 
     def awaits(self, peer: str) -> bool:
-        """Returns whether this node still expects a link with a neighbor.
+        """Returns whether this node still expects to be connected to `peer`.
 
-        It does if the neighbor was never seen, or has neither gone nor refused the handshake.
+        It does not if the peer has left, the handshake was refused, or the peer is no longer a
+        neighbor.
         """
         link = self._neighborhood.links.get(peer)
         if link is None or link.left or link.outward is Outward.REFUSED:
@@ -530,7 +538,8 @@ class Machine(Hooks, ABC):
         return link.is_attached or (link.boot is None and not self._neighborhood.is_open)
 
     def members(self) -> Sequence[Member]:
-        """Returns all past and present members; empty if membership is disabled."""
+        """Returns the run's known past and present nodes; empty if the run does not track
+        membership."""
         return () if self._attachment is None else self._attachment.membership.rows()
 
     @property
@@ -540,7 +549,7 @@ class Machine(Hooks, ABC):
 
     @property
     def held_bytes(self) -> int:
-        """Bytes of vectors in memory, except those being mixed."""
+        """The size in bytes of the received weights and other bulk data that wait in memory."""
         return self._exchanges.held_bytes() + self._held_bytes()
 
     def statistics(self) -> PeerMachineStatistics:
@@ -594,7 +603,8 @@ class Machine(Hooks, ABC):
             assert not self._held_bytes(), "closed while the role still holds vectors"
 
     def validate_all(self) -> None:
-        """Asserts all invariants, in time linear in neighbors and vectors."""
+        """Asserts the invariants for the whole state. `validate` is faster and
+        checks only changes."""
         self._neighborhood.validate_all()
         if self._attachment is not None:
             self._attachment.validate_all()
@@ -616,6 +626,6 @@ class Machine(Hooks, ABC):
             f"{now:.3f} {phase.value} {ev.in_short(kinds)}" for now, phase, kinds in self._story
         )
         return LocalProtocolError(
-            message=f"unexpected `{name}` while the node is in phase `{self.phase.value}`",
+            message=f"internal error: `{name}` is not allowed in phase `{self.phase.value}`",
             at=f"machine of `{self._core.us.node}` after: {story}",
         )

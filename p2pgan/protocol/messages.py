@@ -200,7 +200,11 @@ class _Message(msgspec.Struct, frozen=True, kw_only=True, tag_field="type"):
 
 
 class Member(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
-    """A row of the member table. The higher incarnation wins, then the later `MemberState`."""
+    """One node's entry in the list of a run's members: its id, address and whether it is alive.
+
+    Of two versions of an entry, the one with the higher `incarnation` wins. If that is equal, the
+    later state in the order alive, suspect, dead, left wins.
+    """
 
     node: Name
     boot: Annotated[str, msgspec.Meta(max_length=MAX_NAME_CHARS, pattern=_PRINTABLE)] = ""
@@ -221,7 +225,8 @@ TableDigest = Annotated[bytes, msgspec.Meta(max_length=TABLE_DIGEST_BYTES)]
 
 
 class Hello(_Message, frozen=True, kw_only=True, tag="hello"):
-    """The first message on a link. It identifies the caller and lists settings that must match."""
+    """Opens the handshake on a connection: identifies the sender and lists settings that must
+    match."""
 
     protocol: Annotated[int, msgspec.Meta(ge=0, le=65_535)]
     run: Name
@@ -247,7 +252,7 @@ class Hello(_Message, frozen=True, kw_only=True, tag="hello"):
 
 
 class Welcome(_Message, frozen=True, kw_only=True, tag="welcome"):
-    """Accepts a `Hello`. From now on, the sender of this message accepts the caller's vectors."""
+    """Accepts a peer's handshake (`Hello`). That peer may now send weights to the sender."""
 
     node: Name
     boot: Name
@@ -259,7 +264,8 @@ class Welcome(_Message, frozen=True, kw_only=True, tag="welcome"):
 
 
 class Refuse(_Message, frozen=True, kw_only=True, tag="refuse"):
-    """Rejects a `Hello`, or ends a link after too many faults."""
+    """Rejects a peer's handshake (`Hello`), or cuts off a peer that sent too
+    many invalid messages."""
 
     node: Name
     code: Name
@@ -267,9 +273,10 @@ class Refuse(_Message, frozen=True, kw_only=True, tag="refuse"):
 
 
 class Chunk(_Message, frozen=True, kw_only=True, tag="chunk"):
-    """A piece of a vector; its bytes are the second frame.
+    """The header of one piece of a vector, which is a flat array of weights or other bulk data.
 
-    Every chunk repeats the vector's header, so it can be checked even if earlier chunks were lost.
+    The piece's bytes follow in a second ZeroMQ frame. Every chunk repeats the description of the
+    whole vector, so that it can be checked even if earlier chunks were lost.
     """
 
     exchange: ExchangeId
@@ -307,7 +314,8 @@ class Chunk(_Message, frozen=True, kw_only=True, tag="chunk"):
 
 
 class VectorAck(_Message, frozen=True, kw_only=True, tag="vector_ack"):
-    """A vector arrived whole, and was accepted or dropped."""
+    """Tells the sender of weights or other bulk data whether the transfer
+    `exchange` was accepted."""
 
     exchange: ExchangeId
     accepted: bool
@@ -316,15 +324,17 @@ class VectorAck(_Message, frozen=True, kw_only=True, tag="vector_ack"):
 
 
 class Credit(_Message, frozen=True, kw_only=True, tag="credit"):
-    """Flow control between shells: the first `bytes` of a vector have arrived. Its clock is that of
-    the chunk that asked."""
+    """A flow-control message: the first `bytes` bytes of the transfer `exchange` have arrived.
+
+    The I/O layer sends it, and copies its `clock` from the chunk that requested it.
+    """
 
     exchange: ExchangeId
     bytes: Annotated[int, msgspec.Meta(ge=0, le=MAX_VECTOR_BYTES)]
 
 
 class Fetch(_Message, frozen=True, kw_only=True, tag="fetch"):
-    """A newcomer asks for the receiver's networks."""
+    """A node that has just joined asks for the receiver's current weights, to start from them."""
 
 
 SwapState = Literal["free", "busy", "taken", "away", "done"]
@@ -343,14 +353,17 @@ class Readiness(_Message, frozen=True, kw_only=True, tag="readiness"):
 
 
 class Inquire(_Message, frozen=True, kw_only=True, tag="inquire"):
-    """Requests one part of the charter, the run's description for newcomers. Needs no handshake."""
+    """Requests one part of a run's description (settings and members), in order to join the run.
+
+    It may be sent without a handshake.
+    """
 
     protocol: Annotated[int, msgspec.Meta(ge=0, le=65_535)]
     part: Count = 0
 
 
 class Invitation(_Message, frozen=True, kw_only=True, tag="invitation"):
-    """One part of the charter (`links.charter`)."""
+    """One part of a run's description (settings and members), sent to a node that wants to join."""
 
     protocol: Annotated[int, msgspec.Meta(ge=0, le=65_535)]
     digest: TableDigest
@@ -361,8 +374,10 @@ class Invitation(_Message, frozen=True, kw_only=True, tag="invitation"):
 
 
 class ReadLog(_Message, frozen=True, kw_only=True, tag="read_log"):
-    """Requests more of a node's log, from shell to shell. Needs no handshake, but only
-    `daemon.readers` get an answer."""
+    """Requests a node's log from byte `begin` on.
+
+    It needs no handshake, but is answered only for those listed in the setting `daemon.readers`.
+    """
 
     begin: Count
     """The number of bytes that the reader already has."""
@@ -390,7 +405,7 @@ class Ping(_Message, frozen=True, kw_only=True, tag="ping"):
 
 
 class Pong(_Message, frozen=True, kw_only=True, tag="pong"):
-    """The answer to a `Ping`, or the result of an `Ask`."""
+    """The reply to a `Ping`, or the result of pinging another node on the receiver's behalf."""
 
     number: Count
     subject: Annotated[str, msgspec.Meta(max_length=MAX_NAME_CHARS, pattern=_PRINTABLE)] = ""
@@ -405,7 +420,8 @@ class Pong(_Message, frozen=True, kw_only=True, tag="pong"):
 
 
 class Ask(_Message, frozen=True, kw_only=True, tag="ask"):
-    """Requests an indirect probe of `subject`."""
+    """Asks the receiver to ping the node `subject` and report back, as the sender
+    cannot reach it."""
 
     number: Count
     subject: Name
@@ -413,7 +429,8 @@ class Ask(_Message, frozen=True, kw_only=True, tag="ask"):
 
 
 class Rumors(_Message, frozen=True, kw_only=True, tag="rumors"):
-    """Carries membership updates, or a part of the member table if two nodes' tables differ."""
+    """Carries changed entries of the member list, or part of the full list if two nodes' lists
+    differ."""
 
     rows: Rows
     is_table: bool = False
@@ -423,7 +440,7 @@ class Rumors(_Message, frozen=True, kw_only=True, tag="rumors"):
 
 
 class Contact(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
-    """A member in a partial view."""
+    """The id and address of a node, as exchanged in runs where each node knows only some others."""
 
     node: Name
     address: Address
@@ -438,31 +455,35 @@ class Join(_Message, frozen=True, kw_only=True, tag="join"):
 
 
 class ForwardJoin(_Message, frozen=True, kw_only=True, tag="forward_join"):
-    """A step of a random walk. The node at which it ends becomes the newcomer's neighbor."""
+    """Announces a new node along a random walk. The node where the walk ends
+    becomes its neighbor."""
 
     newcomer: Contact
     steps: Steps
 
 
 class Neighbor(_Message, frozen=True, kw_only=True, tag="neighbor"):
-    """Asks for a place in the receiver's active view."""
+    """Asks the receiver to accept the sender as a neighbor (HyParView)."""
 
     is_urgent: bool = False
     """Whether the receiver must drop a neighbor to make room if its view is full."""
 
 
 class NeighborReply(_Message, frozen=True, kw_only=True, tag="neighbor_reply"):
-    """The answer to a `Join` or a `Neighbor`."""
+    """Says whether the sender accepts the receiver as a neighbor, after a `Join` or `Neighbor`."""
 
     is_accepted: bool
 
 
 class Disconnect(_Message, frozen=True, kw_only=True, tag="disconnect"):
-    """The receiver is not in the sender's active view."""
+    """Tells the receiver that the sender does not, or no longer, count it as a neighbor."""
 
 
 class Shuffle(_Message, frozen=True, kw_only=True, tag="shuffle"):
-    """A step of a random walk. The node at which it ends trades known members with `origin`."""
+    """Carries a sample of the nodes that `origin` knows along a random walk (HyParView).
+
+    The node where the walk ends replies to `origin` with a sample of its own.
+    """
 
     origin: Contact
     contacts: Annotated[tuple[Contact, ...], msgspec.Meta(max_length=MAX_CONTACTS - 1)]
@@ -470,13 +491,13 @@ class Shuffle(_Message, frozen=True, kw_only=True, tag="shuffle"):
 
 
 class ShuffleReply(_Message, frozen=True, kw_only=True, tag="shuffle_reply"):
-    """The members that the last node of a `Shuffle` walk sends back to the walk's origin."""
+    """A sample of the nodes that the sender knows, in return for the sample in a `Shuffle`."""
 
     contacts: Annotated[tuple[Contact, ...], msgspec.Meta(max_length=MAX_CONTACTS)]
 
 
 class Summand(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
-    """One node's state in the secure sum of test statistics. Other nodes forward it."""
+    """One node's progress in the secure sum of test-image statistics. Other nodes relay it."""
 
     node: Name
     number: Count = 0
@@ -498,7 +519,7 @@ class Summand(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
 
 
 class Summing(_Message, frozen=True, kw_only=True, tag="summing"):
-    """Carries updates about the secure sum of test statistics."""
+    """Carries nodes' progress in securely summing their test-image statistics, for a joint FID."""
 
     rows: Annotated[tuple[Summand, ...], msgspec.Meta(max_length=MAX_RUMORS)] = ()
     held: Annotated[tuple[Count, ...], msgspec.Meta(max_length=MAX_LISTED)] = ()
@@ -518,7 +539,10 @@ class Trained(_Message, frozen=True, kw_only=True, tag="trained"):
 
 
 class Waits(_Message, frozen=True, kw_only=True, tag="waits"):
-    """Reports that a finished node still sees a neighbor training. Forwarded if it is new."""
+    """Reports that `node` has finished training, but has a neighbor that is still training.
+
+    Nodes forward it, and it makes finished nodes wait longer before they merge their models.
+    """
 
     node: Name
     count: Count
@@ -526,14 +550,16 @@ class Waits(_Message, frozen=True, kw_only=True, tag="waits"):
 
 
 class Votes(_Message, frozen=True, kw_only=True, tag="votes"):
-    """Votes that the sender knows of, its own and others'."""
+    """The scores that nodes have given to each other's final models, as far as the sender knows."""
 
     votes: Annotated[tuple[Ballot, ...], msgspec.Meta(min_length=1, max_length=MAX_LISTED)]
 
 
 class _Order(_Message, frozen=True, kw_only=True):
-    """An order of MD-GAN's coordinator. A worker carries out orders in sequence, between
-    iterations, and answers each with `Holding`."""
+    """Base class of the commands by which MD-GAN's coordinator places discriminators on workers.
+
+    A worker carries them out in sequence, between iterations, and replies to each with `Holding`.
+    """
 
     order: Count
     """The order's sequence number."""
@@ -571,7 +597,8 @@ class Release(_Order, frozen=True, kw_only=True, tag="release"):
 
 
 class Holding(_Message, frozen=True, kw_only=True, tag="holding"):
-    """A worker's current discriminator, reported on every change and handshake."""
+    """Tells the coordinator which discriminator a worker holds, after every
+    change and handshake."""
 
     slot: Count | None
     order: Count
@@ -585,7 +612,10 @@ class Done(_Message, frozen=True, kw_only=True, tag="done"):
 
 
 class Leave(_Message, frozen=True, kw_only=True, tag="leave"):
-    """The sender is about to stop: send it no more vectors, and answer with `LeaveAck`."""
+    """Announces that the sender is about to stop.
+
+    The receiver sends it no more weights, and replies with `LeaveAck`.
+    """
 
 
 class LeaveAck(_Message, frozen=True, kw_only=True, tag="leave_ack"):

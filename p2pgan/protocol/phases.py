@@ -7,7 +7,7 @@ from typing import Final
 
 
 class Phase(Enum):
-    """The state of a node's life cycle."""
+    """What a node is currently doing; the states of its state machine."""
 
     IDLE = "idle"
     """The shell is not up yet."""
@@ -46,7 +46,7 @@ class Phase(Enum):
 
 
 class Cause(Enum):
-    """The trigger of a transition."""
+    """The reason why a node's state machine moves from one phase to another."""
 
     STARTED = "started"
     GATHERED = "gathered"
@@ -118,7 +118,8 @@ Transitions = Mapping[Phase, Mapping[Cause, Phase]]
 
 
 def _table(rows: Transitions) -> Transitions:
-    """Completes a table with the shutdown, and an abort from every phase."""
+    """Returns a read-only state transition table: `rows`, plus the shutdown
+    and abort transitions."""
     forced = {Cause.ABORTED: Phase.CLOSED}
     lived = {phase: MappingProxyType({**row, **forced}) for phase, row in {**rows, **_ENDS}.items()}
     return MappingProxyType({**lived, Phase.CLOSED: MappingProxyType({})})
@@ -190,7 +191,7 @@ TRANSITIONS: Final = _table(
 
 
 def _with(table: Transitions, phase: Phase, exits: Mapping[Cause, Phase]) -> Transitions:
-    """Returns a copy of a table with additional transitions out of one phase."""
+    """Returns a copy of a state transition table, with the transitions `exits` added to `phase`."""
     return MappingProxyType({**table, phase: MappingProxyType({**exits, **table[phase]})})
 
 
@@ -313,7 +314,7 @@ TABLES: Final[Mapping[str, Transitions]] = MappingProxyType(
 
 
 def diagram(table: Transitions = TRANSITIONS) -> str:
-    """Returns a transition table as a Mermaid state diagram, without the aborts."""
+    """Returns a state transition table as a Mermaid diagram, leaving out the abort transitions."""
     lines = ["stateDiagram-v2", f"    [*] --> {Phase.IDLE.value}"]
     for start, exits in table.items():
         for cause, end in exits.items():

@@ -45,8 +45,8 @@ class Timing:
         times = (self.probe_s, self.timeout_s, self.suspicion, self.rumor_s)
         if min(times) <= 0 or self.helpers < 0:
             raise LocalProtocolError(
-                expected="positive times and at least 0 helpers",
-                got=f"{times} and {self.helpers} helpers",
+                expected="failure detector times above 0, and `helpers` of at least 0",
+                got=f"`{self}`",
                 at="timing of the membership",
             )
 
@@ -66,7 +66,7 @@ because trainers on one machine share its processors.
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MembershipSettings:
-    """The initial members, and how they are watched."""
+    """The settings for tracking which nodes are in a run: initial members, timing and admission."""
 
     members: tuple[Member, ...]
     """The initial table or the initial views, with our own row."""
@@ -82,7 +82,7 @@ class MembershipSettings:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ViewSettings:
-    """The settings of partial views."""
+    """The settings for runs in which each node knows only some of the others (HyParView)."""
 
     active: int
     """The maximum number of neighbors."""
@@ -96,7 +96,8 @@ class ViewSettings:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OverlayView:
-    """The overlay of the live members, computed by the shell."""
+    """The current overlay graph: each live node's neighbors, the edge count and
+    the spectral gap."""
 
     neighbors: Mapping[str, Collection[str]]
     edges: int
@@ -132,62 +133,74 @@ attacker needs 2^30 messages to exhaust one."""
 
 
 class Weighting(Protocol):
-    """The weights of networks in a weighted mean. `p2pgan.mixing.weights` implements this."""
+    """The rule that sets each network's coefficient (mixing weight) when networks are averaged.
+
+    `p2pgan.mixing.weights` implements this.
+    """
 
     @property
     def own(self) -> float:
-        """Weight of our own networks."""
+        """The coefficient of this node's own networks in the average."""
 
     @property
     def travels(self) -> bool:
-        """Whether vectors carry weights."""
+        """Whether a mixing weight is sent along with the networks, as in push-sum."""
 
     def may_give(self, receivers: int) -> bool:
-        """Returns whether this node's weight is large enough to split among the receivers."""
+        """Returns whether this node's mixing weight is large enough to share with so many
+        receivers."""
 
     def give(self, receivers: int) -> float:
-        """Splits off weight for the receivers. Returns the weight of each vector."""
+        """Returns the mixing weight to send to each receiver. Push-sum deducts it from our own."""
 
     def of(self, carried: float, staleness_rounds: int) -> float:
-        """Returns an arrival's mixing weight, given the weight that it carries and its age."""
+        """Returns the coefficient of received networks in the average.
+
+        `carried` is the mixing weight that was sent with them, and `staleness_rounds` is their age.
+        """
 
     def take(self, weight: float) -> None:
-        """Adds the total weight of merged arrivals."""
+        """Adds `weight`, the total mixing weight of the networks just merged, to
+        this node's own."""
 
     def recall(self, own: float) -> None:
-        """Restores our weight from a checkpoint."""
+        """Restores this node's mixing weight from a checkpoint."""
 
 
 class Voter(Protocol):
-    """The voting rule that selects one generator-discriminator pair after training.
+    """The voting rule by which the nodes choose one node's model after training.
 
     `p2pgan.mixing.last_step.Voter` implements this.
     """
 
     @property
     def choice(self) -> str:
-        """The node that trained the best pair that this node holds."""
+        """The id of the node that trained the best model that this node has a copy of."""
 
     def merit(self, origin: str) -> tuple[float, str, int]:
-        """Returns a candidate's combined score, its origin and its number of votes."""
+        """Returns the combined score of node `origin`'s model, `origin`, and the number of votes on
+        it."""
 
     def votes(self) -> Sequence[tuple[str, str, float]]:
-        """Returns the origin, judge and score of every known vote."""
+        """Returns every known vote as (node that trained the model, node that scored it, score)."""
 
     def hear(self, votes: Iterable[tuple[str, str, float]]) -> None:
         """Adds the votes that a peer has sent."""
 
     def may_judge(self, origin: str) -> bool:
-        """Returns whether this node should still vote on a candidate."""
+        """Returns whether this node should still score the model trained by node `origin`."""
 
     def judged(self, origin: str, score: float) -> float:
-        """Casts our vote. Returns the score as it is counted."""
+        """Records this node's score for the model of node `origin`. Returns the score as it is
+        counted."""
 
     def is_better(self, origin: str) -> bool:
-        """Returns whether a received pair is better than the best one that this node holds."""
+        """Returns whether the model of node `origin` beats the best one that this node has a copy
+        of."""
 
     def keep(self, origin: str) -> None:
-        """Records a received pair as the best one that this node holds."""
+        """Records that the model of node `origin` is now the best one that this node has
+        a copy of."""
 
 
 Inspection = Callable[[Arrival, int], str]
@@ -197,29 +210,41 @@ round. Returns a reason from `gate.FAULTS`, or an empty string if the vector is 
 
 
 class Masks(Protocol):
-    """The masks of a secure sum. `p2pgan.mixing.common_sum.Masks` implements this.
+    """The cryptography of a secure sum: random masks hide each node's values but not their total.
 
-    A roster maps the names of the participants to their public keys.
+    `p2pgan.mixing.common_sum.Masks` implements this. A `roster` argument maps the ids of the
+    participating nodes to their public keys.
     """
 
     @property
     def public(self) -> bytes:
-        """Our public key."""
+        """This node's public key, from which other nodes derive the masks that they
+        share with it."""
 
     def accepts(self, public: bytes, node: str = "") -> bool:
-        """Returns whether masks can be derived with a node that has announced this key."""
+        """Returns whether `public`, the public key that `node` announced, can be used to derive
+        masks."""
 
     def mask(self, words: bytes, roster: Mapping[str, bytes]) -> bytes:
-        """Returns `words` with this node's masks for `roster` added."""
+        """Returns this node's encoded values (`words`), masked for a sum among the nodes in
+        `roster`."""
 
     def key(self, roster: Mapping[str, bytes], boot: str = "") -> bytes:
-        """Returns the self-mask key of this or an earlier `boot`. Reveal it for one roster only."""
+        """Returns the key that removes this node's private mask from the sum among `roster`.
+
+        `boot` selects an earlier process of this node. A node must reveal a key for only one set of
+        participants, or its values could be inferred.
+        """
 
     def total(self, masked: Sequence[tuple[bytes, bytes]]) -> bytes:
-        """Returns the unmasked sum, given each node's masked words and its self-mask key."""
+        """Returns the unmasked sum, given each node's masked values and the key to its private
+        mask."""
 
     def learn(self, total: bytes) -> bytes:
-        """Returns a peer's total unchanged, so that a tape can record it: it enters checkpoints."""
+        """Returns `total`, a finished sum received from a peer, unchanged.
+
+        The call exists so that replay recordings capture the sum, which ends up in checkpoints.
+        """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -291,7 +316,7 @@ class SwapSettings:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeSettings:
-    """The settings of every role."""
+    """The protocol settings that peers, coordinators and workers all have."""
 
     identity: Identity
     neighbors: tuple[str, ...]
@@ -342,7 +367,7 @@ Adjacency = Mapping[str, tuple[str, ...]]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OwnSettings:
-    """The settings of a user's algorithm."""
+    """The settings of a user-defined gossip algorithm."""
 
     overlay: Adjacency
     """The overlay at the start of the run."""
@@ -356,7 +381,7 @@ class OwnSettings:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PeerSettings(NodeSettings):
-    """The settings of a peer."""
+    """The protocol settings of a node in a gossip run, which has no coordinator."""
 
     groups: tuple[Nets, ...]
     """The groups of networks that are sent together, each to its own random receivers. No groups
@@ -404,7 +429,7 @@ class PeerSettings(NodeSettings):
             total = self.bytes_of(group)
             if not 0 < total <= MAX_VECTOR_BYTES or total % NET_WORD_BYTES:
                 raise _wrong(
-                    "a vector size that is a positive multiple of 4 bytes, up to 2 GiB",
+                    "a transfer size that is a positive multiple of 4 bytes, up to 2 GiB",
                     f"{total} bytes for {group}",
                 )
         is_whole = self.exchange in ("push", "images") and not (
@@ -416,16 +441,23 @@ class PeerSettings(NodeSettings):
             )
 
     def targets(self, ready: Sequence[str], taken: Sequence[str] = ()) -> Sequence[str]:
-        """Returns the receivers of a group. `taken` lists the receivers of the other group."""
+        """Randomly chooses the peers to send weights to, among the connected peers in `ready`.
+
+        `taken` lists the peers that already get the node's other network in this round.
+        """
         return self.draw(ready) if self.draw_apart is None else self.draw_apart(ready, taken)
 
     @property
     def gift_nets(self) -> Nets:
-        """The networks sent to a newcomer. They exclude those that its neighbors keep private."""
+        """The networks whose weights a joining node gets. Networks that nodes keep private are left
+        out."""
         return self.groups[0] if self.exchange == "push" and len(self.groups) == 1 else NETS
 
     def groups_for(self, purpose: Purpose) -> tuple[Nets, ...]:
-        """Returns the network groups that a vector with this purpose may carry, if any."""
+        """Returns the combinations of networks that a peer may send for this `purpose`.
+
+        The result is empty if the run does not use transfers with that purpose.
+        """
         if purpose == "sums":
             return ((),) if self.common is not None else ()
         if purpose == "gift":
@@ -440,11 +472,13 @@ class PeerSettings(NodeSettings):
         return step.groups if step and averages == (purpose == "average") else ()
 
     def bytes_of(self, nets: Nets) -> int:
-        """Returns the size of a vector with these networks, or of images if `nets` is empty."""
+        """Returns the size in bytes of the encoded `nets`, or of the sent images if `nets` is
+        empty."""
         return sum(self.net_bytes[net] for net in nets) if nets else self.images_bytes
 
     def admit(self, link: Link, chunk: Chunk) -> int:
-        """Checks a header against what a peer expects. Returns the size of the vector."""
+        """Checks the header of data arriving from a peer, and returns the size that
+        it must have."""
         purpose, common = chunk.purpose, self.common
         groups = self.groups_for(purpose)
         size = self.bytes_of(chunk.nets) if chunk.nets in groups else 0
@@ -471,7 +505,8 @@ class PeerSettings(NodeSettings):
         return ("",)
 
     def is_weighted(self, purpose: Purpose) -> bool:
-        """Returns whether vectors with this purpose carry a mixing weight."""
+        """Returns whether networks sent for this `purpose` come with a mixing weight, as in
+        push-sum."""
         rule = self.weighting
         return rule is not None and rule.travels and purpose in PURPOSES["push"] | PURPOSES["mass"]
 

@@ -14,7 +14,7 @@ from p2pgan.record.schema import Scores
 
 @dataclass(slots=True, kw_only=True)
 class VectorCounts:
-    """The vectors exchanged with one peer since the start."""
+    """Counts the transfers of weights and other bulk data to and from one peer, by outcome."""
 
     sent: int = 0
     sent_bytes: int = 0
@@ -32,7 +32,7 @@ class VectorCounts:
 
 
 class CountsByPeer(dict[str, VectorCounts]):
-    """Vector counts by peer. Forgotten peers share one total, which also gets their late counts."""
+    """Maps each peer to its transfer counts. Peers that are no longer tracked share one total."""
 
     def __init__(self, peers: Iterable[str]) -> None:
         super().__init__({peer: VectorCounts() for peer in peers})
@@ -101,7 +101,11 @@ class ScoreStatistics:
         return cls(round=round, iterations=iterations, **msgspec.structs.asdict(event))
 
     def as_record(self, after: Literal["agree", "average"] | None = None) -> Scores:
-        """Returns the log record. `after` names the last step if it preceded the scores."""
+        """Returns these scores as a log record.
+
+        `after` names how the nodes merged their models after training, if the scores come after
+        that.
+        """
         return Scores(
             round=self.round,
             iterations=self.iterations,

@@ -8,7 +8,10 @@ import msgspec
 
 
 class _DataclassAttribute:
-    """Lets `dataclasses.replace`, `asdict` and `fields` take a struct, as users of 0.1.0 expect."""
+    """A descriptor that makes a msgspec struct look like a dataclass.
+
+    Code written for 0.1.0 calls `dataclasses.replace`, `asdict` and `fields` on these structs.
+    """
 
     def __set_name__(self, owner: type, name: str) -> None:
         self._name = name
@@ -24,7 +27,7 @@ def _as_dataclass(struct: type[msgspec.Struct]) -> type:
 
 
 class Value(msgspec.Struct, frozen=True):
-    """Immutable data that passes between a machine and its shell."""
+    """Base class of the immutable data passed between a node's state machine and its I/O layer."""
 
     PAYLOAD: ClassVar[str] = ""
     """The field that holds networks or images. `repr` omits it; replay tapes store its size."""

@@ -33,7 +33,7 @@ NORMAL_SPREAD: Final = 1.4826
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeadlineSettings:
-    """The parameters of a `Deadline`."""
+    """The parameters of a `Deadline`, a timeout that adapts to measured response times."""
 
     first_s: float = 30.0
     """The deadline until there is an estimate."""
@@ -43,10 +43,11 @@ class DeadlineSettings:
 
 
 class Deadline:
-    """The median response time plus a multiple of the spread.
+    """An adaptive timeout: the median response time plus a multiple of the times' spread.
 
-    Until there is an estimate, it is at least a multiple of the longest time so far. Otherwise only
-    the first answer would count when the work takes longer than `first_s`.
+    With too few measurements, it is `first_s` or a multiple of the longest time so far, whichever
+    is larger. Otherwise, if the work takes longer than `first_s`, all but the first response would
+    be late.
     """
 
     __slots__ = ("_limit_s", "_settings", "_times_s")
@@ -57,30 +58,32 @@ class Deadline:
         self._limit_s: float | None = None
 
     def observe(self, time_s: float) -> None:
-        """Adds a response time. Late answers count, so that the limit follows slower nodes."""
+        """Records a response time in seconds. Late responses count too, so that the timeout can
+        grow."""
         self._times_s.append(max(0.0, time_s))
         self._limit_s = None
 
     @property
     def is_begun(self) -> bool:
-        """Whether any answer has come."""
+        """Whether at least one response time has been recorded."""
         return bool(self._times_s)
 
     @property
     def is_known(self) -> bool:
-        """Whether there are enough answers for an estimate."""
+        """Whether enough response times have been recorded to estimate the usual one."""
         return len(self._times_s) >= KNOWN_MIN
 
     @property
     def limit_s(self) -> float:
-        """Seconds to wait."""
+        """The current timeout in seconds, after which a response counts as late."""
         if self._limit_s is None:
             self._limit_s = self._usual_s() if self.is_known else self._first_s()
         return self._limit_s
 
     @property
     def patience_s(self) -> float:
-        """Seconds after which an answer counts as lost."""
+        """The seconds after which a response counts as lost rather than late; a multiple of
+        `limit_s`."""
         return FORBEARANCE * self.limit_s
 
     def _first_s(self) -> float:
@@ -97,7 +100,7 @@ Key = TypeVar("Key", str, int)
 
 
 class Alarms(Generic[Key]):
-    """Keyed alarms that share one timer of the shell.
+    """Multiplexes many timeouts (alarms), each identified by a key, onto one named timer.
 
     Invariant: while any alarm is pending, the timer is set no later than the earliest.
     """
@@ -111,7 +114,8 @@ class Alarms(Generic[Key]):
         self._timer_s: float | None = None
 
     def put(self, key: Key, delay_s: float) -> None:
-        """Sets or moves an alarm."""
+        """Sets the alarm `key` to go off in `delay_s` seconds, replacing any earlier
+        time for it."""
         self._due_s[key] = self._core.now + delay_s
         self._set_timer(self._due_s[key])
 
@@ -126,7 +130,10 @@ class Alarms(Generic[Key]):
             self.drop(key)
 
     def take(self) -> list[Key]:
-        """Removes and returns the due alarms, earliest first. Call it when the timer fires."""
+        """Removes the alarms that are due and returns their keys, earliest first.
+
+        Call it when the shared timer fires.
+        """
         self._timer_s = None
         due = sorted((at_s, key) for key, at_s in self._due_s.items() if at_s <= self._core.now)
         for _, key in due:
@@ -136,7 +143,7 @@ class Alarms(Generic[Key]):
         return [key for _, key in due]
 
     def _set_timer(self, at_s: float) -> None:
-        """Moves the timer only to an earlier time; `take` sets it again for the later alarms."""
+        """Sets the shared timer to `at_s`, unless it is already set to fire earlier."""
         if self._timer_s is None or at_s < self._timer_s:
             self._timer_s = at_s
             self._core.emit(SetTimer(name=self._name, at_s=at_s))

@@ -17,7 +17,10 @@ Ballot = tuple[Count, str]
 
 
 class Vote(msgspec.Struct, frozen=True):
-    """A site's Paxos state. Results are identified by their digests."""
+    """One site's state in the Paxos vote on which generator is the study's final result.
+
+    `value` and `confirmed` identify a proposed result by its SHA-256 hash.
+    """
 
     promised: Ballot = (0, "")
     accepted: Ballot = (0, "")
@@ -26,10 +29,10 @@ class Vote(msgspec.Struct, frozen=True):
 
 
 def is_quorum(names: Collection[str], members: Sequence[str], founding: int) -> bool:
-    """Returns whether `names` are a majority of the members.
+    """Returns whether the sites in `names` are a majority, now and before each later site joined.
 
-    They must also be a majority of every earlier member list, back to the first `founding` members.
-    Newcomers therefore cannot outvote an earlier result.
+    `members` lists the sites in the order of joining, and the first `founding` of them began the
+    study. Requiring a majority of each earlier list keeps new sites from overturning a result.
     """
     sizes = range(max(1, min(founding, len(members))), len(members) + 1)
     return all(2 * sum(name in names for name in members[:size]) > size for size in sizes)
@@ -43,12 +46,16 @@ def next_vote(
     propose: Callable[[], str] | None,
     present: Container[str],
 ) -> Vote:
-    """Returns a site's vote after it has seen the latest `votes` of all members.
+    """Takes one Paxos step for the site `name`, and returns its new vote on the final generator.
 
     Args:
-        held: the results that the site has. It votes for no other, so a chosen one is never lost.
-        propose: makes a result; `None` unless the site leads and the training is over.
-        present: the sites that are online, from which an earlier result can be fetched.
+        votes: the latest known vote of each site, including this one.
+        held: the hashes of the proposed generators that this site has a copy of. It votes only for
+            those, so that the chosen one cannot be lost.
+        has_quorum: returns whether the given sites are a majority.
+        propose: creates a proposal and returns its hash; `None` unless this site is the leader and
+            training is over.
+        present: the sites that are online, from which an earlier proposal can be fetched.
     """
     own = votes[name]
     if confirmed := next((one.confirmed for one in (own, *votes.values()) if one.confirmed), ""):

@@ -26,7 +26,7 @@ _VALUE_MAX: Final = 1e4
 
 
 class Share(msgspec.Struct, frozen=True, kw_only=True, tag=True):
-    """The signed description of a site's contribution."""
+    """What a site signs about the sum of its weight changes: its round, iterations and hash."""
 
     round: Count
     iterations: Count
@@ -34,7 +34,11 @@ class Share(msgspec.Struct, frozen=True, kw_only=True, tag=True):
 
 
 class Parcel(msgspec.Struct, frozen=True):
-    """A contribution in transit: either its latest changes or the whole sum."""
+    """A message part that brings another site's copy of one site's summed weight changes up to
+    date.
+
+    It carries either the latest few changes or the whole sum.
+    """
 
     share: Signed
     changes: Annotated[list[bytes], msgspec.Meta(max_length=_CHANGES_KEPT)] = []
@@ -42,15 +46,21 @@ class Parcel(msgspec.Struct, frozen=True):
 
 
 class Contribution:
-    """One site's sum, with its latest changes."""
+    """The sum of all weight changes that one site has made to the shared networks.
+
+    The latest few changes are also kept separately, to send to sites that are only a little behind.
+    """
 
     def __init__(self, signed: Signed, share: Share, sum_P: Tensor, changes: list[bytes]) -> None:
         self.signed, self.share, self.sum_P = signed, share, sum_P
         self.changes = deque(changes, _CHANGES_KEPT)
 
     def parcel(self, held_round: int = -1) -> Parcel:
-        """Returns the update for a site that has this contribution up to `held_round` (-1:
-        none)."""
+        """Returns the data that brings another site's copy of this contribution up to date.
+
+        `held_round` is the last round in that copy, or -1 if it has none. A site that is only a few
+        rounds behind gets the missing changes, and any other gets the whole sum.
+        """
         behind = self.share.round - held_round
         if held_round >= 0 and 0 < behind <= len(self.changes):
             return Parcel(self.signed, list(self.changes)[-behind:])
@@ -58,22 +68,27 @@ class Contribution:
 
 
 def added(sum_P: Tensor, changes: list[bytes], codec: Codec) -> Tensor:
-    """Returns a sum with encoded changes added, one after the other."""
+    """Decodes each weight change in `changes`, and returns the flat tensor `sum_P` plus all of
+    them."""
     for change in changes:
         sum_P = sum_P + codec.from_bytes(change)
     return sum_P
 
 
 def is_sound(values: Tensor) -> bool:
-    """Returns whether all values are finite and of a size that weights can have."""
+    """Returns whether all values are plausible network weights: finite and below 10,000 in size."""
     return bool(np.all(np.abs(values.numpy()) < _VALUE_MAX))
 
 
 def unpacked(parcel: Parcel, share: Share, held: Contribution | None, codec: Codec) -> Contribution:
-    """Applies a parcel to the `held` contribution, and returns the result.
+    """Returns one site's summed weight changes, brought up to date with a received `parcel`.
+
+    `held` is the copy that this site has so far, if any. `share` is the signed description that the
+    new sum must match.
 
     Raises:
-        RemoteProtocolError: if the result does not match the signed digest, or is out of range.
+        RemoteProtocolError: if the new sum does not match the signed hash, or has implausibly large
+            values.
     """
     sum_P, changes = torch.zeros(0), []
     if len(parcel.whole) == 4 * codec.values:
@@ -82,5 +97,6 @@ def unpacked(parcel: Parcel, share: Share, held: Contribution | None, codec: Cod
         missing = parcel.changes[held.share.round - share.round :]
         sum_P, changes = added(held.sum_P, missing, codec), [*held.changes, *missing]
     if not len(sum_P) or digest_of(words(sum_P)) != share.digest or not is_sound(sum_P):
-        raise RemoteProtocolError(message="weights are damaged or out of range", at="contribution")
+        message = "a site's weights do not match their signed checksum, or are implausibly large"
+        raise RemoteProtocolError(message=message, at="contribution")
     return Contribution(parcel.share, share, sum_P, changes)

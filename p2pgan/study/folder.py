@@ -53,12 +53,15 @@ class SiteFile(msgspec.Struct, frozen=True, kw_only=True):
     """The inviter's address, by its name."""
 
     def tells_scores(self, config: RunConfig) -> bool:
-        """Returns whether the other sites hear this site's FID."""
+        """Returns whether this site sends its FID scores to the other sites.
+
+        Unless the site has chosen explicitly, it does so only without differential privacy.
+        """
         return not config.privacy.is_on if self.shares_scores is None else self.shares_scores
 
 
 class Invitation(msgspec.Struct, frozen=True, kw_only=True):
-    """The inviter's record of a ticket."""
+    """What a site stores about an invitation that it issued: the invitee's name, key and expiry."""
 
     name: str
     curve: bytes
@@ -73,7 +76,10 @@ class _Own(msgspec.Struct):
 
 
 class Others(msgspec.Struct):
-    """The saved state of other sites, which can be fetched again, and this site's running means."""
+    """The saved statuses and weight changes of the other sites, which could be fetched again.
+
+    It also holds this site's moving averages of the generator (`means`).
+    """
 
     statuses: list[Signed] = []
     parcels: list[Parcel] = []
@@ -81,7 +87,7 @@ class Others(msgspec.Struct):
 
 
 class StudyFolder:
-    """Reads and writes the files; every method may raise a `RecordError`."""
+    """Reads and writes one site's files of a study. Every method may raise a `RecordError`."""
 
     def __init__(self, path: Path) -> None:
         self.directory, self._path = RunDirectory(path), path / "study"
@@ -91,8 +97,8 @@ class StudyFolder:
         """Returns the folder of a study that this site has founded or joined."""
         folder = cls(path)
         if not folder.exists:
-            hint = "`p2pgan study new` creates one, and `p2pgan study join` joins one"
-            raise RecordError(message="there is no study here", at=str(path), hint=hint)
+            hint = "create one with `p2pgan study new`, or join one with `p2pgan study join`"
+            raise RecordError(message="this folder holds no study", at=str(path), hint=hint)
         return folder
 
     @property
@@ -100,7 +106,8 @@ class StudyFolder:
         return (self._path / "site.json").is_file()
 
     def read(self, name: str, kind: type[Content], default: Content | None = None) -> Content:
-        """Returns the content of a file, or the default if there is one and the file is missing."""
+        """Reads the study's file `name` as type `kind`. A missing file gives `default`, if one is
+        set."""
         path, form = self._path / name, msgspec.json if name.endswith(".json") else msgspec.msgpack
         try:
             return (
@@ -110,11 +117,11 @@ class StudyFolder:
             )
         except (OSError, ValueError, msgspec.DecodeError) as error:
             raise RecordError(
-                message=f"a study's file cannot be read: {error}", at=str(path)
+                message=f"cannot read this file of the study: {error}", at=str(path)
             ) from None
 
     def write(self, name: str, content: object) -> None:
-        """Replaces a file atomically."""
+        """Writes `content` atomically to the study's file `name`, as JSON or MessagePack."""
         form = msgspec.json if name.endswith(".json") else msgspec.msgpack
         write_atomic(self._path / name, form.encode(content), RecordError)
 
@@ -131,13 +138,14 @@ class StudyFolder:
         return Signer(raw(self.pair.secret))
 
     def members(self) -> Members:
-        """Returns the member list on the disk."""
+        """Loads the study's list of member sites from disk."""
         members = Members(self.read("terms.msgpack", Signed))
         self.level(members)
         return members
 
     def level(self, members: Members) -> None:
-        """Synchronizes a member list with the disk, adding missing entries in both directions."""
+        """Synchronizes the member list in memory with the one on disk, so that both have all
+        entries."""
         there = {path.stem for path in self._path.glob("members/[!.]*.msgpack")}
         if new := there - members.entries.keys():
             entries = [self.read(f"members/{name}.msgpack", Signed) for name in new]
@@ -146,17 +154,23 @@ class StudyFolder:
             self.write(f"members/{name}.msgpack", members.entries[name])
 
     def invitations(self) -> dict[str, Invitation]:
-        """Returns this site's invitations by their ids, used and expired ones too."""
+        """Returns all invitations that this site has issued, by id, including used and expired
+        ones."""
         paths = self._path.glob("tickets/[!.]*.json")
         return {path.stem: self.read(f"tickets/{path.name}", Invitation) for path in paths}
 
     def invited(self, members: Members) -> list[str]:
-        """Returns the names whose tickets can still be used."""
+        """Returns the names of invited sites that have not joined and whose invitation is still
+        valid."""
         names = {one.name for one in self.invitations().values() if time.time() < one.expires_s}
         return sorted(names - members.admitted.keys())
 
     def save_own(self, replica: Replica) -> None:
-        """Saves the site's status, contribution and accepted result, which must survive a crash."""
+        """Saves the state that no other site could restore after a crash of this one.
+
+        That is this site's status, the sum of its weight changes, and the generator that it voted
+        for.
+        """
         own, result = replica.contributions.get(replica.name), replica.status.vote.value
         self.write(
             "own.msgpack",
@@ -164,7 +178,11 @@ class StudyFolder:
         )
 
     def restore(self, replica: Replica, say: Callable[[str], None]) -> Others:
-        """Loads the saved state into a replica, and returns the part about the other sites."""
+        """Loads the saved state of the study into `replica`, this site's in-memory copy of it.
+
+        Returns the saved data about the other sites. If that file is unreadable, `say` prints a
+        warning and the data is empty.
+        """
         own = self.read("own.msgpack", _Own, _Own(Status(), None, b""))
         try:
             others = self.read("others.msgpack", Others, Others())

@@ -28,14 +28,17 @@ _RETRY_S: Final = 2.0
 
 
 class Application(msgspec.Struct, frozen=True):
-    """A request from a ticket holder. Without `keys` it asks for the terms, with them for
-    admission."""
+    """An invited site's request to the site that invited it.
+
+    Without `keys`, it asks only for the study's settings and members. With its two public keys, it
+    asks to become a member.
+    """
 
     keys: tuple[Key, Key] | None = None
 
 
 class Welcome(msgspec.Struct, frozen=True, kw_only=True):
-    """The answer to an `Application`."""
+    """The reply to an invited site: the study's signed terms and member list, or a refusal."""
 
     founding: Signed | None = None
     entries: Some = []
@@ -45,7 +48,10 @@ class Welcome(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Links:
-    """The threads that synchronize a replica with other sites. They access it under `lock`."""
+    """Runs the threads that exchange a study's state between this site and the other sites.
+
+    The threads hold `lock` while they use `replica`, this site's copy of that state.
+    """
 
     def __init__(
         self,
@@ -66,7 +72,10 @@ class Links:
         self._threads: list[threading.Thread] = []
 
     def listen(self) -> str:
-        """Starts answering, and returns the address to announce; empty if there is none."""
+        """Starts accepting connections, and returns the address that other sites should use.
+
+        Returns an empty string if this site is configured not to listen.
+        """
         site = self._folder.site
         if site.address == "none":
             return ""
@@ -86,7 +95,7 @@ class Links:
         return f"{address.rpartition(':')[0]}:{desk.port}"
 
     def start(self, work: Callable[..., None], *arguments: object) -> None:
-        """Runs a function in a thread until `stop`."""
+        """Runs `work` in a background thread, and stores any exception in `self.failure`."""
 
         def guarded() -> None:
             try:
@@ -98,13 +107,15 @@ class Links:
         self._threads[-1].start()
 
     def call_new_members(self) -> None:
-        """Starts a thread for each member that has none."""
+        """Starts a thread that keeps connecting to a member site, for each one that
+        has none yet."""
         for peer in {*self._replica.members.current} - self._callers - {self._replica.name}:
             self._callers.add(peer)
             self.start(self._call, peer)
 
     def close(self) -> None:
-        """Ends the threads. One that waits for a handshake is left behind."""
+        """Tells all threads to stop, and waits up to 2 seconds. A thread that is blocked is
+        abandoned."""
         self.stop.set()
         end_s = time.monotonic() + _RETRY_S
         for thread in self._threads:
@@ -127,8 +138,10 @@ class Links:
             self.stop.wait(_RETRY_S)
 
     def _is_called_by(self, peer: str) -> bool:
-        """Returns whether to let `peer` do the calling. If both can connect, the smaller name
-        calls."""
+        """Returns whether `peer` already connects to this site, which then need not connect to it.
+
+        If two sites can reach each other, the one whose name sorts first makes the connection.
+        """
         is_recent = time.monotonic() < self._called_s.get(peer, -PRESENT_S) + PRESENT_S / 4
         return is_recent and peer < self._replica.name
 
@@ -185,10 +198,10 @@ class Links:
                 "was used already": known is not None and known.ticket == ticket,
                 "was withdrawn": not one.expires_s,
                 "has expired": time.time() > one.expires_s,
-                "comes with a key of another site": any(map(members.name_of, keys or ())),
+                "was sent with another site's key": any(map(members.name_of, keys or ())),
             }
             if reason := next((text for text, holds in reasons.items() if holds), None):
-                raise ConfigError(message=f"the ticket of `{one.name}` {reason}", at=host)
+                raise ConfigError(message=f"the invitation for site `{one.name}` {reason}", at=host)
             members.check(signer, one.name, is_steward=one.is_steward, admits=True)
             if keys is not None:
                 members.change(signer, one.name, Member(*keys, one.is_steward, ticket))

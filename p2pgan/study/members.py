@@ -20,7 +20,8 @@ Amount = Annotated[float, msgspec.Meta(ge=0, le=1e15)]
 
 
 class Terms(msgspec.Struct, frozen=True, kw_only=True, tag=True):
-    """The rules that the founder has fixed. Their digest identifies the study."""
+    """The settings and rules that the founding site fixed for a study. Their hash is the study's
+    id."""
 
     founder: Name
     curve: Key
@@ -35,7 +36,10 @@ class Terms(msgspec.Struct, frozen=True, kw_only=True, tag=True):
 
 
 class Entry(msgspec.Struct, frozen=True, kw_only=True, tag=True):
-    """A steward's admission or removal of a site."""
+    """One change to a study's member list: it admits or removes a site.
+
+    It counts only if it is signed by a steward, a site that is allowed to change the list.
+    """
 
     number: Count
     name: Name
@@ -49,7 +53,8 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True, tag=True):
 
 
 class Member(NamedTuple):
-    """A site that was admitted."""
+    """A site that was admitted to a study: its public keys, and whether it may
+    admit other sites."""
 
     key: bytes
     curve: bytes
@@ -71,7 +76,7 @@ class Members:
 
     @property
     def current(self) -> list[str]:
-        """The members that were not removed, oldest first."""
+        """The names of the member sites that were not removed, in the order of joining."""
         return [name for name in self.admitted if name not in self.removed]
 
     @property
@@ -84,18 +89,24 @@ class Members:
 
     @property
     def fingerprint(self) -> str:
-        """A short form of the study's identity, to compare by telephone."""
+        """A short form of the study's id, which people can read aloud to check that it
+        is the same."""
         return "-".join(self.study[start : start + 4] for start in range(0, 20, 4))
 
     def name_of(self, key: bytes) -> str | None:
-        """Returns the site with this signing or CURVE key, even if it was removed."""
+        """Returns the name of the site, even a removed one, that owns a public key; else `None`.
+
+        `key` may be the site's signing key or its connection (ZeroMQ CURVE) key.
+        """
         return next((name for name, one in self.admitted.items() if key in one[:2]), None)
 
     def merge(self, entries: Iterable[Signed], at: str) -> None:
-        """Adds the entries of another site's list.
+        """Adds signed admissions and removals to the member list. `at` names their source for
+        errors.
 
         Raises:
-            RemoteProtocolError: if an entry is not signed by a steward; the list is then unchanged.
+            RemoteProtocolError: if an entry is not signed by a steward (a site that may change the
+                list). The list is then unchanged.
         """
         before = self.entries
         self._settle(before | {one.id: one for one in entries})
@@ -104,11 +115,16 @@ class Members:
         if forged or len(self.entries) > 4 * SITES_MAX:
             self._settle(before)
             signer = self.name_of(forged[0].key) if forged else None
-            who = f"`{signer}`, who is no steward" if signer else "nobody who is a steward"
-            raise RemoteProtocolError(message=f"the member list is signed by {who}", at=at)
+            who = f"site `{signer}`" if signer else "a site"
+            message = f"the study's member list was changed by {who} without the right to do so"
+            raise RemoteProtocolError(message=message, at=at)
 
     def change(self, signer: Signer, name: str, member: Member | None) -> None:
-        """Admits a site, or removes it if `member` is `None`. Raises the same errors as `check`."""
+        """Signs and adds an entry that admits the site `name`, or removes it if `member` is `None`.
+
+        Raises:
+            ConfigError: if `signer` is not allowed to make this change.
+        """
         self.check(signer, name, is_steward=bool(member and member.is_steward), admits=bool(member))
         if member is None:
             entry = Entry(number=self.number + 1, name=name, after=tuple(self.entries))
@@ -117,25 +133,34 @@ class Members:
         self.merge([signer.sign(entry, self.study)], name)
 
     def check(self, signer: Signer, name: str, *, is_steward: bool, admits: bool) -> None:
-        """Raises a `ConfigError` unless this signer may admit or remove a site of this name."""
+        """Raises a `ConfigError` unless `signer` may admit (if `admits`) or remove the site `name`.
+
+        `is_steward` says whether the new site would itself be allowed to admit and remove sites.
+        """
         own, founder = self.name_of(signer.key), self.terms.founder
         known = {one.casefold() for one in (*self.admitted, *self.removed)}
         is_steward |= not admits and name in self.admitted and self.admitted[name].is_steward
         reasons = {
-            "only a steward can change the member list": own not in self.current
-            or not self.admitted[own or ""].is_steward,
-            f"only the founder, `{founder}`, can name or remove a steward": is_steward
-            and own != founder,
-            "the founder cannot be removed": not admits and name == founder,
+            "only a steward (the founder or a site it appointed) can invite or remove sites": (
+                own not in self.current or not self.admitted[own or ""].is_steward
+            ),
+            f"only the founder, `{founder}`, can appoint or remove a steward (a site that may "
+            "invite others)": is_steward and own != founder,
+            "the site that founded the study cannot be removed": not admits and name == founder,
             f"`{name}` was removed already": not admits and name in self.removed,
-            f"the study has or had a site `{name}` already": admits and name.casefold() in known,
-            f"a study has at most {SITES_MAX} sites": admits and len(known) >= SITES_MAX,
+            f"a current or former site is already named `{name}`": admits
+            and name.casefold() in known,
+            f"a study can have at most {SITES_MAX} sites, counting removed ones": admits
+            and len(known) >= SITES_MAX,
         }
         if reason := next((text for text, holds in reasons.items() if holds), None):
             raise ConfigError(message=reason, at=f"study {self.fingerprint}")
 
     def _settle(self, entries: dict[str, Signed]) -> None:
-        """Works out the members from a set of entries, the same way at every site."""
+        """Recomputes the admitted and removed sites from the signed entries of the member list.
+
+        The result does not depend on the order in which the entries were received.
+        """
         opened = {place: one.opened(Entry, self.study) for place, one in entries.items()}
         founder, terms = self.founding.key, self.terms
         admitted, removed = {terms.founder: Member(founder, terms.curve, True)}, set[str]()

@@ -39,7 +39,7 @@ Rounds = Annotated[
 
 
 class Status(msgspec.Struct, frozen=True, kw_only=True, tag=True):
-    """The state that a site publishes about itself."""
+    """What a site tells all other sites about itself: its address, progress, score and vote."""
 
     version: tuple[Count, Count] = (0, 0)
     """The number of the site's starts, and of its statuses since the last start."""
@@ -53,7 +53,7 @@ class Status(msgspec.Struct, frozen=True, kw_only=True, tag=True):
 
 
 class Result(msgspec.Struct, frozen=True):
-    """The generator that a study ends with."""
+    """A study's final generator, or a proposal for it, with each site's number of iterations."""
 
     generator: bytes
     iterations: dict[Name, Count]
@@ -61,7 +61,7 @@ class Result(msgspec.Struct, frozen=True):
 
 
 class Letter(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A message between two members. Requests and replies have the same form."""
+    """The message by which two sites synchronize a study's state, used as request and as reply."""
 
     listed: Digest = ""
     """The digest of the sender's member list. The entries follow if the receiver's differed."""
@@ -80,19 +80,20 @@ class Letter(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def is_urgent(self) -> bool:
-        """Whether the letter requests or carries weights, so that the next one follows at once."""
+        """Whether this message requests or carries weights, so the next should follow without a
+        pause."""
         return bool(self.wants or self.wants_result or self.parcel or self.result)
 
 
 class Replica:
-    """The state of a study as one site knows it.
+    """One site's copy of a study's shared state: members, statuses, weight changes and votes.
 
     Args:
         codec: encodes the changes to the shared networks.
-        save: makes `status` and the site's own contribution durable. It is called before either is
-            shown to others, since neither may be taken back after a crash.
-        say: prints messages for the site's owner.
-        result_values: the size of the generator, if other networks are shared too.
+        save: writes this site's status and weight changes to disk. It is called before they are
+            sent to other sites, since they cannot be taken back after a crash.
+        say: prints a message for the user.
+        result_values: the number of values in the generator; 0 if it is the only shared network.
     """
 
     def __init__(
@@ -127,19 +128,26 @@ class Replica:
 
     @property
     def result(self) -> Result | None:
-        """The generator that the study has ended with, once this site has confirmed it."""
+        """The study's final generator, or `None` until this site knows that a
+        majority accepted it."""
         digest = self.status.vote.confirmed
         return decoded(self.results[digest], Result, "result") if digest else None
 
     def start(self, now_s: float) -> None:
-        """Announces a new start of the site. Call it after restoring the saved state."""
+        """Publishes a status that says this site's process has started or restarted.
+
+        Call it after restoring the saved state.
+        """
         self._began_s = now_s
         self.declare(
             version=(self.status.version[0] + 1, 0), round=max(0, self.round_of(self.name))
         )
 
     def declare(self, **changes: object) -> None:
-        """Changes this site's status."""
+        """Applies `changes` to this site's status, saves it, and signs it for the other sites.
+
+        Without changes it only raises the status's version, which serves as a heartbeat.
+        """
         before, (starts, count) = self.status, self.status.version
         status = self.statuses[self.name] = replace(
             before, **{"version": (starts, count + 1), **changes}
@@ -153,7 +161,8 @@ class Replica:
         self.signed[self.name] = self._signer.sign(status, self.members.study)
 
     def round_of(self, site: str) -> int:
-        """Returns the round up to which a site's contribution is here; -1 if it is not."""
+        """Returns the last round of `site` whose weight changes this site has, or -1 if it has
+        none."""
         return self.contributions[site].share.round if site in self.contributions else -1
 
     def iterations(self) -> dict[str, int]:
@@ -161,21 +170,26 @@ class Replica:
         return {site: one.share.iterations for site, one in sorted(self.contributions.items())}
 
     def networks(self) -> Tensor:
-        """Returns the sum of all contributions."""
+        """Returns the current weights of the shared networks, as one flat tensor.
+
+        They are the sum of all sites' weight changes; the founder's include the initial weights.
+        """
         return torch.stack([one.sum_P for _, one in sorted(self.contributions.items())]).sum(0)
 
     def contribute(self, change_P: Tensor, iterations: int, *, is_exact: bool = False) -> None:
-        """Adds a change, the result of `iterations` more iterations, to this site's
-        contribution."""
+        """Adds this site's latest weight change to the shared networks, and saves it.
+
+        `iterations` is the number of training iterations behind `change_P`. With `is_exact`, which
+        is meant for the initial weights, `change_P` is stored uncompressed as the site's whole sum.
+        """
         held, contributed = self.contributions.get(self.name), self.iterations().get(self.name, 0)
         changes = [] if is_exact else [self.codec.to_bytes(change_P)]
         sum_P = change_P if is_exact else torch.zeros_like(change_P) if held is None else held.sum_P
         sum_P = added(sum_P, changes, self.codec)
         if not is_sound(sum_P):
-            hint = "nothing of it was sent; `p2pgan study run` resumes from the last checkpoint"
-            raise ConfigError(
-                message="the training has diverged", at=f"site `{self.name}`", hint=hint
-            )
+            hint = "resume from the last checkpoint with `p2pgan study run`"
+            message = "the training has diverged; the bad weights were not sent to other sites"
+            raise ConfigError(message=message, at=f"site `{self.name}`", hint=hint)
         round_ = self.round_of(self.name) + 1
         share = Share(
             round=round_, iterations=contributed + iterations, digest=digest_of(words(sum_P))
@@ -192,7 +206,11 @@ class Replica:
     # -- letters -----------------------------------------------------------------------------------
 
     def letter(self, peer: str, now_s: float) -> Letter:
-        """Returns the next letter for a member, based on that member's latest letter."""
+        """Builds the next synchronization message for the site `peer`.
+
+        It carries what `peer` asked for in its last message, and asks for weights that this site
+        lacks.
+        """
         theirs = self._letters.get(peer, (0, Letter()))[1]
         rounds = {site: one.share.round for site, one in self.contributions.items()}
         free = [
@@ -219,15 +237,20 @@ class Replica:
         )
 
     def answer(self, peer: str, letter: Letter, now_s: float) -> Letter:
-        """Reads a caller's letter and returns the reply. A removed site only learns of its
-        removal."""
+        """Processes a synchronization message from `peer`, and returns the reply.
+
+        A site that was removed from the study gets only the member list, which shows its removal.
+        """
         refusal = self.read(peer, letter, now_s)
         if peer in self.members.removed:
             return Letter(entries=[*self.members.entries.values()], refusal=refusal)
         return self.letter(peer, now_s)
 
     def read(self, peer: str, letter: Letter, now_s: float) -> str:
-        """Merges a member's letter. Returns why part of it was rejected, or an empty string."""
+        """Merges a synchronization message from `peer` into this site's state.
+
+        Returns why part of the message was rejected, or an empty string.
+        """
         self.hang_up(peer)
         if letter.refusal:
             self._say(f"warning: `{peer}` says: {letter.refusal}")
@@ -245,7 +268,8 @@ class Replica:
         return refusal
 
     def hang_up(self, peer: str) -> None:
-        """Forgets the pending requests to a member, so that others can be asked."""
+        """Forgets which weights were requested from `peer`, so that other sites can be asked for
+        them."""
         self._claims = {site: one for site, one in self._claims.items() if one[0] != peer}
 
     def _take(self, peer: str, letter: Letter, now_s: float) -> str:
@@ -261,7 +285,8 @@ class Replica:
         if letter.result and (digest := digest_of(letter.result)) in self._voted():
             generator = decoded(letter.result, Result, "result").generator
             if len(generator) != 4 * self._result_values or not is_sound(numbers(generator)):
-                raise RemoteProtocolError(message="the proposed generator is damaged", at=peer)
+                message = "the generator sent as the study's result has a wrong size or bad values"
+                raise RemoteProtocolError(message=message, at=peer)
             self.results[digest] = letter.result
         if 0 < letter.number < before:
             return (
@@ -270,8 +295,10 @@ class Replica:
         return ""
 
     def take_status(self, signed: Signed, now_s: float | None) -> None:
-        """Stores a member's status if it is newer. `now_s` is `None` for a status loaded from
-        disk."""
+        """Verifies and stores a site's signed status, if it is newer than the known one.
+
+        `now_s` is the time of receipt, or `None` for a status loaded from disk.
+        """
         site = self.members.name_of(signed.key)
         if site is None or site in self.members.removed or signed == self.signed.get(site):
             return
@@ -288,7 +315,12 @@ class Replica:
         self._heard_s |= {} if now_s is None else {site: now_s}
 
     def take_parcel(self, parcel: Parcel) -> None:
-        """Stores a contribution if it is newer. A removed site's contribution stays in the sum."""
+        """Verifies and stores a site's received weight changes, if they are newer than the known
+        ones.
+
+        Changes of a site that was removed from the study are accepted too, and stay in the
+        networks.
+        """
         site = self.members.name_of(parcel.share.key)
         share = parcel.share.opened(Share, self.members.study)
         if site is not None and share.round > self.round_of(site):
@@ -304,12 +336,12 @@ class Replica:
     # -- decisions ---------------------------------------------------------------------------------
 
     def present(self, now_s: float, within_s: float = PRESENT_S) -> list[str]:
-        """Returns the members that were heard from within `within_s`, including this site."""
+        """Returns this site and the member sites heard from in the last `within_s` seconds."""
         heard = {site for site, at_s in self._heard_s.items() if now_s < at_s + within_s}
         return [site for site in self.members.current if site in heard or site == self.name]
 
     def is_behind(self, now_s: float) -> bool:
-        """Returns whether this site has yet to fetch the current networks."""
+        """Returns whether this site must fetch newer weights from other sites before it trains."""
         offers = (one.rounds for at_s, one in self._letters.values() if now_s < at_s + PRESENT_S)
         return self.members.terms.founder not in self.contributions or any(
             round_
@@ -333,8 +365,10 @@ class Replica:
         return "fetching the current generator" if self.is_behind(now_s) else ""
 
     def unfinished(self, now_s: float) -> list[str]:
-        """Returns the sites that must still finish. Offline sites count only for the terms'
-        `wait_s`."""
+        """Returns the sites that are still training, or whose last weight changes have not arrived.
+
+        A site that has been offline for longer than the study's `wait_s` is left out.
+        """
         wait_s = max(self.members.terms.wait_s, PRESENT_S)
         awaited = (
             self.members.current if now_s < self._began_s + wait_s else self.present(now_s, wait_s)
@@ -347,13 +381,18 @@ class Replica:
         ]
 
     def has_quorum(self, names: Collection[str]) -> bool:
-        """Returns whether these sites are enough to end the study."""
+        """Returns whether these sites form the majority that is needed to choose the final
+        generator."""
         members = self.members
         founding = [*members.admitted][: members.terms.sites]
         return is_quorum(names, members.current, len({*founding} - members.removed))
 
     def tick(self, now_s: float, generator: Callable[[], Tensor]) -> None:
-        """Sends a heartbeat if one is due, and advances the agreement on a result."""
+        """Advances the vote on the final generator, or else renews this site's status as a
+        heartbeat.
+
+        Call it regularly. `generator` returns the weights to propose if this site leads the vote.
+        """
         if self.name in self.members.removed:
             return
 

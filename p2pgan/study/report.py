@@ -12,7 +12,11 @@ from p2pgan.study.signing import decoded, digest_of
 def site_report(
     replica: Replica, iterations: int, state: str, present: Collection[str]
 ) -> dict[str, Any]:
-    """Returns the report of a running site."""
+    """Returns the data that `p2pgan study status` shows for a running site.
+
+    `iterations` is the number that each site should train, `state` says in words what this site is
+    doing, and `present` names the sites that are online.
+    """
     confirmed, contributed, digest = replica.status.vote.confirmed, replica.iterations(), None
     if confirmed:
         digest, contributed = _opened(replica.results[confirmed])
@@ -39,7 +43,11 @@ def _opened(data: bytes) -> tuple[str, dict[str, int]]:
 def listed_report(
     members: Members, own: Mapping[str, Any], rows: Mapping[str, Mapping[str, Any]]
 ) -> dict[str, Any]:
-    """Returns a report with a row for each site of the member list."""
+    """Returns a study's status report, with one row for each site that was ever admitted.
+
+    `own` holds the top-level fields about this site. `rows` holds what is known of each site's
+    progress; missing values get defaults.
+    """
     blank = {"is_online": False, "iterations": 0, "share": 0.0, "fid": None, "confirmed": False}
     return {
         **own,

@@ -37,7 +37,7 @@ def decoded(data: bytes, kind: type[Body], at: str) -> Body:
 
 
 class Signed(msgspec.Struct, frozen=True):
-    """A statement with its author's public key and signature, so that any member can pass it on."""
+    """An encoded message with its author's public key and signature, so any site can relay it."""
 
     body: Annotated[bytes, msgspec.Meta(max_length=65_536)]
     key: Key
@@ -48,10 +48,17 @@ class Signed(msgspec.Struct, frozen=True):
         return digest_of(self.key + self.body)
 
     def opened(self, kind: type[Body], study: str) -> Body:
-        """Verifies and decodes the statement. Raises `RemoteProtocolError` unless signed for
-        `study`."""
+        """Verifies the signature, and returns the signed content decoded as type `kind`.
+
+        Raises:
+            RemoteProtocolError: if the content is malformed, or the signature is not valid for the
+                study with the id `study`.
+        """
         if not _is_genuine(self, study):
-            raise RemoteProtocolError(message="a signature is wrong", at=kind.__name__.lower())
+            raise RemoteProtocolError(
+                message="a message's digital signature is not valid for this study",
+                at=kind.__name__.lower(),
+            )
         return decoded(self.body, kind, kind.__name__.lower())
 
 
@@ -66,20 +73,28 @@ def _is_genuine(signed: Signed, study: str) -> bool:
 
 
 class Signer:
-    """A site's signing key. It is derived from its secret CURVE key, so there is one key file."""
+    """Signs messages with a site's Ed25519 key.
+
+    That key is derived from the site's secret connection (ZeroMQ CURVE) key, so that a site needs
+    only one key file.
+    """
 
     def __init__(self, secret: bytes) -> None:
         self._pair = eddsa.import_private_key(hashlib.sha256(b"p2pgan study" + secret).digest())
         self.key = self._pair.public_key().export_key(format="raw")
 
     def sign(self, statement: msgspec.Struct, study: str) -> Signed:
-        """Signs a statement for one study."""
+        """Encodes and signs `statement`. The signature is valid only in the study with the id
+        `study`."""
         body = msgspec.msgpack.encode(statement)
         return Signed(body, self.key, eddsa.new(self._pair, "rfc8032").sign(study.encode() + body))
 
 
 class Ticket(msgspec.Struct, frozen=True, array_like=True):
-    """An invitation to a study. It admits one site, and its inviter stores when it expires."""
+    """An invitation that lets one site join a study. `str(ticket)` is the text sent to that site.
+
+    The expiry time is not part of the ticket; the inviting site stores it.
+    """
 
     study: Key
     """The digest of the study's terms, which hold its settings."""
@@ -97,7 +112,8 @@ class Ticket(msgspec.Struct, frozen=True, array_like=True):
 
     @classmethod
     def of(cls, text: str) -> "Ticket":
-        """Reads a ticket, also one that a mail program has broken into lines or put in quotes."""
+        """Parses a ticket from its text, ignoring line breaks and quotes that an email may have
+        added."""
         word = "".join(text.split()).strip("\"'<>.").lower()
         letters = word.removeprefix(_PREFIX).upper()
         try:
@@ -107,5 +123,7 @@ class Ticket(msgspec.Struct, frozen=True, array_like=True):
             ticket = None
         if ticket is None or str(ticket) != word:
             hint = "copy the whole line that `p2pgan study invite` printed"
-            raise ConfigError(message="the ticket is incomplete or altered", at="TICKET", hint=hint)
+            raise ConfigError(
+                message="the invitation ticket is incomplete or altered", at="TICKET", hint=hint
+            )
         return ticket

@@ -45,10 +45,10 @@ _WARNINGS_MAX: Final = 1000
 def run_site(
     folder: StudyFolder, plan: Experiment, say: Callable[[str], None], stop: threading.Event
 ) -> dict[str, Any]:
-    """Runs a site until the study has ended or `stop` is set, and returns its report.
+    """Trains as one site of a study until it ends or `stop` is set, and returns a status report.
 
     Raises:
-        P2PGanError: if the site cannot run, has diverged, or was removed.
+        P2PGanError: if the site cannot run, its training diverges, or it is removed from the study.
     """
     directory, name, start_s = folder.directory, folder.site.name, time.monotonic()
     with (
@@ -100,7 +100,7 @@ class _Site:
         self._saved_s = self._told_s = -float("inf")
 
     def _say(self, line: str) -> None:
-        """Prints a line; a warning only once, since a peer repeats what causes it."""
+        """Prints a line for the user. A warning that was already printed is skipped."""
         if line not in self._warned and len(self._warned) < _WARNINGS_MAX:
             self._warned |= {line} if line.startswith("warning") else set()
             self._tell(printable(line))
@@ -214,7 +214,7 @@ class _Site:
         if self._name in self._replica.members.removed:
             self._state = "removed"
             self._publish()
-            message, hint = "this site was removed from the study", "ask a steward why"
+            message, hint = "this site was removed from the study", "ask the study's founder why"
             raise RemoteProtocolError(
                 message=message, at=str(self._folder.directory.path), hint=hint
             )
@@ -225,7 +225,8 @@ class _Site:
             self._say(state)
 
     def _step(self) -> bool:
-        """Does the next piece of work, and returns whether there was any."""
+        """Scores the generator or trains a round, if possible. Returns `False` if the site must
+        wait."""
         replica, config = self._replica, self._plan.config
         with self._lock:
             self._check()
@@ -248,10 +249,11 @@ class _Site:
         return not waiting
 
     def _in_step(self, now_s: float, waiting: str) -> str:
-        """Returns why a model without site codes must wait, or an empty string if it may train.
+        """Returns why this site must wait for slower sites, or an empty string if it may train.
 
-        Such a model forgets the data of sites that do not train, so all sites keep the slowest
-        one's pace until that one is done.
+        It applies to generators that are not conditioned on the site. They forget the data of sites
+        that stop training, so all sites keep the pace of the slowest until that one is done.
+        `waiting` is the reason to wait that the caller has found so far.
         """
         replica, present = self._replica, self._replica.present(now_s)
         busy = {site for site in present if not replica.statuses[site].is_done}
@@ -261,7 +263,7 @@ class _Site:
 
     @property
     def _times(self) -> int:
-        """How often the study is scored, the result included."""
+        """How many times the generator is scored during the study, including the final scoring."""
         every = self._plan.config.score.every
         return (
             self._plan.config.score.times if every is None else every and self._plan.rounds // every
@@ -327,7 +329,10 @@ class _Site:
         return replace(own, vectors=vectors, ema=generator_P.clone(), iterations=self._made)
 
     def _save(self, generator_P: Tensor | None = None) -> None:
-        """Saves the shared generator with this site's training state."""
+        """Writes a checkpoint of the shared generator and this site's training state.
+
+        `generator_P` holds the weights to save; the default is the generator's moving average.
+        """
         self._saved_s = time.monotonic()
         self._save_others()
         if generator_P is not None or self._means.at_last.keys() > {""}:
@@ -359,7 +364,12 @@ class _Site:
                 )
 
     def _score(self, number: int, generator_P: Tensor) -> tuple[float | None, Checkpoint]:
-        """Scores a generator for this site's images, and shares the FID if the site agrees."""
+        """Computes a generator's FID on this site's images, and publishes it if the site shares
+        scores.
+
+        `number` says which of the study's scorings this is. Returns the FID (`None` if it cannot be
+        computed) and a checkpoint of the scored networks.
+        """
         plan, iterations, self._scored = self._plan, self._made, number
         self._record(self._place.save_samples(plan, generator_P, iterations))
         if not (plan.scoring.can_score and (iterations or not plan.model.sites)):
@@ -380,7 +390,11 @@ class _Site:
         return measured.fid, replace(self._networks(generator_P), kept={}, state=b"")
 
     def _judge_candidate(self) -> None:
-        """Tracks the best generator and early stopping, by the mean of all sites' scores."""
+        """Averages the sites' FIDs of the last scored generator, once all online sites have
+        reported.
+
+        The generator is saved if that mean is the best so far. The mean also drives early stopping.
+        """
         if self._candidate is None:
             return
         (number, own, networks), replica = self._candidate, self._replica
@@ -422,7 +436,12 @@ class _Site:
         directory.write_summary(sum_up(self._plan, directory, wall_s=wall_s, interrupted=False))
 
     def _stay(self, stop: threading.Event, wait_s: float) -> None:
-        """Offers the result until all members and invited sites have it, for at most `wait_s`."""
+        """Keeps this site online after the study, so that other sites can fetch the final
+        generator.
+
+        Returns once all members and invited sites have it, after `wait_s` seconds, or if `stop` is
+        set.
+        """
         replica, end_s = self._replica, time.monotonic() + wait_s
         while replica.status.vote.confirmed and not stop.wait(_TICK_S):
             with self._lock:

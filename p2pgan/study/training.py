@@ -18,14 +18,15 @@ from p2pgan.study.replica import Replica
 
 
 def codec_of(plan: Experiment) -> Codec:
-    """Returns the codec for the concatenated shared networks."""
+    """Returns the codec that compresses the weights of all shared networks as one flat tensor."""
     return Codec(tuple(part for net in plan.algorithm.mixed for part in plan.codecs[net].parts))
 
 
 class Means:
-    """The running mean of the shared generator, and its value at each site's last contribution.
+    """Keeps an exponential moving average (EMA) of the shared generator's weights.
 
-    Every site computes its own. They differ slightly, and one of them becomes the result.
+    It also remembers the average as it was when each site last contributed. Every site computes its
+    own average. They differ slightly, and one of them becomes the study's final generator.
     """
 
     def __init__(self, plan: Experiment, saved: Mapping[str, tuple[int, bytes]]) -> None:
@@ -34,11 +35,13 @@ class Means:
         """Each site's iterations and the mean after them. The key `""` holds the latest mean."""
 
     def saved(self) -> dict[str, tuple[int, bytes]]:
-        """Returns the state in the form that `__init__` takes."""
+        """Returns the moving averages as bytes, in the form of the
+        constructor's `saved` argument."""
         return {site: (made, words(mean_P)) for site, (made, mean_P) in self.at_last.items()}
 
     def follow(self, replica: Replica) -> None:
-        """Moves the mean by the iterations that sites have contributed since the last call."""
+        """Updates the generator's moving average for the training that sites did since the last
+        call."""
         contributed, generator = replica.iterations(), self._plan.model.generator
         steps = {site: contributed[site] - self.at_last.get(site, (0,))[0] for site in contributed}
         steps = {site: count for site, count in steps.items() if count > 0}
@@ -57,8 +60,11 @@ class Means:
         self.at_last |= {"": (0, mean_P)} | {site: (contributed[site], mean_P) for site in steps}
 
     def generator(self, replica: Replica) -> Tensor:
-        """Returns the mean generator. In a site model, removed sites get size 0 and so no
-        images."""
+        """Returns the moving average of the generator's weights.
+
+        If the generator is conditioned on the site, the image counts that it stores for removed
+        sites are set to 0, so that it generates no images like theirs.
+        """
         mean_P, table = self.at_last[""][1].clone(), self.table(replica)
         for site in replica.members.removed & replica.members.admitted.keys() if table else ():
             assert table is not None
@@ -66,14 +72,19 @@ class Means:
         return mean_P
 
     def table(self, replica: Replica) -> SizeTable | None:
-        """Returns where a site model keeps the sizes of all sites."""
+        """Returns the accessor for the per-site image counts that are stored with the generator.
+
+        Returns `None` if the generator is not conditioned on the site, and so stores no counts.
+        """
         shape = self._plan.model.sites
         return SizeTable.of(shape, replica.members.admitted, is_trusting=True) if shape else None
 
 
 class SiteTrainer:
-    """Trains rounds starting from the shared networks. Only the thread that created it may use
-    it."""
+    """Trains the shared networks on one site's data, one round at a time.
+
+    Only the thread that created it may use it.
+    """
 
     def __init__(self, plan: Experiment, place: NodePlace) -> None:
         self._plan, self._node = plan, place.node
@@ -82,7 +93,10 @@ class SiteTrainer:
         """The round of each site's contribution, and this site's round by which the next is due."""
 
     def active(self, replica: Replica, present: Collection[str]) -> set[str]:
-        """Returns the sites that train now: this one, and those that keep their usual pace."""
+        """Returns the sites that are training now, including this one.
+
+        Another site counts if it is online (`present`) and its next weight change is not overdue.
+        """
         own = replica.round_of(self._node)
         for site in present:
             if self._news.get(site, (None,))[0] != (theirs := replica.round_of(site)):
@@ -94,9 +108,11 @@ class SiteTrainer:
     def train(
         self, networks_P: Tensor, iterations: int, teachers: list[Tensor], sites: int, round_: int
     ) -> tuple[Tensor, tuple[float, float]]:
-        """Trains a round, and returns its weight change divided by `sites`, and the two losses.
+        """Trains one round from the shared weights `networks_P`.
 
-        Each of the `teachers` generates the images of one site that is not training now.
+        Returns the weight change divided by `sites`, the number of sites that are training, and the
+        generator's and discriminator's losses. Each of the `teachers` is a generator's weights,
+        used to produce stand-in images for one site that is not training now.
         """
         plan, cohort = self._plan, self.work.row.cohort
         rows = [cohort.vectors[net][0].detach() for net in plan.algorithm.mixed]

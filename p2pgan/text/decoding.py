@@ -78,7 +78,8 @@ def decode(data: bytes, at: str, error: type[P2PGanError], *, declared: str = ""
 
 
 def unicode_encoding(head: bytes) -> str:
-    """Returns the Unicode encoding that the first four bytes of a file indicate."""
+    """Guesses UTF-8, UTF-16 or UTF-32 from a file's first four bytes, and returns
+    the codec name."""
     zeros = "".join("x" if byte else "0" for byte in head[:4])
     marked = (name for mark, name in _MARKS.items() if head.startswith(mark))
     return next(marked, _ZEROS.get(zeros, "utf-8"))

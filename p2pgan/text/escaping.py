@@ -24,11 +24,11 @@ def printable(text: str) -> str:
 
 
 def csv_cell(value: object) -> object:
-    """Returns a value for `csv.writer`, with an apostrophe before anything that looks like a
-    formula.
+    """Escapes a value for a CSV file, so that a spreadsheet does not run it as a formula.
 
-    That includes text after a semicolon or a tab, which start a new cell in many locales. A
-    carriage return becomes a line feed, which every version of the writer quotes.
+    An apostrophe is put before text that looks like a formula, also after a semicolon or a tab,
+    which start a new cell in many locales. Carriage returns become line feeds, which every version
+    of `csv.writer` quotes.
     """
     if not isinstance(value, str) or _NUMBER.fullmatch(value):
         return value
@@ -55,7 +55,7 @@ def shell_word(word: str | os.PathLike[str]) -> str:
 
 
 def without_mathtext(figure: "Figure") -> None:
-    """Makes dollar signs in a figure literal, except in its powers of ten."""
+    """Stops matplotlib from reading `$` in a figure's texts as math, except in labels like 10^3."""
     from matplotlib.text import Text
 
     for text in figure.findobj(Text):

@@ -8,5 +8,5 @@ from p2pgan.text.escaping import printable
 
 @lru_cache(maxsize=1024)
 def note(text: str, at: str) -> None:
-    """Logs a note once, however often the file is read."""
+    """Logs a warning about how the file `at` was interpreted. A repeated warning is skipped."""
     logging.getLogger("p2pgan").warning("note: %s - at %s", printable(text), printable(at))

@@ -23,7 +23,11 @@ _LENGTH_MAX: Final = 100
 
 
 def readings(text: str) -> dict[str, float]:
-    """Returns the value of `text` for each decimal mark (`.` or `,`) under which it is a number."""
+    """Parses a number twice: with `.` and with `,` as the decimal mark.
+
+    Returns the value for each mark under which the text is valid. For example, `1,234` gives `{".":
+    1234, ",": 1.234}`, and text that is not a number gives `{}`.
+    """
     if len(text) > _LENGTH_MAX:
         return {}
     if text.isdecimal():
@@ -43,7 +47,7 @@ def _ascii(sign: str) -> str:
 
 
 def ambiguous(error: type[P2PGanError], text: str, at: str) -> P2PGanError:
-    """Returns the error for a number whose thousands separators make it ambiguous."""
+    """Returns an `error` for a number such as `1,234`, which could mean 1234 or 1.234."""
     values = " or ".join(f"{value:.15g}" for value in sorted({*readings(text).values()}))
     return error(
         expected="a number without thousands separators",
@@ -54,12 +58,12 @@ def ambiguous(error: type[P2PGanError], text: str, at: str) -> P2PGanError:
 
 
 class Notation:
-    """The decimal mark of a table, inferred from its unambiguous numbers.
+    """Parses the numbers of a table, inferring whether its decimal mark is `.` or `,`.
 
     Args:
-        cells: the table's values.
-        separator: the column separator. Without other evidence a point is a decimal point, except
-            in semicolon-separated tables, whose locales use it to separate thousands.
+        cells: the table's values. Those that can be read in only one way reveal the mark.
+        separator: the column separator. If no cell reveals the mark, it is taken to be `.`, except
+            in semicolon-separated tables, where `.` often separates thousands.
     """
 
     def __init__(self, cells: Iterable[str], separator: str) -> None:

@@ -36,14 +36,15 @@ _SAMPLE: Final = 1000
 
 
 class Row(NamedTuple):
-    """A row that is not empty, without the empty cells at its end."""
+    """A non-empty row of a table file: its line number, and its cells without
+    trailing empty ones."""
 
     line: int
     cells: list[str]
 
 
 class Table(NamedTuple):
-    """The rows of a table file, with its separator and its name."""
+    """A parsed table file: its rows, its column separator, and the file's name (`at`)."""
 
     rows: list[Row]
     separator: str
@@ -60,10 +61,10 @@ class Table(NamedTuple):
 
 
 def table_of(lines: Sequence[str], at: str, error: type[P2PGanError]) -> Table:
-    """Splits lines at their most common separator: tab, semicolon, comma, bar or space.
+    """Parses lines into a table, detecting the separator: tab, semicolon, comma, `|` or space.
 
     Comments, empty rows and empty columns at the left are left out. Cells lose their quotes and the
-    spaces around them, and their accents are composed (NFC).
+    spaces around them, and are Unicode-normalized (NFC). `at` is the file's name, for messages.
 
     Raises:
         error: if a quote is not closed.
@@ -131,9 +132,10 @@ def _separator(lines: Sequence[str]) -> str:
 
 
 def _has_spaced_weights(lines: Sequence[str]) -> bool:
-    """Returns whether lines such as `a<TAB>b 2` end in a name and a weight.
+    """Returns whether an edge list has a tab between two node names but a space before the weight.
 
-    The evidence is that `b` alone starts another line.
+    In `a<TAB>b 2`, the second name could also be `b 2`. It is taken to be `b`, with the edge weight
+    2, if `b` also starts a line.
     """
     if not all(re.fullmatch(r"[^\s,;|]+\t[^\s,;|]+( +[0-9.]+)?", line) for line in lines):
         return False
@@ -143,9 +145,10 @@ def _has_spaced_weights(lines: Sequence[str]) -> bool:
 
 
 def _has_marked_names(lines: Sequence[str]) -> bool:
-    """Returns whether the lines are pairs of names that contain separators, such as `a|1 b|1`.
+    """Returns whether the lines are space-separated pairs of names that contain `,`, `;` or `|`.
 
-    The evidence is that a name occurs in both columns, or that all names end in a number.
+    An example is `a|1 b|1`, which must not be split at `|`. The lines are read this way if some
+    name occurs in both columns, or if all names end in a number.
     """
     word = r"[^\s,;|]+(?:[,;|][^\s,;|]+)+"
     if not lines or not all(re.fullmatch(rf"{word} +{word}( +[0-9.]+)?", line) for line in lines):
@@ -172,12 +175,12 @@ def _fields(
     try:
         for cells in reader:
             if cells and reader.line_num > len(lines):
-                raise csv.Error("a quote that is not closed")
+                raise csv.Error("a quote is not closed")
             yield Row(number, cells)
             number = reader.line_num + 1
     except csv.Error as failure:
         raise error(
-            expected="a row of a table", got=str(failure), at=f"{at}: line {number}"
+            message=f"cannot split this line into columns: {failure}", at=f"{at}: line {number}"
         ) from None
 
 

@@ -8,7 +8,7 @@ from p2pgan.text.escaping import printable as printable
 
 
 def bytes_text(size_bytes: float) -> str:
-    """Formats a size with one to three digits before the point. A kB is 1000 B."""
+    """Formats a number of bytes in B, kB, MB or GB, such as `1.5 MB`. A kB is 1000 B."""
     for unit in ("B", "kB", "MB"):
         if abs(size_bytes) < 1000:
             return f"{size_bytes:.0f} B" if unit == "B" else f"{size_bytes:.1f} {unit}"
@@ -30,8 +30,10 @@ def number_text(value: float | None) -> str:
 
 
 def figure_text(value: float | None) -> str:
-    """Formats a number for tables, with three digits or all whole ones: `0.421`, `5.91`,
-    `1,303`."""
+    """Formats a number for a table: `0.421`, `5.91`, `1,303`, or a dash if missing or not finite.
+
+    It shows about three significant digits, but never drops digits before the decimal point.
+    """
     if value is None or not math.isfinite(value):
         return "–"
     if abs(value) >= 10:
@@ -42,7 +44,7 @@ def figure_text(value: float | None) -> str:
 
 
 def like(value: float, told: str) -> str:
-    """Formats a value with as many decimals as the text `told` has."""
+    """Formats `value` with as many decimals as `told`, which is an already formatted number."""
     return f"{value:,.{len(told.partition('.')[2])}f}"
 
 
@@ -57,7 +59,7 @@ def duration_text(duration_s: float) -> str:
 
 
 def names_text(names: Iterable[str], most: int = 6) -> str:
-    """Lists up to `most` names in natural order and counts the rest: `a`, `b` and 3 more."""
+    """Formats names as a sorted list, such as "`a`, `b` and 3 more", showing at most `most`."""
     ordered = sorted(names, key=natural)
     shown = [f"`{printable(name)}`" for name in ordered[:most]]
     if len(ordered) > most:

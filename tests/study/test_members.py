@@ -41,7 +41,7 @@ def test_an_ordinary_member_admits_nobody_and_both_sides_hear_why():
     call(b, c)
     assert c.members.current == ["a", "b", "c"]
     for site in (b, c):
-        assert "signed by `b`, who is no steward" in site.said[-1]
+        assert "changed by site `b` without the right" in site.said[-1]
 
 
 def test_an_entry_that_is_altered_or_of_another_study_is_refused():
@@ -49,7 +49,7 @@ def test_an_entry_that_is_altered_or_of_another_study_is_refused():
     entry = admission("a", "d", members)
     altered = msgspec.structs.replace(entry, body=entry.body.replace(b"\xa1d", b"\xa1e"))
     for wrong in (altered, admission("a", "d", founded(settings="seed = 1"))):
-        with pytest.raises(RemoteProtocolError, match="signature is wrong"):
+        with pytest.raises(RemoteProtocolError, match="signature is not valid"):
             members.merge([wrong], "b")
     assert members.current == ["a", "b", "c"]
 
@@ -102,8 +102,8 @@ def test_a_removed_steward_keeps_its_earlier_admissions_and_makes_no_more():
     ("by", "name", "new", "reason"),
     [
         ("s", "t", member("t", is_steward=True), "only the founder"),
-        ("a", "a", None, "founder cannot be removed"),
-        ("a", "B", member("B"), "has or had a site"),
+        ("a", "a", None, "cannot be removed"),
+        ("a", "B", member("B"), "already named"),
     ],
 )
 def test_changes_that_are_refused(by, name, new, reason):

@@ -59,7 +59,7 @@ def test_a_member_cannot_alter_what_it_passes_on(sites):
     b.replica.contributions["a"].sum_P[0] += 1
     call(c, b, times=2)
     assert "a" not in c.replica.contributions
-    assert "damaged" in c.said[-1]
+    assert "do not match their signed checksum" in c.said[-1]
     call(c, a, times=2)
     assert c.replica.networks().tolist() == [1] * VALUES
 

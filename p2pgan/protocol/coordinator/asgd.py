@@ -19,7 +19,7 @@ from p2pgan.protocol.vectors.exchanges import Parcel
 
 
 class AsgdCoordinator(FlGanCoordinator):
-    """Applies each update as it arrives.
+    """The coordinator of asynchronous SGD, which applies each worker's update as it arrives.
 
     Invariant, in addition to those of `CoordinatorMachine`: a worker whose update is waiting to be
     applied has no pending request.
@@ -33,7 +33,7 @@ class AsgdCoordinator(FlGanCoordinator):
 
     @property
     def _updates_due(self) -> int:
-        """Updates until the round ends."""
+        """The number of worker updates that are still needed to complete the current round."""
         return (self._round + 1) * len(self._settings.neighbors) - self._updates
 
     def _assemble(self) -> None:
@@ -50,7 +50,8 @@ class AsgdCoordinator(FlGanCoordinator):
             self._use(tuple(map(self._taken.pop, list(self._taken)[: self._updates_due])))
 
     def _await_longer(self) -> None:
-        """Does nothing, as there is no deadline. A silent worker is lost until it answers."""
+        """Does nothing, because asynchronous SGD has no deadline for workers that could be
+        extended."""
 
     def _take(self, arrival: Arrival, link: Link) -> None:
         del link

@@ -49,7 +49,8 @@ Key = tuple[int, int]
 
 @dataclass(slots=True, kw_only=True)
 class WorkerRequests:
-    """The requests to one worker."""
+    """Tracks the requests that the coordinator has sent to one worker, and which one
+    it waits for."""
 
     open: dict[Key, float] = field(default_factory=dict)
     """The time of each unanswered request, oldest first."""
@@ -63,7 +64,11 @@ class WorkerRequests:
     """When the worker's silence began."""
 
     def ask(self, key: Key, now: float) -> None:
-        """Adds a request, which replaces the awaited one. The time of silence keeps running."""
+        """Records a request sent at time `now`, and waits for its answer instead of any earlier
+        one.
+
+        If the worker still owed an answer, the time for which it has been silent is not reset.
+        """
         if self.owed is None:
             self.since_s = now
         self.asked.append(key)
@@ -74,16 +79,18 @@ class WorkerRequests:
         self.owed, self.is_late = key, False
 
     def wait_again(self, key: Key, now: float) -> None:
-        """Waits again for an answer that was given up."""
+        """Resumes waiting for the answer to the request `key`, on which the coordinator had given
+        up."""
         self.owed, self.is_late, self.since_s = key, False, now
 
     def forgive(self) -> None:
-        """Stops waiting; an answer after this is late."""
+        """Stops waiting for the worker's answer. If it still arrives, it counts as late."""
         self.owed, self.is_late = None, False
 
 
 class CoordinatorState(msgspec.Struct, frozen=True, kw_only=True):
-    """The state of a coordinator's machine in a checkpoint."""
+    """The protocol state that a coordinator saves in a checkpoint, such as
+    its progress counters."""
 
     round: int
     """Rounds finished."""
@@ -99,10 +106,10 @@ class CoordinatorState(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class CoordinatorMachine(Machine):
-    """The coordinator of a run.
+    """The base state machine of a coordinator, which sends work to workers and awaits answers.
 
-    Invariants, in addition to those of `Machine`: rounds and iterations stay within the settings;
-    only open requests are awaited, and none once the node leaves.
+    Invariants, in addition to those of `Machine`: the counts of rounds and iterations never exceed
+    the configured totals; only unanswered requests are waited for, and none during shutdown.
     """
 
     __slots__ = ("_alone", "_asked_at_s", "_deadline", "_debtors", "_is_gathered", "_is_overdue",
@@ -142,23 +149,25 @@ class CoordinatorMachine(Machine):
 
     @abstractmethod
     def _collect(self) -> None:
-        """Proceeds if there are enough answers."""
+        """Starts processing the workers' answers if enough of them have arrived."""
 
     @abstractmethod
     def _ready(self) -> list[str]:
-        """Returns the workers that can take a request, in the run's order."""
+        """Returns the workers that can be sent a request now, in the order in which the run lists
+        them."""
 
     @abstractmethod
     def _places(self) -> Mapping[int, str]:
-        """Returns the worker that holds each discriminator, by slot."""
+        """Returns a map from each discriminator's index to the worker that holds it."""
 
     @abstractmethod
     def bytes_of(self, nets: tuple[str, ...]) -> int:
-        """Returns the size in bytes of these networks as they are sent."""
+        """Returns the size in bytes of the encoded weights of `nets` ("G", "D" or both)."""
 
     @abstractmethod
     def admit(self, link: Link, chunk: Chunk) -> int:
-        """Validates the header of an incoming vector, and returns the vector's size."""
+        """Checks the header of data arriving from a worker, and returns the size that
+        it must have."""
 
     def _add(self, worker: str) -> None:
         """Adds a worker that has joined the run."""
@@ -168,18 +177,21 @@ class CoordinatorMachine(Machine):
         """Called when the initial wait for the workers is over."""
 
     def _settled(self) -> bool:
-        """Returns whether no worker is left to wait for at the start."""
+        """Returns whether the wait at startup can end, since each worker is connected or
+        unavailable."""
         return self._neighborhood.is_settled()
 
     def _absent(self) -> str:
-        """Returns the start of the error message about missing workers."""
+        """Returns the words that precede "been available for N s" in the error about missing
+        workers."""
         return "no worker has"
 
     def _given_up(self, worker: str) -> None:
         """Called when a worker has been silent for too long."""
 
     def _tells_usual(self, key: Key) -> bool:
-        """Returns whether this request's response time counts toward the deadline estimate."""
+        """Returns whether to use the response time of request `key` to
+        estimate future deadlines."""
         del key
         return True
 
@@ -236,13 +248,16 @@ class CoordinatorMachine(Machine):
         return bool(self._ready()) and (self._is_gathered or self._settled())
 
     def _notice_loss(self) -> None:
-        """Stops waiting for unreachable workers."""
+        """Stops waiting for answers from workers that are no longer connected."""
         for worker, debtor in self._debtors.items():
             if debtor.owed is not None and not self._neighborhood.links[worker].is_ready:
                 debtor.forgive()
 
     def _watch_company(self) -> None:
-        """Runs the timer of `alone_s` while no worker is available or awaited."""
+        """Starts or cancels the timer that stops the coordinator after `alone_s` without workers.
+
+        The timer runs while no worker can take a request and none is expected to answer.
+        """
         waits = self.phase in (Phase.GATHERING, Phase.ASSEMBLING, Phase.COLLECTING)
         is_alone = waits and not self._ready() and not self._is_hopeful()
         if is_alone and not self._alone:
@@ -252,7 +267,7 @@ class CoordinatorMachine(Machine):
         self._alone = is_alone
 
     def _is_hopeful(self) -> bool:
-        """Returns whether any answer is still awaited."""
+        """Returns whether the coordinator is still waiting for an answer from any worker."""
         return any(debtor.owed is not None for debtor in self._debtors.values())
 
     # -- requests and answers ----------------------------------------------------------------------
@@ -267,12 +282,13 @@ class CoordinatorMachine(Machine):
             self._set_timer(SILENCE_TIMER, self._settings.lost_after_s)
 
     def _await_answers(self) -> None:
-        """Starts the deadline for the requests just sent."""
+        """Starts the timer within which workers must answer the requests just sent."""
         self._is_overdue, self._asked_at_s = False, self._core.now
         self._set_timer(ANSWER_TIMER, self._deadline.limit_s)
 
     def _await_longer(self) -> None:
-        """Extends the deadline after the first answers have raised the estimate."""
+        """Extends the running deadline for answers if new response times have
+        raised its estimate."""
         end_s = self._asked_at_s + self._deadline.limit_s
         if self._owing() and end_s > self._core.now:
             self._is_overdue = False
@@ -283,7 +299,8 @@ class CoordinatorMachine(Machine):
         return [w for w, d in self._debtors.items() if d.owed is not None and not d.is_late]
 
     def _missed(self) -> None:
-        """Suspects the workers that have missed the deadline."""
+        """Handles an expired deadline by marking the workers that have not
+        answered as suspected."""
         if not self._deadline.is_begun:
             return  # no answer yet: all workers may be this slow
         self._is_overdue = True
@@ -293,7 +310,8 @@ class CoordinatorMachine(Machine):
                 self._core.log(schema.PeerSuspected(peer=worker))
 
     def _too_late(self) -> None:
-        """Marks all outstanding answers as late."""
+        """Marks the answers that workers still owe as late, so that they do not count
+        as in time."""
         for debtor in self._debtors.values():
             debtor.is_late = debtor.owed is not None
 
@@ -320,12 +338,12 @@ class CoordinatorMachine(Machine):
             self._core.emit(do.SetTimer(name=SILENCE_TIMER, at_s=min(ends_s)))
 
     def _questions_to(self, link: Link) -> set[Key]:
-        """Returns the requests that a worker may still answer."""
+        """Returns the keys of the requests that the worker on `link` may still answer."""
         debtor = self._debtors[link.peer]
         return {*debtor.open, *debtor.asked}
 
     def _answered_by(self, arrival: Arrival) -> bool:
-        """Notes an answer, and returns whether it is in time."""
+        """Records that a worker has answered a request, and returns whether it did so in time."""
         key = (arrival.round, arrival.slot)
         debtor = self._debtors[arrival.peer]
         since_s = debtor.open.pop(key, None)
@@ -342,13 +360,17 @@ class CoordinatorMachine(Machine):
         return in_time
 
     def _spoiled(self, link: Link, reason: str) -> None:
-        """Closes the request after an invalid answer, unless unasked, repeated or overtaken."""
+        """Stops waiting for a worker whose answer failed validation for `reason`.
+
+        The wait continues if the data was unrequested, a duplicate or out of order, since the real
+        answer may still come.
+        """
         owed = self._debtors[link.peer].owed
         if owed is not None and reason not in (UNASKED, REPEATED, OVERTAKEN):
             self._settle_debt(link.peer, owed)
 
     def _returned(self, out: Outgoing, reason: str) -> None:
-        """Closes a request that the worker has refused, since no answer will come."""
+        """Stops waiting for the answer to a request that the worker has refused."""
         del reason
         owed = self._debtors[out.peer].owed
         if owed is not None and owed[0] == out.round:
@@ -387,7 +409,8 @@ class CoordinatorMachine(Machine):
         )
 
     def _after_round(self, cause: Cause) -> None:
-        """Scores and writes a checkpoint if they are due; otherwise starts the next round."""
+        """Starts what follows a round: a stop, scoring or a checkpoint if due, or else the next
+        round."""
         if self._reason:
             self._save(Cause.HALTED)
         elif self._is_finished() or self._settings.is_scored(self._round):
@@ -432,7 +455,8 @@ class CoordinatorMachine(Machine):
         self._core.emit(do.Send(peer=worker, message=Done(clock=self._core.tick())))
 
     def _welcomed(self, link: Link) -> None:
-        """Repeats what the worker may have missed while it was disconnected."""
+        """Sends a newly connected worker what it may have missed: peer addresses and
+        the run's end."""
         self._register.tell(link)
         if self.phase is Phase.LEAVING and self._reason == "finished":
             self._say_done(link.peer)
@@ -473,7 +497,7 @@ class CoordinatorMachine(Machine):
 
     @abstractmethod
     def _restored(self, state: CoordinatorState) -> None:
-        """Restores the subclass's part of a state."""
+        """Lets a subclass restore its own fields from the state in a checkpoint."""
 
     def validate(self) -> None:
         super().validate()

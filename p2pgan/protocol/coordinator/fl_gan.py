@@ -36,7 +36,7 @@ from p2pgan.record import schema
 
 
 class FlGanCoordinator(CoordinatorMachine):
-    """FL-GAN's coordinator, without any I/O.
+    """The state machine of FL-GAN's coordinator: it sends out the model and averages the updates.
 
     Invariants, in addition to those of `CoordinatorMachine`: at most one update per worker is held,
     and only while updates are collected or averaged.
@@ -60,7 +60,7 @@ class FlGanCoordinator(CoordinatorMachine):
         return self._system.model_bytes
 
     def admit(self, link: Link, chunk: Chunk) -> int:
-        """Admits updates that were requested."""
+        """Checks that arriving data is a requested model update, and returns its required size."""
         size = self._system.update_bytes(chunk.total_bytes)
         expected = Expected("update", [MODEL_NETS], size, questions=self._questions_to(link))
         return check_header(link.peer, chunk, expected)
@@ -92,13 +92,14 @@ class FlGanCoordinator(CoordinatorMachine):
         self._await_answers()
 
     def _pose(self, worker: str, nets: Nets, parcel: Parcel) -> str:
-        """Sends a request, and returns its exchange id."""
+        """Sends `parcel` to a worker as a request, and returns the id of that transfer."""
         exchange = self._exchanges.send(worker, nets, round=self._round + 1, parcel=parcel)
         self._ask(worker, self._question)
         return exchange
 
     def _resume(self) -> None:
-        """Reopens an abandoned round after a late answer, since more answers may follow."""
+        """Resumes collecting updates for a round that was given up, because a late
+        one has arrived."""
         self._enter(Cause.ASKED)
         key = self._question
         for worker in self._connected():
@@ -121,7 +122,8 @@ class FlGanCoordinator(CoordinatorMachine):
 
     @property
     def _question(self) -> Key:
-        """The key of the current request."""
+        """The key of the request that workers should now answer: its round and its step in the
+        round."""
         return self._round + 1, 0
 
     def _collect(self) -> None:
@@ -140,12 +142,12 @@ class FlGanCoordinator(CoordinatorMachine):
         return len(self._taken) >= self._needed or self._is_overdue
 
     def _use(self, answers: tuple[Arrival, ...]) -> None:
-        """Starts the work on a complete set of answers."""
+        """Starts averaging the workers' updates, once enough of them have arrived."""
         self._averaging = answers
         self._core.emit(do.Average(updates=answers))
 
     def _play_again(self) -> None:
-        """Repeats the round."""
+        """Starts the current round again, because it has produced no usable update."""
         self._enter(Cause.AGAIN)
         self._assemble()
 
@@ -159,7 +161,7 @@ class FlGanCoordinator(CoordinatorMachine):
                 raise self._impossible(event)
 
     def _log_averaged(self, event: ev.AveragingDone) -> int:
-        """Accounts for the updates of a finished job, and returns their number."""
+        """Logs each worker update that went into the finished average, and returns their number."""
         weights = dict(event.weights)
         if weights.keys() != {arrival.exchange for arrival in self._averaging}:
             raise self._impossible(event)
@@ -197,12 +199,12 @@ class FlGanCoordinator(CoordinatorMachine):
         assert not self._averaging or self._holds_updates(), "averaging in the wrong phase"
 
     def _holds_updates(self) -> bool:
-        """Returns whether `_averaging` may hold updates now."""
+        """Returns whether, in the current phase, updates may be held for averaging."""
         return self.phase is Phase.AVERAGING
 
 
 class FlGanWorker(WorkerMachine):
-    """FL-GAN's worker, without any I/O.
+    """The state machine of an FL-GAN worker: it trains the received model and returns an update.
 
     Invariants, in addition to those of `Machine`: a received model is held only while it is being
     loaded, and training always belongs to a round of the run.
@@ -232,14 +234,16 @@ class FlGanWorker(WorkerMachine):
         return self._system.model_bytes
 
     def admit(self, link: Link, chunk: Chunk) -> int:
-        """Admits models from the coordinator, for rounds of the run."""
+        """Checks that arriving data is the coordinator's model for a valid round.
+        Returns its size."""
         groups = [MODEL_NETS] if self._is_coordinator(link) else []
         rounds = range(1, self._settings.rounds + 1)
         expected = Expected("model", groups, self._system.model_bytes, rounds=rounds)
         return check_header(link.peer, chunk, expected)
 
     def _iterations_of(self, round_: int) -> int:
-        """Returns the iterations of a round (counted from 1). The last round may be shorter."""
+        """Returns how many iterations round `round_` (from 1) has. The last round
+        may be shorter."""
         settings = self._settings
         before = (round_ - 1) * settings.exchange_every
         return min(settings.exchange_every, settings.iterations - before) if round_ else 0
@@ -333,7 +337,8 @@ class FlGanWorker(WorkerMachine):
         self._go_on()
 
     def _parcel(self, event: ev.Packed) -> tuple[Nets, Parcel]:
-        """Returns the networks and the data of the answer to the coordinator."""
+        """Returns the names of the networks in the reply to the coordinator, and the reply's
+        content."""
         if len(event.data) != self._system.update_bytes(len(event.data)):
             raise self._impossible(event)
         parcel = Parcel(purpose="update", slot=self._version, number=event.number, data=event.data)

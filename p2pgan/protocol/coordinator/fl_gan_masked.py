@@ -36,10 +36,10 @@ LAST_SLOT: Final = 3
 
 
 class MaskedCoordinator(FlGanCoordinator):
-    """FL-GAN's coordinator with secure aggregation, without any I/O.
+    """The state machine of FL-GAN's coordinator with secure aggregation.
 
-    Invariants, beside those of `FlGanCoordinator`: masked updates are held until the round has
-    its sum, or fails.
+    Invariant, in addition to those of `FlGanCoordinator`: the workers' masked updates are kept
+    until their sum is unmasked or the round fails.
     """
 
     TRANSITIONS = MASKED_COORDINATOR
@@ -53,7 +53,8 @@ class MaskedCoordinator(FlGanCoordinator):
         super().__init__(settings)
 
     def admit(self, link: Link, chunk: Chunk) -> int:
-        """Admits the keys, shares and masked updates that were requested."""
+        """Checks that arriving keys, key shares or masked updates were requested. Returns their
+        size."""
         if chunk.slot == UPDATE_SLOT:
             expected = Expected("masked", [MODEL_NETS], self._system.model_bytes)
         else:  # the exact size depends on the number of workers, and the work checks it
@@ -66,7 +67,10 @@ class MaskedCoordinator(FlGanCoordinator):
         return self._round + 1, self._slot
 
     def _tells_usual(self, key: Key) -> bool:
-        """Counts only the first request of a round, since only its answer includes training."""
+        """Returns whether to use this request's response time to estimate future deadlines.
+
+        Only the first request of a round is used, since only its response time includes training.
+        """
         return key[1] == 0
 
     def _ready(self) -> list[str]:
@@ -97,7 +101,10 @@ class MaskedCoordinator(FlGanCoordinator):
             super()._returned(out, reason)
 
     def _is_enough(self) -> bool:
-        """Returns whether to proceed. With too few answers, the wait outlasts the deadline."""
+        """Returns whether enough workers have answered to go on to the next step.
+
+        Below the minimum for secure aggregation this is false even after the deadline.
+        """
         return super()._is_enough() and len(self._taken) >= self._system.least
 
     def _use(self, answers: tuple[Arrival, ...]) -> None:
@@ -118,7 +125,7 @@ class MaskedCoordinator(FlGanCoordinator):
                 super()._work_done(event)
 
     def _relayed(self, event: ev.Relayed) -> None:
-        """Sends the round's next request to the remaining workers."""
+        """Sends the next secure-aggregation request to the workers that are still in the round."""
         if self._reason:
             self._save(Cause.HALTED)
             return
@@ -134,7 +141,7 @@ class MaskedCoordinator(FlGanCoordinator):
         self._go_on()
 
     def _failed(self, reason: str) -> None:
-        """Repeats a round whose secure sum has failed."""
+        """Logs why secure aggregation failed, and repeats the round unless the node is stopping."""
         self._drop_round(reason)
         if self._reason:
             self._save(Cause.HALTED)
@@ -165,9 +172,10 @@ class MaskedCoordinator(FlGanCoordinator):
 
 
 class MaskedWorker(FlGanWorker):
-    """FL-GAN's worker with secure aggregation, without any I/O.
+    """The state machine of an FL-GAN worker with secure aggregation.
 
-    Invariants, beside those of `FlGanWorker`: a question is answered at once, or never.
+    Invariant, in addition to those of `FlGanWorker`: a secure-aggregation request is never queued;
+    it is answered at once or refused.
     """
 
     TRANSITIONS = MASKED_WORKER
@@ -180,14 +188,20 @@ class MaskedWorker(FlGanWorker):
         """The current request without its data. A round's first request is the model."""
 
     def admit(self, link: Link, chunk: Chunk) -> int:
-        """Admits models and questions from the coordinator."""
+        """Checks the header of the coordinator's model or secure-aggregation request. Returns its
+        size."""
         if chunk.purpose != "relay" or not self._is_coordinator(link):
             return super().admit(link, chunk)
         expected = Expected("relay", [()], min(chunk.total_bytes, self._system.masks_bytes))
         return check_header(link.peer, chunk, expected)
 
     def _unwanted(self, arrival: Arrival) -> str:
-        """Refuses questions of a past round, and all questions while busy."""
+        """Returns "late" to refuse a secure-aggregation request, or an empty string to accept the
+        data.
+
+        A request is refused if it is not for the current round, or if the worker is busy or
+        stopping.
+        """
         is_next = self.phase is Phase.WAITING and arrival.round == self._playing
         is_answered = is_next and not (self._is_void or self._reason)
         return "late" if arrival.purpose == "relay" and not is_answered else ""

@@ -11,7 +11,7 @@ from p2pgan.protocol.settings import NodeSettings
 
 
 def kind_of(settings: NodeSettings) -> type[Machine]:
-    """Returns the class of the machine that the settings describe."""
+    """Returns the state machine class for the coordinator or worker that `settings` describe."""
     if isinstance(settings, CoordinatorSettings):
         return _coordinator(settings)
     assert isinstance(settings, WorkerSettings), type(settings).__name__

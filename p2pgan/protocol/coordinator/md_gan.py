@@ -40,10 +40,11 @@ COPIES_MAX: Final = 2
 
 
 class MdGanCoordinator(CoordinatorMachine):
-    """MD-GAN's coordinator, without any I/O.
+    """The state machine of MD-GAN's coordinator, which trains the only generator.
 
-    Invariants, in addition to those of `CoordinatorMachine` and `Placement`: a discriminator's
-    feedback is held at most once, and either waits or is being applied.
+    It sends generated batches to the workers, whose discriminators return gradients (feedback).
+    Invariant, in addition to those of `CoordinatorMachine` and `Placement`: at most one feedback
+    per discriminator is held, and it is either waiting or being applied.
     """
 
     TRANSITIONS = SPLIT_COORDINATOR
@@ -71,7 +72,7 @@ class MdGanCoordinator(CoordinatorMachine):
         raise AssertionError(f"MD-GAN's coordinator does not send {nets}")
 
     def admit(self, link: Link, chunk: Chunk) -> int:
-        """Admits feedback that was requested."""
+        """Checks that arriving data is requested discriminator feedback, and returns its size."""
         size = self._system.feedback_bytes
         expected = Expected("feedback", [()], size, questions=self._questions_to(link))
         return check_header(link.peer, chunk, expected)
@@ -85,7 +86,11 @@ class MdGanCoordinator(CoordinatorMachine):
         return min(self._system.slots + joined, self._system.most_slots)
 
     def _add(self, worker: str) -> None:
-        """Adds a worker. Its new slot counts as lost, so it starts as a copy of a live one."""
+        """Adds a worker that has joined the run.
+
+        If the run gains a discriminator for it, that one is treated as lost, so it is created as a
+        copy of an existing one.
+        """
         super()._add(worker)
         self._placement.slots = self._slots
 
@@ -98,7 +103,7 @@ class MdGanCoordinator(CoordinatorMachine):
         return [w for w in self._debtors if links[w].is_ready and w in known]
 
     def _live(self) -> dict[int, str]:
-        """Returns the holder of each reachable discriminator, by slot."""
+        """Returns a map from discriminator index to worker, for the workers that are connected."""
         links = self._neighborhood.links
         return {s: w for s, w in self._placement.places().items() if links[w].is_ready}
 
@@ -112,7 +117,10 @@ class MdGanCoordinator(CoordinatorMachine):
             self._first = {**self._first, **state.places}
 
     def _begin(self) -> None:
-        """Assigns the first discriminators, unless workers hold some from our previous boot."""
+        """Tells the workers to create the initial discriminators.
+
+        This is skipped if workers still hold discriminators from before the coordinator restarted.
+        """
         if self._placement.places():
             return
         for slot, worker in sorted(self._first.items()):
@@ -141,7 +149,10 @@ class MdGanCoordinator(CoordinatorMachine):
         return True
 
     def _replace(self) -> None:
-        """Replaces lost discriminators on idle workers, unless moves are awaited."""
+        """Gives idle workers a copied or new discriminator in place of each one that was lost.
+
+        Does nothing while training is waiting for discriminators to move between workers.
+        """
         lost = self._placement.lost()
         if not lost or self._placement.is_awaited():
             return
@@ -165,7 +176,8 @@ class MdGanCoordinator(CoordinatorMachine):
         self._time_errands()
 
     def _move(self) -> None:
-        """Moves the discriminators, except those of late workers."""
+        """Reassigns the discriminators among the workers, skipping workers that
+        have not answered."""
         self._moves_due = False
         assert self._rule.moved is not None
         available = [w for w in self._ready() if self._is_free(w)]
@@ -180,7 +192,10 @@ class MdGanCoordinator(CoordinatorMachine):
         self._time_errands()
 
     def _is_free(self, worker: str) -> bool:
-        """Returns whether a connected worker can take part in moves."""
+        """Returns whether a worker can send or receive a discriminator now.
+
+        It cannot if it owes feedback, has missed a deadline, or already expects a discriminator.
+        """
         placement = self._placement
         expects = placement.holding[worker] is None and not placement.is_idle(worker)
         is_late = self._debtors[worker].owed is not None or worker in self._silent
@@ -192,14 +207,14 @@ class MdGanCoordinator(CoordinatorMachine):
             self._core.emit(do.SetTimer(name=ERRAND_TIMER, at_s=min(ends_s)))
 
     def _end_s(self, errand: Transfer) -> float:
-        """Returns the time at which a transfer times out under the current deadline."""
+        """Returns the time at which the transfer of a discriminator to a worker times out."""
         deadline = self._moves_deadline
         if errand.is_awaited or not self._has_mover(errand):
             return errand.since_s + deadline.limit_s
         return errand.since_s + max(self._settings.lost_after_s, deadline.patience_s)
 
     def _has_mover(self, errand: Transfer) -> bool:
-        """Returns whether the sender is connected, and so may still have the discriminator."""
+        """Returns whether a discriminator is being moved from a worker that is still connected."""
         return bool(errand.mover) and self._neighborhood.links[errand.mover].is_ready
 
     def _timer(self, name: str) -> None:
@@ -208,10 +223,10 @@ class MdGanCoordinator(CoordinatorMachine):
         super()._timer(name)
 
     def _take_back(self) -> None:
-        """Handles transfers that have timed out.
+        """Cancels the discriminator transfers that have timed out.
 
-        A move gets more time, since releasing its sender could destroy the only copy of a trained
-        discriminator. A new one or a copy is cheap to make elsewhere.
+        A move between connected workers first gets more time, during which training continues,
+        since canceling it could destroy the only copy of a trained discriminator.
         """
         for errand in list(self._placement.errands.values()):
             if self._end_s(errand) > self._core.now:
@@ -253,7 +268,7 @@ class MdGanCoordinator(CoordinatorMachine):
     # -- iterations --------------------------------------------------------------------------------
 
     def _free(self) -> list[int]:
-        """Returns the slots whose workers are ready for new batches."""
+        """Returns the indices of the discriminators whose workers are ready for new batches."""
         return [slot for slot, w in self._live().items() if self._debtors[w].owed is None]
 
     def _assemble(self) -> None:
@@ -276,7 +291,7 @@ class MdGanCoordinator(CoordinatorMachine):
         return self._system.is_asynchronous and is_steady
 
     def _generate_for_free(self) -> bool:
-        """Generates batches for all free slots. Returns whether there were any."""
+        """Starts generating batches for all idle discriminators. Returns whether there were any."""
         free = [slot for slot in self._free() if slot not in self._taken]
         if free:
             self._generate(free)
@@ -334,10 +349,10 @@ class MdGanCoordinator(CoordinatorMachine):
             self._assemble()
 
     def _learn(self) -> None:
-        """Starts a generator update from the received feedback.
+        """Starts a generator update from the gradients (feedback) that the discriminators returned.
 
-        A synchronous run uses all feedback, in slot order so that the sum is reproducible. An
-        asynchronous run uses only the oldest.
+        A synchronous run uses all feedback, ordered by discriminator so that the sum is
+        reproducible. An asynchronous run uses only the oldest.
         """
         self._enter(Cause.HEARD)
         slots = sorted(self._taken)
@@ -351,7 +366,11 @@ class MdGanCoordinator(CoordinatorMachine):
         self._core.emit(do.Learn(iteration=self._learning[0].round, feedback=feedback))
 
     def _refuse(self, slots: tuple[int, ...]) -> None:
-        """Refuses feedback with invalid positions; the generator has learned from the rest."""
+        """Rejects the feedback of the discriminators in `slots`, and counts a fault for their
+        workers.
+
+        Their sparse gradients had indices outside the image, so the generator update skipped them.
+        """
         for arrival in self._learning:
             if arrival.slot in slots:
                 link = self._neighborhood.links[arrival.peer]

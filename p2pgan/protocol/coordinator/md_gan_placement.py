@@ -55,11 +55,11 @@ class Placement:
     # -- queries -----------------------------------------------------------------------------------
 
     def places(self) -> dict[int, str]:
-        """Returns the holder of each placed slot, in slot order."""
+        """Returns a map from discriminator index to the worker that holds it, sorted by index."""
         return dict(sorted((slot, w) for w, slot in self.holding.items() if slot is not None))
 
     def lost(self) -> list[int]:
-        """Returns the slots that have neither a holder nor a pending transfer."""
+        """Returns the indices of the discriminators that no worker holds or is about to receive."""
         covered = {*self.holding.values(), *self.errands}
         return [slot for slot in range(self.slots) if slot not in covered]
 
@@ -69,7 +69,7 @@ class Placement:
         return self.holding.get(worker, 0) is None and not expects
 
     def is_awaited(self) -> bool:
-        """Returns whether iterations must wait for a transfer."""
+        """Returns whether training must wait for a discriminator to reach its worker."""
         return any(errand.is_awaited for errand in self.errands.values())
 
     # -- ordering ----------------------------------------------------------------------------------
@@ -84,7 +84,8 @@ class Placement:
         self._core.emit(Send(peer=worker, message=message))
 
     def copy(self, source: int, slot: int, worker: str, *, round: int) -> None:
-        """Orders a copy of `source` for an idle worker, as `slot`. The source keeps training."""
+        """Orders that discriminator `source` be copied to the idle `worker`, under the index
+        `slot`."""
         holder = self.places()[source]
         self._errand(
             Transfer(
@@ -104,7 +105,11 @@ class Placement:
         self._expect(slot, holder, worker, round)
 
     def move(self, after: Mapping[int, str], *, round: int) -> None:
-        """Orders moves. Each worker is told to send before it is told to receive."""
+        """Orders the workers to pass on their discriminators; `after` maps each index to its new
+        worker.
+
+        Each worker is told to send its own before it is told to receive another.
+        """
         before = self.places()
         moving = {slot: to for slot, to in sorted(after.items()) if before[slot] != to}
         for slot, to in moving.items():
@@ -127,18 +132,20 @@ class Placement:
         self._core.emit(Send(peer=worker, message=message))
 
     def leave_alone(self, errand: Transfer) -> None:
-        """Lets iterations continue without a transfer, which may still complete."""
+        """Lets training continue without waiting for a discriminator transfer, which may still
+        finish."""
         self.errands[errand.slot] = replace(errand, is_awaited=False)
 
     def take_back(self, errand: Transfer) -> None:
-        """Cancels a transfer."""
+        """Cancels the transfer of a discriminator, and tells the workers involved to drop it."""
         self._give_up(errand)
         # Without a current report, the sender may or may not still have it.
         if errand.mover and errand.mover not in self.holding:
             self.release(errand.mover)
 
     def refused(self, sender: str, target: str) -> None:
-        """Cancels a transfer whose target has refused the discriminator, which is then lost."""
+        """Cancels the transfer of a discriminator that `target` has refused to
+        take from `sender`."""
         for errand in list(self.errands.values()):
             if errand.target == target and sender in (errand.mover, errand.copier):
                 self._give_up(errand)
@@ -159,7 +166,10 @@ class Placement:
         self.errands[errand.slot] = errand
 
     def _order_to(self, worker: str) -> int:
-        """Returns a new order number, and forgets the worker's slot until it reports again."""
+        """Returns the sequence number for a new order to `worker`.
+
+        Which discriminator that worker holds is then unknown until it reports back on the order.
+        """
         self._number += 1
         self._read[worker] = self._number
         self.holding.pop(worker, None)
@@ -170,10 +180,12 @@ class Placement:
     def told(
         self, worker: str, slot: int | None, order: int, *, spares: bool = False
     ) -> Transfer | None:
-        """Handles a worker's report. Returns the transfer that it completes, if any.
+        """Handles a worker's report that it holds discriminator `slot` (`None`: it holds none).
 
-        A worker is released if its discriminator is elsewhere by now. With `spares`, workers that
-        cannot reach each other keep their discriminators.
+        `order` is the number of the last order that the worker has read; outdated reports are
+        ignored. A worker is told to drop a discriminator that belongs to another by now. With
+        `spares`, two workers that failed to trade discriminators each keep their own. Returns the
+        transfer that the report completes, if any.
         """
         if order < self._read.get(worker, 0):
             return None
@@ -203,14 +215,15 @@ class Placement:
         return any(held == slot and w != worker for w, held in self.holding.items())
 
     def gone(self, worker: str) -> None:
-        """Forgets an unreachable worker, and the transfers to it."""
+        """Forgets an unreachable worker's discriminator, and any transfer of one to that worker."""
         self.holding.pop(worker, None)
         self._read.pop(worker, None)
         for errand in [e for e in self.errands.values() if e.target == worker]:
             del self.errands[errand.slot]
 
     def met(self, worker: str) -> None:
-        """Forgets the orders to a reconnected worker, which never reached it."""
+        """Stops expecting a reconnected worker to confirm earlier orders, which may
+        have been lost."""
         self._read.pop(worker, None)
 
     def validate(self) -> None:

@@ -42,10 +42,10 @@ MAX_ORDERS: Final = 64
 
 
 class MdGanWorker(WorkerMachine):
-    """MD-GAN's worker, without any I/O.
+    """The state machine of an MD-GAN worker, which trains a discriminator on its own data.
 
-    Invariants, in addition to those of `Machine`: the worker holds at most one of the run's
-    discriminators; batches wait only for that one; it loads or sends one discriminator at a time.
+    Invariants, in addition to those of `Machine`: the worker holds at most one discriminator; it
+    queues generated batches only for that one; it loads or sends one discriminator at a time.
     """
 
     TRANSITIONS = SPLIT_WORKER
@@ -93,7 +93,10 @@ class MdGanWorker(WorkerMachine):
         raise AssertionError(f"MD-GAN's workers do not send {nets} as they are")
 
     def admit(self, link: Link, chunk: Chunk) -> int:
-        """Admits batches from the coordinator, and discriminators from other workers."""
+        """Checks the header of arriving data, and returns the size that the data must have.
+
+        The coordinator may send generated batches, and other workers may send a discriminator.
+        """
         if self._is_coordinator(link):
             held = () if self._held is None else (self._held,)
             expected = Expected("batches", [()], self._system.batches_bytes, slots=held)
@@ -150,13 +153,18 @@ class MdGanWorker(WorkerMachine):
         super()._go_on()
 
     def _has_met(self, other: str) -> bool:
-        """Returns whether another worker is connected in both directions, or is not alive."""
+        """Returns whether there is no need to wait for worker `other`: it is fully connected, or
+        gone."""
         link = self._neighborhood.links.get(other)
         is_met = link is not None and link.is_ready and link.route is not None
         return is_met or not self._there[other]
 
     def _knows(self, node: str) -> bool:
-        """Returns whether a caller can be checked yet. Workers may call before the roster comes."""
+        """Returns whether this worker knows enough to accept or refuse a connection from `node`.
+
+        A worker that joined late may be contacted before the coordinator has sent it the worker
+        list.
+        """
         return node in self._neighborhood.links or bool(self._there) or not self._is_strange
 
     def _report(self, refused_by: str | UnsetType = UNSET) -> None:
@@ -167,8 +175,11 @@ class MdGanWorker(WorkerMachine):
             self._core.emit(do.Send(peer=self._coordinator.peer, message=message))
 
     def _met(self, *, is_new: bool) -> None:
-        """Drops all orders and reports, since the coordinator forgets its requests on a
-        reconnection. A new boot numbers orders from the start, so our count is reset too."""
+        """Drops pending orders after a handshake with the coordinator, and reports what we hold.
+
+        The coordinator forgets its requests when it reconnects. If it has restarted (`is_new`), it
+        also numbers its orders from the beginning, so this worker's count is reset.
+        """
         if is_new:
             self._read = 0
         self._void()
@@ -239,7 +250,10 @@ class MdGanWorker(WorkerMachine):
             self._core.emit(do.TakeDiscriminator(arrival=arrival))
 
     def _take_expected(self) -> None:
-        """Takes the expected discriminator from the inbox, and drops those of earlier rounds."""
+        """Starts loading the discriminator that the coordinator announced, if it has arrived.
+
+        Received discriminators from earlier rounds are dropped.
+        """
         expected = self._expected
         if expected is None:
             return
@@ -329,12 +343,13 @@ class MdGanWorker(WorkerMachine):
     # -- rounds ------------------------------------------------------------------------------------
 
     def _round_of(self, iteration: int) -> int:
-        """Returns the round of batches that are numbered by the generator's next update."""
+        """Returns the round that generator update number `iteration` belongs to; both
+        count from 1."""
         updates = self._settings.exchange_every * self._system.updates_per_iteration
         return (max(1, iteration) - 1) // updates + 1
 
     def _finish_round(self) -> None:
-        """Logs the round's losses, if we held a discriminator in it."""
+        """Logs the round's mean losses, if this worker trained a discriminator in it."""
         if not self._losses:
             return
         self._round += 1
@@ -356,7 +371,8 @@ class MdGanWorker(WorkerMachine):
         self._finish_round()
 
     def _state(self) -> bytes:
-        """Returns the held slot as bytes; empty if there is no discriminator to save."""
+        """Returns the index of this worker's discriminator for a checkpoint; empty if
+        it has none."""
         return b"" if self._held is None else b"%d" % self._held
 
     def _let_go(self) -> None:

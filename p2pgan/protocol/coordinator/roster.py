@@ -25,9 +25,9 @@ SINGLE: Final = "its workers are those that it began with"
 
 
 class Roster:
-    """The known workers and their addresses.
+    """Keeps the addresses of the run's workers, and connects to new or changed ones.
 
-    Invariants: every worker has a link.
+    Invariant: every listed worker has a `Link`, which holds its connection state.
     """
 
     __slots__ = ("_core", "_dialled", "_exchanges", "_neighborhood", "rows")
@@ -39,7 +39,8 @@ class Roster:
         exchanges: Exchanges,
         known: Iterable[Member] = (),
     ) -> None:
-        """Creates the roster. `known` lists the workers that the shell dials by itself."""
+        """`known` lists the workers that the I/O layer connects to at startup
+        without being told."""
         self._core, self._neighborhood, self._exchanges = core, neighborhood, exchanges
         self.rows = {row.node: row for row in known}
         """The workers' member rows by id, in the run's order."""
@@ -47,7 +48,8 @@ class Roster:
         """The address that the shell dials for each worker."""
 
     def take(self, row: Member) -> bool:
-        """Notes a new worker or address. Returns whether anything changed."""
+        """Stores a new worker, or a worker's new address, and connects. Returns whether
+        it was new."""
         node, known = row.node, self.rows.get(row.node)
         if (
             node == self._core.us.node
@@ -62,7 +64,8 @@ class Roster:
         return True
 
     def _add(self, node: str) -> bool:
-        """Adds a link for a worker; `False` if there are too many."""
+        """Starts tracking the connection to a worker. Returns `False` if the worker limit is
+        reached."""
         if len(self._neighborhood.links) >= MOST_WORKERS:
             return False
         self._neighborhood.add(node)
@@ -70,7 +73,7 @@ class Roster:
         return True
 
     def call(self, node: str) -> None:
-        """Dials a worker's new address, unless the old connection still works."""
+        """Connects to a worker whose address has changed, unless the old connection still works."""
         row, link = self.rows.get(node), self._neighborhood.links[node]
         if row is None or row.address in ("", self._dialled.get(node)):
             return
@@ -84,7 +87,7 @@ class Roster:
 
 
 class Register(Roster):
-    """The coordinator's roster, which admits newcomers."""
+    """The coordinator's list of workers, which also admits workers that join during the run."""
 
     __slots__ = ("_added", "_arrivals")
 
@@ -96,9 +99,9 @@ class Register(Roster):
         arrivals: JoinSettings | str,
         added: Callable[[str], None],
     ) -> None:
-        """Creates the roster. `added` is called for each admitted newcomer.
+        """`added` is called with the id of each worker that is admitted during the run.
 
-        If `arrivals` is a string, the run admits no newcomers and the string says why.
+        `arrivals` holds the settings for joining, or a string that says why no worker may join.
         """
         known = arrivals.workers if isinstance(arrivals, JoinSettings) else ()
         super().__init__(core, neighborhood, exchanges, known)
@@ -107,22 +110,26 @@ class Register(Roster):
 
     @property
     def joined(self) -> tuple[Member, ...]:
-        """The workers admitted since the run began, in that order."""
+        """The workers that joined after the run began, in the order of joining."""
         return tuple(row for row in self.rows.values() if row.since)
 
     def recall(self, joined: Iterable[Member]) -> None:
-        """Restores the admitted workers from a checkpoint."""
+        """Restores from a checkpoint the workers that joined after the run began."""
         for row in joined:
             if row.node not in self._neighborhood.links and self._add(row.node):
                 self.rows[row.node] = row
 
     def begin(self) -> None:
-        """Dials the workers that the shell does not know."""
+        """Connects to the workers that were restored from a checkpoint rather than configured."""
         for node in self.rows:
             self.call(node)
 
     def tell(self, link: Link) -> None:
-        """Introduces the newcomers to a worker, or all workers to a newcomer."""
+        """Sends a newly connected worker the addresses of the other workers that it does not know.
+
+        If it joined during the run, its own address is also announced to the others. Nothing is
+        sent in runs whose workers never connect to each other.
+        """
         row = self.rows.get(link.peer)
         if row is None or not row.since:
             self._say(link, self.joined)
@@ -131,7 +138,11 @@ class Register(Roster):
         self._announce(row)
 
     def lost(self, node: str) -> None:
-        """Redials a disconnected worker, and tells newcomers not to wait for it."""
+        """Handles a disconnected worker: tries its new address, if any, and tells the other
+        workers.
+
+        Workers that joined during the run would otherwise keep waiting for a connection to it.
+        """
         self.call(node)
         if self.joined and node in self.rows:
             self._announce(self.rows[node])
@@ -164,18 +175,26 @@ class Register(Roster):
         return answer(inquire, arrivals.charter(rows), self._core.tick())
 
     def _seen(self, row: Member) -> Member:
-        """Returns a worker's row for the charter. Its boot id shows that the node id is in use."""
+        """Returns a worker's entry for the run description that is sent to joining nodes.
+
+        The entry of a connected worker has its process id (`boot`), to show that its name is taken.
+        """
         boot = self._neighborhood.links[row.node].boot or ""
         current = self._told(row)
         return replace(current, boot=boot) if current.state == "alive" else current
 
     def _told(self, row: Member) -> Member:
-        """Returns a worker's row with its current state."""
+        """Returns a worker's entry with the state "alive" if it is connected,
+        and "left" otherwise."""
         is_there = self._neighborhood.links[row.node].is_ready
         return replace(row, state="alive" if is_there else "left")
 
     def _knocks(self, hello: Hello) -> bool:
-        """Admits an eligible newcomer, and notes the caller's address."""
+        """Admits the sender of a handshake as a new worker if it is eligible, and notes its
+        address.
+
+        Always returns `True`, which lets the handshake be answered.
+        """
         self._meet(hello)
         return True
 

@@ -42,7 +42,11 @@ class FlGan:
     """Whether each update is applied as it comes."""
 
     def update_bytes(self, announced: int) -> int:
-        """Returns the size that an update must have, given the size that its header announces."""
+        """Returns the size in bytes that a worker's update must have to be accepted.
+
+        A compressed update may have the size that its header `announced`, up to `update_max`. Any
+        other must be as large as the model.
+        """
         return min(announced, self.update_max) if self.update_max else self.model_bytes
 
     def __post_init__(self) -> None:
@@ -77,7 +81,7 @@ class MdGan:
 
     @property
     def slots(self) -> int:
-        """The number of discriminators at the start (n)."""
+        """The number of discriminators at the start of the run."""
         return self.discriminators or len(self.move_bytes)
 
     @property
@@ -86,7 +90,8 @@ class MdGan:
         return max(self.slots, MOST_WORKERS) if self.grows else self.slots
 
     def bytes_of_move(self, slot: int) -> int:
-        """Returns the encoded size of a slot's discriminator."""
+        """Returns the size in bytes of discriminator number `slot` when it is sent to another
+        worker."""
         return self.move_bytes[slot % len(self.move_bytes)]
 
     @property
@@ -124,7 +129,7 @@ class Placing:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JoinSettings:
-    """The terms on which workers join a running run."""
+    """The settings for admitting new workers while a run is in progress."""
 
     workers: tuple[Member, ...]
     """The initial workers with their addresses, in the run's order."""
@@ -138,7 +143,7 @@ class JoinSettings:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CoordinatorSettings(NodeSettings):
-    """A coordinator's settings. Its neighbors are the workers, in the run's order."""
+    """The settings of a coordinator node. Its `neighbors` are the run's workers."""
 
     system: FlGan | MdGan
     rule: Selection | Placing
@@ -172,8 +177,11 @@ class CoordinatorSettings(NodeSettings):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WorkerSettings(NodeSettings):
-    """A worker's settings. Its neighbors are the coordinator and, if discriminators move, the other
-    workers."""
+    """The settings of a worker node.
+
+    Its `neighbors` are the coordinator and, if workers send each other discriminators, the other
+    workers.
+    """
 
     coordinator: str
     system: FlGan | MdGan
@@ -193,7 +201,7 @@ class WorkerSettings(NodeSettings):
 def _check_bytes(size: int) -> None:
     if not 0 < size <= MAX_VECTOR_BYTES or size % NET_WORD_BYTES:
         raise _wrong(
-            "a vector size that is a positive multiple of 4 bytes, up to 2 GiB", f"{size} bytes"
+            "a transfer size that is a positive multiple of 4 bytes, up to 2 GiB", f"{size} bytes"
         )
 
 

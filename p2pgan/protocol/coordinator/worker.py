@@ -24,7 +24,7 @@ HOPELESS: Final = ("protocol", "run", "images", "classes", "architecture", "scor
 
 
 class WorkerMachine(Machine):
-    """A worker of a run with a coordinator, without any I/O."""
+    """The base state machine of a worker, a node that acts only on its coordinator's requests."""
 
     __slots__ = ("_address", "_alone", "_boot", "_coordinator", "_settings")
 
@@ -45,15 +45,16 @@ class WorkerMachine(Machine):
 
     @abstractmethod
     def bytes_of(self, nets: tuple[str, ...]) -> int:
-        """Returns the size in bytes of these networks as they are sent."""
+        """Returns the size in bytes of the encoded weights of `nets` ("G", "D" or both)."""
 
     @abstractmethod
     def admit(self, link: Link, chunk: Chunk) -> int:
-        """Validates the header of an incoming vector, and returns the vector's size."""
+        """Checks the header of data arriving from a peer, and returns the size that
+        it must have."""
 
     @abstractmethod
     def _void(self) -> None:
-        """Drops all of the coordinator's requests."""
+        """Discards all pending requests from the coordinator, so that none of them is answered."""
 
     @abstractmethod
     def _met(self, *, is_new: bool) -> None:
@@ -64,7 +65,7 @@ class WorkerMachine(Machine):
         """Starts the next job of an idle worker, if there is one."""
 
     def _obey(self, message: Message) -> bool:
-        """Handles a message of the coordinator; `False` if it is unexpected."""
+        """Handles a message from the coordinator. Returns `False` if the message is unexpected."""
         del message
         return False
 
@@ -76,7 +77,7 @@ class WorkerMachine(Machine):
         super()._start(event)
 
     def _own(self) -> Member:
-        """Returns this node's member row."""
+        """Returns this node's entry for the member list: its id, address and order of joining."""
         us, since = self._core.us, self._settings.since
         return Member(node=us.node, boot=us.boot, address=self._address, since=since)
 
@@ -138,7 +139,11 @@ class WorkerMachine(Machine):
             self._met(is_new=is_new)
 
     def _refused(self, link: Link, refuse: Refuse) -> None:
-        """Stops at once if the coordinator refuses us for good."""
+        """Handles a refused handshake.
+
+        A worker that is still starting stops at once if the coordinator refuses it for a reason
+        that a retry cannot fix, such as different settings.
+        """
         super()._refused(link, refuse)
         if (
             self._is_coordinator(link)

@@ -22,9 +22,10 @@ ASK_AGAIN_S: Final = 5.0
 
 
 class Gifts:
-    """Requests initial networks as a newcomer, and serves such requests from others.
+    """Lets a node that joins a running training start from a neighbor's weights (the "gift").
 
-    Invariants: only a newcomer asks; a gift is held until it is adopted.
+    It requests the weights on the joining node, and answers such requests on the others.
+    Invariants: only a joining node asks; received weights are kept until they are loaded.
     """
 
     __slots__ = ("_asked", "_core", "_exchanges", "_given_s", "_is_waiting", "_neighborhood",
@@ -50,12 +51,13 @@ class Gifts:
         """The gift that is being adopted."""
 
     def ask_again(self) -> None:
-        """Asks the next neighbor after a timeout."""
+        """Asks the next neighbor for initial weights, because the last request has timed out."""
         self._is_waiting = False
         self.welcomed()
 
     def welcomed(self) -> None:
-        """Asks the next neighbor that is ready, unless another may still answer."""
+        """Asks a connected neighbor for initial weights, if they are needed and no request is
+        pending."""
         ready = self._neighborhood.ready()
         is_due = self.is_wanted and self.arrival is None and not self._is_waiting
         if not is_due or not ready:
@@ -73,11 +75,16 @@ class Gifts:
         self._core.emit(SetTimer(name=FETCH_TIMER, at_s=self._core.now + ASK_AGAIN_S))
 
     def owes(self, link: Link) -> bool:
-        """Returns whether a newcomer is waiting for this node's networks."""
+        """Returns whether the peer on `link` has asked for initial weights and still waits for
+        them."""
         return link.peer in self._owed
 
     def give(self, link: Link, *, round: int, iterations: int, nets: Nets = NETS) -> None:
-        """Sends our networks once the newcomer is reachable, at most once per `ASK_AGAIN_S`."""
+        """Sends this node's weights to a joining node that asked for them, as its initial weights.
+
+        If that node is not connected yet, the request is remembered. Repeated requests within
+        `ASK_AGAIN_S` seconds are ignored.
+        """
         now, links = self._core.now, self._neighborhood.links
         self._owed &= links.keys()  # partial views forget links
         self._given_s = {peer: at_s for peer, at_s in self._given_s.items() if peer in links}
@@ -103,7 +110,7 @@ class Gifts:
         self._core.emit(Adopt(arrival=arrival))
 
     def adopted(self) -> Arrival:
-        """Logs and returns the initial networks that were just loaded."""
+        """Logs that the received initial weights have been loaded, and returns them."""
         arrival = self.arrival
         assert arrival is not None, "nothing was given"
         self._exchanges.mixed(arrival, weight=1.0, round=arrival.round)
@@ -111,7 +118,7 @@ class Gifts:
         return arrival
 
     def end(self) -> None:
-        """Stops waiting; later gifts are refused."""
+        """Stops waiting for initial weights from a neighbor. Any that arrive later are refused."""
         if self.is_wanted:
             self._core.emit(CancelTimer(name=FETCH_TIMER))
         self.is_wanted, self.arrival = False, None

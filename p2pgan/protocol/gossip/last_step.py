@@ -40,10 +40,11 @@ Entry = TypeVar("Entry", bound=tuple[object, ...])
 
 
 class LastStep:
-    """The state of the last step.
+    """Runs the step after training in which the nodes vote for one model, or average theirs.
 
-    Invariants: only members count as trained; at most one pair per peer waits to be scored; pairs
-    are held only if the nodes agree by votes.
+    A candidate model (a "pair") is one node's generator and discriminator. Invariants: only nodes
+    of the run count as finished; at most one candidate per peer waits to be scored; candidates are
+    held only if the nodes vote.
     """
 
     __slots__ = ("_alive_s", "_asked", "_core", "_draw", "_exchanges", "_neighborhood", "_queue",
@@ -82,7 +83,10 @@ class LastStep:
         return self.begun or len(self._trained) == len(self.members)
 
     def trained(self, nodes: Iterable[str], *, begun: bool = False) -> None:
-        """Notes nodes that have finished, and forwards what is new."""
+        """Records that `nodes` have finished training, and passes any news on to the neighbors.
+
+        `begun` says that some node has already started the merge of models that follows training.
+        """
         new = {*nodes} - self._trained
         assert new <= self.members, "a non-member is reported as trained"
         has_begun = begun and not self.begun
@@ -94,13 +98,18 @@ class LastStep:
                 self._say_trained(peer, sorted(untold))
 
     def settle(self) -> None:
-        """Announces that we have finished, and begins to wait."""
+        """Announces that this node has finished training, and starts waiting for
+        the other nodes."""
         self._alive_s = self._core.now
         self._set_wait()
         self.trained((self._core.us.node,))
 
     def is_wait_over(self) -> bool:
-        """Handles the settle timer. Returns whether no node was seen training for a whole wait."""
+        """Returns whether to stop waiting for other nodes to finish training.
+
+        That is so once no node has been seen training for `wait_s` seconds. Otherwise it sets the
+        timer for the next check, and reports if a neighbor is still training.
+        """
         silent_s, wait_s = self._core.now - self._alive_s, self.settings.wait_s
         if silent_s >= wait_s:
             return True
@@ -116,7 +125,10 @@ class LastStep:
         self._core.emit(SetTimer(name=SETTLE_TIMER, at_s=at_s))
 
     def _waited(self, node: str, count: int) -> None:
-        """Restarts the wait and forwards a `Waits`, if it is new."""
+        """Handles report number `count` by `node` that one of its neighbors is still training.
+
+        A new report restarts this node's wait for the others to finish, and is forwarded.
+        """
         if count <= self._waits.get(node, 0):
             return
         self._waits[node], self._alive_s = count, self._core.now
@@ -126,18 +138,29 @@ class LastStep:
                 self._core.emit(Send(peer=peer, message=message))
 
     def _put_right(self, link: Link, waits: str) -> None:
-        """Repeats our `Trained` to a waiting neighbor, which may have missed it."""
+        """Tells a neighbor again that this node has finished training, in case it missed the
+        message.
+
+        This happens only if that neighbor is `waits`, the node that reported it is still waiting.
+        """
         us = self._core.us.node
         if waits == link.peer and link.is_ready and us in self._trained:
             self._say_trained(link.peer, (us,))
 
     def _is_untold(self, node: str, peer: str) -> bool:
-        """Returns whether to forward a node's news to a peer. Its neighbors already have it."""
+        """Returns whether to forward news about `node` to `peer`.
+
+        That is unnecessary if `peer` is `node` or one of its neighbors, which `node` tells
+        directly.
+        """
         is_theirs = peer == node or peer in self.settings.around[node]
         return node == self._core.us.node or not is_theirs
 
     def hear(self, link: Link, message: News) -> bool:
-        """Handles a message of the last step; `False` if it names nodes outside the run."""
+        """Handles a peer's votes, or its report on which nodes have finished training.
+
+        Returns `False` if the message is invalid, for example if it names nodes outside the run.
+        """
         match message:
             case Trained():
                 is_known = all(node in self.members for node in message.nodes)
@@ -153,7 +176,7 @@ class LastStep:
         return is_known
 
     def greeted(self, link: Link) -> None:
-        """Brings a newly connected peer up to date."""
+        """Tells a newly connected peer which nodes have finished training."""
         if link.is_ready and (self._trained or self.begun):
             self._say_trained(link.peer, sorted(self._trained))
 
@@ -166,24 +189,34 @@ class LastStep:
     # -- rounds ------------------------------------------------------------------------------------
 
     def begin(self) -> None:
-        """Announces the start, and chooses our judges."""
+        """Announces that the final merge of models starts.
+
+        If the nodes vote, it also chooses the neighbors that will score this node's model.
+        """
         self.trained((), begun=True)
         if self.settings.voter is not None:
             self._asked = tuple(self.settings.judges(self._neighborhood.ready()))
 
     def has_ended(self) -> bool:
-        """Returns whether all rounds have run or all neighbors have left."""
+        """Returns whether the final merge of models has run all its rounds, or all neighbors have
+        left."""
         is_deserted = all(link.left for link in self._neighborhood.links.values())
         return is_deserted or self.round >= self.settings.rounds
 
     def is_next_due(self) -> bool:
-        """Returns whether the next round may run. Counting waits until all votes are cast."""
+        """Returns whether the next round of the final merge of models may start.
+
+        The rounds that count votes wait until this node has scored all models that it received.
+        """
         if self.settings.voter is None or not (self.judging or self._queue):
             return True
         return self.settings.stage(self.round + 1) == "judging"
 
     def play(self, round: int) -> None:
-        """Sends the next round's vectors and votes. `round` is its number in the log."""
+        """Runs one round of the final merge of models, by sending weights or votes to neighbors.
+
+        `round` is the round's number in the log, which continues the count of training rounds.
+        """
         self.round += 1
         ready = self._neighborhood.ready()
         if self.settings.voter is None:
@@ -205,7 +238,8 @@ class LastStep:
             self._send(self._asked[self.round - 1], Parcel(purpose="judge", origin=us), round)
 
     def _tell(self, peer: str, round: int) -> None:
-        """Sends all known votes and, in the spreading stage, our best pair."""
+        """Sends `peer` all known votes and, in the vote's last stage, the best model
+        this node has."""
         voter = self.settings.voter
         assert voter is not None
         for part in _parts(voter.votes()):
@@ -221,7 +255,8 @@ class LastStep:
         self._exchanges.send(peer, nets, round=round, parcel=candidate)
 
     def choice(self) -> Arrival | None:
-        """Returns the best received pair, or `None` if the node's own pair is the best."""
+        """Returns the best model received from another node, or `None` if this node's
+        own is best."""
         voter = self.settings.voter
         is_own = voter is None or voter.choice == self._core.us.node
         return None if is_own else self.held
@@ -237,7 +272,11 @@ class LastStep:
     # -- pairs -------------------------------------------------------------------------------------
 
     def keep(self, arrival: Arrival) -> None:
-        """Queues, keeps or drops a received pair, which may arrive long before the last step."""
+        """Handles a candidate model that another node sent for the vote after training.
+
+        It is queued if this node is asked to score it, kept if it is the best so far, and otherwise
+        dropped. It may arrive while this node is still training.
+        """
         voter = self.settings.voter
         assert voter is not None
         if self.is_over:
@@ -261,13 +300,13 @@ class LastStep:
             self._drop(arrival, "judged before")
 
     def judge_next(self) -> None:
-        """Starts scoring the next queued pair, unless one is being scored."""
+        """Starts scoring the next queued candidate model, unless one is being scored already."""
         if self.judging is None and self._queue and not self.is_over:
             self.judging = self._queue.pop(next(iter(self._queue)))
             self._core.emit(Judge(arrival=self.judging))
 
     def judged(self, score: float) -> None:
-        """Casts our vote for the pair that was scored."""
+        """Records `score` as this node's vote on the candidate model that it has just scored."""
         arrival, self.judging = self.judging, None
         assert arrival is not None
         assert self.settings.voter is not None
@@ -275,7 +314,8 @@ class LastStep:
         self._exchanges.judged(arrival, score=counted)
 
     def end(self) -> None:
-        """Ends the rounds, and drops every pair but the chosen one."""
+        """Ends the final merge of models, and drops the received candidates except
+        for the winner."""
         self.is_over = True
         for arrival in self._queue.values():
             self._drop(arrival, "finished")
@@ -285,20 +325,20 @@ class LastStep:
             self.held = None
 
     def adopted(self, round: int) -> None:
-        """Logs that the held pair has replaced our networks."""
+        """Logs that the winning model of another node has replaced this node's networks."""
         assert self.held is not None
         self._exchanges.mixed(self.held, weight=1.0, round=round)
         self.held = None
 
     def record(self) -> None:
-        """Logs the agreement."""
+        """Logs which node's model won the vote, with its score and its number of votes."""
         voter = self.settings.voter
         if voter is not None:
             score, origin, votes = voter.merit(voter.choice)
             self._core.log(schema.Agreed(origin=origin, merit=score, votes=votes))
 
     def discard(self, reason: str) -> None:
-        """Gives up all pairs that are held."""
+        """Ends the final merge of models, and drops all received candidates, even the best one."""
         self.end()
         for arrival in (self.judging, self.held):
             self._drop(arrival, reason)
@@ -324,7 +364,7 @@ class LastStep:
 
 
 def _parts(entries: Sequence[Entry]) -> Iterator[list[Entry]]:
-    """Splits names or votes into parts that fit into one message each."""
+    """Splits a list of node names or votes into batches that each fit into one message."""
     part: list[Entry] = []
     size = 0
     for entry in entries:

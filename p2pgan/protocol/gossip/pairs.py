@@ -31,7 +31,7 @@ PATIENCE: Final = 20
 
 @dataclass(slots=True, kw_only=True)
 class Request:
-    """An unanswered request of ours."""
+    """A request to average weights that this node sent to `peer`, and that has no reply yet."""
 
     peer: str
     exchange: str
@@ -41,7 +41,10 @@ class Request:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Half:
-    """A received vector that waits to be mixed, with the sent vector that is its base."""
+    """A peer's weights that wait to be averaged, with the id of the weights that we sent to it.
+
+    The node will add half of the difference between the two to its own weights.
+    """
 
     arrival: Arrival
     base: str
@@ -49,10 +52,10 @@ class Half:
 
 
 class Pairs(Strategy):
-    """The exchange strategy of AD-PSGD.
+    """The exchange strategy of AD-PSGD: a node averages its weights with one neighbor at a time.
 
-    Invariants: there is at most one open request of ours, one unmixed answer, and one unmixed
-    request of a peer.
+    Invariant: a node has at most one unanswered request of its own, one reply that is not yet
+    averaged in, and one peer's request that is not yet averaged in.
     """
 
     __slots__ = ("_answered", "_given_up", "_held", "_is_mixing", "_request", "_round", "_taken")
@@ -155,7 +158,7 @@ class Pairs(Strategy):
             self._taken = Half(arrival=arrival, base="")
 
     def returned(self, out: Outgoing) -> None:
-        """Undoes a request or an answer that the peer has refused."""
+        """Cancels a pairwise averaging because the peer refused the weights that this node sent."""
         answered = self._answered
         if self._request is not None and self._request.exchange == out.exchange:
             self._request = None

@@ -47,13 +47,11 @@ STRATEGIES: Final[Mapping[str, type[Strategy]]] = {
 
 
 class PeerMachine(Machine):
-    """One node of a gossip run, without any I/O.
+    """The state machine of a gossip node, which trains and exchanges weights with its neighbors.
 
-    Invariants, beside those of `Machine`:
-    Invariants, in addition to those of `Machine`:
-    - only a mixing or concluding peer holds vectors that are being mixed;
-    - only a concluding peer judges;
-    - those of `LastStep` and of its `Strategy`.
+    Invariants, in addition to those of `Machine`, `LastStep` and `Strategy`: received weights are
+    merged only in the phases `MIXING` and `CONCLUDING`; other nodes' models are scored only in
+    `CONCLUDING`, the phase after training.
     """
 
     TRANSITIONS = TRANSITIONS
@@ -94,13 +92,13 @@ class PeerMachine(Machine):
 
     @property
     def weight(self) -> float:
-        """The weight of this node's own networks in a mean."""
+        """The coefficient of this node's own networks when they are averaged with received ones."""
         rule = self._settings.weighting
         return 1.0 if rule is None else rule.own
 
     @property
     def held(self) -> Held:
-        """The swapped network that this node holds."""
+        """Which network this node holds now, in runs where neighbors swap networks."""
         return self._trade.held
 
     # -- life cycle --------------------------------------------------------------------------------
@@ -140,9 +138,10 @@ class PeerMachine(Machine):
             self._begin()
 
     def _begin_unless_alone(self) -> None:
-        """Starts training, unless this is a resuming site without any neighbor.
+        """Starts training, or stops with an error if a resumed site can reach no neighbor.
 
-        Such a site would overwrite the shared generator by training only on its own images.
+        A site is a node with data that the others lack. Training alone on its own images, it would
+        make the shared generator forget theirs.
         """
         was_shared = self._settings.is_site and bool(self._exchanges.met) and self._iterations > 0
         if was_shared and not (self._neighborhood.ready() or self._is_finished()):
@@ -291,7 +290,8 @@ class PeerMachine(Machine):
             self._finish_round()
 
     def _give(self, link: Link) -> None:
-        """Answers a newcomer's `Fetch`, once we have trained."""
+        """Sends this node's weights to a joining node that asked for them, if it has trained at
+        all."""
         if self._has_trained and not self._reason:
             nets = self._settings.gift_nets
             self._gifts.give(link, round=self._round, iterations=self._iterations, nets=nets)
@@ -311,7 +311,7 @@ class PeerMachine(Machine):
             self._begin()
 
     def _exchange(self) -> None:
-        """Sends the networks before mixing, if their weights have changed enough."""
+        """Sends this node's weights to neighbors after a round, unless they have barely changed."""
         ready = self._neighborhood.ready()
         if self._settings.groups and not ready:
             self._lonely_rounds += 1
@@ -433,7 +433,11 @@ class PeerMachine(Machine):
         self._go_on_concluding()
 
     def _go_on_concluding(self) -> None:
-        """Ends the last step, runs its next round or scores a pair, as running work allows."""
+        """Advances the vote or averaging that follows training, as far as running jobs allow.
+
+        It scores the next candidate model, and starts the next round or ends the step if that is
+        due.
+        """
         last = self._last_step
         assert last is not None
         if not self._reason:
@@ -450,7 +454,10 @@ class PeerMachine(Machine):
             self._mix(do.Mix(arrivals=arrivals) if arrivals else None)
 
     def _next_round(self) -> int:
-        """Returns the number of the current round. The last step continues the count."""
+        """Returns the number of the round in progress, from 1.
+
+        The rounds of the vote or averaging that follows training continue the same count.
+        """
         return self._round + 1 + (self._last_step.round if self._last_step is not None else 0)
 
     def _judging_done(self, event: ev.JudgingDone) -> None:
@@ -566,9 +573,11 @@ class PeerMachine(Machine):
         self._trade.spoiled(link.peer)
 
     def _unwanted(self, arrival: Arrival) -> str:
-        """Returns the reason to refuse a vector, or an empty string.
+        """Returns the reason to refuse valid weights from a peer, or an empty string to accept
+        them.
 
-        A node that will not mix again refuses vectors whose sender relies on their being mixed.
+        A node that has finished training refuses weights whose sender relies on their being merged,
+        as in push-sum, pairwise averaging and swaps.
         """
         if arrival.purpose == "gift":
             is_due = self.phase is Phase.GATHERING and not self._reason

@@ -19,9 +19,11 @@ from p2pgan.protocol.vectors.retransmission import Retransmitter
 
 
 class PushSum(Strategy):
-    """The exchange strategy of push-sum.
+    """The exchange strategy of push-sum: a node sends its networks with a share of its mixing
+    weight.
 
-    Invariants: those of `Retransmitter`; every refused piece has weight.
+    Invariants, in addition to those of `Retransmitter`: a share that a peer refused, and that this
+    node will take back, has a positive mixing weight.
     """
 
     __slots__ = ("_doubts", "_is_leaving", "_returned", "_rule")

@@ -19,7 +19,7 @@ from p2pgan.protocol.vectors.exchanges import Exchanges, Outgoing, Parcel
 
 
 class Held(NamedTuple):
-    """The swapped network that a node holds."""
+    """Says which network a node holds, in runs where neighbors swap networks with each other."""
 
     origin: str = ""
     """The node and boot that created it; empty in a run without swaps."""
@@ -30,7 +30,10 @@ class Held(NamedTuple):
 
 
 class Strategy(ABC):
-    """The interface of exchange strategies. A round calls `send`, `take`, `mixed` and `go_on`."""
+    """Base class of the ways in which a gossip node exchanges weights with its neighbors.
+
+    After each round of training, the node calls `send`, `take`, `mixed` and `go_on` in that order.
+    """
 
     __slots__ = ("core", "exchanges", "neighborhood", "settings")
 
@@ -41,13 +44,18 @@ class Strategy(ABC):
         self.neighborhood, self.exchanges = neighborhood, exchanges
 
     def drawn(self, ready: Sequence[str], taken: Sequence[str] = ()) -> Sequence[str]:
-        """Draws receivers from `ready`, which is not empty."""
+        """Randomly chooses the peers to send weights to, among the connected peers in `ready`.
+
+        `ready` must not be empty. `taken` lists the peers that get the node's other network this
+        round.
+        """
         peers = self.settings.targets(ready, taken)
         assert {*peers} <= {*ready}, f"the draw chose {peers}, some of whom are not ready"
         return peers
 
     def send(self, ready: Sequence[str], round: int) -> None:
-        """Sends after training and before mixing. Called only if a peer is ready."""
+        """Sends weights after a round of training. `ready` lists the connected peers and is not
+        empty."""
         del ready, round
 
     @property
@@ -61,12 +69,14 @@ class Strategy(ABC):
 
     @property
     def is_alone(self) -> bool:
-        """Whether the current round has waited for a partner without finding one."""
+        """Whether this node looked for a peer to swap networks with in this round,
+        and found none."""
         return False
 
     @property
     def is_over(self) -> bool:
-        """Whether to stop early, since the partners have finished and training alone does harm."""
+        """Whether to end training early, because the peers that this node swaps
+        with have finished."""
         return False
 
     def finish(self) -> None:
@@ -74,11 +84,12 @@ class Strategy(ABC):
         return
 
     def hurry(self) -> None:
-        """Ends the wait for a partner as soon as is safe, because the operator has a request."""
+        """Stops waiting for a swap partner as soon as is safe, for example to pause or stop the
+        node."""
         return
 
     def hear(self, link: Link, message: Readiness, *, is_away: bool) -> bool:
-        """Handles a swap offer. Returns `False` if it is unexpected.
+        """Handles a peer's message about swapping networks. Returns `False` if it is unexpected.
 
         `is_away` is true if this node is paused, stopping or finished.
         """
@@ -87,10 +98,12 @@ class Strategy(ABC):
 
     @abstractmethod
     def take(self, round: int) -> Mix | None:
-        """Returns the mix instruction for this round, or `None` if nothing has arrived."""
+        """Returns the instruction to merge the weights received this round; `None` if there are
+        none."""
 
     def mixed(self, mix: Mix) -> None:
-        """Called when the mix from `take` is complete."""
+        """Called when the received weights that `take` returned have been merged
+        into the networks."""
         del mix
 
     def go_on(self, ready: Sequence[str], round: int) -> None:
@@ -98,20 +111,21 @@ class Strategy(ABC):
         del ready, round
 
     def unwanted(self, arrival: Arrival) -> str:
-        """Returns the reason to refuse a valid vector for now, or an empty string."""
+        """Returns the reason to refuse valid weights from a peer, or an empty string to accept
+        them."""
         del arrival
         return ""
 
     def keep(self, arrival: Arrival) -> None:
-        """Stores an accepted vector until the next mix."""
+        """Stores weights accepted from a peer until they are merged at the end of the round."""
         self.exchanges.keep(arrival)
 
     def accepted(self, out: Outgoing) -> None:
-        """Called when a peer accepts a vector from this node."""
+        """Called when a peer accepts the weights that this node sent."""
         del out
 
     def returned(self, out: Outgoing) -> None:
-        """Called when a peer refuses a vector from this node."""
+        """Called when a peer refuses the weights that this node sent."""
         del out
 
     def welcomed(self, link: Link) -> None:
@@ -123,7 +137,7 @@ class Strategy(ABC):
         del peer
 
     def spoiled(self, peer: str) -> None:
-        """Called when a peer's vector fails validation."""
+        """Called when the weights received from `peer` fail validation."""
         del peer
 
     def fired(self, name: str) -> None:
@@ -131,11 +145,12 @@ class Strategy(ABC):
         del name
 
     def let_go(self, *, now: bool) -> None:
-        """Drops held vectors at shutdown. With `now`, also stops waiting for answers."""
+        """Drops received weights at shutdown. With `now`, also stops
+        waiting for acknowledgments."""
         del now
 
     def held_bytes(self) -> int:
-        """Returns the bytes of the vectors held outside the inbox."""
+        """Returns the size in bytes of the received weights that the strategy itself is holding."""
         return 0
 
     def validate(self) -> None:
@@ -143,7 +158,7 @@ class Strategy(ABC):
 
 
 class Push(Strategy):
-    """Sends each group of networks to randomly drawn peers, and mixes what has arrived."""
+    """The exchange strategy that sends weights to random neighbors, and averages those received."""
 
     __slots__ = ()
 
@@ -160,7 +175,10 @@ class Push(Strategy):
     def targets(
         self, ready: Sequence[str], round: int, nets: Nets, taken: Sequence[str] = ()
     ) -> Sequence[str]:
-        """Returns the receivers of a group in a round. `taken` receive the other group."""
+        """Returns the connected peers (from `ready`) that get the networks `nets` in this round.
+
+        `taken` lists the peers that already get the node's other network in this round.
+        """
         del round, nets
         return self.drawn(ready, taken)
 
@@ -173,7 +191,10 @@ class Push(Strategy):
 
 
 class ImagePush(Push):
-    """Sends generated images instead of networks, from round `rounds_alone` on."""
+    """The exchange strategy that sends generated images to neighbors instead of weights.
+
+    Nothing is sent before round `settings.rounds_alone`.
+    """
 
     __slots__ = ()
 
@@ -189,7 +210,10 @@ class ImagePush(Push):
 
 
 def weighted(settings: PeerSettings, arrivals: tuple[Arrival, ...], round: int) -> Mix | None:
-    """Returns the instruction to mix the arrivals by their weights; `None` if there are none."""
+    """Returns the instruction to average received networks into this node's; `None` without any.
+
+    Their coefficients come from `settings.weighting`, and are equal if that is not set.
+    """
     rule = settings.weighting
     if not arrivals:
         return None
@@ -200,7 +224,10 @@ def weighted(settings: PeerSettings, arrivals: tuple[Arrival, ...], round: int) 
 
 
 class OwnPush(Push):
-    """A push strategy that calls a user's draw and mixer with the round and the overlay."""
+    """The exchange strategy for a user-defined algorithm.
+
+    It works like `Push`, but the user's functions may choose the receivers and merge the weights.
+    """
 
     __slots__ = ("_overlay", "_own", "_seen", "_told")
 
@@ -238,7 +265,10 @@ class OwnPush(Push):
         )
 
     def _overlay_with(self, peers: Sequence[str]) -> Adjacency:
-        """Returns the current overlay, plus linked peers that the membership does not know yet."""
+        """Returns each node's neighbors in the current overlay graph.
+
+        Any of `peers` that the graph does not have yet is added, with this node as its neighbor.
+        """
         view, us = self.core.view, self.core.us.node
         if view is not None and view is not self._seen:
             self._overlay, self._seen = updated(self._overlay, view.neighbors), view
@@ -248,7 +278,10 @@ class OwnPush(Push):
 
 
 def updated(overlay: Adjacency, rows: Mapping[str, Collection[str]]) -> Adjacency:
-    """Returns the overlay with `rows` replaced or appended; the same object if unchanged."""
+    """Returns the adjacency map `overlay` with the neighbor lists in `rows` replaced or added.
+
+    If nothing changes, the same object is returned.
+    """
     places = {node: place for place, node in enumerate({**overlay, **rows})}
     changed = {
         node: tuple(sorted(around, key=places.__getitem__))

@@ -55,7 +55,8 @@ TOGETHER: Final = 1
 
 @dataclass(frozen=True, slots=True)
 class Travelling:
-    """The identity and history of a swapped network."""
+    """Identifies a network that nodes pass around by swapping, and lists the nodes
+    it has visited."""
 
     origin: str
     """The node and boot that created it."""
@@ -65,7 +66,7 @@ class Travelling:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Bond:
-    """A swap whose outcome is still open."""
+    """A swap of networks with `peer` that has begun, but is not yet completed or canceled."""
 
     peer: str
     boot: str
@@ -76,15 +77,16 @@ class Bond:
 
 
 def mark(node: str) -> int:
-    """Returns a node's short hash for a network's trail. Collisions do little harm."""
+    """Returns a 32-bit hash of a node id, used to list the nodes that a swapped network has
+    visited."""
     return zlib.crc32(node.encode())
 
 
 class Swaps(Strategy):
-    """The exchange strategy that swaps some networks and averages the others.
+    """The exchange strategy in which neighbors swap some networks and average the others.
 
-    Invariants: only the vector of the open swap is unacknowledged; offers are open only while the
-    round waits.
+    Invariants: the only network that may need resending is that of the swap in progress; the node
+    has swap offers out only while its round is waiting for a partner.
     """
 
     __slots__ = ("_asked", "_away", "_bond", "_done", "_doubts", "_held", "_is_alone", "_is_done",
@@ -149,11 +151,13 @@ class Swaps(Strategy):
 
     @property
     def is_over(self) -> bool:
-        """Whether to stop early. Once announced, this stays true.
+        """Whether to end training early because neighbors have finished. Once announced, it stays
+        true.
 
-        The discriminators forget the shards of finished nodes within a few rounds, and this node's
-        generator is as good as theirs. So it stops once a third of its neighbors have. `LEAST`
-        limits the harm of a false `done`, which would otherwise spread.
+        Swapped discriminators forget the data of finished nodes within a few rounds, so training on
+        would do harm. The node stops if no partner is left, or once a third of its neighbors have
+        finished. The latter requires the fraction `LEAST` of its own rounds to be done, which
+        limits the harm if a neighbor falsely claims to have finished.
         """
         if self._is_done or not self._done:
             return self._is_done
@@ -182,7 +186,8 @@ class Swaps(Strategy):
         self.core.emit(SetTimer(name=name, at_s=self.core.now + delay_s))
 
     def _end(self) -> None:
-        """Stops waiting, so that the round continues."""
+        """Stops waiting for a swap partner and withdraws all offers, so that the
+        round can finish."""
         self._withdraw()
         self._waits = False
         self.core.emit(CancelTimer(name=PATIENCE_TIMER))
@@ -197,7 +202,8 @@ class Swaps(Strategy):
     # -- finding each other ------------------------------------------------------------------------
 
     def _seek(self) -> None:
-        """Swaps with a waiting neighbor, or makes an offer to the next one."""
+        """Starts a swap with a neighbor that has offered one, or else makes an offer
+        to a neighbor."""
         ready = self.neighborhood.ready()
         suitors = self._last([peer for peer in ready if peer in self._suitors])
         others = [peer for peer in ready if peer not in self._away]
@@ -213,9 +219,11 @@ class Swaps(Strategy):
             self._end()
 
     def _last(self, suitors: Sequence[str]) -> Sequence[str]:
-        """Returns the offering peers that are furthest behind.
+        """Returns those of the peers offering a swap (`suitors`) that have trained the fewest
+        rounds.
 
-        They go first, because a node that finishes late has no partner and forgets other shards.
+        They get priority, because a node that finishes last has no one to swap with, and its
+        discriminator then forgets the other nodes' data.
         """
         least = min((self._suitors[peer] for peer in suitors), default=0)
         return [peer for peer in suitors if self._suitors[peer] <= least + TOGETHER]
@@ -226,7 +234,7 @@ class Swaps(Strategy):
         return self._swap.order(trail, peers)[0]
 
     def _withdraw(self, but: str = "") -> None:
-        """Withdraws our offers."""
+        """Withdraws this node's swap offers. The peer `but` is not sent a withdrawal."""
         for peer in self._told:
             if peer != but:
                 self._say(peer, "taken")
@@ -347,7 +355,7 @@ class Swaps(Strategy):
             self._end()
 
     def _part(self) -> None:
-        """Closes the open swap."""
+        """Forgets the swap in progress, and cancels its timeout."""
         self._bond = None
         self.core.emit(CancelTimer(name=BOND_TIMER))
 
@@ -383,7 +391,8 @@ class Swaps(Strategy):
             self._seek_if_free()
 
     def spoiled(self, peer: str) -> None:
-        """Ends the swap if the partner's network was invalid. The partner takes it back."""
+        """Cancels the swap with `peer`, whose network failed validation. Each node
+        keeps its own."""
         if self._bond is not None and self._bond.former is None and self._bond.peer == peer:
             self._outlive("late")
 

@@ -32,7 +32,7 @@ AT: Final = "what a member says of its run"
 
 
 class Charter(msgspec.Struct, frozen=True, kw_only=True):
-    """The description of a run that a member sends to a newcomer."""
+    """What a node needs to join a run in progress: the run's settings, overlay and members."""
 
     run: Name
     config: str
@@ -47,7 +47,8 @@ class Charter(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def closed(core: Core, why: str = "") -> Refuse:
-    """Returns the refusal that a node sends if it admits no newcomers."""
+    """Returns the message that tells a node it cannot join this run. `why` is
+    an optional reason."""
     text = f"run `{core.us.run}` admits nobody{why and f': {why}'}"
     return Refuse(clock=core.tick(), node=core.us.node, code="closed", text=text)
 
@@ -56,7 +57,10 @@ _decoder: msgspec.msgpack.Decoder[Charter] = msgspec.msgpack.Decoder(Charter)
 
 
 def answer(inquire: Inquire, charter: bytes, clock: int) -> Invitation:
-    """Returns the requested part of the charter, or the last part if it does not exist."""
+    """Returns the part of the encoded run description (`charter`) that a joining node asked for.
+
+    If the requested part number is too high, the last part is returned.
+    """
     parts = max(1, -(-len(charter) // MAX_INVITATION_BYTES))
     part = min(inquire.part, parts - 1)
     begin = part * MAX_INVITATION_BYTES
@@ -71,17 +75,20 @@ def answer(inquire: Inquire, charter: bytes, clock: int) -> Invitation:
 
 
 def read(ask: Callable[[Inquire], Invitation]) -> Charter:
-    """Fetches all parts from one member through `ask`.
+    """Downloads the description of a run, part by part, from a node that is in the run.
+
+    `ask` sends one request to that node and returns its reply.
 
     Raises:
-        RemoteProtocolError: if the answer is of another version, malformed, or keeps changing.
+        RemoteProtocolError: if the node has another protocol version, or the description is
+            malformed or keeps changing.
     """
     for _ in range(_TRIES):
         parts = _parts(ask)
         if parts is not None:
             return _decoded(b"".join(parts))
     raise RemoteProtocolError(
-        message=f"the run's description changed while it was being read, {_TRIES} times in a row",
+        message=f"cannot join: the run's member list changed during all {_TRIES} tries to fetch it",
         at=AT,
         hint="try again when fewer nodes are joining or leaving",
     )
@@ -91,11 +98,12 @@ _TRIES: Final = 5
 
 
 def _parts(ask: Callable[[Inquire], Invitation]) -> Sequence[bytes] | None:
-    """Returns all parts of the charter, or `None` if it changed while they were fetched."""
+    """Fetches all parts of a run's description. Returns `None` if it changed in the meantime."""
     first = _asked(ask, 0)
     if first.parts * MAX_INVITATION_BYTES > MAX_CHARTER_BYTES:
         raise RemoteProtocolError(
-            expected=f"at most {MAX_CHARTER_BYTES} bytes", got=f"{first.parts} parts", at=AT
+            message=f"the run's description exceeds p2pgan's limit of {MAX_CHARTER_BYTES} bytes",
+            at=AT,
         )
     parts = [first.data]
     for part in range(1, first.parts):
@@ -110,7 +118,8 @@ def _asked(ask: Callable[[Inquire], Invitation], part: int) -> Invitation:
     invitation = ask(Inquire(clock=0, protocol=PROTOCOL_VERSION, part=part))
     if invitation.protocol != PROTOCOL_VERSION:
         raise RemoteProtocolError(
-            expected=f"protocol version {PROTOCOL_VERSION}", got=f"{invitation.protocol}", at=AT,
+            message=f"the contacted node uses protocol version {invitation.protocol}, "
+            f"but this one uses {PROTOCOL_VERSION}", at=AT,
             hint="install the same version of p2pgan on both sides",
         )  # fmt: skip
     return invitation
@@ -121,5 +130,5 @@ def _decoded(data: bytes) -> Charter:
         return _decoder.decode(data)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
         raise RemoteProtocolError(
-            message="the member sent an invalid description of its run", at=AT
+            message="cannot join: the contacted node sent an invalid description of its run", at=AT
         ) from None

@@ -68,7 +68,7 @@ reach all nodes for ever."""
 
 
 class Outward(Enum):
-    """The state of our own connection to a neighbor."""
+    """The state of this node's outgoing connection to a neighbor, and of its handshake."""
 
     DOWN = "down"
     GREETED = "greeted"
@@ -78,7 +78,7 @@ class Outward(Enum):
 
 @dataclass(slots=True, kw_only=True)
 class Link:
-    """The state of the connections to one neighbor."""
+    """The state of the outgoing and the incoming connection between this node and one neighbor."""
 
     peer: str
     outward: Outward = Outward.DOWN
@@ -106,30 +106,37 @@ class Link:
 
     @property
     def is_ready(self) -> bool:
-        """Whether a vector may be sent there."""
+        """Whether weights may be sent to this neighbor."""
         return self.outward is Outward.READY and not self.left and self.is_attached
 
     def is_heeded(self, now: float) -> bool:
-        """Returns whether vectors from this neighbor are accepted."""
+        """Returns whether to accept weights from this peer: it is a neighbor, or was until
+        recently."""
         return self.is_attached or now < self.detached_s + DETACHED_S
 
     @property
     def is_settled(self) -> bool:
-        """Whether waiting for this neighbor is over: vectors can go both ways, or never will."""
+        """Whether there is no need to wait for this neighbor to connect.
+
+        Either both connections are up, or it has left, is no longer a neighbor, or the handshake
+        was refused.
+        """
         met = self.outward is Outward.READY and self.route is not None
         gone = self.left or not self.is_attached
         return met or gone or self.outward is Outward.REFUSED
 
     def is_gone(self, boot: str) -> bool:
-        """Returns whether a `Hello` comes from an earlier boot of the neighbor.
+        """Returns whether to ignore a handshake because it comes from a previous process of the
+        peer.
 
-        Such a `Hello` gets no answer, since a refusal could stop the process that turns out to own
-        the address.
+        `boot` is the random id that a process picks at startup. Such a handshake is not refused,
+        since a refusal could stop a process that turns out to be the real peer.
         """
         return boot in self.former and self.outward is not Outward.READY
 
     def meet(self, boot: str) -> None:
-        """Notes the boot id. A new boot starts without faults."""
+        """Records the random id (`boot`) of the peer's process. A new process starts without
+        faults."""
         if boot == self.boot:
             return
         if boot in self.former:  # the boot in between belonged to another process
@@ -141,7 +148,7 @@ class Link:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Identity:
-    """A node's side of the handshake. The fields are those of `Hello`."""
+    """What a node says about itself in a handshake. The `Hello` message documents the fields."""
 
     node: str
     run: str
@@ -173,7 +180,11 @@ class Refusal:
 
 
 def check_hello(hello: Hello, us: Identity, link: Link | None) -> Refusal | None:
-    """Returns the reason to refuse a caller, if any. `link` is `None` for a non-neighbor."""
+    """Returns why a peer's handshake must be refused, or `None` if it is acceptable.
+
+    `us` describes this node. `link` is the state of the connections to that peer, or `None` if it
+    is not a neighbor.
+    """
     unlike = disagreement(hello, us)
     if unlike is not None:
         return unlike
@@ -198,7 +209,7 @@ def check_welcome(welcome: Welcome, link: Link) -> Refusal | None:
 
 
 def wrong_key(hello: Hello, caller: str) -> Refusal:
-    """Returns the refusal for a caller whose key belongs to another id."""
+    """Returns the refusal for a peer that claims one node id but uses the key of node `caller`."""
     return Refusal(code="wrong_key", text=f"its key is that of `{caller}`, not of `{hello.node}`")
 
 
@@ -262,9 +273,10 @@ def disagreement(hello: Hello, us: Identity) -> Refusal | None:
 
 
 def _other_networks(hello: Hello, us: Identity) -> str:
-    """Returns a refusal text that quotes the first line of our outline that the caller lacks.
+    """Returns the text that refuses a peer whose user-defined networks differ from this node's.
 
-    The caller's own refusal of this node quotes the caller's line.
+    It quotes the first line of this node's description of its networks that the peer does not
+    match. The peer sends only hashes of its lines, so its own version cannot be quoted here.
     """
     if not us.outline:
         return f"{OTHER_NETWORKS}: `{us.node}` has built-in ones"

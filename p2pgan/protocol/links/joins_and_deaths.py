@@ -33,10 +33,10 @@ GONE: Final = ("dead", "left")
 
 
 class Rewiring:
-    """Keeps the links equal to the node's edges in the current overlay.
+    """Opens and closes this node's connections as the overlay changes with joins and failures.
 
-    Invariants: every neighbor in the overlay has a link; links to other nodes are not attached;
-    every attached link with a known address is dialed.
+    Invariants: every neighbor in the overlay has a `Link`; only those links are marked as attached;
+    the node keeps a connection to every neighbor whose address is known.
     """
 
     __slots__ = ("_around", "_core", "_dialled", "_exchanges", "_has_left", "_loose",
@@ -63,7 +63,8 @@ class Rewiring:
     # -- callbacks for the membership --------------------------------------------------------------
 
     def say(self, peer: str, message: Talk) -> bool:
-        """Sends over any open connection; `False` if there is none."""
+        """Sends a membership message to `peer` on any open connection. Returns `False` if it has
+        none."""
         link = self._neighborhood.links.get(peer)
         return link is not None and self._neighborhood.say(link, message)
 
@@ -71,7 +72,8 @@ class Rewiring:
         return [peer for peer, link in self._neighborhood.links.items() if link.is_attached]
 
     def is_dialled(self, peer: str) -> bool:
-        """Returns whether the shell keeps a connection to a peer, or tries to."""
+        """Returns whether this node has an outgoing connection to `peer`, or is trying
+        to open one."""
         return peer in self._dialled
 
     def around(self, member: str) -> Collection[str]:
@@ -81,8 +83,11 @@ class Rewiring:
     # -- events ------------------------------------------------------------------------------------
 
     def start(self, address: str) -> None:
-        """Starts the membership and dials the anchors. An advertised address overrides
-        `address`."""
+        """Starts failure detection, and connects to the peers that must always stay connected
+        (anchors).
+
+        `address` is where this node listens. It is announced unless another address is configured.
+        """
         self.membership.start(self.membership.own.address or address)
         for peer in self._around.anchors:
             row = self.membership.row(peer)
@@ -93,12 +98,14 @@ class Rewiring:
                 self._loose.add(peer)
 
     def begin(self) -> None:
-        """Starts the `NEVER_MET_S` wait for missing neighbors. Called when training begins."""
+        """Called when training begins. Gives neighbors not seen yet `NEVER_MET_S` seconds to
+        appear."""
         if self._miss_at_s == math.inf:
             self._miss_at_s = self._core.now + NEVER_MET_S
 
     def _miss(self) -> None:
-        """Suspects the neighbors that never started, so that the overlay closes around them."""
+        """Marks neighbors that never started as suspected, so that the overlay is rebuilt without
+        them."""
         self._miss_at_s = -math.inf
         for peer, link in self._neighborhood.links.items():
             row = self.membership.row(peer)
@@ -106,7 +113,8 @@ class Rewiring:
                 self.membership.miss(peer)
 
     def inquired(self, route: bytes, inquire: Inquire) -> None:
-        """Answers a caller that asks for the run's charter."""
+        """Sends a part of the run's description to a node that wants to join, on connection
+        `route`."""
         self._core.emit(Reply(route=route, message=self._invitation(inquire)))
 
     def _invitation(self, inquire: Inquire) -> Message:
@@ -114,9 +122,10 @@ class Rewiring:
         return answer(inquire, charter, self._core.tick()) if charter else closed(self._core)
 
     def called(self, route: bytes, hello: Hello) -> None:
-        """Adds a compatible caller to the member table.
+        """Adds the sender of a handshake to the member list, if its settings are compatible.
 
-        If the table contradicts the caller, the caller is sent its row so that it can refute it.
+        If the list has conflicting information, such as that the sender is dead, the sender is sent
+        that entry so that it can correct it.
         """
         us = self._core.us
         link = self._neighborhood.links.get(hello.node)
@@ -149,7 +158,7 @@ class Rewiring:
             self._core.emit(Reply(route=route, message=message))
 
     def welcomed(self, link: Link, welcome: Welcome) -> None:
-        """Updates a peer's row from its `Welcome`."""
+        """Updates a peer's entry in the member list from its reply to this node's handshake."""
         ours = self.membership.row(link.peer)
         row = Member(
             node=link.peer,
@@ -164,17 +173,19 @@ class Rewiring:
         self.membership.hear(peer, message)
 
     def lost(self, peer: str) -> None:
-        """Probes a peer whose connection broke, and dials its new address if it has one."""
+        """Checks whether a peer whose connection broke is alive, and tries its new
+        address, if any."""
         self.membership.lost(peer)
         self._redial(peer)
 
     def leave(self) -> None:
-        """Announces our leave, and stops rewiring."""
+        """Tells the other nodes that this one is leaving, and stops adapting its connections."""
         self._has_left = True
         self.membership.leave()
 
     def follow(self) -> None:
-        """Applies the changes of membership since the last call."""
+        """Updates the overlay and the connections for members that joined, left,
+        failed or moved."""
         if -math.inf < self._miss_at_s <= self._core.now:
             self._miss()
         changes = self.membership.take_changes()
@@ -186,7 +197,10 @@ class Rewiring:
             self._rejoin()
 
     def tidy(self) -> None:
-        """Closes idle connections that the overlay no longer needs. A leaving peer closes first."""
+        """Closes idle connections to peers that are no longer neighbors in the overlay.
+
+        For a peer that is leaving, it waits until that peer has closed the connection.
+        """
         for peer in sorted(self._loose and self._loose.difference(self._around.anchors)):
             row, link = self.membership.row(peer), self._neighborhood.links[peer]
             state = row.state if row is not None else "alive"
@@ -200,14 +214,18 @@ class Rewiring:
     # -- links -------------------------------------------------------------------------------------
 
     def _note(self, change: Change) -> None:
-        """Logs a member's death, and follows a change of address."""
+        """Handles a change to a member: logs it if it died, and reconnects if
+        its address changed."""
         before, after = change.before, change.after
         if after.state == "dead" and (before is None or before.state not in GONE):
             self._core.log(schema.PeerLost(peer=after.node, reason="silent"))
         self._redial(after.node)
 
     def _redial(self, peer: str) -> None:
-        """Dials a peer's new address. A working connection stays, so an impostor cannot end it."""
+        """Connects to a peer's new address, if it has one and the old connection is down.
+
+        A working connection is kept, so that an impostor cannot end it by announcing an address.
+        """
         row, at = self.membership.row(peer), self._dialled.get(peer)
         if row is None or at is None or row.address in ("", at) or self._has_left:
             return
@@ -216,7 +234,8 @@ class Rewiring:
             self._dial(row)
 
     def _rejoin(self) -> None:
-        """Recomputes the overlay, and attaches, detaches and dials accordingly."""
+        """Recomputes the overlay from the member list, and updates this node's
+        neighbors to match."""
         before = self._view
         rows = self.membership.rows()
         self._view = self._core.view = self._around.overlay_of(rows)
@@ -251,7 +270,11 @@ class Rewiring:
             self._core.emit(Dial(peer=row.node, address=row.address))
 
     def believed(self, peer: str) -> str:
-        """Returns `suspect`, `dead`, `left`, `degraded` or `detached`; empty for a normal peer."""
+        """Returns a peer's state for status pages, or an empty string for a healthy neighbor.
+
+        The states are `suspect`, `dead`, `left`, `degraded` (its training has stalled) and
+        `detached` (it is not a neighbor now).
+        """
         row = self.membership.row(peer)
         if row is not None and row.state != "alive":
             return row.state
@@ -260,7 +283,8 @@ class Rewiring:
         return "degraded" if peer in self.membership.degraded else ""
 
     def shown(self, peers: Iterable[PeerStatistics]) -> Sequence[PeerStatistics]:
-        """Returns the links that a status page lists, which is all of them."""
+        """Returns the peers to list on a status page. With a full member list, that is all of
+        `peers`."""
         return list(peers)
 
     def statistics(self) -> MemberStatistics:

@@ -53,7 +53,8 @@ REFUSED_S: Final = 60.0
 
 
 class Greetings(Alarms[str]):
-    """The times to repeat a `Hello`. ZeroMQ drops answers when a queue is full."""
+    """Schedules when to repeat the handshake with each peer, since its reply may
+    have been dropped."""
 
     __slots__ = ()
 
@@ -72,11 +73,11 @@ UNKNOWN_CALLER: Final = "(unknown)"
 
 
 class Neighborhood:
-    """The links to all neighbors.
+    """Tracks the connections to all neighbors, and performs the handshakes with them.
 
-    Invariants: routes and links match one to one; a link with a route or a welcome has a boot; a
-    link with too many faults has no route and is not ready; an unanswered or refused `Hello` will
-    be repeated.
+    Invariants: each accepted incoming connection (route) belongs to exactly one peer; after a
+    handshake, the id of the peer's process is known; no weights go to or come from a peer with too
+    many faults; an unanswered or refused handshake will be repeated.
     """
 
     __slots__ = ("_changed", "_core", "_greetings", "_ready", "_recorded", "_sorted", "_unsettled",
@@ -115,31 +116,34 @@ class Neighborhood:
         """Returns whether a peer is believed when it says that this node's id is taken."""
 
     def add(self, peer: str) -> None:
-        """Adds a link for a new neighbor."""
+        """Starts tracking the connections to a new neighbor."""
         link = self.links[peer] = Link(peer=peer)
         self._note(link)
 
     def forget(self, peer: str) -> None:
-        """Removes a link that is neither attached nor dialed."""
+        """Stops tracking a peer that is no longer a neighbor and has no outgoing connection."""
         self._unbind(self.links[peer])
         self._greetings.drop(peer)
         self._changed.discard(peer)
         del self.links[peer]
 
     def attach(self, peer: str, is_attached: bool) -> None:
-        """Sets whether the overlay has the edge to a linked peer."""
+        """Sets whether `peer` is currently a neighbor of this node in the overlay."""
         link = self.links[peer]
         link.is_attached, link.detached_s = is_attached, self._core.now
         self._note(link)
 
     def link_of(self, peer: str) -> Link:
-        """Returns the link to a neighbor. Raises `LocalProtocolError` for any other node."""
+        """Returns a neighbor's connection state. Raises `LocalProtocolError` for any other node."""
         if peer not in self.links:
-            raise LocalProtocolError(expected="a neighbor", got=f"`{peer}`", at="peer machine")
+            raise LocalProtocolError(
+                message=f"`{peer}` is not a neighbor of this node", at="peer machine"
+            )
         return self.links[peer]
 
     def caller(self, route: bytes) -> Link | None:
-        """Returns the link of an incoming connection, or `None` if it has had no handshake."""
+        """Returns the `Link` of the peer on the incoming connection `route`; `None` before a
+        handshake."""
         peer = self.routes.get(route)
         if peer is None:
             self.strangers += 1
@@ -147,7 +151,11 @@ class Neighborhood:
         return self.links[peer]
 
     def is_itself(self, call: Received) -> bool:
-        """Returns whether a caller's key matches its claimed id. Refuses a false `Hello`."""
+        """Returns whether a message was sent with the key of the node that it claims to come from.
+
+        A handshake with the wrong key is also answered with a refusal. Without keys, this is always
+        true.
+        """
         if call.caller is None:
             return True
         if isinstance(call.message, Hello):
@@ -158,24 +166,28 @@ class Neighborhood:
         return self._has_kept(call.route, call.caller)
 
     def _has_kept(self, route: bytes, caller: str | None) -> bool:
-        """Returns whether a neighbor's route is still used with that neighbor's key."""
+        """Returns `False` if the incoming connection `route` belongs to a node other than `caller`.
+
+        `caller` is the owner of the key that a message came with, or `None` in a run without keys.
+        """
         if caller is None or self.routes.get(route, caller) == caller:
             return True
         self.strangers += 1
         return False
 
     def ready(self) -> tuple[str, ...]:
-        """Returns the neighbors that a vector may be sent to, sorted by id."""
+        """Returns the neighbors that weights may be sent to now, sorted by id."""
         if self._sorted is None:
             self._sorted = tuple(sorted(self._ready))
         return self._sorted
 
     def is_settled(self) -> bool:
-        """Returns whether no neighbor is left to wait for."""
+        """Returns whether every neighbor is either connected in both directions or not expected to
+        be."""
         return not self._unsettled
 
     def _note(self, link: Link) -> None:
-        """Updates the indexes after a link has changed."""
+        """Updates the sets of usable and of still awaited neighbors after `link` has changed."""
         peer = link.peer
         self._changed.add(peer)
         if link.is_ready != (peer in self._ready):
@@ -190,7 +202,8 @@ class Neighborhood:
         self._say_hello(link)
 
     def greet_again(self) -> None:
-        """Repeats the `Hello` where an answer is overdue or a refusal has expired."""
+        """Repeats the handshake with each peer whose reply is overdue or whose
+        refusal has expired."""
         for peer in self._greetings.take():
             link = self.links[peer]
             if link.faults >= MAX_FAULTS:
@@ -199,12 +212,16 @@ class Neighborhood:
                 self._say_hello(link)
 
     def introduce(self, link: Link) -> None:
-        """Greets a neighbor that has dropped our route, but whose refusal was lost."""
+        """Repeats the handshake with a neighbor that no longer recognizes
+        this node's connection."""
         if link.outward is Outward.READY:
             self._emit_hello(link)
 
     def _say_hello(self, link: Link) -> None:
-        """Greets, and schedules a repetition with backoff unless the peer is refused."""
+        """Sends the handshake's `Hello`, and schedules a retry with exponential backoff.
+
+        No retry is scheduled while the peer is blocked for sending too many invalid messages.
+        """
         link.outward = Outward.GREETED
         self._note(link)
         self._emit_hello(link)
@@ -232,7 +249,8 @@ class Neighborhood:
         self._core.emit(Send(peer=link.peer, message=hello))
 
     def lose(self, peer: str, reason: str = "disconnected") -> None:
-        """Marks our connection as down. The peer's connection to us stays."""
+        """Marks the outgoing connection to `peer` as down. Its connection to this node is
+        unaffected."""
         link = self.link_of(peer)
         if link.outward is Outward.READY and self._is_logged(link):
             logged = "left" if link.left else reason
@@ -248,10 +266,13 @@ class Neighborhood:
     def answer_hello(
         self, route: bytes, hello: Hello, *, round: int, is_leaving: bool
     ) -> Link | None:
-        """Welcomes or refuses a caller. A refused caller's clock is ignored.
+        """Accepts or refuses a peer's handshake on the incoming connection `route`.
+
+        A refused peer does not advance this node's Lamport clock.
 
         Returns:
-            The link, if route or boot are new. A repeated `Hello` is only answered again.
+            The peer's `Link` if it was accepted on a new connection or as a new process. `None` if
+                it was not accepted, or only repeated its handshake.
         """
         if not is_leaving and not self.knocks(hello):
             return None
@@ -289,8 +310,11 @@ class Neighborhood:
         return link if is_new else None
 
     def welcomed(self, link: Link, welcome: Welcome) -> bool:
-        """Handles a `Welcome`, and returns whether the link became ready. A caller with the same id
-        and another boot is refused."""
+        """Handles a peer's acceptance of our handshake. Returns whether the connection became
+        usable.
+
+        If a different process had connected to this node under the same node id, it is now refused.
+        """
         if link.outward is not Outward.GREETED:
             return False
         refusal = check_welcome(welcome, link)
@@ -313,7 +337,11 @@ class Neighborhood:
         return is_taken
 
     def refused(self, link: Link, refuse: Refuse, *, is_new: bool = False) -> None:
-        """Handles a `Refuse`. With `is_new`, the neighbor may still know our previous boot."""
+        """Handles a peer's refusal of this node's handshake, and schedules a retry.
+
+        `is_new` says that this process has only just started. After a restart, a claim that its
+        node id is taken is then retried soon, since the peer may still see the previous process.
+        """
         if link.outward is Outward.DOWN:
             return
         is_greeted, is_again = link.outward is Outward.GREETED, self._core.settings.is_again
@@ -330,10 +358,12 @@ class Neighborhood:
         self.is_disputed = True
 
     def disowned_by(self, awaited: Collection[Outward]) -> str:
-        """Returns a neighbor that credibly says this node's id is taken, or an empty string.
+        """Returns a neighbor that says another process has this node's id, if that claim is
+        credible.
 
-        More neighbors must say so than accept us, and no link may be in an `awaited` state.
-        Otherwise one hostile neighbor could stop any node.
+        Otherwise it returns an empty string. The claim is credible if more neighbors make it than
+        accept this node, and no pending connection is in one of the `awaited` states. That keeps a
+        single hostile neighbor from stopping the node.
         """
         links = self.links.values()
         self.is_disputed = any(link.outward in awaited and not link.is_settled for link in links)
@@ -343,7 +373,7 @@ class Neighborhood:
         return deny[-1] if not self.is_disputed and len(deny) > len(self._ready) else ""
 
     def forgive(self, link: Link) -> None:
-        """Cancels one fault for a good vector."""
+        """Lowers a peer's count of invalid messages by one, because it has sent valid data."""
         link.faults = max(0, link.faults - 1)
 
     def leaves(self, link: Link) -> None:
@@ -352,7 +382,8 @@ class Neighborhood:
         self._note(link)
 
     def _give_up(self, link: Link) -> None:
-        """Marks a link as refused for `REFUSED_S`."""
+        """Marks the handshake with a peer as refused, and schedules a retry
+        in `REFUSED_S` seconds."""
         if link.outward is not Outward.DOWN:
             link.outward = Outward.REFUSED
         link.patience_s = GREET_AGAIN_S
@@ -360,7 +391,8 @@ class Neighborhood:
         self._note(link)
 
     def blame(self, link: Link) -> None:
-        """Counts a fault; with one too many the peer is refused for a while."""
+        """Counts an invalid message against a peer. At `MAX_FAULTS`, the peer is blocked for a
+        while."""
         link.faults += 1
         if link.faults != MAX_FAULTS:
             return
@@ -382,7 +414,7 @@ class Neighborhood:
             self.blame(link)
 
     def flooded(self, event: Flooded) -> None:
-        """Refuses a flooding peer at once, if it can be identified."""
+        """Temporarily blocks a peer that has sent too much data, if it can be identified."""
         peer = event.peer or event.caller or self.routes.get(event.route or b"", UNKNOWN_CALLER)
         self._record_refusal(peer, "flood", "us")
         link = self.links.get(peer)
@@ -399,8 +431,10 @@ class Neighborhood:
         self.say(link, LeaveAck(clock=self._core.tick()))
 
     def say(self, link: Link, message: Message) -> bool:
-        """Sends over our own connection, behind our vectors, or else over the peer's. Returns
-        whether there was a connection."""
+        """Sends a message to a peer, and returns whether there was a connection to send it on.
+
+        It prefers the outgoing connection, where the message follows any queued weights.
+        """
         if link.outward is Outward.READY:
             self._core.emit(Send(peer=link.peer, message=message))
         elif link.route is not None:
@@ -410,7 +444,8 @@ class Neighborhood:
         return True
 
     def _bind(self, link: Link, route: bytes) -> None:
-        """Gives a route to a link, and releases what either was bound to."""
+        """Assigns the incoming connection `route` to a peer, undoing earlier
+        assignments of either."""
         self._unbind(link)
         former = self.routes.get(route)
         if former is not None:
@@ -444,7 +479,8 @@ class Neighborhood:
             self._core.log(schema.PeerRefused(peer=node, reason=code, by=by, detail=detail))
 
     def validate(self) -> None:
-        """Asserts the invariants for the links that have changed."""
+        """Asserts the class's invariants for the peers whose state has changed since
+        the last call."""
         if not self._changed:
             return
         for peer in self._changed:

@@ -31,10 +31,11 @@ FORMER: Final = "(former)"
 
 
 class ViewLinks:
-    """Maintains the links under partial views, in place of `Rewiring`.
+    """Opens and closes connections in runs where each node knows only some members (HyParView).
 
-    Invariants: exactly the neighbors are attached, and they are dialed; every link is either needed
-    by the views or spare.
+    It takes the place of `Rewiring`, which needs a full member list. Invariants: exactly the
+    neighbors are marked as attached, and the node connects to all of them; any other link is either
+    in use for membership messages or listed as spare, to be removed.
     """
 
     __slots__ = ("_addresses", "_around", "_charter", "_core", "_dialled", "_exchanges",
@@ -102,7 +103,8 @@ class ViewLinks:
         self._idle(peer)
 
     def sweep(self) -> None:
-        """Closes the connections that have been idle for a turn, and forgets old links."""
+        """Closes idle connections that are no longer needed, and later forgets those peers
+        entirely."""
         now, turn_s = self._core.now, self._around.membership.timing.probe_s
         for peer in self._dialled:
             if peer not in self._spare and not self.membership.needs(peer):
@@ -116,24 +118,30 @@ class ViewLinks:
     # -- events ------------------------------------------------------------------------------------
 
     def start(self, address: str) -> None:
-        """Starts the views. An advertised address overrides `address`."""
+        """Starts the membership protocol.
+
+        `address` is where this node listens. It is announced unless another address is configured.
+        """
         is_founder = self._around.views is not None and not self._around.views.joins
         wait_s = max(NEVER_MET_S, self._core.settings.wait_s) if is_founder else 0.0
         self.membership.start(self.membership.own.address or address, wait_s)
 
     def begin(self) -> None:
-        """Does nothing, because the start of training does not affect partial views."""
+        """Called when training begins. Does nothing, since HyParView does not
+        depend on training."""
 
     def follow(self) -> None:
-        """Does nothing, because links follow the views immediately."""
+        """Does nothing, because this class updates connections as soon as the neighbors change."""
 
     def tidy(self) -> None:
-        """Forgets the oldest spare links, if there are too many."""
+        """Forgets the longest-idle peers that are not neighbors, if there are over
+        `MAX_SPARE_LINKS`."""
         while len(self._spare) > MAX_SPARE_LINKS:
             self._forget(next(iter(self._spare)))
 
     def called(self, route: bytes, hello: Hello) -> None:
-        """Gives a compatible caller a link, and follows a change of its address."""
+        """Starts tracking the sender of a handshake if it is compatible, and
+        updates its address."""
         del route
         peer, link = hello.node, self._neighborhood.links.get(hello.node)
         if check_hello(hello, self._core.us, link or Link(peer=peer)) is not None:
@@ -161,16 +169,22 @@ class ViewLinks:
         self.membership.lost(peer)
 
     def leave(self) -> None:
-        """Stops the views. The neighbors replace this node when they receive its `Leave`."""
+        """Stops the membership protocol. Neighbors replace this node when they learn that it has
+        left."""
         self._has_left = True
         self.membership.stop()
 
     def is_dialled(self, peer: str) -> bool:
-        """Returns whether the shell keeps a connection to a peer, or tries to."""
+        """Returns whether this node has an outgoing connection to `peer`, or is trying
+        to open one."""
         return peer in self._dialled
 
     def _invitation(self, inquire: Inquire) -> Message:
-        """Returns a part of the charter. Only part 0 rebuilds it, since views keep changing."""
+        """Returns the requested part of the run's description for a joining node, or a refusal.
+
+        The description is rebuilt only when its first part is requested, so that the parts fit
+        together although the known members keep changing.
+        """
         if not inquire.part or not self._charter:
             self._charter = self._around.charter(self.membership.rows())
         if not self._charter:
@@ -207,14 +221,21 @@ class ViewLinks:
     # -- inspection --------------------------------------------------------------------------------
 
     def believed(self, peer: str) -> str:
-        """Returns `suspect`, `degraded` or `detached`; empty for a normal peer."""
+        """Returns a peer's state for status pages, or an empty string for a healthy neighbor.
+
+        The states are `suspect`, `degraded` (its training has stalled) and `detached` (it is not a
+        neighbor now).
+        """
         pulse = self.membership.beats.pulses.get(peer)
         if pulse is None:
             return "detached"
         return "suspect" if pulse.is_suspect else "degraded" if pulse.is_degraded else ""
 
     def shown(self, peers: Iterable[PeerStatistics]) -> Sequence[PeerStatistics]:
-        """Returns the neighbors, other peers with traffic, and one row for forgotten peers."""
+        """Returns the peers to list on a status page: neighbors, and others that exchanged weights.
+
+        One more row sums up the traffic of all former peers that are no longer tracked.
+        """
         active, traffic = self.membership.views.active, self._exchanges.traffic
         none = VectorCounts()
         rows = [one for one in peers if one.peer in active or traffic[one.peer] != none]
@@ -258,7 +279,10 @@ Attachment = Rewiring | ViewLinks
 def attachment_of(
     core: Core, around: OverlaySettings, neighborhood: Neighborhood, exchanges: Exchanges
 ) -> Attachment:
-    """Returns the manager of a machine's links, for a full member table or for partial views."""
+    """Returns the object that adapts a node's connections when members join, leave or fail.
+
+    That is `Rewiring` if every node knows all members, and `ViewLinks` if each knows only some.
+    """
     if around.views is None:
         return Rewiring(core, around, neighborhood, exchanges)
     return ViewLinks(core, around, around.views, neighborhood, exchanges)

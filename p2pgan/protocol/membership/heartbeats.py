@@ -5,8 +5,6 @@ because of the gap. Each turn pings the neighbor whose last ping or answer is th
 neighbors that have not answered yet. Only neighbors ping and answer each other, so this also
 detects asymmetric views. There are no indirect probes, because an unreachable neighbor is useless
 whether or not it is dead.
-
-There are no indirect probes: a neighbor that we cannot reach is of no use, dead or not.
 """
 
 import math
@@ -24,10 +22,11 @@ BROKEN_TURNS: Final = 2
 
 
 class Lines(Protocol):
-    """Access to the connections."""
+    """The operations on connections that the failure detector needs."""
 
     def say(self, peer: str, message: Talk) -> bool:
-        """Sends over any open connection; `False` if there is none."""
+        """Sends a membership message to `peer` on any open connection. Returns `False` if it has
+        none."""
 
     def is_up(self, peer: str) -> bool:
         """Returns whether a peer has accepted the handshake on our outgoing connection."""
@@ -64,11 +63,13 @@ class Heartbeats:
         self.pulses: dict[str, Pulse] = {}
 
     def watch(self, peer: str, turns: int = 0) -> None:
-        """Watches a new neighbor, which has at least `turns` to be connected."""
+        """Starts monitoring a new neighbor, which gets at least `turns` ping
+        intervals to connect."""
         self.pulses[peer] = Pulse(down_left=max(turns, self.call_turns))
 
     def heard(self, peer: str) -> None:
-        """Counts any message as a sign of life."""
+        """Records that a message came from `peer`, which clears any suspicion that
+        it has failed."""
         pulse = self.pulses.get(peer)
         if pulse is not None:
             pulse.silent_left = None
@@ -77,7 +78,8 @@ class Heartbeats:
                 self._core.log(schema.PeerRecovered(peer=peer, state="suspect"))
 
     def confirmed(self, peer: str, is_degraded: bool | None = None) -> None:
-        """Records that a neighbor has us in its view, and whether its training has stalled."""
+        """Records that `peer` also counts this node as a neighbor, and whether its training
+        stalled."""
         pulse = self.pulses[peer]
         pulse.confirmed_s = self._core.now
         if is_degraded is not None and is_degraded != pulse.is_degraded:
@@ -85,14 +87,16 @@ class Heartbeats:
             self._core.log(schema.PeerDegraded(peer=peer, is_degraded=is_degraded))
 
     def broken(self, peer: str) -> None:
-        """Handles a broken outgoing connection: the neighbor must soon answer over its own."""
+        """Pings a neighbor after the outgoing connection to it broke, and shortens its time to
+        reply."""
         pulse = self.pulses.get(peer)
         if pulse is not None and pulse.was_up:
             pulse.silent_left = min(pulse.silent_left or BROKEN_TURNS, BROKEN_TURNS)
             self._ping(peer)
 
     def turn(self) -> list[str]:
-        """Runs one turn of pings, and returns the neighbors that have timed out."""
+        """Sends the pings that are due in this interval, and returns the neighbors that have timed
+        out."""
         failed = [peer for peer, pulse in self.pulses.items() if self._fails(peer, pulse)]
         pulses = self.pulses
         idle = [p for p, pulse in pulses.items() if pulse.was_up and pulse.silent_left is None]

@@ -71,10 +71,13 @@ MAX_EVICTIONS: Final = 2
 
 
 class Connections(Lines, Protocol):
-    """The operations on links that the views need."""
+    """The operations on connections that the HyParView membership protocol needs."""
 
     def call(self, contact: Contact) -> None:
-        """Connects to a member, unless that is under way. It lasts while `HyParView.needs` it."""
+        """Connects to a node, unless a connection exists or is being opened.
+
+        The connection stays open for as long as `HyParView.needs` returns true for that node.
+        """
 
     def attach(self, contact: Contact) -> None:
         """Makes a member a neighbor, and connects to it."""
@@ -83,18 +86,18 @@ class Connections(Lines, Protocol):
         """Removes a neighbor. `reason` is logged in the `peer_lost` record."""
 
     def contact(self, peer: str) -> Contact | None:
-        """Returns a linked peer's address, if it is known."""
+        """Returns the id and address of a connected peer, or `None` if its address is unknown."""
 
     def has_left(self, peer: str) -> bool:
-        """Returns whether a peer has sent `Leave`."""
+        """Returns whether a peer has announced that it is leaving the run."""
 
     def sweep(self) -> None:
-        """Closes idle connections. Called at the end of each turn."""
+        """Closes idle connections. Called once per ping interval."""
 
 
 @dataclass(slots=True, kw_only=True)
 class Errand:
-    """A call to a member outside the active view."""
+    """A pending request or reply to a node that is not a neighbor, and needs its own connection."""
 
     contact: Contact
     purpose: Literal["fill", "insist", "reply"]
@@ -108,10 +111,11 @@ class Errand:
 
 
 class HyParView:
-    """Maintains a node's active and passive views.
+    """The HyParView membership protocol, in which each node knows only a few of the others.
 
-    Invariants: exactly the neighbors have a `Pulse`; the number of pending calls is bounded, and
-    none goes to a neighbor; those of `PartialViews`.
+    It maintains the active view (the neighbors) and the passive view (known nodes that can replace
+    them). Invariants, in addition to those of `PartialViews`: exactly the neighbors are monitored
+    for failure; pending requests are limited in number, and none goes to a neighbor.
     """
 
     __slots__ = ("_core", "_errands", "_evictions", "_first", "_has_joined", "_is_degraded",
@@ -140,7 +144,8 @@ class HyParView:
     # -- queries -----------------------------------------------------------------------------------
 
     def rows(self) -> Sequence[Member]:
-        """Returns this node, the active view and the passive view, in that order."""
+        """Returns the known members: this node, then its neighbors, then the nodes
+        kept in reserve."""
         known = (*self.views.active.values(), *self.views.passive.values())
         return [self.own, *(Member(node=one.node, address=one.address) for one in known)]
 
@@ -149,18 +154,19 @@ class HyParView:
         return peer in self.views.active or peer in self._errands
 
     def is_first(self, peer: str) -> bool:
-        """Returns whether this is an initial neighbor and no member has accepted us yet."""
+        """Returns whether `peer` is an initial neighbor, and no node has accepted this one yet."""
         return not self._has_joined and peer in self._first
 
     def admits(self, contact: Contact) -> bool:
-        """Returns whether a member may enter a view."""
+        """Returns whether another node has a valid id and address, and is allowed in the run."""
         is_other = contact.node != self.own.node
         return is_other and self._sizes.is_valid(contact) and self._settings.knows(contact.node)
 
     # -- events from the machine -------------------------------------------------------------------
 
     def start(self, address: str, wait_s: float) -> None:
-        """Begins with the neighbors of the settings, which have `wait_s` to appear."""
+        """Starts the protocol with the configured neighbors, which get `wait_s`
+        seconds to connect."""
         self._is_running = True
         self.own = Member(node=self.own.node, boot=self._core.us.boot, address=address)
         known = {r.node: Contact(node=r.node, address=r.address) for r in self._settings.members}
@@ -192,11 +198,11 @@ class HyParView:
         self._set_timer()
 
     def set_degraded(self, is_degraded: bool) -> None:
-        """Sets whether our answers to pings report stalled training."""
+        """Sets whether this node's replies to pings report that its training has stalled."""
         self._is_degraded = is_degraded
 
     def heard(self, peer: str) -> None:
-        """Counts any message of a peer as a sign of life."""
+        """Records that a message came from `peer`, which shows that it is alive."""
         self.beats.heard(peer)
 
     def lost(self, peer: str) -> None:
@@ -208,7 +214,7 @@ class HyParView:
         self.beats.broken(peer)
 
     def connected(self, peer: str) -> None:
-        """Sends the request for which we dialed a peer, once it has accepted the handshake."""
+        """Sends `peer` the membership message that was waiting for the connection to it to open."""
         if not self._is_running:
             return
         if peer in self.views.active:
@@ -233,7 +239,7 @@ class HyParView:
     # -- the active view ---------------------------------------------------------------------------
 
     def _add(self, contact: Contact, turns: int = 0) -> None:
-        """Adds a neighbor, which replaces a random one if the view is full."""
+        """Makes a node a neighbor. If there is no room, a random neighbor is dropped first."""
         if not self.views.room:
             self._part(self.views.sample(self.views.active, 1)[0].node)
         self._errands.pop(contact.node, None)
@@ -250,12 +256,12 @@ class HyParView:
         return self.views.active.pop(peer)
 
     def _part(self, peer: str) -> None:
-        """Moves a neighbor to the passive view, and tells it."""
+        """Drops `peer` as a neighbor and tells it so, but keeps it as a possible replacement."""
         self._links.say(peer, Disconnect(clock=self._core.tick()))
         self.views.learn([self._drop(peer, "detached")])
 
     def _give_up(self, peer: str) -> None:
-        """Drops a neighbor that is silent, or that we cannot call."""
+        """Drops a neighbor that does not answer pings or cannot be connected to."""
         pulse = self.beats.pulses[peer]
         is_silent = pulse.is_suspect or (peer in self._first and not pulse.was_up)
         self._links.say(peer, Disconnect(clock=self._core.tick()))
@@ -273,7 +279,8 @@ class HyParView:
 
     @property
     def _free(self) -> int:
-        """The places in the active view that are neither taken nor reserved for a request."""
+        """How many more neighbors this node can take, counting those it has already
+        asked as taken."""
         return self.views.room - sum(errand.is_asked for errand in self._errands.values())
 
     @property
@@ -281,7 +288,10 @@ class HyParView:
         return 2 * self._free > self._sizes.active
 
     def _fill(self) -> None:
-        """Calls a passive member for each free place, with backoff unless the need is urgent."""
+        """Contacts known non-neighbors to fill the free neighbor places.
+
+        Attempts back off exponentially, unless more than half of the places are free.
+        """
         self._rest -= 1
         is_joining = not self._has_joined and self._sizes.joins and bool(self._first)
         if is_joining or self._free <= 0 or (self._rest > 0 and not self._is_hurried()):
@@ -292,7 +302,11 @@ class HyParView:
             self._begin(contact, "fill")
 
     def _is_hurried(self) -> bool:
-        """Returns whether requests are urgent and none of our join walks is awaited."""
+        """Returns whether to look for neighbors without the usual pause between attempts.
+
+        That is so if more than half of the neighbor places are free, unless this node has just
+        joined and is waiting to be contacted.
+        """
         return self._is_urgent and self._pause > 0
 
     def _begin(
@@ -326,7 +340,11 @@ class HyParView:
             del self._errands[peer]
 
     def _may_ask(self) -> bool:
-        """Returns whether there is a free place that our join walks are not about to fill."""
+        """Returns whether this node may ask another to become its neighbor.
+
+        It needs a free place, and must not be waiting for the neighbors that its joining will
+        bring.
+        """
         return self._free > 0 and (self._pause > 0 or self._rest <= 0)
 
     def _join(self, peer: str) -> None:
@@ -334,9 +352,10 @@ class HyParView:
         self._rest, self._pause = JOIN_TURNS, 0
 
     def _age_errands(self) -> None:
-        """Ends the calls that have timed out.
+        """Counts down the pending requests to non-neighbors, and drops those that have timed out.
 
-        A node without neighbors keeps its passive members, since it may itself be cut off.
+        A node that did not answer is removed from the reserve list (the passive view), unless this
+        node has no connected neighbor and so may itself be cut off.
         """
         for peer, errand in list(self._errands.items()):
             errand.turns_left -= 1
@@ -360,14 +379,15 @@ class HyParView:
             )
 
     def _next_step(self, but: Sequence[str]) -> str | None:
-        """Returns a random connected neighbor that is not in `but`, or `None`."""
+        """Returns a random connected neighbor that is not in `but`, or `None` if there is none."""
         peers = [peer for peer in self.views.active if peer not in but and self._links.is_up(peer)]
         return self._settings.order(peers)[0] if peers else None
 
     # -- messages from members ---------------------------------------------------------------------
 
     def hear(self, peer: str, message: Talk) -> None:
-        """Handles a connected peer's message. Messages about the member table are ignored."""
+        """Handles a HyParView message or ping from `peer`. Other membership
+        messages are ignored."""
         match message:
             case Ping():
                 self._pinged(peer)
@@ -395,9 +415,10 @@ class HyParView:
         self._links.say(peer, answer)
 
     def _accepted(self, peer: str) -> bool:
-        """Handles the news that a peer has us in its view, and adds it if we had asked it.
+        """Handles a sign that `peer` counts this node as a neighbor, and returns whether that is
+        mutual.
 
-        Returns whether the peer is now in our view.
+        If this node had asked `peer` to become its neighbor, `peer` is added now, room permitting.
         """
         errand = self._errands.get(peer)
         if errand is not None and errand.is_asked and self._is_running:
@@ -443,7 +464,8 @@ class HyParView:
         return self._evictions <= MAX_EVICTIONS
 
     def _walk(self, peer: str, walk: ForwardJoin | Shuffle) -> None:
-        """Passes a walk on, or ends it here."""
+        """Forwards a random-walk message to a random neighbor, or acts on it if the
+        walk ends here."""
         origin = walk.newcomer if isinstance(walk, ForwardJoin) else walk.origin
         self._walks += 1
         if self._walks > MAX_WALKS or not self.admits(origin):
@@ -459,7 +481,8 @@ class HyParView:
             self._begin(origin, "insist")
 
     def _trade(self, shuffle: Shuffle) -> None:
-        """Answers a shuffle with as many passive members as it has brought."""
+        """Answers a node that sent a sample of its known nodes with a sample of ours, and stores
+        its."""
         received, peer = (shuffle.origin, *shuffle.contacts), shuffle.origin.node
         sent = tuple(self.views.sample(self.views.passive, len(received), (peer,)))
         if self._links.is_up(peer):

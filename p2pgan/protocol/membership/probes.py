@@ -30,11 +30,11 @@ HEALTH_MAX: Final = 8
 
 
 class LocalHealth:
-    """Lifeguard's local health, from 0 (best) to `HEALTH_MAX`.
+    """A score of how overloaded this node seems, from 0 (healthy) to `HEALTH_MAX`.
 
-    A node short of processor time reads answers late, and would suspect all its peers. With a
-    higher score it probes less often and waits longer (Dadgar, Phillips, Currey 2018; memberlist
-    `awareness.go`).
+    A node short of processor time reads replies late, and would suspect all its peers. With a
+    higher score it pings less often and waits longer (Lifeguard: Dadgar, Phillips, Currey 2018;
+    memberlist `awareness.go`).
     """
 
     __slots__ = ("score",)
@@ -43,16 +43,18 @@ class LocalHealth:
         self.score = 0
 
     def better(self) -> None:
-        """Improves the score after a probe was answered in time."""
+        """Lowers the overload score by one, after a ping was answered in time."""
         self.score = max(0, self.score - 1)
 
     def worse(self) -> None:
-        """Worsens the score after a wholly unanswered probe, or after refuting a suspicion."""
+        """Raises the overload score by one, after a ping got no reply or this node was wrongly
+        suspected."""
         self.score = min(HEALTH_MAX, self.score + 1)
 
     @property
     def factor(self) -> int:
-        """The multiplier of all waits."""
+        """The factor by which ping intervals and timeouts are stretched while this node is
+        overloaded."""
         return 1 + self.score
 
 
@@ -71,7 +73,7 @@ MAX_FAVOURS: Final = 64
 
 @dataclass(slots=True, kw_only=True)
 class Probe:
-    """An open probe."""
+    """A check in progress of whether `peer` is alive, by a direct ping or through other nodes."""
 
     peer: str
     sent_s: float
@@ -88,9 +90,9 @@ class Probe:
 
 
 class Probes:
-    """Tracks the open probes, and chooses the neighbor to probe next.
+    """Checks whether neighbors are alive by pinging them in turn, directly or through other nodes.
 
-    Invariant: every probe under way has an alarm.
+    Invariant: every check (probe) in progress has a timeout set.
     """
 
     __slots__ = ("_alarms", "_core", "_deadlines", "_heard_s", "_news", "_number", "_open",
@@ -140,7 +142,7 @@ class Probes:
         self._set_timer()
 
     def soon(self, peer: str) -> None:
-        """Schedules a peer to be probed next, out of turn."""
+        """Schedules `peer` to be pinged next, ahead of the regular order."""
         self._soon[peer] = None
 
     def _set_timer(self) -> None:
@@ -172,14 +174,16 @@ class Probes:
     # -- a probe -----------------------------------------------------------------------------------
 
     def probe(self, peer: str) -> None:
-        """Probes a neighbor, indirectly if there is no connection."""
+        """Starts checking whether a neighbor is alive. If it is not connected, other
+        nodes ping it."""
         if self._is_due(peer):
             number = self._begin(peer)
             if not self._open[number].is_pinged:
                 self._seek_help(number)
 
     def greet(self, peer: str) -> None:
-        """Probes a peer just met. A missing connection raises no suspicion yet."""
+        """Pings a neighbor right after its handshake. If no connection is open yet, nothing
+        happens."""
         if peer in self._voice.neighbors() and self._is_due(peer):
             number = self._begin(peer)
             if not self._open[number].is_pinged:
@@ -191,14 +195,16 @@ class Probes:
         return number
 
     def rescue(self, peer: str) -> None:
-        """Starts an indirect probe at once, because the connection to a neighbor broke."""
+        """Asks other nodes to ping a neighbor at once, because this node's connection
+        to it broke."""
         self.probe(peer)
         number = self._under.get(peer)
         if number is not None and self._open[number].helpers is None:
             self._seek_help(number)
 
     def favour(self, asker: str, ask: Ask) -> None:
-        """Probes a neighbor on behalf of `asker`."""
+        """Pings the neighbor named in `ask` on behalf of `asker`, which could not reach it
+        directly."""
         favours = len(self._open) - len(self._under)
         if ask.subject in self._voice.neighbors() and favours < MAX_FAVOURS:
             sent_s = self._core.now
@@ -224,7 +230,8 @@ class Probes:
         return self._voice.say(peer, ping)
 
     def _seek_help(self, number: int) -> None:
-        """Asks helpers to probe, and pings again in case the first ping was lost."""
+        """Asks shared neighbors to ping the target of probe `number`, and pings
+        it again directly."""
         probe = self._open[number]
         if probe.sent_s < self._core.now:
             probe.is_pinged = self._say_ping(probe.peer, number) or probe.is_pinged
@@ -246,14 +253,18 @@ class Probes:
         return self._voice.say(helper, ask)
 
     def _limit_s(self, peer: str) -> float:
-        """Returns the timeout for a peer's answer."""
+        """Returns how many seconds to wait for `peer` to answer a ping."""
         least_s = self._timing.timeout_s
         known = self._deadlines.get(peer)
         usual_s = least_s if known is None else min(known.limit_s, MAX_TIMES * least_s)
         return usual_s * self.health.factor
 
     def silent(self) -> list[str]:
-        """Advances the probes that have timed out. Returns the neighbors to suspect."""
+        """Handles the pings that have timed out, and returns the neighbors to suspect of having
+        failed.
+
+        A neighbor that missed only the direct ping is first pinged through other nodes.
+        """
         suspects = []
         for number in self._alarms.take():
             probe = self._open[number]
@@ -282,11 +293,12 @@ class Probes:
     # -- answers -----------------------------------------------------------------------------------
 
     def heard(self, peer: str) -> None:
-        """Counts any message of a peer as a sign of life."""
+        """Records that a message came from `peer`, which shows that it is alive."""
         self._heard_s[peer] = self._core.now
 
     def answered(self, peer: str, pong: Pong) -> None:
-        """Handles the answer to a direct or an indirect probe."""
+        """Handles the reply to a ping, from the pinged node or from a node that pinged
+        it for us."""
         probe = self._open.get(pong.number)
         if pong.subject in ("", peer):
             self._observe(peer, pong.number)
@@ -327,7 +339,7 @@ class Probes:
     # -- ends --------------------------------------------------------------------------------------
 
     def gone(self, peer: str) -> None:
-        """Forgets a member that is gone; if it returns, it is another process."""
+        """Forgets the pings and response times of a peer that has died or left."""
         number = self._under.get(peer)
         if number is not None:
             self._close(number)
@@ -337,7 +349,7 @@ class Probes:
         self._soon.pop(peer, None)
 
     def rest(self) -> None:
-        """Stops our own probes, but still probes for others."""
+        """Stops this node's regular pings. It still pings neighbors when other nodes ask it to."""
         self._core.emit(CancelTimer(name=PROBE_TIMER))
 
     def stop(self) -> None:

@@ -41,9 +41,10 @@ Queue = dict[str, None]
 
 
 class RumorQueues:
-    """Queues the member rows that still have to be sent to each neighbor.
+    """Queues the entries (rows) of the member list that still have to be sent to each neighbor.
 
-    Invariants: queued rows are in the table; while there are any, the timer is set.
+    Invariants: every queued entry is in the member list; while any is queued, the send timer is
+    set.
     """
 
     __slots__ = ("_changed_s", "_core", "_is_armed", "_last_s", "_news", "_order",
@@ -75,7 +76,10 @@ class RumorQueues:
     # -- queuing -----------------------------------------------------------------------------------
 
     def tell(self, node: str, teller: str = "") -> None:
-        """Queues a changed row. `teller` is its source, or empty for ourselves."""
+        """Queues the changed member-list entry of `node` to be sent to the neighbors.
+
+        `teller` is the peer that reported the change, or empty if this node made it.
+        """
         quiet_s = self._core.now - self._changed_s
         if quiet_s >= self._timing.probe_s:
             self._restless_s = self._core.now
@@ -97,19 +101,21 @@ class RumorQueues:
             self.arm()
 
     def knows(self, peer: str, node: str) -> None:
-        """Unqueues a row that the peer already has."""
+        """Removes the member-list entry of `node` from the queue for `peer`, which
+        already has it."""
         for queues in (self._news, self._tables):
             queue = queues.get(peer)
             if queue is not None:
                 queue.pop(node, None)
 
     def owe(self, peer: str, node: str) -> None:
-        """Queues a row of which the peer has an older version."""
+        """Queues the member-list entry of `node` for `peer`, whose version of it is outdated."""
         self._tables.setdefault(peer, {})[node] = None
         self.arm()
 
     def forget(self, peer: str) -> None:
-        """Clears a peer's queues; digests will reveal any loss."""
+        """Drops the updates queued for `peer`. Comparing member-list hashes later reveals any it
+        needed."""
         self._news.pop(peer, None)
         self._tables.pop(peer, None)
         self._wanting.discard(peer)
@@ -117,7 +123,8 @@ class RumorQueues:
     # -- tables ------------------------------------------------------------------------------------
 
     def compare(self, peer: str, digest: bytes) -> None:
-        """Begins a table exchange if the peer's digest differs."""
+        """Starts exchanging full member lists with `peer` if `digest`, the hash of its list,
+        differs."""
         if digest == self._table.digest:
             self.forget(peer)
         elif not self._news.get(peer) and self._may_give(peer) and not self._is_restless(peer):
@@ -125,7 +132,8 @@ class RumorQueues:
             self._give_table(peer)
 
     def wanted(self, peer: str) -> None:
-        """Queues the whole table for a peer that has requested it."""
+        """Queues the whole member list for a peer that asked for it, at most once per ping
+        interval."""
         if self._may_give(peer):
             self._give_table(peer)
 
@@ -134,7 +142,8 @@ class RumorQueues:
         return since_s >= self._timing.probe_s
 
     def _is_restless(self, peer: str) -> bool:
-        """Returns whether to postpone a table exchange because rumors are still in flight."""
+        """Returns whether to postpone exchanging full member lists, because ours
+        is still changing."""
         probe_s, now = self._timing.probe_s, self._core.now
         last_s = max(self._restless_s, self._synced_s.get(peer, -math.inf))
         return now - self._changed_s < probe_s and now - last_s < RESTLESS_PROBES * probe_s
@@ -147,21 +156,24 @@ class RumorQueues:
     # -- sending -----------------------------------------------------------------------------------
 
     def take(self, peer: str) -> tuple[Member, ...]:
-        """Returns rows to piggyback. A suspect gets its own row first, so that it can refute it."""
+        """Removes and returns queued member-list entries to attach to a ping or reply for `peer`.
+
+        If `peer` is believed to have failed, its own entry comes first, so that it can object.
+        """
         if self._table.state(peer) not in ("alive", None):
             self._news[peer] = {peer: None} | self._news.get(peer, {})
         queue = self._news.get(peer)
         return self._cut(queue) if queue else ()
 
     def arm(self) -> None:
-        """Schedules the next flush."""
+        """Sets the timer for sending the queued member-list entries, unless it is set already."""
         if not self._is_armed:
             self._is_armed = True
             at_s = max(self._core.now, self._last_s + self._timing.rumor_s)
             self._core.emit(SetTimer(name=RUMOR_TIMER, at_s=at_s))
 
     def flush(self) -> None:
-        """Sends queued rows, a few messages per peer."""
+        """Sends the queued member-list entries, in at most a few messages per peer."""
         self._is_armed = False
         self._last_s = self._core.now
         for peer in [*self._news]:
@@ -190,7 +202,7 @@ class RumorQueues:
             del queues[peer]
 
     def _cut(self, queue: Queue) -> tuple[Member, ...]:
-        """Removes and returns as many rows from the head of a queue as fit into one message."""
+        """Removes and returns as many member-list entries from a queue as fit into one message."""
         rows: list[Member] = []
         size = 0
         for node in queue:

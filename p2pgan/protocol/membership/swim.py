@@ -51,9 +51,10 @@ regular probes suffice."""
 
 
 class Membership:
-    """Keeps the member table up to date.
+    """Keeps the list of the run's members up to date, using the SWIM failure detector.
 
-    Invariants: only we change our own row; every suspect has a deadline; those of the parts.
+    Invariants: only this node changes its own entry; every suspected member has a deadline after
+    which it counts as dead.
     """
 
     __slots__ = ("_changes", "_core", "_degraded", "_greeting", "_is_degraded", "_is_leaving",
@@ -85,7 +86,7 @@ class Membership:
 
     @property
     def own(self) -> Member:
-        """Our own row."""
+        """This node's own entry in the member list."""
         return self._known(self._core.us.node)
 
     def row(self, node: str) -> Member | None:
@@ -102,12 +103,12 @@ class Membership:
 
     @property
     def health(self) -> int:
-        """Lifeguard's local health, from 0 (best) to 8."""
+        """How overloaded this node seems, from 0 (healthy) to 8; see `LocalHealth`."""
         return self._probes.health.score
 
     @property
     def suspects(self) -> int:
-        """Number of members that are suspected."""
+        """The number of members that are suspected of having failed."""
         return self._table.count("suspect")
 
     @property
@@ -116,7 +117,8 @@ class Membership:
         return self._table.count("dead")
 
     def take_changes(self) -> list[Change]:
-        """Returns the changes of state, boot or address since the last call, in order."""
+        """Returns the members' changes of state, process or address since the last
+        call, in order."""
         taken, self._changes = self._changes, []
         return taken
 
@@ -150,30 +152,30 @@ class Membership:
             self._news.flush()
 
     def set_degraded(self, is_degraded: bool) -> None:
-        """Sets whether our answers to probes report stalled training."""
+        """Sets whether this node's replies to pings report that its training has stalled."""
         self._is_degraded = is_degraded
 
     def heard(self, peer: str) -> None:
-        """Counts any message of a peer as a sign of life."""
+        """Records that a message came from `peer`, which shows that it is alive."""
         self._probes.heard(peer)
 
     def lost(self, peer: str) -> None:
-        """Probes a peer whose connection broke."""
+        """Starts checking whether `peer` is still alive, because the connection to it broke."""
         if self._is_running and not self._is_leaving:
             self._greeting.pop(peer, None)
             self._probes.rescue(peer)
 
     def miss(self, peer: str) -> None:
-        """Suspects a neighbor that has never started."""
+        """Marks a neighbor that has never been seen as suspected of having failed."""
         if self._is_running and not self._is_leaving:
             self._suspect(peer)
 
     def met(self, row: Member) -> bool:
-        """Merges the row that a peer gives in a handshake.
+        """Merges what a peer says about itself in a handshake (`row`) into the member list.
 
         Returns:
-            Whether the peer is a live member. If not, our row may have overridden its own, and the
-                caller must send it that row so that it can refute it.
+            Whether the list now has that process as alive. If not, send the peer its entry from the
+                list, so that it can correct it.
         """
         known = self._table.row(row.node)
         if not self._is_running or row.node == self._core.us.node:
@@ -191,7 +193,7 @@ class Membership:
         return after.state == "alive" and after.boot == row.boot
 
     def leave(self) -> None:
-        """Announces a graceful leave at once."""
+        """Tells the neighbors at once that this node is leaving the run, and stops pinging them."""
         if self._is_running and not self._is_leaving:
             self._is_leaving = True
             self._probes.rest()
@@ -208,7 +210,8 @@ class Membership:
     # -- messages from members ---------------------------------------------------------------------
 
     def hear(self, peer: str, message: Talk) -> None:
-        """Handles a member's message, and ignores a stranger's."""
+        """Handles a membership message from `peer`, or ignores it if `peer` is not
+        a known member."""
         if not self._is_running or peer == self._core.us.node:
             return
         if self._table.row(peer) is None or isinstance(message, ViewTalk):
@@ -253,7 +256,10 @@ class Membership:
     # -- rows --------------------------------------------------------------------------------------
 
     def _take(self, told: Member, teller: str, *, is_table: bool = False) -> None:
-        """Merges a row into the table, and forwards the change."""
+        """Merges the member entry `told`, received from `teller`, and spreads any change.
+
+        `is_table` says that the entry came as part of a full member list, which may be outdated.
+        """
         before = self._table.row(told.node)
         if before is None and not self._may_come(told):
             self.refused += 1
@@ -284,7 +290,10 @@ class Membership:
         return is_let_in and has_room and self._settings.knows(stranger.node)
 
     def _hear_of_us(self, told: Member) -> None:
-        """Refutes a false row about us, or one of our previous boot, by a higher incarnation."""
+        """Corrects a false or outdated entry about this node that a peer has sent.
+
+        It publishes its own entry with a higher version (SWIM's incarnation number), which wins.
+        """
         own = self.own
         is_true = joined(own, told) == own
         if is_true or self._is_leaving or told.incarnation >= MAX_COUNT:
@@ -303,7 +312,10 @@ class Membership:
                 self._put(after)
 
     def _put(self, after: Member, teller: str = "") -> None:
-        """Stores and spreads a changed row. `teller` is its source, or empty for ourselves."""
+        """Stores a changed entry in the member list, and queues it for the neighbors.
+
+        `teller` is the peer that reported the change, or empty if this node made it.
+        """
         node = after.node
         before = self._table.row(node)
         self._table.put(after)
@@ -315,7 +327,8 @@ class Membership:
             self._follow(before, after, teller)
 
     def _follow(self, before: Member | None, after: Member, teller: str) -> None:
-        """Starts or ends the suspicion of a member whose row has changed."""
+        """Starts or cancels the countdown to declaring a member dead, after its
+        entry has changed."""
         node = after.node
         was = "alive" if before is None else before.state
         if after.state == "suspect":
@@ -334,7 +347,11 @@ class Membership:
             self._core.log(schema.PeerRecovered(peer=node, state=was))
 
     def _weigh(self, row: Member, *, is_heard: bool) -> None:
-        """Sets a suspect's deadline, and probes it if the suspicion came from another node."""
+        """Sets the time at which a suspected member will count as dead.
+
+        If another node has just raised the suspicion (`is_heard`), this node also pings the member
+        soon.
+        """
         around = self._voice.around(row.node)
         self._suspicions.weigh(
             row.node, doubters=len(row.by), around=len(around), members=self._table.there
@@ -350,7 +367,7 @@ class Membership:
     # -- checks ------------------------------------------------------------------------------------
 
     def validate(self) -> None:
-        """Asserts the invariants for the rows that have changed."""
+        """Asserts the class's invariants for the members that have changed since the last call."""
         self._news.validate()
         self._probes.validate()
         for node in self._touched:
@@ -371,10 +388,13 @@ class Membership:
 
 
 def _shown(row: Member) -> tuple[str, str, str]:
-    """Returns the fields whose change is reported as a `Change`."""
+    """Returns a member's state, process id and address, the fields whose changes are reported."""
     return row.state, row.boot, row.address
 
 
 def _doubted(told: Member, teller: str) -> Member:
-    """Weakens `dead` in a full table to `suspect`, since the member may have returned."""
+    """Returns the member entry `told`, with the state `dead` downgraded to `suspect`.
+
+    It is used for entries from a peer's full member list, since the member may have returned.
+    """
     return replace(told, state="suspect", by=(teller,)) if told.state == "dead" else told

@@ -34,7 +34,7 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Change:
-    """A change of a member's state, boot or address."""
+    """A member's entry before and after it joined, changed state, restarted or changed address."""
 
     node: str
     before: Member | None
@@ -43,7 +43,11 @@ class Change:
 
 
 def joined(a: Member, b: Member) -> Member:
-    """Merges two rows of one member."""
+    """Merges two versions of one member's entry. The order of the arguments does not matter.
+
+    The higher incarnation number wins. If they are equal, the later state in the order alive,
+    suspect, dead, left wins.
+    """
     if a.incarnation != b.incarnation:
         newer = max(a, b, key=lambda row: row.incarnation)
         return joined(newer, replace(newer, since=max(a.since, b.since)))
@@ -61,9 +65,10 @@ def joined(a: Member, b: Member) -> Member:
 
 
 class MemberTable:
-    """All rows, with a digest and counts that follow every change.
+    """The list of a run's members, with one entry (row) per node.
 
-    Invariant: the digest, the counts and the order always match the rows.
+    Invariant: the cached hash of the list, the counts per state and the sorted ids match the
+    entries.
     """
 
     __slots__ = ("_counts", "_digest", "_hashes", "_order", "_rows", "latest")
@@ -90,11 +95,11 @@ class MemberTable:
         return None if row is None else row.state
 
     def rows(self) -> Sequence[Member]:
-        """Returns all rows, sorted by id."""
+        """Returns the entries of all members, sorted by node id."""
         return [self._rows[node] for node in self._order]
 
     def nodes(self) -> Sequence[str]:
-        """Returns all ids, sorted."""
+        """Returns the node ids of all members, sorted."""
         return self._order
 
     def suspects(self) -> list[str]:
@@ -105,12 +110,13 @@ class MemberTable:
 
     @property
     def there(self) -> int:
-        """The number of live and suspected members."""
+        """The number of members that are alive, or only suspected of having failed."""
         return self._counts["alive"] + self._counts["suspect"]
 
     @property
     def digest(self) -> bytes:
-        """The XOR of all rows' hashes. Equal tables have equal digests."""
+        """A hash of the whole member list, by which two nodes can tell whether
+        their lists differ."""
         return self._digest.to_bytes(TABLE_DIGEST_BYTES)
 
     def put(self, row: Member) -> None:
@@ -147,16 +153,23 @@ MAX_FACTOR: Final = 6
 
 
 def least_s(timing: Timing, members: int) -> float:
-    """Returns the shortest time to refute a suspicion. Rumors spread in logarithmic time."""
+    """Returns the minimum seconds that a suspected node gets to show that it is alive.
+
+    The time grows with the logarithm of the number of `members`, as does the time for news to
+    spread.
+    """
     return timing.suspicion * max(1.0, math.log10(max(1, members))) * timing.probe_s
 
 
 def remaining_s(confirmations: int, expected: int, elapsed_s: float, min_s: float) -> float:
-    """Returns the seconds that a suspect has left, like memberlist's `remainingSuspicionTime`.
+    """Returns the seconds left until a suspected node counts as dead.
+
+    This follows `remainingSuspicionTime` in HashiCorp's memberlist.
 
     Args:
-        confirmations: independent suspicions after the first.
-        expected: the confirmations at which the timeout falls to `min_s`.
+        confirmations: how many nodes besides the first suspect it independently.
+        expected: the number of confirmations at which the timeout falls to `min_s`.
+        elapsed_s: the seconds since it was first suspected.
         min_s: the shortest timeout; the longest is `MAX_FACTOR` times that.
     """
     if expected < 1:
@@ -167,10 +180,10 @@ def remaining_s(confirmations: int, expected: int, elapsed_s: float, min_s: floa
 
 
 class Suspicions:
-    """The deadlines after which suspects count as dead.
+    """Tracks the deadlines after which members suspected of having failed count as dead.
 
-    Confirmations shorten a deadline, since a single observer may itself be at fault (Lifeguard;
-    memberlist `suspicion.go`).
+    A deadline shortens as more nodes share the suspicion, since a single observer may itself be at
+    fault (Lifeguard; memberlist `suspicion.go`).
     """
 
     __slots__ = ("_alarms", "_core", "_since_s", "_timing")
@@ -182,11 +195,15 @@ class Suspicions:
         self._since_s: dict[str, float] = {}
 
     def begin(self, node: str) -> None:
-        """Starts a suspicion. Call `weigh` afterwards."""
+        """Records that `node` is suspected from now on. Call `weigh` next, to set its deadline."""
         self._since_s[node] = self._core.now
 
     def weigh(self, node: str, *, doubters: int, around: int, members: int) -> None:
-        """Sets the deadline from the numbers of suspecting nodes, neighbors and members."""
+        """Sets the time at which the suspected `node` will count as dead.
+
+        `doubters` is the number of nodes that suspect it, `around` the number of its neighbors, and
+        `members` the number of live nodes in the run.
+        """
         expected = min(MAX_DOUBTERS - 1, around - 1)
         elapsed_s = self._core.now - self._since_s[node]
         min_s = least_s(self._timing, members)
@@ -216,10 +233,11 @@ class Suspicions:
 
 
 class Neighbors(Protocol):
-    """The membership's access to connections and overlay."""
+    """The operations on connections and on the overlay graph that the failure detector needs."""
 
     def say(self, peer: str, message: Talk) -> bool:
-        """Sends over any open connection; `False` if there is none."""
+        """Sends a membership message to `peer` on any open connection. Returns `False` if it has
+        none."""
 
     def neighbors(self) -> Sequence[str]:
         """Returns this node's neighbors, which it probes."""

@@ -9,9 +9,11 @@ Contacts = dict[str, Contact]
 
 
 class PartialViews:
-    """Holds the active, passive and lost members, each in a set of bounded size.
+    """The nodes that this node knows: neighbors (active), reserves (passive) and silent ones
+    (lost).
 
-    Invariants: each is within its size; none holds us; no neighbor is in another set.
+    Invariants: each set stays within its size limit; none contains this node; a neighbor is in no
+    other set.
     """
 
     __slots__ = ("_order", "_sizes", "_us", "active", "lost", "passive")
@@ -29,7 +31,7 @@ class PartialViews:
 
     @property
     def room(self) -> int:
-        """Free places in the active view."""
+        """How many more neighbors this node can take."""
         return self._sizes.active - len(self.active)
 
     def sample(self, view: Contacts, count: int, but: Container[str] = ()) -> list[Contact]:
@@ -44,9 +46,10 @@ class PartialViews:
         self.active[contact.node] = contact
 
     def learn(self, contacts: Iterable[Contact], sent: Iterable[Contact] = ()) -> None:
-        """Adds contacts to the passive view. If it is full, `sent` members are evicted first.
+        """Adds nodes to the reserve list (the passive view), evicting others if it is full.
 
-        A second-hand contact never changes a known address.
+        The nodes in `sent`, which were just passed on to a peer, are evicted first. The address of
+        a node that is already known is not changed.
         """
         spare = [contact.node for contact in sent]
         for contact in contacts:
@@ -58,7 +61,11 @@ class PartialViews:
             self.passive[node] = contact
 
     def miss(self, contact: Contact, *, displaces: bool) -> None:
-        """Remembers a silent member. If the list is full, does so only with `displaces`."""
+        """Remembers a node that stopped answering, so that it can be tried again later.
+
+        If the list of such nodes is full, it replaces a random one with `displaces`, and is
+        otherwise not stored.
+        """
         if contact.node in self.active or contact.node in self.lost:
             return
         if len(self.lost) >= self._sizes.active:
@@ -68,7 +75,8 @@ class PartialViews:
         self.lost[contact.node] = contact
 
     def next_lost(self) -> Contact | None:
-        """Returns the next silent member in round-robin order, or `None`."""
+        """Returns the next node to retry of those that stopped answering, in
+        rotation; or `None`."""
         contact = next(iter(self.lost.values()), None)
         if contact is not None:
             self.lost[contact.node] = self.lost.pop(contact.node)

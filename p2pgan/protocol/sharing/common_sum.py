@@ -46,7 +46,7 @@ ROSTERS_MAX: Final = 8
 
 
 class SumState(msgspec.Struct, frozen=True, kw_only=True):
-    """The state of the secure sum in a checkpoint."""
+    """The progress of the secure sum of test-image statistics, as saved in a checkpoint."""
 
     rows: tuple[Summand, ...] = ()
     """The rows of the nodes that have revealed their keys."""
@@ -55,7 +55,7 @@ class SumState(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class MaskedSums(NamedTuple):
-    """A node's masked sums."""
+    """One node's masked test-image statistics, with the id of the set of nodes summing them."""
 
     roster: int
     node: str
@@ -63,7 +63,7 @@ class MaskedSums(NamedTuple):
 
 
 class Sending(NamedTuple):
-    """A sum on its way to a neighbor."""
+    """A transfer of masked or summed statistics that a neighbor has not acknowledged yet."""
 
     exchange: str
     number: int
@@ -72,10 +72,11 @@ class Sending(NamedTuple):
 
 
 class SumHost(Protocol):
-    """The interface that a `CommonSum` needs from its machine."""
+    """What the secure sum (`CommonSum`) needs to know from the node's state machine."""
 
     def members(self) -> Sequence[Member]:
-        """Returns all past and present members; empty if membership is disabled."""
+        """Returns the run's known past and present nodes; empty if the run does not track
+        membership."""
 
     @property
     def is_past_half(self) -> bool:
@@ -83,10 +84,10 @@ class SumHost(Protocol):
 
 
 class CommonSum:
-    """One node's side of the secure sum of test-image statistics.
+    """One node's part in summing the nodes' test-image statistics without revealing any node's own.
 
-    Invariants: the node reveals at most one key; no node is in two totals; every total covers at
-    least `SUMMANDS_MIN` nodes.
+    Invariants: the node reveals at most one unmasking key; no node is counted in two totals; every
+    total covers at least `SUMMANDS_MIN` nodes.
     """
 
     __slots__ = ("_again_s", "_alarms", "_core", "_exchanges", "_former", "_has", "_is_over",
@@ -145,13 +146,17 @@ class CommonSum:
         return self._rows[self._core.us.node]
 
     def start(self) -> None:
-        """Starts the timer, and sets `is_describing` if we still have to contribute."""
+        """Starts the protocol's timer, and sets `is_describing` if our statistics
+        must be computed."""
         self.is_describing = self._settings.gives and not self._own.key
         self._consider()
         self._alarms.put("again", self._again_s)
 
     def begin(self, sums: bytes) -> None:
-        """Takes our own sums, which are fixed for this boot."""
+        """Stores this node's computed statistics, and announces that it is ready to sum them.
+
+        Call it only once per process, since the same masks must never hide two different values.
+        """
         assert not self._sums, "the same masks would hide two different sums"
         self._sums, self.is_describing = sums, False
         if not self._is_over:
@@ -159,14 +164,19 @@ class CommonSum:
             self._go_on()
 
     def _consider(self) -> None:
-        """Announces whether we wait for members that have never started."""
+        """Tells the neighbors if this node's stance on delaying the sum has changed.
+
+        It reports whether some nodes have not started yet, and whether it is too far into training
+        to keep waiting for them.
+        """
         own, awaits = self._own, not self._is_complete(self._machine.members())
         is_pressing = self._machine.is_past_half
         if (awaits, is_pressing) != (own.awaits, own.is_pressing) and not own.key:
             self._say(awaits=awaits, is_pressing=is_pressing)
 
     def end(self) -> None:
-        """Stops, and withdraws our sums unless our key is revealed."""
+        """Stops taking part in the secure sum, and withdraws from it unless our key is already
+        revealed."""
         if not self._is_over and self._own.public and not self._own.key:
             self._say(public=b"", roster=0)
         self._is_over = True
@@ -175,14 +185,16 @@ class CommonSum:
         self._sending.clear()
 
     def _say(self, **changes: object) -> None:
-        """Updates and announces our own row."""
+        """Applies `changes` to this node's status in the secure sum, and sends it
+        to the neighbors."""
         self._number += 1
         row = msgspec.structs.replace(self._own, number=self._number, **changes)
         self._rows[row.node] = row
         self._tell(self._sharing(), [row])
 
     def _take_part(self) -> None:
-        """Joins or leaves the sum, by the number of neighbors that share statistics."""
+        """Joins the secure sum if enough neighbors share statistics, and withdraws from it
+        otherwise."""
         if self._settings.gives and not self._own.key:
             takes_part = len(self._sharing()) >= self._settings.ways
             if takes_part != bool(self._own.public):
@@ -191,12 +203,12 @@ class CommonSum:
     # -- neighbors ---------------------------------------------------------------------------------
 
     def _sharing(self) -> list[str]:
-        """Returns the ready neighbors that contribute or forward statistics."""
+        """Returns the connected neighbors that contribute or forward test-image statistics."""
         links = self._neighborhood.links
         return [peer for peer in self._neighborhood.ready() if links[peer].scorer]
 
     def met(self, link: Link) -> None:
-        """Sends all rows to a neighbor once both handshakes are complete."""
+        """Sends a newly connected neighbor the known status of every node in the secure sum."""
         if link.scorer and link.is_ready and not self._is_over:
             self._tell([link.peer], self._rows.values(), asks=True)
             self._take_part()
@@ -215,7 +227,11 @@ class CommonSum:
             self._go_on()
 
     def hear(self, link: Link, message: Summing) -> bool:
-        """Handles a neighbor's rows; `False` if its `Hello` said that it shares nothing."""
+        """Handles a neighbor's update on the secure sum.
+
+        Returns `False` (unexpected) if that neighbor said in its handshake that it shares no
+        statistics.
+        """
         if not link.scorer or self._is_over:
             return bool(link.scorer)
         news = [row for row in message.rows if self._learn(row, link.peer)]
@@ -232,7 +248,11 @@ class CommonSum:
         return True
 
     def _learn(self, row: Summand, sender: str) -> bool:
-        """Stores a row if it is news. Third parties cannot change a neighbor's public key."""
+        """Stores a node's status in the secure sum (`row`) if it is newer, and returns whether it
+        did.
+
+        A change of a neighbor's public key is normally accepted only from that neighbor itself.
+        """
         if row.node == self._core.us.node:
             self._learn_of_us(row)
             return False
@@ -250,7 +270,11 @@ class CommonSum:
         return True
 
     def _learn_of_us(self, row: Summand) -> None:
-        """Handles a row about us, perhaps of an earlier boot. A revealed key stays revealed."""
+        """Handles a relayed status of this node itself, which may date from before a restart.
+
+        If it shows that this node has revealed its unmasking key, it is adopted. Otherwise it is
+        overridden with a newer version where necessary.
+        """
         if self._own.key:
             return
         if row.key:
@@ -269,7 +293,12 @@ class CommonSum:
         asks: bool = False,
         answers: int = 0,
     ) -> None:
-        """Sends rows, and the ids of the sums that we hold. Only the last message `asks`."""
+        """Sends `peers` the node statuses in `rows`, and the ids of the statistics that this node
+        has.
+
+        With `asks`, it requests all their statuses in return. `answers` is the Lamport time of the
+        request that this replies to, or 0.
+        """
         held, queued = (*self.totals, *self._parts), list(rows)
         parts = [queued[k : k + MAX_RUMORS] for k in range(0, len(queued), MAX_RUMORS)] or [[]]
         for peer in peers:
@@ -316,7 +345,8 @@ class CommonSum:
         self._go_on()
 
     def _mask(self, roster: Mapping[str, bytes]) -> None:
-        """Masks our sums for a roster, if we are in it."""
+        """Commits this node's statistics to a sum among the nodes in `roster`, if it is one of
+        them."""
         number, ours = number_of(roster), self._own
         is_in = roster.get(ours.node) == ours.public == self._settings.masks.public
         if is_in and self._sums and ours.roster != number:
@@ -328,7 +358,8 @@ class CommonSum:
     # -- computing the sum -------------------------------------------------------------------------
 
     def _go_on(self) -> None:
-        """Takes every step that is possible now."""
+        """Advances the secure sum as far as possible: masks, reveals a key, adds
+        up and forwards."""
         before = (*self.totals, *self._parts), self._own
         self._consider()
         roster = self._roster()
@@ -349,7 +380,8 @@ class CommonSum:
             self._serve(peer)
 
     def _made(self) -> dict[int, dict[str, Summand]]:
-        """Returns the rows of each roster that has masked sums but no total yet."""
+        """Returns the unfinished sums by id, each with the statuses of the nodes
+        committed to it."""
         pending: dict[int, dict[str, Summand]] = {}
         for row in self._rows.values():
             if row.roster and row.roster not in self.totals:
@@ -357,7 +389,11 @@ class CommonSum:
         return pending
 
     def _hold(self, made: Mapping[int, Mapping[str, Summand]]) -> None:
-        """Adds our own masked sums, and drops obsolete ones."""
+        """Masks and stores this node's statistics, and drops masked statistics that no sum needs
+        now.
+
+        `made` holds the unfinished sums by id, each with the statuses of its nodes.
+        """
         revealed = {
             number for number, rows in made.items() if any(row.key for row in rows.values())
         }
@@ -374,12 +410,17 @@ class CommonSum:
             self._parts[number] = MaskedSums(ours.roster, ours.node, data)
 
     def _has_all(self, number: int, rows: Mapping[str, Summand]) -> bool:
-        """Returns whether this node holds the masked sums of a whole roster."""
+        """Returns whether this node has the masked statistics of every participant
+        in sum `number`."""
         is_whole = number_of({node: row.public for node, row in rows.items()}) == number
         return is_whole and all(part_of(number, node) in self._parts for node in rows)
 
     def _give(self, made: Mapping[int, Mapping[str, Summand]]) -> None:
-        """Reveals our key when it is due."""
+        """Reveals the key to this node's private mask, once that is safe.
+
+        It is safe when this node has the masked statistics of all participants in a sum, or when
+        another participant has revealed its key. `made` holds the unfinished sums.
+        """
         ours = self._own
         if self._former is not None and not ours.key:
             self._give_formerly(self._former, made.get(self._former.roster, {}))
@@ -395,7 +436,10 @@ class CommonSum:
                 return
 
     def _give_formerly(self, former: Summand, rows: Mapping[str, Summand]) -> None:
-        """Reveals the key of our previous boot, if its roster waits for it."""
+        """Reveals the unmasking key from before this node restarted, if a sum still needs it.
+
+        `former` is this node's status from then, and `rows` holds those of the other participants.
+        """
         roster = {row.node: row.public for row in (*rows.values(), former)}
         if any(row.key for row in rows.values()) and number_of(roster) == former.roster:
             key = self._settings.masks.key(roster, former.boot)
@@ -403,7 +447,8 @@ class CommonSum:
             self._say(**fields, key=key)
 
     def _finish(self, made: Mapping[int, Mapping[str, Summand]]) -> None:
-        """Computes the total of every complete roster."""
+        """Unmasks the total of each sum in `made` for which all masked statistics and keys are
+        here."""
         for number, rows in made.items():
             if all(row.key for row in rows.values()) and self._has_all(number, rows):
                 parts = [(self._parts[part_of(number, n)].data, row.key) for n, row in rows.items()]
@@ -418,7 +463,11 @@ class CommonSum:
     # -- sending and receiving sums ----------------------------------------------------------------
 
     def _wanted(self) -> dict[int, tuple[int, str]]:
-        """Returns the roster and node of each missing sum, by id. A total has an empty node."""
+        """Returns the masked statistics and totals that this node lacks, by their ids.
+
+        Each value is the id of the sum and the node whose statistics are missing, or "" for a
+        total.
+        """
         wanted = {}
         for number, rows in self._made().items():
             publics = {node: row.public for node, row in rows.items()}
@@ -431,7 +480,8 @@ class CommonSum:
         return wanted
 
     def take(self, arrival: Arrival) -> None:
-        """Stores arriving sums, unless we have them already."""
+        """Stores masked statistics or a finished total from a neighbor, if this node still needs
+        them."""
         self._has.setdefault(arrival.peer, set()).add(arrival.number)
         roster, node = self._wanted().get(arrival.number, (0, ""))
         if not roster or self._is_over:
@@ -445,7 +495,8 @@ class CommonSum:
         self._go_on()
 
     def _serve(self, peer: str) -> None:
-        """Sends a neighbor the next sums that it lacks, one after the other."""
+        """Sends `peer` one total or set of masked statistics that it lacks, unless one is under
+        way."""
         has = self._has.get(peer)
         if peer in self._sending or has is None:  # its holdings are not known yet
             return
@@ -459,11 +510,12 @@ class CommonSum:
                 return
 
     def _nodes_of(self, number: int) -> Collection[str]:
-        """Returns the known nodes of a roster."""
+        """Returns the nodes known to take part in the sum with the id `number`."""
         return [node for node, row in self._rows.items() if row.roster == number]
 
     def answered(self, out: Outgoing) -> None:
-        """Sends the next sums after a neighbor has accepted or declined the previous ones."""
+        """Handles a neighbor's acknowledgment of statistics sent to it, and sends the next it
+        lacks."""
         under_way = self._sending.get(out.peer)
         if under_way is not None and under_way.exchange == out.exchange:
             del self._sending[out.peer]
@@ -471,7 +523,8 @@ class CommonSum:
             self._serve(out.peer)
 
     def held_bytes(self) -> int:
-        """Returns the bytes of masked sums held, without the totals."""
+        """Returns the size in bytes of the masked statistics in memory, not counting finished
+        totals."""
         return sum(len(part.data) for part in self._parts.values())
 
     def validate(self) -> None:
@@ -481,18 +534,18 @@ class CommonSum:
 
 
 def number_of(roster: Mapping[str, bytes]) -> int:
-    """Returns the id of a roster, a hash of its nodes and public keys."""
+    """Returns the id of a secure sum: a hash of its participants' node ids and public keys."""
     fields = [part for node, public in sorted(roster.items()) for part in (node.encode(), public)]
     return _hashed(fields)
 
 
 def part_of(roster: int, node: str) -> int:
-    """Returns the id of a node's masked sums."""
+    """Returns the id of the masked statistics of `node` in the secure sum with the id `roster`."""
     return _hashed([roster.to_bytes(8), node.encode()])
 
 
 def _hashed(parts: Iterable[bytes]) -> int:
-    """Hashes the parts to a positive number that fits into a message field."""
+    """Hashes byte strings to a positive integer below 2**62, the limit for numbers in messages."""
     digest = blake2b(digest_size=8)
     for part in parts:
         digest.update(len(part).to_bytes(4) + part)

@@ -25,20 +25,24 @@ from p2pgan.protocol.vectors.gate import Expected, check_header
 
 
 class Remembered(msgspec.Struct, frozen=True, kw_only=True):
-    """The field that the common sum adds to a machine's saved state."""
+    """Decodes only the secure sum's part of the protocol state that a checkpoint holds."""
 
     common: SumState = SumState()
 
 
 class Sharing(Machine):
-    """Routes the events of the common sum to a `CommonSum`, and all others to the role."""
+    """A mixin that adds the secure sum of test-image statistics to a node's state machine.
+
+    It passes the sum's events to a `CommonSum`, and all other events to the class that it extends.
+    """
 
     __slots__ = ()
 
     _common: CommonSum
 
     def share(self) -> None:
-        """Creates the `CommonSum`, after the role's `__init__`."""
+        """Sets up the secure sum, restoring any saved state. Call it right
+        after the constructor."""
         settings = self._core.settings
         assert settings.common is not None, "statistics are not shared"
         parts = self._neighborhood, self._exchanges
@@ -67,7 +71,8 @@ class Sharing(Machine):
             super()._work_done(event)  # type: ignore[safe-super]
 
     def _described(self) -> None:
-        """Resumes the work that waited for this node's own sums, which are now computed."""
+        """Called when this node's test-image statistics are computed, to resume
+        work that waited."""
 
     def _timer(self, name: str) -> None:
         if name == SUM_TIMER:
@@ -125,7 +130,8 @@ class Sharing(Machine):
         return super()._held_bytes() + self._common.held_bytes()
 
     def _remembered(self, state: bytes) -> bytes:
-        """Returns a machine's encoded state with the state of the secure sum added."""
+        """Returns the encoded checkpoint state `state`, with the progress of the
+        secure sum added."""
         fields = msgspec.msgpack.decode(state)
         return msgspec.msgpack.encode({**fields, "common": self._common.known})
 
@@ -135,7 +141,10 @@ class Sharing(Machine):
 
 
 class SharingPeer(Sharing, PeerMachine):
-    """A peer that takes part in the secure sum. It trains once its own sums are computed."""
+    """A gossip node that takes part in the secure sum of test-image statistics.
+
+    It starts training only after it has computed its own statistics.
+    """
 
     __slots__ = ("_begins",)
 
@@ -160,7 +169,7 @@ class SharingPeer(Sharing, PeerMachine):
 
 
 class SharingInStar(Sharing):
-    """A coordinator or a worker that takes part in the secure sum."""
+    """A mixin that lets a coordinator or worker take part in the secure sum of test statistics."""
 
     __slots__ = ()
 
@@ -172,7 +181,8 @@ class SharingInStar(Sharing):
         return check_header(link.peer, chunk, Expected("sums", [()], common.bytes))
 
     def _go_on(self) -> None:
-        """Starts no other job while our own sums are computed."""
+        """Continues as usual, except while this node is still computing
+        its test-image statistics."""
         if not self._common.is_describing:
             super()._go_on()
 
@@ -181,7 +191,11 @@ class SharingInStar(Sharing):
             self._go_on()
 
     def _state(self) -> bytes:
-        """Returns the state to save. Only the coordinator saves the sum; workers refetch it."""
+        """Returns the protocol state for a checkpoint.
+
+        Only the coordinator includes the secure sum's progress; workers fetch it again after a
+        restart.
+        """
         state, common = super()._state(), self._core.settings.common
         return self._remembered(state) if common is not None and common.is_hub else state
 
@@ -192,7 +206,7 @@ def _in_star(kind: type[Machine]) -> Any:
 
 
 def sharing(kind: type[Machine], settings: NodeSettings) -> Machine:
-    """Returns a machine of the given class, extended to share test statistics."""
+    """Creates a state machine of class `kind` that also securely sums test-image statistics."""
     cls: Any = SharingPeer if kind is PeerMachine else _in_star(kind)
     machine: Sharing = cls(settings)
     machine.share()

@@ -57,7 +57,8 @@ MAX_UNACKNOWLEDGED: Final = 1024
 
 
 class Outgoing(Value, frozen=True, kw_only=True):
-    """A vector that we sent and that its receiver has not acknowledged."""
+    """A transfer of weights or other bulk data that this node sent, and that is not acknowledged
+    yet."""
 
     peer: str
     exchange: str
@@ -69,7 +70,7 @@ class Outgoing(Value, frozen=True, kw_only=True):
 
 
 class Parcel(Value, frozen=True, kw_only=True):
-    """The purpose, further header fields (see `Chunk`) and payload of a vector to send."""
+    """The content and header fields of a transfer to send. `Chunk` documents the header fields."""
 
     PAYLOAD = "data"
 
@@ -89,20 +90,21 @@ OWN: Final = Parcel()
 
 
 class Admission(Protocol):
-    """The interface by which a role describes the vectors that it accepts and sends."""
+    """Says which weights or other bulk data a node accepts, and how large its own networks are."""
 
     def admit(self, link: Link, chunk: Chunk) -> int:
-        """Calls `gate.check_header` with the role's expectations, and returns the size."""
+        """Checks the header of data arriving from a peer, and returns the size that
+        it must have."""
 
     def bytes_of(self, nets: Nets) -> int:
-        """Returns the size in bytes of these networks as they are sent."""
+        """Returns the size in bytes of the encoded weights of `nets` ("G", "D" or both)."""
 
 
 class Exchanges:
-    """Tracks all vectors between this node and its neighbors.
+    """Tracks and logs all transfers of weights and other bulk data to and from the neighbors.
 
-    Invariants: the ids of sent vectors are ours and unique; at most one vector waits per sender,
-    group and purpose; those of `VectorGate`.
+    Invariants, in addition to those of `VectorGate`: every sent transfer has a unique id of this
+    node; the inbox holds at most one received transfer per sender, set of networks and purpose.
     """
 
     __slots__ = ("_begun", "_bytes_of", "_core", "_counter", "_gate", "_prefix", "_quiet",
@@ -115,7 +117,12 @@ class Exchanges:
         unwanted: Look = lambda arrival: "",
         inspect: Look = lambda arrival: "",
     ) -> None:
-        """Takes two callbacks: `inspect` finds invalid values, `unwanted` declines valid ones."""
+        """`inspect` and `unwanted` each return a reason to refuse received data, or an empty
+        string.
+
+        `inspect` looks for invalid values. `unwanted` declines valid data that the node cannot use
+        now.
+        """
         self._core, self._bytes_of, self._unwanted = core, gate.bytes_of, unwanted
         self._gate = VectorGate(gate.admit, inspect, core.settings.new_digest)
         self._counter = 0
@@ -133,33 +140,39 @@ class Exchanges:
     def recall(
         self, sent: int, met: Mapping[str, SavedWindow], decided: Mapping[str, LatestDecisions]
     ) -> None:
-        """Restores `sent`, `met` and `decided` from a checkpoint."""
+        """Restores from a checkpoint the state that keeps transfers from being counted twice.
+
+        The arguments are saved values of the properties with the same names.
+        """
         self._counter = sent
         self._gate.windows = {peer: ReplayWindow.of(of_peer) for peer, of_peer in met.items()}
         self._gate.decisions = Decisions(dict(decided))
 
     @property
     def life(self) -> str:
-        """The node id and boot id with which this node's exchange ids begin."""
+        """The prefix of this process's transfer ids: the node id and a random id
+        chosen at startup."""
         return self._prefix[:-1]
 
     @property
     def sent(self) -> int:
-        """The number of vectors sent, including those before restarts."""
+        """The number of transfers that this node has sent, including those before restarts."""
         return self._counter
 
     @property
     def met(self) -> dict[str, SavedWindow]:
-        """The replay window of each sender."""
+        """The transfer ids recently seen from each sender, which are used to detect duplicates."""
         return {peer: window.met for peer, window in self._gate.windows.items()}
 
     @property
     def decided(self) -> dict[str, LatestDecisions]:
-        """The latest answers to each sender's `LASTING` vectors."""
+        """For each sender, the last accepted and last refused of the transfers that
+        it may resend."""
         return self._gate.decisions.latest
 
     def send(self, peer: str, nets: Nets, *, round: int, parcel: Parcel = OWN) -> str:
-        """Sends a vector to a ready peer, and returns its exchange id."""
+        """Sends the weights of `nets`, or the data in `parcel`, to a peer. Returns the transfer's
+        id."""
         self._counter += 1
         exchange = f"{self._prefix}{self._counter}"
         size = len(parcel.data) or self._bytes_of(nets)
@@ -204,7 +217,7 @@ class Exchanges:
         return exchange
 
     def _limit_outstanding(self, peer: str) -> None:
-        """Drops the oldest vector to a peer that does not answer."""
+        """Gives up the oldest unacknowledged transfer to `peer` if there are too many of them."""
         unanswered = self._unanswered[peer]
         if len(unanswered) >= MAX_UNACKNOWLEDGED:
             self._drop(self._end(peer, next(iter(unanswered))), "unacknowledged")
@@ -219,7 +232,11 @@ class Exchanges:
         self.traffic.setdefault(peer, VectorCounts())
 
     def forget(self, peer: str, routes: dict[bytes, str]) -> None:
-        """Stops tracking a peer that owes no answer and has no route any more."""
+        """Drops all transfer state of a peer that is disconnected and has nothing left to
+        acknowledge.
+
+        `routes` maps the incoming connections that are still open to their peers.
+        """
         self.prune(routes)
         waiting = [key for key in self.inbox if key[0] == peer]
         self.discard(tuple(self.inbox.pop(key) for key in waiting), DETACHED)
@@ -229,16 +246,20 @@ class Exchanges:
         self.traffic.forget(peer)
 
     def owes(self, peer: str) -> bool:
-        """Returns whether any vector to that peer is unanswered."""
+        """Returns whether `peer` has yet to acknowledge any transfer from this node."""
         return any(out.peer == peer for out in self.outstanding.values()) or peer in self._quiet
 
     def awaits(self, peer: str, exchange: str) -> bool:
-        """Returns whether this vector to that peer is unanswered."""
+        """Returns whether `peer` has yet to acknowledge the transfer with the id `exchange`."""
         out = self.outstanding.get(exchange) or self._quiet.get(peer)
         return out is not None and (out.peer, out.exchange) == (peer, exchange)
 
     def acknowledged(self, peer: str, ack: VectorAck) -> Outgoing | None:
-        """Closes and returns the acknowledged vector; `None` if the ack is stale or undecided."""
+        """Handles a peer's acceptance or refusal of a transfer, and returns that transfer.
+
+        Returns `None` if the transfer is not pending, or if it must be resent after a new
+        handshake.
+        """
         out = self.outstanding.get(ack.exchange)
         if out is not None and out.peer == peer:
             if out.purpose in LASTING and ack.reason == UNDECIDED:
@@ -254,37 +275,49 @@ class Exchanges:
         return out
 
     def replaced(self, peer: str, exchange: str) -> None:
-        """Drops a vector that a newer one replaced in the send queue."""
+        """Logs the transfer `exchange` as dropped, because newer weights replaced it in the send
+        queue."""
         if exchange in self._unanswered[peer]:
             self._drop(self._end(peer, exchange), "superseded")
 
     def lose(self, peer: str) -> None:
-        """Drops the unanswered vectors of a broken connection, except `LASTING` ones."""
+        """Gives up the unacknowledged transfers to a peer whose connection broke.
+
+        Transfers that are resent after a reconnection (push-sum and swaps) are kept.
+        """
         self._quiet.pop(peer, None)
         for exchange in list(self._unanswered[peer]):
             self._drop(self._end(peer, exchange), "peer_lost")
 
     def give_up(self, out: Outgoing, reason: str) -> None:
-        """Drops an unanswered vector."""
+        """Stops waiting for a sent transfer to be acknowledged, and logs it as dropped for
+        `reason`."""
         self._drop(self._end(out.peer, out.exchange), reason)
 
     def take(self, purpose: Purpose | None = None) -> tuple[Arrival, ...]:
-        """Removes the arrivals for one purpose, or all, in order of senders.
+        """Removes and returns the received transfers in the inbox, sorted by sender.
 
-        Vectors of the training and of the last step must not be mixed together: with `train.ema`
-        they hold different networks.
+        With `purpose`, only those with that purpose are taken. Weights sent during training and
+        after it must not be averaged together, because with `train.ema` they belong to different
+        networks.
         """
         keys = [key for key in sorted(self.inbox) if purpose in (None, key[2])]
         return tuple(self.inbox.pop(key) for key in keys)
 
     def judged(self, arrival: Arrival, *, score: float) -> None:
-        """Logs the score of an arrival on our shard."""
+        """Logs the score that a received generator got on this node's own data."""
         self.traffic[arrival.peer].judged += 1
         about = _about(arrival.peer, arrival)
         self._log(schema.VectorJudged(**about, bytes=len(arrival.data), score=score))
 
     def mixed(self, arrival: Arrival, *, weight: float, round: int, base: str = "") -> None:
-        """Logs a mixed arrival. One without data is a refused vector of ours, merged back."""
+        """Logs that received weights were merged into this node's networks with coefficient
+        `weight`.
+
+        An `arrival` without data stands for weights that this node sent and took back after a
+        refusal. In pairwise averaging, `base` is the id of the transfer that this node sent to the
+        same peer.
+        """
         about, staleness = _about(arrival.peer, arrival), round - arrival.round
         share = None if math.isnan(weight) else weight  # NaN: a user's mixer made no mean
         if not arrival.data:
@@ -302,33 +335,35 @@ class Exchanges:
         )
 
     def discard(self, arrivals: tuple[Arrival, ...], reason: str) -> None:
-        """Drops accepted arrivals that will not be mixed."""
+        """Logs that received transfers were dropped unused for `reason`. Their senders are not
+        told."""
         for arrival in arrivals:
             self._drop(arrival, reason)
 
     def refuse(self, link: Link, arrival: Arrival, reason: str) -> None:
-        """Drops an arrival, and tells its sender."""
+        """Logs a received transfer as dropped for `reason`, and sends the refusal to its sender."""
         self._drop(arrival, reason)
         self._answer(link, arrival, reason)
 
     def prune(self, routes: dict[bytes, str]) -> None:
-        """Drops unfinished vectors whose connections are gone."""
+        """Drops partly received transfers whose connection is not among the open
+        ones in `routes`."""
         for vector in self._gate.pop_orphans(routes):
             self._drop_unfinished(vector)
 
     def close(self) -> None:
-        """Drops every vector that is still in flight."""
+        """Drops and logs all unfinished, unused and unacknowledged transfers, at shutdown."""
         self.prune({})
         self.discard(self.take(), "finished")
         for out in list(self.outstanding.values()):
             self._drop(self._end(out.peer, out.exchange), "unacknowledged")
 
     def cut_off(self, link: Link, chunk: Chunk) -> bool:
-        """Drops the unfinished vector that a chunk interrupts, and tells the sender.
+        """Drops a partly received transfer if `chunk` begins a different one, and tells the sender.
 
         Returns:
-            Whether there was one. The caller counts that as a fault, since otherwise each small
-                chunk could add a line to the log.
+            Whether a transfer was dropped. That should be counted against the sender, which could
+                otherwise add a line to the log with every small chunk.
         """
         former = self._gate.pop_interrupted(link, chunk)
         if former is not None:
@@ -339,10 +374,13 @@ class Exchanges:
     def chunk(
         self, link: Link, chunk: Chunk, payload: bytes | memoryview, *, finite: bool
     ) -> Arrival | None:
-        """Passes a chunk through the gate. Returns the vector once it is complete and wanted.
+        """Validates and stores one chunk of an incoming transfer.
+
+        Returns the whole transfer once it is complete and accepted, and otherwise `None`. `finite`
+        says whether the chunk's values are free of NaN and infinity.
 
         Raises:
-            VectorError: after the refusal is logged and answered. The machine counts the fault.
+            VectorError: if validation fails. The refusal has then been logged and sent.
         """
         assert link.route is not None, "a chunk came without a route"
         if (decided := self._gate.decision(link, chunk)) is not None:
@@ -364,12 +402,13 @@ class Exchanges:
         return arrival
 
     def unwelcome(self, route: bytes, chunk: Chunk) -> None:
-        """Tells a caller without a valid handshake that its vector was not received."""
+        """Tells a peer that sent data without a valid handshake that the data was not accepted."""
         if chunk.is_last:
             self._ack(route, chunk.exchange, UNDECIDED)
 
     def keep(self, arrival: Arrival) -> None:
-        """Puts an arrival into the inbox, in the place of an older one of the same sender."""
+        """Stores a received transfer until it is used, replacing an older one of its sender and
+        kind."""
         key = (arrival.peer, arrival.nets, arrival.purpose)
         older = self.inbox.get(key)
         if older is not None:
@@ -396,7 +435,8 @@ class Exchanges:
             self._core.log(_dropped(vector.peer, vector.head, vector.head.total_bytes, INCOMPLETE))
 
     def _answer(self, link: Link, vector: Chunk | Arrival, reason: str) -> None:
-        """Tells the sender our final decision; an empty reason accepts the vector."""
+        """Tells the sender that its transfer is refused for `reason`, or accepted if
+        that is empty."""
         self._gate.decide(link, vector, reason)
         if link.route is not None:
             self._ack(link.route, vector.exchange, reason)
@@ -416,7 +456,8 @@ class Exchanges:
             self._core.log(body)
 
     def held_bytes(self) -> int:
-        """Returns the bytes of complete and incomplete vectors in memory."""
+        """Returns the size in bytes of the fully and partly received transfers that
+        are in memory."""
         waiting = sum(len(arrival.data) for arrival in self.inbox.values())
         return waiting + self._gate.held_bytes()
 
@@ -449,7 +490,7 @@ class Exchanges:
 
 
 class _About(TypedDict):
-    """The fields that every record of a vector has."""
+    """The fields that all log records about a transfer of weights or other data have in common."""
 
     peer: str
     round: int

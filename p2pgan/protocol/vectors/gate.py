@@ -33,19 +33,24 @@ REPEATED: Final = "repeated"
 
 
 def id_prefix(node: str, boot: str | None) -> str:
-    """Returns the prefix of all exchange ids of one boot of a node."""
+    """Returns the prefix of all transfer ids of one process of `node`; `boot` is
+    that process's id."""
     return f"{node}.{(boot or '')[:8]}."
 
 
 def id_counter(exchange: str, prefix: str) -> int | None:
-    """Returns the counter at the end of an exchange id, or `None` if it lacks `prefix`."""
+    """Returns the sequence number that ends the transfer id `exchange`.
+
+    Returns `None` if the id is not `prefix` followed by a number.
+    """
     digits = exchange.removeprefix(prefix)
     well_formed = exchange.startswith(prefix) and digits.isascii() and digits.isdigit()
     return int(digits) if well_formed and len(digits) < 20 else None
 
 
 class SavedWindow(msgspec.Struct, frozen=True, kw_only=True):
-    """A `ReplayWindow` in a checkpoint."""
+    """The recently seen transfer numbers of one sender (a `ReplayWindow`), saved
+    in a checkpoint."""
 
     prefix: str
     latest: int
@@ -55,9 +60,10 @@ class SavedWindow(msgspec.Struct, frozen=True, kw_only=True):
 
 @dataclass(slots=True)
 class ReplayWindow:
-    """The replay window for one boot of a sender, as in IPsec (RFC 4303, section 3.4.3).
+    """Detects duplicate transfers from one sender process by their sequence numbers.
 
-    A bit per counter tells an overtaken vector, which is an accident, from a repeated one, a fault.
+    It is a sliding bitmap as in IPsec (RFC 4303, section 3.4.3). That distinguishes a transfer that
+    merely arrives out of order from a duplicate, which is counted against the sender.
     """
 
     prefix: str
@@ -78,12 +84,16 @@ class ReplayWindow:
         return cls(met.prefix, met.latest, bits | 1)
 
     def has(self, number: int) -> bool:
-        """Returns whether a counter was seen, or is too old to tell."""
+        """Returns whether the sequence number was seen before, or is too old to tell."""
         age = self.latest - number
         return age >= SPAN or (age >= 0 and bool(self._met >> age & 1))
 
     def meet(self, number: int) -> str:
-        """Marks a counter as seen. Returns the reason to refuse its vector, or an empty string."""
+        """Marks a sequence number as seen, and returns why to refuse its transfer, if at all.
+
+        The result is `REPEATED` for a duplicate, `OVERTAKEN` if a higher number came first, and
+        otherwise an empty string.
+        """
         if self.has(number):
             return REPEATED
         ahead = number - self.latest
@@ -98,7 +108,7 @@ class ReplayWindow:
 
 @dataclass(slots=True)
 class LatestDecisions:
-    """The latest accepted and refused vectors of one boot of a sender."""
+    """The sequence numbers of the last accepted and the last refused transfer from one sender."""
 
     prefix: str
     accepted: int = 0
@@ -110,16 +120,22 @@ class LatestDecisions:
 
 @dataclass(slots=True)
 class Decisions:
-    """Remembers the answers to vectors that may be retransmitted.
+    """Remembers whether transfers were accepted or refused, so that a resent one gets the same
+    reply.
 
-    An answer may be lost, and a different second answer would double or lose the mass. So the first
-    answer is final. A peer retransmits one vector at a time, so the latest answers suffice.
+    A reply may be lost, and a different second reply would duplicate or lose a push-sum share or a
+    swapped network. A peer resends one transfer at a time, so only the latest replies are kept.
     """
 
     latest: dict[str, LatestDecisions] = field(default_factory=dict)
 
     def of(self, peer: str, prefix: str, counter: int) -> str | None:
-        """Returns why a vector was refused: empty if it was accepted, `None` if it is new."""
+        """Returns the earlier reply to transfer number `counter` from `peer`, or `None` if it is
+        new.
+
+        The reply is an empty string if the transfer was accepted, and otherwise the reason for
+        refusing it. `prefix` identifies the sender's process.
+        """
         latest = self.latest.get(peer)
         if latest is None or latest.prefix != prefix:
             return None
@@ -131,7 +147,7 @@ class Decisions:
         return REPEATED if counter < max(latest.accepted, latest.refused) else None
 
     def decide(self, peer: str, prefix: str, counter: int, reason: str) -> None:
-        """Remembers an answer; an empty reason accepts the vector."""
+        """Records that a transfer was refused for `reason`, or accepted if `reason` is empty."""
         latest = self.latest.get(peer)
         if latest is None or latest.prefix != prefix:
             latest = self.latest[peer] = LatestDecisions(prefix)
@@ -209,12 +225,13 @@ Look = Callable[[Arrival], str]
 
 
 def reason_of(told: str) -> str:
-    """Returns the known reason under which a log's or a peer's text is counted, or `OTHER`."""
+    """Returns `told` if it is a known code for why a transfer was dropped,
+    and otherwise "other"."""
     return told if told in FAULTS or told in ACCIDENTS else OTHER
 
 
 class Expected(NamedTuple):
-    """The header values that a role expects of a vector. `None` allows any value."""
+    """The header values that an incoming transfer must have. A field that is `None` allows any."""
 
     purpose: Purpose
     groups: Container[Nets]
@@ -231,7 +248,8 @@ class Expected(NamedTuple):
 
 
 def check_header(peer: str, chunk: Chunk, expected: Expected) -> int:
-    """Checks a header against the role's expectations, and returns the required vector size."""
+    """Raises `VectorError` unless a chunk's header matches `expected`. Returns
+    the required size."""
     if chunk.purpose != expected.purpose or chunk.nets not in expected.groups:
         raise _refusal("nets", peer, chunk)
     if chunk.origin not in expected.origins:
@@ -250,13 +268,16 @@ def check_header(peer: str, chunk: Chunk, expected: Expected) -> int:
 
 
 def check_new(peer: str, chunk: Chunk, window: ReplayWindow) -> None:
-    """Checks that the id is the latest of the sender's current boot, and marks it as seen."""
+    """Raises `VectorError` if a transfer's id is malformed, a duplicate or out of order.
+
+    The id is marked as seen in `window`. Transfers of a kind that is resent may repeat their id.
+    """
     counter = id_counter(chunk.exchange, window.prefix)
     if counter is None:
         raise _refusal("exchange", peer, chunk)
     reason = window.meet(counter)
     if reason and chunk.purpose not in LASTING:
-        raise _refusal(reason, peer, chunk, (f"more than {window.latest}", counter))
+        raise _refusal(reason, peer, chunk, (f"a sequence number above {window.latest}", counter))
 
 
 def check_neighbor(link: Link, chunk: Chunk, now: float) -> None:
@@ -266,18 +287,26 @@ def check_neighbor(link: Link, chunk: Chunk, now: float) -> None:
 
 
 def check_size(peer: str, chunk: Chunk, expected_bytes: int) -> None:
-    """Checks the announced size against the expected one. `admit` bounds variable sizes."""
+    """Raises `VectorError` unless the total size in a chunk's header equals `expected_bytes`."""
     if chunk.total_bytes != expected_bytes:
         raise _refusal("size", peer, chunk, (f"{expected_bytes} bytes", chunk.total_bytes))
 
 
 def check_continues(vector: "Assembler", chunk: Chunk, payload_bytes: int) -> None:
-    """Checks that a chunk repeats the first header, leaves no gap, and holds whole values."""
+    """Raises `VectorError` unless `chunk` is the next piece of the partly received `vector`.
+
+    It must have the same header as the first chunk, leave no gap, and hold whole 4-byte values.
+    """
     head = vector.head
     if head != replace(chunk, clock=head.clock, asks=head.asks, begin=head.begin, end=head.end):
         raise _refusal("changed", vector.peer, head)
     if chunk.begin != vector.held_bytes:
-        raise _refusal("order", vector.peer, head, (f"byte {vector.held_bytes}", chunk.begin))
+        raise _refusal(
+            "order",
+            vector.peer,
+            head,
+            (f"a chunk starting at byte {vector.held_bytes}", chunk.begin),
+        )
     is_whole = 0 < payload_bytes == chunk.end - chunk.begin and not payload_bytes % NET_WORD_BYTES
     if not is_whole or chunk.end > head.total_bytes:
         raise _refusal("size", vector.peer, head)
@@ -290,13 +319,16 @@ def check_digest(peer: str, head: Chunk, digest: bytes) -> None:
 
 
 def check_finite(peer: str, head: Chunk, *, is_finite: bool) -> None:
-    """Checks for NaN and infinity. It follows the digest check, so the sender is at fault."""
+    """Raises `VectorError` if received floating-point data contains NaN or infinity.
+
+    It runs after the checksum was verified, so such values come from the sender, not the network.
+    """
     if not is_finite and head.purpose not in OPAQUE:
         raise _refusal("not_finite", peer, head)
 
 
 def check_norms(arrival: Arrival, inspect: Look) -> None:
-    """Checks that no tensor is far larger than usual. The shell's `inspect` does the math."""
+    """Raises `VectorError` if the `inspect` callback rejects received data, as for huge weights."""
     if reason := inspect(arrival):
         raise _refusal(reason, arrival.peer, arrival)
 
@@ -304,18 +336,21 @@ def check_norms(arrival: Arrival, inspect: Look) -> None:
 def _refusal(
     reason: str, peer: str, vector: Chunk | Arrival, mismatch: tuple[str, object] | None = None
 ) -> VectorError:
-    expected, got = mismatch or ("a valid vector", f"`{reason}`: {MEANINGS.get(reason, OTHER)}")
+    expected, got = mismatch or (
+        "valid data from the peer",
+        f"a bad transfer (`{reason}`): {MEANINGS.get(reason, OTHER)}",
+    )
     at = f"peer `{peer}`, exchange `{vector.exchange}`"
     return VectorError(reason, expected=expected, got=str(got), at=at)
 
 
 class Assembler:
-    """Joins the chunks of one vector, and checks size, digest and finiteness.
+    """Reassembles one incoming transfer from its chunks, and checks its size, hash and values.
 
     Args:
-        first: the first header; its bytes come through `add` like all others.
-        digest: a fresh hasher; `None`: `new_digest()`.
-
+        first: the header of the first chunk. Pass that chunk to `add` too, like all others.
+        expected_bytes: the total size that the transfer must have.
+        digest: an unused hasher; by default, `new_digest()` creates one.
     Raises:
         VectorError: here and in `add`, if a check fails.
     """
@@ -337,7 +372,8 @@ class Assembler:
         return self.head.exchange
 
     def add(self, chunk: Chunk, payload: bytes | memoryview, *, finite: bool) -> Arrival | None:
-        """Takes the next chunk without copying it. Returns the vector once it is complete."""
+        """Appends the next chunk without copying it. Returns the whole transfer once it is
+        complete."""
         check_continues(self, chunk, len(payload))
         self._parts.append(payload)
         self._hash.update(payload)
@@ -364,14 +400,14 @@ class Assembler:
 
 
 class VectorGate:
-    """Runs the checks, and holds their state: ids seen, decisions, and unfinished vectors.
+    """Reassembles and validates all incoming transfers of weights and other bulk data.
 
-    Invariants: at most one vector is unfinished per route and group of networks; its route is
-    open; it holds no more bytes than announced.
+    Invariants: at most one transfer is partly received per connection and set of networks; its
+    connection is open; it holds no more bytes than its header announced.
 
     Args:
-        admit: a callback that runs `check_header` with the expectations of the node's role.
-        inspect: a callback that measures a vector for `check_norms`.
+        admit: checks a transfer's first header, and returns the size that the transfer must have.
+        inspect: returns a reason to reject a complete transfer's values, or an empty string.
     """
 
     __slots__ = ("_admit", "_inspect", "_new_digest", "_rejected", "_touched", "_unfinished",
@@ -392,10 +428,11 @@ class VectorGate:
     def add(
         self, link: Link, chunk: Chunk, payload: bytes | memoryview, *, finite: bool, now: float
     ) -> Arrival | None:
-        """Takes a chunk. Returns the vector once it is complete and has passed all checks.
+        """Adds a received chunk. Returns the whole transfer once it is complete and valid, else
+        `None`.
 
         Raises:
-            VectorError: if a check fails. The rest of that vector is then ignored.
+            VectorError: if a check fails. Later chunks of that transfer are then ignored.
         """
         key, vector = _key(link, chunk), self._continued_by(link, chunk)
         if self._rejected.get(link.peer) == chunk.exchange:
@@ -425,7 +462,7 @@ class VectorGate:
         check_new(link.peer, chunk, self._window(link))
         check_neighbor(link, chunk, now)
         if (former := self._unfinished.get(_key(link, chunk))) is not None:
-            mismatch = f"the rest of `{former.exchange}`", f"byte {chunk.begin} of another vector"
+            mismatch = f"the rest of transfer `{former.exchange}`", f"byte {chunk.begin} of another"
             raise _refusal("order", link.peer, chunk, mismatch)
         return Assembler(link.peer, chunk, expected_bytes=size, digest=self._new_digest())
 
@@ -434,7 +471,8 @@ class VectorGate:
         return vector if vector is not None and vector.exchange == chunk.exchange else None
 
     def _is_leftover(self, link: Link, chunk: Chunk) -> bool:
-        """Returns whether a chunk is a later part of a vector that is already settled."""
+        """Returns whether `chunk` is a late piece of a transfer that was already completed or
+        dropped."""
         window = self._window(link)
         if not chunk.begin or chunk.purpose in LASTING:
             return False
@@ -449,7 +487,11 @@ class VectorGate:
         return window
 
     def decision(self, link: Link, chunk: Chunk) -> str | None:
-        """Returns the earlier answer to a retransmitted vector; see `Decisions.of`."""
+        """Returns the reply already given to the transfer that `chunk` resends, or `None` if it is
+        new.
+
+        The reply is an empty string for an acceptance, and otherwise the reason for the refusal.
+        """
         if chunk.purpose not in LASTING:
             return None
         prefix = id_prefix(link.peer, link.boot)
@@ -457,14 +499,18 @@ class VectorGate:
         return None if counter is None else self.decisions.of(link.peer, prefix, counter)
 
     def decide(self, link: Link, vector: Chunk | Arrival, reason: str) -> None:
-        """Remembers the answer to a `LASTING` vector; an empty reason accepts it."""
+        """Records the reply to a transfer that may be resent: refused for `reason`, accepted if
+        empty."""
         if vector.purpose in LASTING:
             prefix = id_prefix(link.peer, link.boot)
             if (counter := id_counter(vector.exchange, prefix)) is not None:
                 self.decisions.decide(link.peer, prefix, counter, reason)
 
     def pop_interrupted(self, link: Link, chunk: Chunk) -> Assembler | None:
-        """Removes the unfinished vector that a chunk of a later or a resent one interrupts."""
+        """Removes and returns the partly received transfer that its sender has abandoned, if any.
+
+        That shows when `chunk` belongs to a newer or a resent transfer on the same connection.
+        """
         key = _key(link, chunk)
         former = self._unfinished.get(key)
         if former is None or former.exchange == chunk.exchange:
@@ -477,14 +523,16 @@ class VectorGate:
         return self._unfinished.pop(key) if is_resent or is_later else None
 
     def pop_orphans(self, routes: Container[bytes]) -> list[Assembler]:
-        """Removes and returns the unfinished vectors whose routes are not in `routes`."""
+        """Removes and returns the partly received transfers whose connection is no longer in
+        `routes`."""
         return [self._unfinished.pop(key) for key in [*self._unfinished] if key[0] not in routes]
 
     def held_bytes(self) -> int:
         return sum(vector.held_bytes for vector in self._unfinished.values())
 
     def validate(self, routes: Mapping[bytes, str], *, everything: bool = False) -> None:
-        """Asserts the invariants, by default only for vectors that have grown."""
+        """Asserts the class's invariants for transfers with new chunks, or for all with
+        `everything`."""
         for key in self._unfinished if everything else self._touched:
             if (vector := self._unfinished.get(key)) is not None:
                 assert routes.get(key[0]) == vector.peer, "chunks come in without a route"

@@ -34,7 +34,8 @@ FADING: Final = 0.9
 
 @dataclass(slots=True, kw_only=True)
 class Undecided:
-    """A sent vector that its receiver has neither accepted nor refused yet."""
+    """Sent weights that the receiver has neither accepted nor refused yet, and when
+    to resend them."""
 
     out: Outgoing
     weight: float
@@ -48,9 +49,10 @@ class Undecided:
 
 
 class Retransmitter:
-    """Resends vectors until their receivers accept or refuse them.
+    """Resends weights until their receiver accepts or refuses them.
 
-    Invariants: there is at most one such vector per receiver, and it is outstanding.
+    Invariant: at most one such transfer is pending per receiver, and `Exchanges` lists it as
+    unacknowledged.
     """
 
     __slots__ = ("_answer_s", "_core", "_exchanges", "_neighborhood", "by_peer")
@@ -62,7 +64,11 @@ class Retransmitter:
         """The longest recent response time."""
 
     def begin(self, exchange: str, weight: float = 0.0) -> None:
-        """Tracks a vector that was just sent. Call `set_timer` afterwards."""
+        """Starts tracking the transfer `exchange`, which was just sent. Call `set_timer`
+        afterwards.
+
+        `weight` is the push-sum mixing weight that was sent with it, if any.
+        """
         out = self._exchanges.outstanding[exchange]
         wait_s = max(RESEND_MIN_S, ANSWERS * self._answer_s) if self._answer_s else RESEND_FIRST_S
         wait_s = min(wait_s, RESEND_MAX_S)
@@ -76,7 +82,7 @@ class Retransmitter:
         )
 
     def accepted(self, out: Outgoing) -> None:
-        """Releases an accepted vector."""
+        """Stops resending a transfer that its receiver has accepted, and frees the kept copy."""
         doubt = self.by_peer.pop(out.peer)
         assert doubt.out == out, "two vectors to one receiver were in doubt"
         if not doubt.is_repeated:  # else it is unknown which copy was answered (Karn's rule)
@@ -85,7 +91,10 @@ class Retransmitter:
         self._core.emit(Forget(exchange=out.exchange))
 
     def answered(self, answer: Arrival) -> None:
-        """Treats a reply vector as the acknowledgment, which may come later on the other route."""
+        """Treats a transfer as accepted because the peer has sent its own weights in reply to it.
+
+        The explicit acknowledgment travels on another connection, and may arrive later.
+        """
         doubt = self.by_peer.get(answer.peer)
         if doubt is not None and doubt.out.exchange == answer.answers:
             clock, exchange = self._core.clock, doubt.out.exchange
@@ -94,7 +103,11 @@ class Retransmitter:
             self.accepted(doubt.out)
 
     def returned(self, out: Outgoing) -> Arrival:
-        """Turns a refused vector into an arrival without data; the shell still has the bytes."""
+        """Stops resending weights that a peer refused, and returns them for this node to merge
+        back.
+
+        The returned `Arrival` has no data, because the I/O layer still has a copy of the bytes.
+        """
         doubt = self.by_peer.pop(out.peer)
         assert doubt.out == out, "two vectors to one receiver were in doubt"
         return Arrival(
@@ -109,7 +122,8 @@ class Retransmitter:
         )
 
     def welcomed(self, link: Link) -> None:
-        """Resends to a reconnected peer, or gives up if it has restarted."""
+        """Resends the pending transfer to a peer that has reconnected, or drops it if the peer
+        restarted."""
         doubt = self.by_peer.get(link.peer)
         if doubt is None or link.outward is not Outward.READY:
             return
@@ -128,7 +142,8 @@ class Retransmitter:
         self.set_timer()
 
     def lose(self, peer: str, reason: str) -> None:
-        """Gives up the vector in doubt to a peer, if there is one."""
+        """Stops resending the pending transfer to `peer`, if any, and logs it as dropped for
+        `reason`."""
         doubt = self.by_peer.pop(peer, None)
         if doubt is not None:
             self._exchanges.give_up(doubt.out, reason)

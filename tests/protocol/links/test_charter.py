@@ -52,7 +52,7 @@ def test_parts_of_two_charters_are_never_mixed() -> None:
 
 def test_a_charter_that_changes_all_the_time_is_given_up() -> None:
     versions = [charter(str(k) * 20_000).encode() for k in range(9)] * 20
-    with pytest.raises(RemoteProtocolError, match="5 times"):
+    with pytest.raises(RemoteProtocolError, match="5 tries"):
         read(member(*versions))
 
 
@@ -82,5 +82,5 @@ def test_an_endless_charter_is_refused_before_it_is_read() -> None:
             clock=1, protocol=PROTOCOL_VERSION, digest=b"", part=inquire.part, parts=2**40, data=b""
         )
 
-    with pytest.raises(RemoteProtocolError, match="at most"):
+    with pytest.raises(RemoteProtocolError, match="exceeds"):
         read(say)

@@ -157,7 +157,7 @@ def test_an_earlier_vector_does_not_end_the_one_that_comes_in(exchanges: Exchang
     """A chunk of it was on its way for longer, or came twice."""
     assert feed(exchanges, 1) is not None
     feed(exchanges, 2, upto=1)
-    with pytest.raises(VectorError, match="more than 2"):
+    with pytest.raises(VectorError, match="above 2"):
         feed(exchanges, 1, upto=1)
     assert exchanges.held_bytes() == 4
     _, (last, payload) = split(bytes(8), order(2), chunk_bytes=4)
@@ -176,7 +176,7 @@ def test_an_unfinished_vector_goes_with_its_connection(core: Core, exchanges: Ex
 @pytest.mark.parametrize("counter", [1, 2])
 def test_a_counter_that_does_not_rise_is_a_repetition(exchanges: Exchanges, counter: int) -> None:
     feed(exchanges, 2)
-    with pytest.raises(VectorError, match="more than 2"):
+    with pytest.raises(VectorError, match="above 2"):
         feed(exchanges, counter)
 
 

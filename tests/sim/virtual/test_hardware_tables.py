@@ -39,7 +39,7 @@ def test_columns_and_lines_come_in_any_order(tmp_path: Path) -> None:
         ("node,a,b\nann,1,two\n", "a number", "`two`", ": line 2"),
         ("node,a,b\nann,1,inf\n", "a number", "`inf`", ": line 2"),
         ("node,a,b\nbab,1,2\n", "a node of the run", "`bab`", ": line 2"),
-        ('node,a,b\nann,"1,2\n', "a row of a table", "a quote that is not closed", ": line 2"),
+        ('node,a,b\nann,"1,2\n', "a quote is not closed", "", ": line 2"),
     ],
 )
 def test_a_wrong_table_is_refused(
@@ -47,7 +47,7 @@ def test_a_wrong_table_is_refused(
 ) -> None:
     with pytest.raises(ConfigError) as caught:
         table(tmp_path, text)
-    assert expected in caught.value.expected
+    assert expected in (caught.value.message or caught.value.expected)
     assert caught.value.got == got
     assert caught.value.at == f"virtual.x: {tmp_path / 'table.csv'}{line}"
 
