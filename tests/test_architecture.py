@@ -529,3 +529,9 @@ def test_every_folder_keeps_its_budget() -> None:
     for source in sources():
         lines[source.part] += len(source.code_lines)
     assert {part: lines[part] for part in BUDGETS if lines[part] > BUDGETS[part]} == {}
+
+
+def test_no_test_file_imports_another() -> None:
+    files = Path(__file__).parent.rglob("*.py")
+    pattern = re.compile(r"^(from|import) (tests|\.)[\w.]*\btest_", re.MULTILINE)
+    assert [file for file in files if pattern.search(file.read_text("utf-8"))] == []

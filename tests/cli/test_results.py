@@ -8,24 +8,18 @@ from pathlib import Path
 import numpy as np
 import pytest
 from PIL import Image
-from typer.testing import CliRunner, Result
 
-from p2pgan.cli.group import group
-from p2pgan.cli.results import sample, score
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
-from p2pgan.errors import CheckpointError, ConfigError, P2PGanError, RecordError
+from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.inspect.summary import summarise
 from p2pgan.pixels import to_uint8
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.results.saved import Run
 from p2pgan.sim.lockstep.run import simulate
 
+from .results import complaint, invoke, output
 from .saved_runs import CLASSES, initial, save_run
-
-app = group("")
-app.command()(sample)
-app.command()(score)
 
 
 @pytest.fixture(scope="module")
@@ -40,23 +34,6 @@ def classes(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A run whose one generator knows three classes."""
     path = tmp_path_factory.mktemp("runs") / "classes"
     return save_run(path, CLASSES, {"0": {"G": initial(CLASSES)}})
-
-
-def invoke(*arguments: object) -> Result:
-    return CliRunner().invoke(app, [str(argument) for argument in arguments])
-
-
-def output(*arguments: object) -> str:
-    result = invoke(*arguments)
-    assert result.exit_code == 0, result.output
-    return result.stdout
-
-
-def complaint(kind: type[P2PGanError], *arguments: object) -> str:
-    error = invoke(*arguments).exception
-    assert isinstance(error, kind)
-    assert "\n" not in str(error)
-    return str(error)
 
 
 def test_images_as_contracted(run: Path, tmp_path: Path) -> None:

@@ -3,14 +3,12 @@
 import re
 import shlex
 from pathlib import Path
-from typing import Any
 
 import pytest
-import typer
 
-from p2pgan.cli.app import app
 from p2pgan.record.rundir import RunDirectory
 from tests.docs.pages import ROOT, anchors, commands, links
+from tests.docs.parsing import ROOT_COMMAND, parse
 
 MANUAL = sorted(ROOT.glob("docs/**/*.md"))
 PAGES = [*sorted(ROOT.glob("*.md")), ROOT / "examples/README.md", ROOT / "tools/README.md", *MANUAL]
@@ -23,7 +21,6 @@ GENERATED = {
     "records",
     "states",
 }
-ROOT_COMMAND: Any = typer.main.get_command(app)
 
 
 def help_examples(command):
@@ -43,23 +40,6 @@ def latest_run(empty_folder):
     run = RunDirectory.create(Path("runs/demo"), name="demo")
     run.run_toml.touch()
     run.events.touch()
-
-
-def parse(words: tuple[str, ...]) -> None:
-    """Parses a command line down to its last command, which is not run.
-
-    Raises:
-        Exception: of the command line, for an unknown command or option or a value of a wrong type.
-    """
-    command, name, rest, parent = ROOT_COMMAND, "p2pgan", list(words), None
-    while True:
-        context = command.make_context(name, rest, parent=parent)
-        if not hasattr(command, "commands"):
-            return
-        name, command, rest = command.resolve_command(
-            context, [*context._protected_args, *context.args]
-        )
-        parent = context
 
 
 def test_the_pages_have_examples() -> None:

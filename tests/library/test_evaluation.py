@@ -11,8 +11,8 @@ import p2pgan
 from p2pgan.data.images.cache import remember
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.record.rundir import to_json
+from tests.cli.results import complaint, output
 from tests.cli.saved_runs import CLASSES, initial, save_run
-from tests.cli.test_results import complaint, output
 from tests.library.given import QUICK
 
 CONFIG = msgspec.structs.replace(CLASSES, model="mlp-digits", nodes=2, device="cpu")

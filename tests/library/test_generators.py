@@ -17,8 +17,8 @@ from p2pgan.gan.checkpoint import Checkpoint, save
 from p2pgan.inspect.pictures import tiles
 from p2pgan.record.schema import Scores
 from p2pgan.run.plan import model_of
+from tests.cli.results import complaint, output
 from tests.cli.saved_runs import initial, save_run
-from tests.cli.test_results import complaint, output
 
 CONFIG = RunConfig(model="mlp-digits", nodes=2, device="cpu")
 

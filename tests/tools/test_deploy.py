@@ -21,7 +21,7 @@ from p2pgan.config.daemon import http_place
 from p2pgan.daemon.network.keys import Keyring, create
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
-from tests.docs.test_pages import parse
+from tests.docs.parsing import parse
 
 ROOT = Path(__file__).parents[2]
 DEPLOY = ROOT / "deploy"

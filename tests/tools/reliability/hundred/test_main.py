@@ -11,8 +11,8 @@ import pytest
 
 from p2pgan.record.reader import read
 from p2pgan.record.schema import NodeStarted
-from tests.tools.reliability.hundred.test_switch import needs_switch
 from tools.reliability.hundred.__main__ import parse
+from tools.reliability.hundred.switch import obstacle
 
 FEW = (
     "--nodes 5 --degree 2 --kills 1 --joins 1 --slow 1 --reference 0 --round-s 0.1 --probe-s 0.1 "
@@ -30,7 +30,7 @@ def pids(keep: Path) -> list[int]:
 
 
 @pytest.mark.slow
-@needs_switch
+@pytest.mark.skipif(bool(obstacle()), reason=obstacle())
 def test_it_prints_both_clocks_and_leaves_no_daemon(tmp_path) -> None:
     command = [*COMMAND, "--keep", str(tmp_path / "runs")]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
@@ -42,7 +42,7 @@ def test_it_prints_both_clocks_and_leaves_no_daemon(tmp_path) -> None:
 
 
 @pytest.mark.slow
-@needs_switch
+@pytest.mark.skipif(bool(obstacle()), reason=obstacle())
 def test_no_daemon_outlives_a_killed_command(tmp_path) -> None:
     command = [*COMMAND, "--steady-s", "600", "--keep", str(tmp_path / "runs")]
     with subprocess.Popen(command, cwd=ROOT, stderr=subprocess.DEVNULL) as process:

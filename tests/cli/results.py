@@ -1,0 +1,28 @@
+"""Runs `p2pgan sample` and `p2pgan score` in this process."""
+
+from typer.testing import CliRunner, Result
+
+from p2pgan.cli.group import group
+from p2pgan.cli.results import sample, score
+from p2pgan.errors import P2PGanError
+
+app = group("")
+app.command()(sample)
+app.command()(score)
+
+
+def invoke(*arguments: object) -> Result:
+    return CliRunner().invoke(app, [str(argument) for argument in arguments])
+
+
+def output(*arguments: object) -> str:
+    result = invoke(*arguments)
+    assert result.exit_code == 0, result.output
+    return result.stdout
+
+
+def complaint(kind: type[P2PGanError], *arguments: object) -> str:
+    error = invoke(*arguments).exception
+    assert isinstance(error, kind)
+    assert "\n" not in str(error)
+    return str(error)

@@ -1,0 +1,26 @@
+"""Parses command lines without running them."""
+
+from typing import Any
+
+import typer
+
+from p2pgan.cli.app import app
+
+ROOT_COMMAND: Any = typer.main.get_command(app)
+
+
+def parse(words: tuple[str, ...]) -> None:
+    """Parses a command line down to its last command, which is not run.
+
+    Raises:
+        Exception: of the command line, for an unknown command or option or a value of a wrong type.
+    """
+    command, name, rest, parent = ROOT_COMMAND, "p2pgan", list(words), None
+    while True:
+        context = command.make_context(name, rest, parent=parent)
+        if not hasattr(command, "commands"):
+            return
+        name, command, rest = command.resolve_command(
+            context, [*context._protected_args, *context.args]
+        )
+        parent = context
