@@ -18,7 +18,10 @@ _ROUNDS_MIN: Final = 5
 
 
 class Absences:
-    """Tracks absent neighbors from one node's log records, across restarts."""
+    """Counts the rounds that a node trained while each of its neighbors was absent.
+
+    The counts come from the node's log records, so they can be rebuilt after a restart.
+    """
 
     def __init__(self, neighbors: Iterable[str]) -> None:
         self._unmet, self._round = set(neighbors), 0
@@ -50,12 +53,16 @@ class Absences:
 
     @property
     def spoil_result(self) -> bool:
-        """Whether a neighbor never connected, or left for good long before it finished training."""
+        """Whether the generator lacks too much of a neighbor's data to count as a success.
+
+        This is the case if a neighbor never connected, or left for good during the first two thirds
+        of the rounds.
+        """
         short, left = (1 - _WRONG) * self._round, self._absent.intersection(self._gone(_WRONG))
         return bool(self._unmet) or any(self._heard.get(peer, 0) < short for peer in left)
 
     def warnings(self) -> list[str]:
-        """Returns a warning for each neighbor whose images the final generator lacks."""
+        """Returns warnings about neighbors that never connected or missed many rounds."""
         hint = "`p2pgan study` waits for sites, and keeps what they have contributed"
         never = f"{names_text(self._unmet)} never took part, and the generator lacks those images"
         lines = [never] * bool(self._unmet) + [

@@ -40,11 +40,14 @@ def can_fork() -> bool:
 
 
 class Background:
-    """The program's handle on a daemon, which stops gracefully when the program ends.
+    """Starts a node in the background of the user's program, and lets the program stop it.
+
+    The node also stops gracefully when the program exits.
 
     Args:
-        say: callback for the daemon's messages; it is called in another thread.
-        beside: a context manager that is entered after the fork, and exited before `ended` is set.
+        say: receives the node's messages for the user; it is called in another thread.
+        beside: a context manager that stays active while the node runs. It is entered after the
+            node's process is forked, and exited before the `ended` event is set.
     """
 
     def __init__(
@@ -117,7 +120,11 @@ class Background:
 
 
 class _Daemon:
-    """The daemon's end of the pipe. It sends messages, its addresses, any error, then `None`."""
+    """Runs the background node, and reports to the user's program through a pipe.
+
+    The reports are lines of text for the user, the node's addresses once it listens, the error if
+    it fails, and finally `None`.
+    """
 
     def __init__(self, plan: NodePlan, experiment: Experiment, pipe: Connection) -> None:
         self._plan, self._experiment, self._pipe = plan, experiment, pipe
@@ -142,7 +149,7 @@ class _Daemon:
         os._exit(0)
 
     def run(self) -> None:
-        """Forwards the program's requests until the node has ended."""
+        """Runs the node in a thread, and passes the program's stop requests to it until it ends."""
         # A new thread inherits neither the caller's torch modes nor a pre-fork OpenMP pool.
         node = threading.Thread(target=self._run_node, name="p2pgan-loop", daemon=True)
         node.start()
@@ -189,5 +196,5 @@ def _failure(plan: NodePlan, message: str) -> P2PGanError:
     return P2PGanError(
         message=message,
         at=f"node `{plan.node}` of run `{plan.run}`",
-        hint="`resume=True` continues from its last checkpoint",
+        hint="start the node again with `resume=True` to continue from its last checkpoint",
     )

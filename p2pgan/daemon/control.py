@@ -30,7 +30,7 @@ class StatusRequest(msgspec.Struct, frozen=True, tag="status"):
 
 
 class PeersRequest(msgspec.Struct, frozen=True, tag="peers"):
-    """Asks for the state of each link."""
+    """Asks a node for the state and traffic counters of its link to each neighbor."""
 
 
 class ScoresRequest(msgspec.Struct, frozen=True, tag="scores"):
@@ -137,7 +137,7 @@ class PeersAnswer(msgspec.Struct, frozen=True, kw_only=True, tag="peers"):
 
 
 class ScoresAnswer(msgspec.Struct, frozen=True, kw_only=True, tag="scores"):
-    """A node's latest scores; all `None` before the first."""
+    """The latest scores of a node's generator; they are `None` until it has been scored."""
 
     node: str
     round: int | None = None
@@ -154,21 +154,21 @@ class ScoresAnswer(msgspec.Struct, frozen=True, kw_only=True, tag="scores"):
 
 
 class Granted(msgspec.Struct, frozen=True, kw_only=True, tag="granted"):
-    """The request was accepted."""
+    """A node's answer that it has accepted a request to pause, resume, save or stop."""
 
     node: str
     phase: str
 
 
 class Declined(msgspec.Struct, frozen=True, kw_only=True, tag="declined"):
-    """The request is valid, but the node cannot carry it out now."""
+    """A node's answer that a control request is valid, but cannot be carried out now."""
 
     node: str
     reason: str
 
 
 class Refused(msgspec.Struct, frozen=True, kw_only=True, tag="refused"):
-    """The request was malformed."""
+    """A node's answer that it could not decode a control request."""
 
     error: Annotated[str, msgspec.Meta(max_length=500)]
 
@@ -207,7 +207,7 @@ def request(address: str, question: Request, timeout_s: float = ANSWER_TIMEOUT_S
         answer = Refused(error="the answer could not be decoded")
     if isinstance(answer, Refused):
         raise RemoteProtocolError(
-            message=f"the control request failed: {answer.error}",
+            message=f"this command and the node did not understand each other: {answer.error}",
             hint="use the same version of p2pgan as the node",
             at=f"control socket `{address}`",
         )

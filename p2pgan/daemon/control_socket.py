@@ -78,10 +78,10 @@ def check_alive(address: str) -> None:
     """
     if not address.startswith(SCHEME):
         raise TransportError(
-            expected=f"a control address of this machine, such as `{SCHEME}/run/user/1000/…`",
+            expected=f"the address of a node's local control socket, such as `{SCHEME}/run/…`",
             got=f"`{address}`",
             at="--control",
-            hint="nodes cannot be controlled over the network; log in to the machine with `ssh`"
+            hint="log in to the node's machine with `ssh` and run the command there"
             if address.startswith("tcp://")
             else "use the address that the node printed, or `--run DIR` for all nodes of a run",
         )
@@ -103,7 +103,7 @@ def remove(address: str) -> None:
 
 
 def protect(address: str) -> None:
-    """Restricts a bound socket to its owner, in addition to the private folder."""
+    """Sets the permissions of a socket's file to 0600, so that only its owner can connect."""
     os.chmod(path_of(address), 0o600)
 
 
@@ -156,7 +156,7 @@ def _is_process(pid: int) -> bool:
 
 
 def _problem(path: Path) -> OSError | None:
-    """Tries to connect to a socket and returns the error, or `None` on success."""
+    """Tries to connect to the Unix socket at `path`; returns the error, or `None` on success."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as asking:
         asking.settimeout(CONNECT_S)
         try:
@@ -186,7 +186,9 @@ READ_BYTES: Final = 4096
 
 
 class ControlSocket:
-    """The non-blocking control server. It handles one request at a time and is not thread-safe.
+    """The Unix socket server at which a node receives local commands, such as status or stop.
+
+    It never blocks, handles one request at a time, and is not thread-safe.
 
     Raises:
         TransportError: if the socket cannot be created.
@@ -223,7 +225,10 @@ class ControlSocket:
         return descriptor
 
     def look(self) -> bytes | None:
-        """Returns a complete request, if there is one. The caller must then call `answer`."""
+        """Does pending socket I/O, and returns a client's request if one has fully arrived.
+
+        After receiving a request, call `answer` before calling this method again.
+        """
         for key, _ in self._selector.select(0):
             source = key.fileobj
             assert isinstance(source, socket.socket)
@@ -237,7 +242,7 @@ class ControlSocket:
         return None
 
     def wake(self) -> None:
-        """Resumes accepting once `DEAF_S` has passed."""
+        """Starts accepting clients again if the pause after a failed `accept` is over."""
         if self._deaf_until_s is not None and time.monotonic() >= self._deaf_until_s:
             self._deaf_until_s = None
             self._selector.register(self._listening, selectors.EVENT_READ)
@@ -342,5 +347,7 @@ def _told(address: str, timeout_s: float) -> Iterator[None]:
 
 def _unanswered(address: str, timeout_s: float) -> TransportError:
     return TransportError(
-        message=f"the node did not answer within {timeout_s:g} s", at=f"control socket `{address}`"
+        message=f"the node did not answer within {timeout_s:g} s",
+        at=f"control socket `{address}`",
+        hint="check that its process is not suspended or overloaded, and try again",
     )

@@ -83,7 +83,7 @@ def _lock(held: int, directory: RunDirectory, node: str) -> None:
 
 
 def _latest_pid(directory: RunDirectory, node: str) -> int | None:
-    """Returns the process id that the node's log gives for its latest start."""
+    """Returns the id of the node's most recent process according to its log, or `None`."""
     pid = None
     with suppress(RecordError):
         for record in skimmed([directory.node_events(node)]):
@@ -111,13 +111,18 @@ def run_name(experiment: Experiment) -> str:
 def share_directory(
     experiment: Experiment, path: Path, run: str, node: str, *, resume: bool = False
 ) -> RunDirectory:
-    """Creates the run directory for a manually started node, or reuses that of the same run.
+    """Creates or reuses the run directory for a node that the user starts by hand.
+
+    Several nodes of the same run may share one directory; the first of them creates it.
 
     Args:
-        resume: whether the node continues the log of an earlier start.
+        run: the name of the run.
+        resume: whether the node has run before and continues its existing log.
+
     Raises:
-        RecordError: if the directory holds another run, or the node's log contradicts `resume`.
-        CheckpointError: if the run there uses other user-defined networks.
+        RecordError: if the directory holds another run, if a resuming node has no log in it, or if
+            a new node already has one.
+        CheckpointError: if the stored run uses other user-defined networks.
     """
     directory = RunDirectory.open(path) if resume else RunDirectory(path)
     start = start_of(experiment)
@@ -134,7 +139,7 @@ def share_directory(
 
 
 def _follow_addresses(given: Overlay, directory: RunDirectory) -> None:
-    """Copies changed addresses from the user's overlay file into the stored one."""
+    """Updates the node addresses in the run directory's overlay file to those in `given`."""
     stored = overlay_files.read(directory.overlay_json)
     listed = {node: given.address(node) for node in {*given.nodes} & {*stored.nodes}}
     moved = {node: at for node, at in listed.items() if at and at != stored.address(node)}
@@ -145,10 +150,11 @@ def _follow_addresses(given: Overlay, directory: RunDirectory) -> None:
 def join_directory(
     experiment: Experiment, directory: RunDirectory, run: str, node: str, *, resume: bool
 ) -> RunDirectory:
-    """Creates the run directory for a joining node, or reuses the run's local directory.
+    """Creates or reuses the run directory for a node that joins a run in progress.
 
     Raises:
-        RecordError: if the directory holds another run, or the node's log contradicts `resume`.
+        RecordError: if the directory holds another run, if a resuming node has no log in it, or if
+            a new node already has one.
     """
     if resume:
         RunDirectory.open(directory.path)
@@ -172,20 +178,20 @@ def _check_log(directory: RunDirectory, node: str, *, resume: bool) -> None:
     log = directory.node_events(node)
     if resume and not is_there(log):
         raise RecordError(
-            message=f"cannot resume node `{node}`: it has no log here",
+            message=f"cannot resume node `{node}`: the run directory holds no log of it",
             at=str(log),
             hint="start it without `--resume`, or name its run directory with `--out`",
         )
     if is_there(log) and not resume:
         raise RecordError(
-            message=f"node `{node}` already has a log here",
+            message=f"the run directory already holds a log of node `{node}` from an earlier run",
             at=str(log),
             hint="continue that run with `--resume`, or choose another directory with `--out`",
         )
 
 
 def _make_shared(experiment: Experiment, directory: RunDirectory, run: str) -> None:
-    """Creates the directory, tolerating another node that does so concurrently."""
+    """Creates the run directory, tolerating another node that creates it at the same time."""
     try:
         RunDirectory.create(directory.path, name=run)
     except RecordError:
@@ -240,13 +246,13 @@ def _listed(keys: Sequence[str], settings: Mapping[str, object]) -> str:
 
 
 def find_run(runs: Path, node: str | None, given: Mapping[str, Any]) -> RunDirectory | None:
-    """Finds the run under `runs` in which a node was started before, by its log and settings.
+    """Returns the run directory under `runs` that a node can resume, or `None` if there is none.
+
+    A directory matches if it holds a log of the node and its settings agree with `given`.
 
     Args:
         node: the node's id; `None` matches any run with exactly one log.
-        given: the user's settings, which the run must have.
-    Raises:
-        RecordError: if several runs match.
+        given: the settings that the user specified.
     """
     matches = [
         RunDirectory(path)
@@ -286,15 +292,17 @@ def _has(directory: RunDirectory, given: Mapping[str, Any]) -> bool:
 def resumed_config(
     directory: RunDirectory, given: Mapping[str, Any], *, has_its_overlay: bool = False
 ) -> RunConfig:
-    """Returns the stored configuration of a run, with the changes that resuming allows.
+    """Returns the configuration for resuming a run: the stored one, with the user's changes.
 
     Args:
-        given: the user's settings. Timeouts, compute and scoring settings may change, and
-            `iterations` may grow.
-        has_its_overlay: whether the overlay must be the one in `run.toml`.
+        given: the settings that the user specified. Timeouts, compute and scoring settings may
+            differ from the stored ones, and `iterations` may grow.
+        has_its_overlay: whether the whole run is resumed, as by `p2pgan up`, rather than one node.
+            Then `overlay`, `start_from` and `site` must not change either.
+
     Raises:
-        ConfigError: if `run.toml` is invalid or another setting differs.
-        CheckpointError: if the user-defined networks differ.
+        ConfigError: if `run.toml` is invalid, or `given` changes a setting that must stay the same.
+        CheckpointError: if the user-defined networks differ from those of the stored run.
     """
     at = str(directory.run_toml)
     tables = read_settings(directory.run_toml)
@@ -327,7 +335,7 @@ def resumed_config(
             at=f"--resume {directory}",
             hint="leave these settings out to use the values in the run's `run.toml`"
             + (
-                f"; `-i` is the new total, {was.iterations} or more"
+                f"; `-i` sets the total iterations, which must be at least {was.iterations}"
                 if "iterations" in unlike
                 else ""
             ),

@@ -74,11 +74,14 @@ class Finding:
 
 
 def machine(out: Path, data_dir: Path, neighbors: int) -> Iterator[Finding]:
-    """Checks versions, sockets, limits, disk and data sets.
+    """Checks whether this computer can run a node, and yields one finding per check.
+
+    The checks cover library versions, socket support, processors, the limit of open files, the disk
+    and the downloaded data sets.
 
     Args:
-        out: where runs are written, or its nearest folder that exists.
-        neighbors: the number of neighbors that a node will have.
+        out: the folder to which runs are written; it need not exist yet.
+        neighbors: the number of neighbors that the node will have.
     """
     yield from _versions()
     yield from _sockets()
@@ -133,7 +136,7 @@ def _threads() -> Finding:
 
 
 def _files(neighbors: int) -> Finding:
-    """Checks the hard limit on open files; a node raises its soft limit to that by itself."""
+    """Checks that the hard limit on open files suffices for a node with this many neighbors."""
     import resource
 
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -147,7 +150,7 @@ def _files(neighbors: int) -> Finding:
 
 
 def _disk(out: Path) -> Finding:
-    """Checks free space and the time to sync a checkpoint."""
+    """Checks the free space at `out`, and how long a checkpoint-sized write takes there."""
     folder = next(path for path in (out, *out.absolute().parents) if path.is_dir())
     try:
         free = shutil.disk_usage(folder).free
@@ -188,7 +191,7 @@ def _data(data_dir: Path) -> Finding:
 
 @dataclass(frozen=True, kw_only=True)
 class Place:
-    """The addresses and keys of the node that `p2pgan doctor` checks and temporarily acts as."""
+    """The address, keys and neighbors of the node whose setup `p2pgan doctor` checks."""
 
     node: str
     address: str | None
@@ -203,11 +206,15 @@ class Place:
         keys: Path | None = None,
         say: Callable[[str], None] = lambda line: None,
     ) -> "Place":
-        """Reads the node's addresses and keys; `say` receives warnings about key files.
+        """Reads a node's address and neighbors from the overlay, and its keys from a folder.
+
+        Args:
+            keys: the folder with the key files; `None` if the run uses no keys.
+            say: receives warnings about key files.
 
         Raises:
-            OverlayError: if there is no such node.
-            ConfigError: if the node has no key pair there.
+            OverlayError: if the overlay has no such node.
+            ConfigError: if the folder holds no key pair of the node.
         """
         return cls(
             node=node,
@@ -236,7 +243,12 @@ def keys(place: Place | None) -> Finding:
 
 
 def stand_in(place: Place) -> tuple[Finding, Transport | None]:
-    """Binds the node's address, unless a node listens there already."""
+    """Checks the node's address by trying to listen at it in place of the node.
+
+    Returns:
+        The finding, and the listening transport. The transport is `None` if the address could not
+            be bound, for example because the real node is running.
+    """
     check = f"address of {place.node}"
     if place.address is None:
         return Finding(check=check, verdict="failed", found="not in the overlay"), None
@@ -257,7 +269,11 @@ def stand_in(place: Place) -> tuple[Finding, Transport | None]:
 
 @contextmanager
 def attended(transport: Transport | None) -> Iterator[None]:
-    """Serves a stand-in for the node in a thread, so that neighbors can test their keys on it."""
+    """Answers connection attempts on `transport` in a thread while the context is active.
+
+    This lets neighbors test their connections and keys before the real node runs. The transport is
+    closed on exit. With `None`, nothing happens.
+    """
     is_over = threading.Event()
 
     def attend(stand_in: Transport) -> None:
@@ -279,7 +295,7 @@ def attended(transport: Transport | None) -> Iterator[None]:
 
 
 def neighbor(place: Place, peer: str, timeout_s: float) -> Finding:
-    """Checks that a neighbor or its stand-in answers.
+    """Checks that the neighbor `peer` can be reached and accepts this node's handshake.
 
     No answer is only a warning, since the neighbor may not have been started yet.
     """

@@ -26,7 +26,7 @@ NO_WAY_S: Final = 30.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Gap:
-    """A link that has been down in one or both directions for longer than rerouting takes."""
+    """A lasting outage of the link to a neighbor, in one direction or in both."""
 
     is_one_way: bool
     """Whether one direction still works, so that one node sends but receives nothing."""
@@ -34,10 +34,10 @@ class Gap:
 
 
 class Reach:
-    """Tracks the routes of all links and finds changes worth logging.
+    """Tracks how each neighbor is reached (directly, by a detour, or not at all).
 
-    A link that is direct in both directions is the default and is not logged. The state machine
-    itself logs a link that has just ended.
+    It finds the changes that are worth logging. A link that is direct in both directions is the
+    default, and an outage counts only after it has lasted for some seconds.
     """
 
     def __init__(self) -> None:
@@ -47,7 +47,13 @@ class Reach:
         self.gaps: list[Gap] = []
 
     def look(self, links: Mapping[str, LinkChanged], now: float) -> list[LinkChanged]:
-        """Updates `gaps` from the links to expected neighbors, and returns the changes to log."""
+        """Returns the links whose route has changed and should be logged.
+
+        It also lists the lasting outages in `self.gaps`.
+
+        Args:
+            links: the current route to each neighbor that should be connected, by its id.
+        """
         for peer in self._since_s.keys() - links.keys():
             del self._since_s[peer]
         self.gaps, news = [], []
@@ -88,7 +94,7 @@ Standing = Literal["starting", "taking part", "ending"]
 
 
 def standing(phase: str) -> Standing:
-    """Maps a phase to one of the three states that monitoring reports."""
+    """Classifies a phase of the node's state machine as "starting", "taking part" or "ending"."""
     if phase in STARTING:
         return "starting"
     return "ending" if phase in ENDING else "taking part"
@@ -96,7 +102,7 @@ def standing(phase: str) -> Standing:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Entrance:
-    """The state of a node's authentication."""
+    """Whether a node encrypts its connections, and how many connection attempts it has rejected."""
 
     is_encrypted: bool = False
     """Whether all connections are encrypted and callers are authenticated by their keys."""
@@ -154,7 +160,10 @@ Watcher = Callable[[Health], None]
 
 @dataclass(slots=True)
 class Observed:
-    """Running totals of a node's records, owned by the loop."""
+    """Running totals over a node's log records, from which health snapshots are made.
+
+    Only the event loop's thread may use it.
+    """
 
     records: Counter[str] = field(default_factory=Counter)
     vector_bytes: Counter[str] = field(default_factory=Counter)
@@ -184,7 +193,12 @@ class Observed:
         now: float,
         begun_s: float,
     ) -> Health:
-        """Returns an immutable snapshot of the totals."""
+        """Returns an immutable health snapshot made of these totals and the given statistics.
+
+        Args:
+            entrance: the node's encryption status and its count of rejected connections.
+            begun_s: the time at which the event loop started, on the same clock as `now`.
+        """
         return Health(
             at_s=now,
             uptime_s=now - begun_s,

@@ -36,7 +36,9 @@ TEXT: Final = ("Content-Type", "text/plain; charset=utf-8")
 
 
 class HealthServer:
-    """The HTTP server of one node. Register its `tell` method as a `Watcher` of the loop.
+    """Serves a node's `/healthz`, `/readyz` and `/metrics` endpoints over HTTP.
+
+    Pass its `tell` method to `NodeLoop.watch`, so that it receives the node's health snapshots.
 
     Args:
         address: `HOST:PORT`, or just `PORT` to serve this machine only. Port 0 picks a free port.

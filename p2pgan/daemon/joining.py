@@ -45,7 +45,7 @@ WORD_S: Final = 3.0
 
 @dataclass(frozen=True, kw_only=True)
 class Newcomer:
-    """A joining node, with the description of the run (its charter) that a member sent."""
+    """A node that joins a run in progress, with the description of the run that it was sent."""
 
     node: str
     charter: Charter
@@ -61,17 +61,20 @@ class Newcomer:
 
 
 def ask(address: str, timeout_s: float = ASK_S, keys: Keyring | None = None) -> Charter:
-    """Fetches the run's charter from a member; `keys` is `None` in a run without keys.
+    """Asks the running node at `address` to describe its run: settings, overlay and members.
+
+    Args:
+        keys: this node's keyring; `None` if the run uses no keys.
 
     Raises:
-        TransportError: if the member is unreachable, rejects us or times out.
-        RemoteProtocolError: if the answer is malformed or the run is closed.
+        TransportError: if that node is unreachable, rejects our key or does not answer in time.
+        RemoteProtocolError: if its answer is malformed, or the run admits no new nodes.
     """
     if address.startswith("tcp://") and (problem := optional.doctor.reach(address, timeout_s)):
         raise TransportError(
-            message=f"cannot reach a member of the run: {problem}",
+            message=f"cannot reach the node through which to join the run: {problem}",
             at=f"`{address}`",
-            hint="check that the member is running and listens at this address",
+            hint="check that a node of the run is listening at this address",
         )
     with conversation(address, timeout_s, keys) as say:
 
@@ -79,15 +82,17 @@ def ask(address: str, timeout_s: float = ASK_S, keys: Keyring | None = None) -> 
             answer = say(inquire)
             if isinstance(answer, Refuse):
                 raise RemoteProtocolError(
-                    message=f"the member refused the request to join: {answer.text}",
+                    message=f"the contacted node refused to let this node join: {answer.text}",
                     at=f"`{address}`",
-                    hint="a run with a final step (`--final`) or with `membership.joins=false` "
-                    "admits no newcomers; if it has a coordinator, join at the coordinator's "
-                    "address",
+                    hint="if the run has a coordinator, join at its address; runs started with "
+                    "`--final` or `membership.joins=false` cannot be joined",
                 )
             if not isinstance(answer, Invitation):
                 raise RemoteProtocolError(
-                    expected="an invitation", got=f"`{type(answer).__name__}`", at=f"`{address}`"
+                    message="the contacted node answered the request to join with an unexpected "
+                    f"`{type(answer).__name__}` message",
+                    at=f"`{address}`",
+                    hint="use the same version of p2pgan on both nodes",
                 )
             return answer
 
@@ -95,13 +100,15 @@ def ask(address: str, timeout_s: float = ASK_S, keys: Keyring | None = None) -> 
 
 
 def newcomer(charter: Charter, node: str | None) -> Newcomer:
-    """Returns this node as a newcomer to the run that the charter describes.
+    """Determines this node's id and its position in the joining order of a run in progress.
 
     Args:
-        node: this node's id; `None` uses the host name plus some random characters.
+        charter: the description of the run, as sent by one of its nodes.
+        node: the id to use; `None` uses the host name plus some random characters.
+
     Raises:
-        ConfigError: if a live member has that id.
-        OverlayError: if the charter's overlay is invalid.
+        ConfigError: if a running node already has that id.
+        OverlayError: if the overlay in the description is invalid.
     """
     name = node or any_name()
     at = "the overlay of the run"
@@ -110,10 +117,9 @@ def newcomer(charter: Charter, node: str | None) -> Newcomer:
     ours = known.get(name)
     if ours is not None and ours.state == "alive" and ours.boot:
         raise ConfigError(
-            message=f"the run already has a live node `{name}`",
+            message=f"a node with the id `{name}` is already taking part in the run",
             at="--id",
-            hint="choose another id, or wait until the other nodes notice that this one has "
-            "stopped",
+            hint="choose another id; if that node has just stopped, wait a moment and try again",
         )
     since = ours.since if ours else 1 + max((row.since for row in charter.members), default=0)
     return Newcomer(node=name, charter=charter, base=base, since=since)
@@ -145,7 +151,10 @@ def settings_of(charter: Charter) -> dict[str, Any]:
 
 
 def own_settings(directory: RunDirectory) -> dict[str, Any]:
-    """Returns a newcomer's local settings from its first start; empty in a shared directory."""
+    """Returns the machine-specific settings that a joining node saved when it first ran.
+
+    The result is empty if the node shares its run directory with other nodes.
+    """
     is_own = not directory.overlay_json.exists() and len(directory.event_files()) == 1
     if not is_own or not directory.run_toml.is_file():
         return {}
@@ -156,12 +165,11 @@ def own_settings(directory: RunDirectory) -> dict[str, Any]:
 def settle(
     config: RunConfig, directory: RunDirectory, newcomer: Newcomer, member: str = ""
 ) -> RunConfig:
-    """Writes the newcomer's overlay file and returns the configuration that names it.
+    """Writes the overlay file of a joining node, and returns `config` changed to use that file.
 
     Args:
-        member: the address that the newcomer contacted; a worker reaches its coordinator there.
-    Raises:
-        OverlayError: if the file cannot be written.
+        member: the address of the node that was asked for admission. In a run with a coordinator,
+            it is stored as the coordinator's address.
     """
     path = overlay_file(directory, newcomer.node)
     path.parent.mkdir(parents=True, exist_ok=True)
@@ -175,12 +183,15 @@ def settle(
 
 
 def overlay_file(directory: RunDirectory, node: str) -> Path:
-    """Returns the path of a newcomer's own overlay file. The run's initial nodes have none."""
+    """Returns the path of the overlay file that a node writes for itself if it joins late."""
     return directory.node_events(node).with_name("overlay.json")
 
 
 def grown(newcomer: Newcomer) -> Overlay:
-    """Returns the overlay of all nodes that ever joined, with addresses; the newcomer is last."""
+    """Returns the run's initial overlay plus all nodes that joined later, including this one.
+
+    Running nodes are listed with their current addresses.
+    """
     rows: dict[str, Member] = {row.node: row for row in newcomer.charter.members}
     joined = {row.node: row.since for row in rows.values() if row.since}
     if newcomer.since:
@@ -196,7 +207,7 @@ def grown(newcomer: Newcomer) -> Overlay:
 
 
 def _usable(rows: Iterable[Member], overlay: Overlay) -> dict[str, str]:
-    """Returns the valid, distinct addresses of live members.
+    """Returns the addresses of the live members by node id, without invalid or duplicate ones.
 
     Former members are skipped, since their addresses may have been reused.
     """
@@ -211,7 +222,7 @@ def _usable(rows: Iterable[Member], overlay: Overlay) -> dict[str, str]:
 
 
 def own_folder(out: Path | None, charter: Charter) -> RunDirectory:
-    """Returns a newcomer's run directory: `out`, or else the run's name under `runs/`."""
+    """Returns the run directory for a joining node: `out` if given, or else `runs/<run name>`."""
     if out is None:
         check_node_id(
             charter.run, at="the run name that the member sent; choose a directory with `--out`"
@@ -220,9 +231,10 @@ def own_folder(out: Path | None, charter: Charter) -> RunDirectory:
 
 
 def place_beside(member: str) -> str:
-    """Returns the default address at which a newcomer listens.
+    """Returns the address at which a joining node listens if the user gives none.
 
-    It uses the interface that leads to `member`, with the usual port or else any free port.
+    It is on the network interface through which the address `member` is reached. The port is
+    p2pgan's default port, or any free one if that is taken.
 
     Raises:
         ConfigError: if the member's host name cannot be resolved.
@@ -243,16 +255,18 @@ def place_beside(member: str) -> str:
     except (OSError, TransportError) as error:
         reason = error.got if isinstance(error, TransportError) else error.strerror or str(error)
         raise ConfigError(
-            message=f"cannot find the network interface that leads to the member: {reason}",
+            message=f"cannot find a network route to the node given with `--join`: {reason}",
             at="--join",
-            hint="check the member's address, or set this node's own, such as `--address "
-            "tcp://10.0.0.9:5550`",
+            hint="check that address, or give this node's own with `--address tcp://HOST:PORT`",
         ) from None
     return f"tcp://[{host}]:{port}" if ":" in host else f"tcp://{host}:{port}"
 
 
 def classes_of_neighbors(overlay: str, node: str, keys: Keyring | None) -> tuple[str, ...]:
-    """Asks a node's neighbors in an overlay file for the run's classes; empty if none answers."""
+    """Asks a node's neighbors for the names of the image classes that the run uses.
+
+    Returns an empty tuple if no neighbor supplies them. `overlay` names the overlay file.
+    """
     with suppress(OverlayError):
         graph = overlay_files.read(file_of(overlay))
         for neighbor in graph.neighbors(node):

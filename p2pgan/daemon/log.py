@@ -85,7 +85,11 @@ class Log:
         self._write(restored, clock=0)
 
     def expect(self, neighbors: Iterable[str], plan: NodePlan, experiment: Experiment) -> None:
-        """Tracks absent neighbors, which matter if they hold images that this node lacks."""
+        """Starts counting the rounds in which each of `neighbors` is absent.
+
+        If the nodes bring their own images, absences lead to warnings at the end, and a resumed
+        node also counts those in its existing log.
+        """
         is_peer = experiment.system.is_owner(plan.node) and plan.node != COORDINATOR
         self.absences, self.is_site = Absences(neighbors), is_peer and bool(experiment.images_told)
         for record in earlier_records(plan) if self.is_site else ():
@@ -128,7 +132,10 @@ class SlowLinks:
         self._errors = 0
 
     def advice(self, body: Body) -> str:
-        """Returns the advice once, when it is due, and otherwise an empty string."""
+        """Examines a log record, and returns a warning if the timeouts have proved too short.
+
+        The warning is returned only once. All other calls return an empty string.
+        """
         match body:
             case schema.PeerJoined(peer=peer):
                 self._connected.add(peer)

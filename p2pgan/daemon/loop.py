@@ -38,7 +38,10 @@ HEALTH_S: Final = 0.5
 
 
 class NodeLoop:
-    """Runs one state machine until it issues a `Close` instruction."""
+    """A daemon's event loop, which runs the node's protocol state machine until the node ends.
+
+    It feeds the state machine with network messages, timer events and training results.
+    """
 
     def __init__(
         self,
@@ -77,7 +80,7 @@ class NodeLoop:
 
     @property
     def addresses(self) -> tuple[str, str]:
-        """The address for peers, and that of the control socket."""
+        """The address at which other nodes connect, and the address of the local control socket."""
         return self._transport.address, self._transport.control
 
     def provide(
@@ -88,7 +91,7 @@ class NodeLoop:
         write: Callable[[Net, bytes], bytes] = lambda net, data: data,
         differences: "optional.differences.Differences | None" = None,
     ) -> None:
-        """Forwards its arguments to `Host.provide`."""
+        """Sets the initial weights and the hooks for sending and saving; see `Host.provide`."""
         self._host.provide(snapshot, seal, voice, write, differences)
 
     def name_scores(self, scorer: str) -> None:
@@ -96,19 +99,25 @@ class NodeLoop:
         self._scorer = scorer
 
     def overhear(self, through: Callable[[EventHandler], EventHandler]) -> None:
-        """Wraps the state machine's event handler; see `Host.overhear`."""
+        """Replaces the state machine with `through(machine)`, for example to record its events."""
         self._host.overhear(through)
 
     def settle_by(self, settle: Callable[[], None]) -> None:
-        """Sets the function that flushes buffered records (`Surroundings.settle`)."""
+        """Sets the function that flushes the log; it is called before messages are sent."""
         self._settle = settle
 
     def count_lost(self, records_lost: Callable[[], int]) -> None:
-        """Sets the callback that counts unwritten log records for the status answer."""
+        """Sets the function that returns how many log records could not be written.
+
+        The count is reported in answers to status requests.
+        """
         self._records_lost = records_lost
 
     def lend(self, librarian: "optional.remote_logs.LogServer") -> None:
-        """Sets the server for remote log requests; without one, they get no answer."""
+        """Sets the server that lets other machines fetch this node's log.
+
+        Without one, such requests get no answer.
+        """
         self._log_server = librarian
 
     def watch(self, watcher: Watcher) -> None:
@@ -116,7 +125,10 @@ class NodeLoop:
         self._watchers.append(watcher)
 
     def wish(self, event: ev.Event) -> None:
-        """Queues a request, such as to stop. Safe in signal handlers and other threads."""
+        """Queues an event, such as a stop request, for the state machine and wakes the loop.
+
+        It is safe to call from signal handlers and from other threads.
+        """
         self._wishes.append(event)
         self._transport.wake()
 
@@ -142,9 +154,10 @@ class NodeLoop:
         return self._host.ended
 
     def relay_on(self, most_s: float, say: Callable[[str], None]) -> None:
-        """Keeps relaying for other nodes after the state machine has closed.
+        """Keeps forwarding traffic between other nodes after this node has finished training.
 
-        Returns when the last circuit closes, `most_s` has passed or a request arrives.
+        Returns when no relayed connection is left, after `most_s` seconds, or when a request such
+        as a stop is queued.
         """
         if not self._transport.relayed[0]:
             return
@@ -156,14 +169,17 @@ class NodeLoop:
             self._publish_health()
 
     def _check_trainer(self) -> None:
-        """Tells the machine when the training stalls or recovers."""
+        """Tells the state machine when the training thread stalls or recovers."""
         is_stalled = self._trainer.is_stalled()
         if is_stalled != self._is_stalled:
             self._is_stalled = is_stalled
             self._host.feed([ev.WorkStalled(is_stalled=is_stalled)])
 
     def _check_links(self) -> None:
-        """Logs changed routes, except to peers that have left, died or refused us."""
+        """Logs changes in how neighbors are reached, at most once a second.
+
+        Neighbors that have left, died or refused this node are skipped.
+        """
         now = self._clock()
         if now < self._links_s or standing(self._machine.phase.value) == "ending":
             return
@@ -199,7 +215,11 @@ class NodeLoop:
         self._record(record)
 
     def _is_of_former_process(self, record: Record) -> bool:
-        """Returns whether the record only refuses a closed connection of a peer that restarted."""
+        """Returns whether a record is a false "node id already in use" refusal, not worth logging.
+
+        Such a refusal concerns a connection that has already closed, left over from before a peer
+        restarted.
+        """
         match record.body:
             case PeerRefused(peer=peer, reason="identity_taken", by="us"):
                 return self._transport.has_hung_up(peer)

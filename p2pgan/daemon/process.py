@@ -85,12 +85,10 @@ def run_node(
 
     Args:
         say: prints messages for the user; its `OSError`s are ignored.
-        experiment: the experiment prepared from `plan.config`; `None` prepares it here.
-        reached: called at each step of saving, in the training thread.
-        steering: a context that delivers stop requests to the loop; `None` uses the process's
-            signals.
-    Raises:
-        P2PGanError: if the node cannot start, or fails.
+        experiment: the data and model prepared from `plan.config`; `None` prepares them here.
+        reached: a test hook that the training thread calls at each step of writing a checkpoint.
+        steering: given the event loop, returns a context manager that passes stop requests to it
+            while the node runs. With `None`, signals such as SIGTERM stop the node.
     """
     torch.set_num_threads(plan.config.daemon.threads)
     if experiment is None:
@@ -169,7 +167,10 @@ def _run_locked(
 def _stop_if_diverged(
     plan: NodePlan, experiment: Experiment, loop: NodeLoop, health: Health
 ) -> None:
-    """Stops a diverged node, except a worker, which the coordinator's next model may fix."""
+    """Asks the node to stop if its training has diverged.
+
+    A coordinator's worker keeps running, since the next model that it receives may be sound.
+    """
     is_worker = experiment.algorithm.has_coordinator and plan.node != COORDINATOR
     if health.is_diverged and not is_worker and health.standing != "ending":
         loop.wish(ev.StopRequested(reason=_DIVERGED))
@@ -198,9 +199,10 @@ def _log_server(
 
 
 def with_secret(experiment: Experiment) -> Experiment:
-    """Makes a private run draw its batches and noise from a cryptographic generator.
+    """Returns the experiment with a secret random seed added, if it uses differential privacy.
 
-    All members know the run's seed, and noise that repeats after a restart hides nothing.
+    Batches and noise are then drawn from that seed. The run's own seed would not do: all nodes know
+    it, and it would repeat the same noise after a restart.
     """
     if not experiment.config.privacy.is_on:
         return experiment
@@ -241,7 +243,10 @@ def ignoring_os_errors(tell: Callable[[Told], None]) -> Callable[[Told], None]:
 
 @contextmanager
 def _signals(loop: NodeLoop) -> Iterator[None]:
-    """SIGINT, SIGTERM and SIGHUP stop the node gracefully; a SIGINT after one aborts it."""
+    """Installs signal handlers that stop the node, for as long as the context is active.
+
+    SIGINT, SIGTERM and SIGHUP stop it gracefully. A SIGINT during that stop aborts it at once.
+    """
     stopping = False
 
     def on_signal(number: int, frame: FrameType | None) -> None:
@@ -276,7 +281,9 @@ def _status(ended: Ended, plan: NodePlan, say: Say) -> int:
     at = f"node `{plan.node}` of run `{plan.run}`"
     if ended.reason == "refused":
         raise RemoteProtocolError(
-            message=f"the run refused this node: {ended.failure}", at=at, hint=ended.hint
+            message=f"another node of the run refused this node: {ended.failure}",
+            at=at,
+            hint=ended.hint,
         )
     if isinstance(ended.error, P2PGanError):
         raise ended.error

@@ -52,10 +52,13 @@ Ask = Callable[[Message], Message]
 
 
 class Mirror:
-    """Copies the logs of one run, given the addresses of one or more members.
+    """Copies the logs of a run's nodes over the network into a local run directory.
 
     Args:
-        keys: our key pair and the members' public keys; `None` if the run has no keys.
+        addresses: the addresses of one or more running nodes; the other nodes are found through
+            them.
+        keys: our key pair and the nodes' public keys; `None` if the run uses no keys.
+        tell: receives warnings for the user.
     """
 
     def __init__(
@@ -69,13 +72,18 @@ class Mirror:
         self._closing = threading.Event()
 
     def copy(self, out: Path | None) -> RunDirectory:
-        """Copies the logs as they are now.
+        """Downloads the current logs of all reachable nodes, and returns the local directory.
 
         Args:
             out: a new directory or an earlier copy; `None` uses `runs/NAME-copy`.
         Raises:
             P2PGanError: if a named node is unreachable or refuses, the folder holds something other
                 than a copy, or a write fails. Other unreachable nodes only cause warnings.
+
+        Raises:
+            P2PGanError: if a node whose address the user gave is unreachable or refuses, if the
+                folder holds something other than an earlier copy, or if a write fails. Other
+                unreachable nodes only cause warnings.
         """
         charter = self._charter()
         with self._conversation(self._named[0]) as say:
@@ -112,7 +120,7 @@ class Mirror:
         self._closing.set()
 
     def _charter(self) -> Charter | None:
-        """Returns the run's description from the first named member that provides it."""
+        """Fetches the run's settings, overlay and members; `None` if no node sends them."""
         for address in self._named:
             try:
                 charter = joining.ask(address, ANSWER_S, self._keys)
@@ -131,11 +139,15 @@ class Mirror:
         return [address for address in known if address not in self._named]
 
     def _check_ours(self) -> None:
-        """Marks the folder as a copy. Any other contents are refused, to protect local logs."""
+        """Marks the output folder as a copy of remote logs.
+
+        Raises `RecordError` if it is neither empty nor an earlier copy, so that the logs of a local
+        run are never changed.
+        """
         path = self._directory.path
         if path.exists() and not (path / MARK).is_file() and any(path.iterdir()):
             raise RecordError(
-                message="the folder is not empty and is not an earlier copy of the logs",
+                message="cannot copy the logs into this folder: it already holds other files",
                 at=str(path),
                 hint="choose another directory with `--out`",
             )
@@ -162,7 +174,10 @@ class Mirror:
                 self._closing.wait(LOOK_S)
 
     def _read(self, address: str, *, is_followed: bool) -> None:
-        """Appends the missing part of a node's log; with `is_followed`, until `close` is called."""
+        """Appends to the local copy what it lacks of the log of the node at `address`.
+
+        With `is_followed`, it keeps fetching new lines until `close` is called.
+        """
         with self._conversation(address) as say:
             first = _part(say, 0, address)
             if first.run != self._run:
@@ -193,7 +208,7 @@ def _part(say: Ask, begin: int, address: str) -> LogPart:
 
 
 def _unpacked(part: LogPart, address: str) -> bytes:
-    """Decompresses an untrusted part, up to `PLAIN_MAX`."""
+    """Decompresses a piece of a remote log; raises if it is corrupt or too large."""
     unpacking = zlib.decompressobj()
     try:
         data = unpacking.decompress(part.data, PLAIN_MAX)
@@ -205,10 +220,10 @@ def _unpacked(part: LogPart, address: str) -> bytes:
 
 
 def _append(log: Path, begin: int, data: bytes) -> None:
-    """Appends data at offset `begin`, unless another reader has already done so.
+    """Appends `data` to a copied log, but only if the file is still `begin` bytes long.
 
-    That can happen if a node has two addresses, or if a dashboard and `logs fetch` copy the same
-    run.
+    Otherwise another reader has already appended it. That can happen if a node has two addresses,
+    or if a dashboard and `logs fetch` copy the same run.
     """
     try:
         log.parent.mkdir(parents=True, exist_ok=True)
@@ -244,7 +259,7 @@ PLAIN_BYTES: Final = 32_768
 
 @dataclass(frozen=True)
 class Question:
-    """A request for the log from an offset."""
+    """A remote reader's request for this node's log, starting at the byte offset `begin`."""
 
     route: bytes
     caller: str | None
@@ -253,11 +268,11 @@ class Question:
 
 
 class LogServer:
-    """Serves one node's log.
+    """Sends a node's log to remote readers, reading and compressing it in a background thread.
 
     Args:
-        readers: the nodes that may read it, or `*`.
-        wake: called from another thread when an answer is ready.
+        readers: the ids of the nodes that may read the log; `*` allows everyone who can connect.
+        wake: called from the background thread when an answer is ready.
     """
 
     def __init__(
@@ -273,9 +288,13 @@ class LogServer:
             threading.Thread(target=self._work, name="librarian", daemon=True).start()
 
     def ask(self, route: bytes, caller: str | None, asked: ReadLog) -> None:
-        """Queues a request, or drops it if the queue is full."""
+        """Queues a request for a piece of the log, or drops it if the queue is full.
+
+        `caller` is the authenticated reader, who gets a refusal unless it is allowed to read.
+        `route` identifies the connection to reply on.
+        """
         if not self._may_read(caller):
-            text = "its owner lends its log to others only (`daemon.readers`)"
+            text = "your key is not listed in its setting `daemon.readers`"
             refusal = Refuse(clock=0, node=self._node, code="log", text=text)
             self._answers.put((route, refusal))
             return
@@ -285,7 +304,7 @@ class LogServer:
             return
 
     def answers(self) -> Iterator[tuple[bytes, Message]]:
-        """Yields the finished answers with their routes."""
+        """Yields each reply that is ready, with the routing id of the connection to send it on."""
         while not self._answers.empty():
             yield self._answers.get()
 
@@ -310,7 +329,9 @@ class LogServer:
             self._wake()
 
     def part(self, begin: int) -> tuple[int, bytes]:
-        """Returns `begin` and the compressed log data there, or the log's end if that is earlier.
+        """Returns the offset `begin` and a compressed piece of the log that starts at that offset.
+
+        If the log is shorter than `begin`, it returns the log's length and empty bytes.
 
         Raises:
             OSError, zlib.error: if the log cannot be read.
@@ -335,7 +356,7 @@ class LogServer:
 
 
 class _Place:
-    """A position in a log, with the latest bytes kept for retries."""
+    """A read cursor in a log, which keeps the latest bytes in case a reader requests them again."""
 
     def __init__(self, lines: Lines) -> None:
         self._lines = lines
@@ -349,7 +370,10 @@ class _Place:
         return self.begin + len(self._held)
 
     def take(self, begin: int) -> bytes:
-        """Returns the bytes available from `begin` on, which must not be before `self.begin`."""
+        """Returns up to `PLAIN_BYTES` of the log from the offset `begin`.
+
+        The cursor cannot move backward, so `begin` must be at least `self.begin`.
+        """
         while self.end < begin + PLAIN_BYTES:
             chunk = self._lines.take()
             if chunk is None:

@@ -36,8 +36,8 @@ CONTACTS: Final = 8
 """Maximum number of members that a newcomer connects to in addition to its neighbors."""
 
 HUB_HINT: Final = (
-    "`p2pgan overlay new complete --nodes 5 --hub --address-base tcp://127.0.0.1:5550 --out "
-    "hub.json` makes an overlay file with a coordinator"
+    "create an overlay file that includes a coordinator with `p2pgan overlay new complete "
+    "--nodes 5 --hub --address-base tcp://127.0.0.1:5550 --out hub.json`"
 )
 
 Say = Callable[[str], None]
@@ -88,7 +88,14 @@ def check_addresses(
 def place_of(
     plan: NodePlan, experiment: Experiment, keys: Keyring | None, reached: Reached, say: Say
 ) -> NodePlace:
-    """Returns the node's identity and files, with the checkpoint that it resumes from."""
+    """Returns a starting node's identity, keys and checkpoint path.
+
+    If the node resumes, its checkpoint is loaded too. Half-written files are removed.
+
+    Args:
+        reached: a test hook that is called at each step of writing a checkpoint.
+        say: receives warnings about missing or damaged checkpoints.
+    """
     checkpoint = RunDirectory(plan.directory).checkpoint(plan.node)
     resumption = None
     if restores_checkpoint(plan, experiment):
@@ -110,12 +117,18 @@ def place_of(
 
 
 def restores_checkpoint(plan: NodePlan, experiment: Experiment) -> bool:
-    """Returns whether the node resumes from a checkpoint; workers get the coordinator's state."""
+    """Returns whether the node should load its own checkpoint at startup.
+
+    A resumed worker does not, since it gets its state from the coordinator.
+    """
     return plan.resume and experiment.system.is_owner(plan.node)
 
 
 def keyring_of(plan: NodePlan, overlay: Overlay, say: Say) -> Keyring | None:
-    """Returns the node's keyring, if any. A newcomer ignores keys in the overlay it was sent."""
+    """Loads the node's key pair and its peers' public keys; `None` if the run uses no keys.
+
+    A node that joins late trusts only local key files, not keys in the overlay that it was sent.
+    """
     folder = folder_of(plan.config.keys, RunDirectory(plan.directory).keys)
     if folder is None:
         return None
@@ -142,10 +155,10 @@ def known_members(plan: NodePlan, experiment: Experiment, overlay: Overlay) -> K
 
 
 def _contacts(plan: NodePlan, new: Newcomer) -> list[str]:
-    """Returns the members that a newcomer can connect to if its neighbors are unreachable.
+    """Returns the nodes that a joining node connects to in case its neighbors are unreachable.
 
-    That is the member it first contacted or, if no member lists that address, the few oldest
-    members.
+    That is the node that it asked for admission. If no live node lists the address it asked at, the
+    `CONTACTS` longest-standing nodes are used instead.
     """
     alive = [row for row in new.charter.members if row.state == "alive" and row.node != plan.node]
     asked = [row for row in alive if row.address == plan.contact]
@@ -180,10 +193,10 @@ def _as_bytes(keys: Keyring | None) -> NodeKeys | None:
 
 
 def _new_address(plan: NodePlan, overlay: Overlay) -> str:
-    """Returns the node's address if it has changed since the first start, or an empty string.
+    """Returns the node's address if it has changed since the node first ran, or an empty string.
 
-    An address that has always differed from the overlay's is not announced, since the node is then
-    behind a router or proxy.
+    A changed address is announced to the other nodes. An address that has always differed from the
+    one in the overlay is not, since the node is then behind a router or proxy.
     """
     address = plan.address or overlay.address(plan.node)
     if not address or is_wildcard(address) or address.endswith((":*", ":0")):

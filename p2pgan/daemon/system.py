@@ -8,5 +8,7 @@ from p2pgan.errors import ConfigError
 def require_unix() -> None:
     """Raises a `ConfigError` on Windows, which lacks the sockets and signals of a daemon."""
     if sys.platform == "win32":
-        hint = "`p2pgan train` and `p2pgan simulate` work here"
-        raise ConfigError(message="daemons need Linux, macOS or WSL", at="Windows", hint=hint)
+        hint = "use WSL, or simulate the nodes with `p2pgan train` or `p2pgan simulate`"
+        raise ConfigError(
+            message="networked nodes need Linux, macOS or WSL", at="Windows", hint=hint
+        )

@@ -36,7 +36,7 @@ FIRST_SLICE: Final = 4
 
 
 class Heartbeat(NamedTuple):
-    """A heartbeat of the training thread."""
+    """A sign of progress from the training thread, used to detect that it hangs."""
 
     at_s: float
     patience: int
@@ -44,7 +44,7 @@ class Heartbeat(NamedTuple):
 
 
 class Trainer:
-    """Runs jobs in a thread of its own.
+    """Runs a node's jobs (training, mixing, scoring, saving) one at a time in a separate thread.
 
     Args:
         make_work: builds the networks. It is called in the training thread, which owns them.
@@ -78,7 +78,7 @@ class Trainer:
         self._jobs.put(job)
 
     def stop_training(self) -> None:
-        """Lets the running `Train` end after its current slice."""
+        """Makes the running training job end early, after its current group of iterations."""
         self._stop.set()
 
     def is_stalled(self) -> bool:
@@ -105,9 +105,10 @@ class Trainer:
         return ended
 
     def close(self, timeout_s: float) -> None:
-        """Ends the thread after its current slice or job, waiting at most `timeout_s`.
+        """Asks the training thread to end, and waits at most `timeout_s` for it.
 
-        A thread that takes longer is left running; as a daemon thread, it dies with the process.
+        Training is cut short, but other jobs are finished first. A thread that takes longer is left
+        running; as a daemon thread, it dies with the process.
         """
         self._stop.set()
         self._jobs.put(None)
@@ -131,7 +132,10 @@ class Trainer:
             self._wake()
 
     def _train(self, work: NodeWork, job: do.Train) -> JobDone:
-        """Trains in slices, adapting their iteration counts so that each takes about `SLICE_S`."""
+        """Runs a training job in groups of iterations, and checks for a stop between the groups.
+
+        The size of the groups is adapted so that each takes about `SLICE_S` seconds.
+        """
         begun_s, done, losses = time.monotonic(), 0, (0.0, 0.0)
         while done < job.iterations and not self._stop.is_set():
             count = min(self._slice, job.iterations - done)
@@ -151,7 +155,10 @@ class Trainer:
         return trained(work, event)
 
     def _resize(self, count: int, took_s: float) -> None:
-        """Adapts the slice size. It at most doubles, so one fast slice cannot cause a long one."""
+        """Sets how many iterations to run between stop checks, given that `count` took `took_s`.
+
+        The number at most doubles, so that one fast measurement cannot cause a long wait.
+        """
         fitting = int(count * SLICE_S / max(took_s, 1e-6))
         self._slice = max(1, min(fitting, 2 * max(count, self._slice)))
 

@@ -21,10 +21,13 @@ STARTING_US: Final = 120_000_000
 
 
 class Notifier:
-    """Reports a node's state to systemd. Register its `tell` method as a `Watcher` of the loop.
+    """Reports a node's state to systemd, through the `sd_notify` protocol.
+
+    Pass its `tell` method to `NodeLoop.watch`, so that it receives the node's health snapshots.
 
     Args:
-        pid: defaults to this process's; a watchdog meant for another process is ignored.
+        pid: the process id to compare with `WATCHDOG_PID`, by default our own. If they differ, no
+            watchdog pings are sent.
     """
 
     def __init__(self, environment: Mapping[str, str], pid: int | None = None) -> None:
@@ -46,7 +49,7 @@ class Notifier:
         return bool(self._address)
 
     def tell(self, health: Health) -> None:
-        """Sends changes of state, and feeds the watchdog."""
+        """Sends systemd the node's state changes, and watchdog pings while it is healthy."""
         if not self._address:
             return
         lines = [*self._life(health), *self._alive(health)]
@@ -58,12 +61,12 @@ class Notifier:
             self._send("\n".join(lines))
 
     def starting(self) -> None:
-        """Extends the start timeout: reading many photos takes longer than systemd waits."""
+        """Asks systemd to extend its startup timeout, since loading many images can exceed it."""
         if self._address:
             self._send(f"EXTEND_TIMEOUT_USEC={STARTING_US}")
 
     def stopping(self) -> None:
-        """Reports the shutdown, once."""
+        """Tells systemd that the node is shutting down, unless it has already been told."""
         if self._address and not self._is_stopping:
             self._is_stopping = True
             self._send("STOPPING=1")
@@ -91,7 +94,7 @@ class Notifier:
         return ["WATCHDOG=1"]
 
     def _send(self, text: str) -> None:
-        """Sends without blocking, and ignores errors."""
+        """Sends a notification to systemd's socket without blocking, and ignores errors."""
         address = self._address
         if address.startswith(ABSTRACT):
             address = "\0" + address[1:]
@@ -115,13 +118,12 @@ def _status(health: Health) -> str:
 def watchers(
     http: str, environment: Mapping[str, str], say: Callable[[str], None]
 ) -> Iterator[list[Watcher]]:
-    """Yields a loop's watchers and closes them on exit. Without any, the loop takes no snapshots.
+    """Yields the callbacks that publish a node's health: to systemd and over HTTP, where enabled.
+
+    On exit, it stops the HTTP server and tells systemd that the node is stopping.
 
     Args:
-        http: the health server's address; empty: no server.
-    Raises:
-        ConfigError: if the address is malformed.
-        TransportError: if it cannot be bound.
+        http: the address of the HTTP server; if it is empty, no server is started.
     """
     notifier = Notifier(environment)
     systemd: list[Watcher] = [notifier.tell] if notifier.is_heard else []

@@ -113,7 +113,7 @@ def test_only_who_has_a_log_can_go_on(tmp_path: Path, node: str) -> None:
     log.parent.mkdir(parents=True)
     log.write_text("")
     share_directory(experiment, path, "name", node, resume=True)
-    with pytest.raises(RecordError, match=r"already has a log.*`--resume`"):
+    with pytest.raises(RecordError, match=r"already holds a log.*`--resume`"):
         share_directory(experiment, path, "name", node)
 
 

@@ -145,7 +145,7 @@ def test_nobody_listens() -> None:
 def test_nobody_answers() -> None:
     """Whoever listens there admits nobody."""
     silent = Transport("tcp://127.0.0.1:*", {})
-    with pytest.raises(TransportError, match="admits newcomers"):
+    with pytest.raises(TransportError, match="no answer within"):
         joining.ask(silent.address, timeout_s=0.2)
     silent.close(0)
 

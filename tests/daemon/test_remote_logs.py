@@ -201,7 +201,7 @@ def test_who_is_not_there_is_told_of_unless_it_was_named(
 
 def test_a_folder_with_other_things_is_left_alone(elsewhere: Elsewhere, tmp_path: Path) -> None:
     """A node of this machine may write there."""
-    with pytest.raises(RecordError, match="an earlier copy"):
+    with pytest.raises(RecordError, match="holds other files"):
         copied(tmp_path / "there")
 
 

@@ -45,7 +45,7 @@ CONNECTIONS_MAX: Final = 8
 
 
 class KnownKeys(Protocol):
-    """The keys that may connect: a `Keyring`, or the members of a study."""
+    """The public keys that are allowed to connect to this node."""
 
     @property
     def folder(self) -> object:
@@ -56,7 +56,10 @@ class KnownKeys(Protocol):
 
 
 class Authenticator:
-    """Answers ZAP requests and maps messages to their senders."""
+    """Decides which incoming connections to accept, by their public keys.
+
+    It answers ZeroMQ's authentication (ZAP) requests, and tells which node sent a message.
+    """
 
     def __init__(
         self,
@@ -66,7 +69,12 @@ class Authenticator:
         say: Callable[[str], None],
         check_keys: Callable[[], None] = lambda: None,
     ) -> None:
-        """Opens the ZAP socket. `check_keys` rereads the key files before a key is denied."""
+        """Opens the socket on which ZeroMQ asks whether to accept a connection.
+
+        Args:
+            say: receives warnings about rejected connections.
+            check_keys: rereads the key files; it is called before an unknown key is rejected.
+        """
         self._check_keys = check_keys
         self._context, self._poller, self._keys, self._say = context, poller, keys, say
         self._told: set[str] = set()
@@ -90,14 +98,17 @@ class Authenticator:
         return asked
 
     def attend(self) -> None:
-        """Reopens the ZAP socket if it was closed. Until then all callers are rejected."""
+        """Reopens the authentication socket if it was closed.
+
+        While it is closed, all new connections are rejected.
+        """
         if self.socket.closed:
             self._poller.unregister(self.socket)
             self._say("warning: the authentication socket was closed and has been reopened")
             self.socket = self._opened()
 
     def answer(self) -> None:
-        """Answers a bounded batch of ZAP requests."""
+        """Answers up to `MESSAGES_AT_ONCE` pending authentication requests from ZeroMQ."""
         for _ in range(MESSAGES_AT_ONCE):
             try:
                 route, empty, version, request, *asked = self.socket.recv_multipart(zmq.NOBLOCK)
@@ -109,9 +120,10 @@ class Authenticator:
             self.socket.send_multipart([route, empty, *answer], zmq.NOBLOCK)
 
     def _judge(self, version: bytes, asked: list[bytes]) -> tuple[bytes, str]:
-        """Returns the ZAP status, and the key if it is accepted.
+        """Decides one ZeroMQ authentication request, whose remaining frames are `asked`.
 
-        An internal error rejects only this caller.
+        Returns the status code and the client's public key, which is empty unless it is accepted.
+        An internal error rejects only this client.
         """
         try:
             domain, address, _, mechanism, *credentials = asked
@@ -153,7 +165,11 @@ class Authenticator:
     # -- authenticated connections -----------------------------------------------------------------
 
     def caller(self, frame: zmq.Frame) -> str | None:
-        """Returns a message's sender, or `None` after disconnecting a sender with a revoked key."""
+        """Returns the id of the node that sent `frame`, as determined by its public key.
+
+        If that key is no longer authorized, it closes the connection and returns `None`. It also
+        closes a key's oldest connections beyond `CONNECTIONS_MAX`.
+        """
         key, descriptor = str(frame.get("User-Id")), frame.get(zmq.SRCFD)
         assert isinstance(descriptor, int)
         node = self._keys.node_of(key)
@@ -169,11 +185,14 @@ class Authenticator:
         return node
 
     def forget(self, descriptor: int) -> None:
-        """Forgets the key of a descriptor that was closed or reused."""
+        """Forgets a connection's public key, after its file descriptor closed or was reused."""
         self._callers.pop(descriptor, None)
 
     def ban(self, descriptor: int) -> str | None:
-        """Bans a connection's key for `REFUSED_S` and returns the key's node, if known."""
+        """Bans the public key of the connection with this file descriptor for `REFUSED_S` seconds.
+
+        Returns the id of the node that owns the key, or `None` if it is unknown.
+        """
         key = self._callers.pop(descriptor, None)
         if key is None:
             return None
@@ -181,7 +200,10 @@ class Authenticator:
         return self._keys.node_of(key)
 
     def cut_strangers(self) -> None:
-        """Disconnects callers with revoked keys; those that have sent nothing go when they do."""
+        """Closes the incoming connections whose public keys are no longer authorized.
+
+        A connection that has sent nothing yet is closed later, at its first message.
+        """
         for descriptor, key in list(self._callers.items()):
             if self._keys.node_of(key) is None:
                 del self._callers[descriptor]

@@ -63,14 +63,14 @@ def _joined(buffer: bytearray, piece: bytes | memoryview, limit: int) -> bytes |
 
 
 class Desk:
-    """A server that answers requests from callers with known keys.
+    """A request-reply server that accepts only clients with known public keys.
 
     Args:
-        limit_of: returns the maximum request size for a caller's key; 0 rejects the caller.
-        answer: returns the answer, given the caller's key, host and request.
-        say: callback for warnings about rejected callers.
-    Raises:
-        TransportError: if the address cannot be bound.
+        own: the server's key pair.
+        limit_of: returns the maximum request size in bytes for a client's key; 0 rejects the
+            client.
+        answer: returns the reply, given the client's key, its host and its request.
+        say: receives warnings about rejected clients.
     """
 
     def __init__(
@@ -108,7 +108,7 @@ class Desk:
         self._say(f"{who} was turned away: it has neither a member's key nor a ticket of this site")
 
     def serve(self, stop: threading.Event) -> None:
-        """Answers until `stop` is set, and closes the socket."""
+        """Answers requests until `stop` is set, and then closes the socket."""
         try:
             while not stop.is_set():
                 self._poller.poll(_POLL_MS)
@@ -141,9 +141,10 @@ class RebuffError(TransportError):
 
 
 class Line:
-    """A client connection to one `Desk`.
+    """A client's encrypted connection to a request-reply server (a `Desk`).
 
-    Requests raise `TransportError` on any failure, and when `stop` is set.
+    `theirs` is the server's public key. A request raises `TransportError` if it fails, or if the
+    event `stop` is set while it waits.
     """
 
     def __init__(self, address: str, own: KeyPair, theirs: bytes, stop: threading.Event) -> None:
@@ -152,7 +153,9 @@ class Line:
         try:
             result, connection = knock(self._context, address, _TIMEOUT_S, [keys])
             if connection is None:
-                error = RebuffError(message="no site of this study answers", at=address)
+                error = RebuffError(
+                    message="cannot connect to the study at this address", at=address
+                )
                 error.result = result
                 raise error
         except TransportError:
@@ -180,7 +183,7 @@ class Line:
                 elif sockets.has_message(monitor):  # the connection has broken
                     break
                 left -= 1
-        raise TransportError(message="the connection has broken", at=self._address)
+        raise TransportError(message="the connection to the other site was lost", at=self._address)
 
     def close(self) -> None:
         self._context.destroy(linger=0)

@@ -44,11 +44,8 @@ def conversation(
 
     Args:
         timeout_s: the timeout for the handshake and for each answer.
-        keys: our key pair and the public keys that the node may have.
-        node: the expected node; with `None`, all known keys are tried in turn.
-    Raises:
-        TransportError: if the address is malformed, or the node rejects us or times out.
-        RemoteProtocolError: if an answer is malformed.
+        keys: our key pair and the known public keys; `None` connects without encryption.
+        node: the id of the node at `address`; with `None`, all known public keys are tried in turn.
     """
     with zmq.Context() as context:
         welcome, connection = knock(context, address, timeout_s, _pairs(keys, node))
@@ -68,7 +65,9 @@ def conversation(
 
 
 def welcome_of(address: str, timeout_s: float, keys: CurveKeys | None) -> HandshakeResult:
-    """Tries a handshake and returns its result.
+    """Tests whether the node at `address` accepts a connection with `keys`, then disconnects.
+
+    Returns "welcome" if it does, or else a code that says why the handshake failed.
 
     Raises:
         TransportError: if the address is malformed.
@@ -81,7 +80,9 @@ def welcome_of(address: str, timeout_s: float, keys: CurveKeys | None) -> Handsh
 
 
 def numeric(address: str, timeout_s: float) -> str:
-    """Resolves an address, preferring the first IP address at which a node answers.
+    """Returns `address` with its host name replaced by an IP address.
+
+    If the name has several IP addresses, the first one at which a node answers is preferred.
 
     Raises:
         TransportError: if the name does not resolve.
@@ -101,7 +102,11 @@ def numeric(address: str, timeout_s: float) -> str:
 
 
 def _pairs(keys: Keyring | None, node: str | None) -> Sequence[CurveKeys | None]:
-    """Returns the keys to try for a node whose identity may be unknown."""
+    """Returns the combinations of our key pair and a server's public key to try when connecting.
+
+    With `node`, only that node's public key is used; otherwise those of all other known nodes are.
+    Without a keyring, the result is `[None]`, which means no encryption.
+    """
     if keys is None:
         return [None]
     known = (keys.key_of(node) for node in ([node] if node else sorted(keys.nodes())))
@@ -111,7 +116,10 @@ def _pairs(keys: Keyring | None, node: str | None) -> Sequence[CurveKeys | None]
 def knock(
     context: Context, address: str, timeout_s: float, tried: Sequence[CurveKeys | None]
 ) -> tuple[HandshakeResult, Connection | None]:
-    """Tries each of the keys in turn, and returns the result and the connection, if any."""
+    """Connects to `address`, trying the keys in `tried` until one matches the server's key.
+
+    Returns the result of the handshake, and the connection if it succeeded.
+    """
     ends_s = time.monotonic() + timeout_s
     address = numeric(address, timeout_s)
     welcome: HandshakeResult = "other_key"
@@ -129,7 +137,10 @@ def knock(
 
 
 def _wants_key(address: str, timeout_s: float) -> bool | None:
-    """Returns whether the listener uses CURVE, or `None` if it sends no greeting."""
+    """Returns whether the server at `address` requires CURVE encryption.
+
+    Returns `None` if no ZeroMQ server answers at that address.
+    """
     parts = urlsplit(address)
     if parts.scheme != "tcp" or parts.hostname is None or parts.port is None:
         return None
@@ -175,12 +186,12 @@ def _shut(
     """Returns the error for a failed handshake."""
     message, hint = {
         "unknown_key": (
-            "the node rejected our key",
-            f"give our public key, which is in {keys and keys.folder}, to every member",
+            "the remote node does not accept this machine's public key",
+            f"give your public key, which is in {keys and keys.folder}, to every node of the run",
         ),
         "other_key": (
-            "the node's key matches none of the public keys that we expect",
-            f"put the public keys of all members into {keys and keys.folder}",
+            "the remote node's public key is not among those stored on this machine",
+            f"put the public keys of all nodes of the run into {keys and keys.folder}",
         ),
         "unlike": (
             "this run does not use keys" if keys else "this run requires keys",
@@ -196,7 +207,7 @@ def _shut(
 
 def _silent(address: str, timeout_s: float) -> TransportError:
     return TransportError(
-        message=f"no answer within {timeout_s:g} s",
+        message=f"the remote node gave no answer within {timeout_s:g} s",
         at=f"`{address}`",
-        hint="check that a node of the run listens there and admits newcomers",
+        hint="check that a node listens at this address, and that its run lets new nodes join",
     )

@@ -43,7 +43,7 @@ REBUFFS_BORNE: Final = 3
 
 @dataclass(slots=True)
 class PeerSocket:
-    """Our own connection to a neighbor."""
+    """This node's outgoing connection to a neighbor, with its queue of unsent messages."""
 
     name: str
     connection: Connection
@@ -58,11 +58,11 @@ class PeerSocket:
     """Descriptor of the TCP connection, while it is open."""
 
     def forget(self) -> None:
-        """Empties the queue: the connection that it was meant for is gone."""
+        """Discards all unsent messages, after the connection has broken."""
         self.outbox, self.unsent = Outbox(), None
 
     def flush(self, now: float) -> None:
-        """Sends until nothing waits, there is no credit, or the socket takes no more."""
+        """Sends queued messages until none is left, or the send window or the socket is full."""
         while (frames := self.unsent or self.outbox.next(now)) is not None:
             self.unsent = None if self.write(frames) else frames
             if self.unsent is not None:
@@ -78,13 +78,13 @@ class PeerSocket:
 
     @property
     def has_more(self) -> bool:
-        """Whether data is waiting for the socket or for credit."""
+        """Whether any data is still waiting to be sent to this neighbor."""
         return self.unsent is not None or self.outbox.has_items
 
 
 @dataclass(slots=True)
 class Target:
-    """The dialing state of a peer, whether or not it is connected."""
+    """The addresses and retry state of a peer that this node wants to be connected to."""
 
     addresses: tuple[str, ...]
     """The peer's possible addresses, the most likely first."""
@@ -152,16 +152,17 @@ class Dialer:
         self._let_go(peer)
 
     def hurry(self, peer: str) -> None:
-        """Resets the backoff and calls a peer now."""
+        """Resets the retry delay for a peer, and connects at once unless a connection is open."""
         target, there = self.targets[peer], self.sockets.get(peer)
         target.is_resting, target.pause_s = False, RECONNECT_MS / 1000
         if there is None or there.stream_fd is None:
             self._call_later(peer, 0.0)
 
     def try_elsewhere(self, peer: str) -> bool:
-        """Drops a peer's first address, where the wrong node answered, and tries the others.
+        """Gives up a peer's first address, because a different node answered at it.
 
-        Returns `False`, and keeps the address, if it is the only one.
+        Returns `True` if the peer has other addresses, which are then tried. If it has none, the
+        address is kept and the result is `False`.
         """
         target = self.targets[peer]
         target.problem = "another node answers there"
@@ -172,7 +173,10 @@ class Dialer:
         return True
 
     def rekey(self, peers: Collection[str]) -> Iterator[ev.LinkDown]:
-        """Reconnects to peers whose keys have changed."""
+        """Reconnects to `peers`, whose public keys have changed.
+
+        Yields a `LinkDown` event for each connection that is closed in the process.
+        """
         for peer in sorted(self.targets.keys() & peers):
             was_called = peer in self.sockets
             if not self.targets[peer].is_resting:
@@ -192,7 +196,10 @@ class Dialer:
     # -- one iteration of the event loop -----------------------------------------------------------
 
     def attend(self) -> float:
-        """Makes due connection attempts, sends queued data, and returns when to call it again."""
+        """Makes the connection attempts that are due, and sends queued data.
+
+        Returns the time at which it should be called again.
+        """
         now = self._clock()
         for name in [name for name, at_s in self._again.items() if at_s <= now]:
             del self._again[name]
@@ -222,27 +229,30 @@ class Dialer:
                 self._poller.unregister(peer.connection.dealer)
 
     def write(self, name: str, frames: Frames) -> bool:
-        """Sends a message, bypassing the outbox, and returns whether the socket accepted it."""
+        """Sends a message to the peer `name` at once, ahead of any queued ones.
+
+        Returns whether the socket accepted it.
+        """
         self._touched[name] = None
         return name in self.sockets and self.sockets[name].write(frames)
 
     def half_heard(self) -> list[str]:
-        """Returns the peers with unread answers that no descriptor will signal.
+        """Returns the peers whose sockets hold unread messages that polling would not report.
 
-        Polling descriptors is free, while asking a socket costs as much as reading a message. But
-        `ZMQ_FD` is edge-triggered: input that arrives during a send, or is left unread, is not
-        signalled again.
+        ZeroMQ's file descriptors are edge-triggered: input that arrives during a send, or is left
+        unread, is not signaled again. Asking a socket directly is costly, so only the sockets used
+        since the last call are asked.
         """
         touched, self._touched = self._touched, {}
         there = (self.sockets[name] for name in touched if name in self.sockets)
         return [peer.name for peer in there if has_message(peer.connection.dealer)]
 
     def signalled(self, ready: Mapping[Any, int]) -> list[str]:
-        """Returns the peers whose descriptors are ready."""
+        """Returns the ids of the peers whose file descriptors are in the poll result `ready`."""
         return [self._names[source] for source in ready if source in self._names]
 
     def answers(self, name: str) -> list[Heard]:
-        """Reads a peer's answers."""
+        """Reads the pending replies on our outgoing connection to the peer `name`."""
         if name not in self.sockets:
             return []
         self._touched[name] = None  # there may be more than are read at once
@@ -252,7 +262,11 @@ class Dialer:
         return answers
 
     def changes(self, name: str, ready: Mapping[Any, int]) -> list[ev.LinkUp | ev.LinkDown]:
-        """Reads a connection's monitor and returns its link events."""
+        """Returns an event for each time that the connection to the peer `name` came up or broke.
+
+        It reads ZeroMQ's socket monitor if that is in the poll result `ready`, and schedules a
+        retry after a failed attempt.
+        """
         peer, events = self.sockets.get(name), list[ev.LinkUp | ev.LinkDown]()
         if peer is None or peer.monitor_fd not in ready:
             return events
@@ -279,7 +293,10 @@ class Dialer:
     # -- calls -------------------------------------------------------------------------------------
 
     def _call(self, peer: str) -> None:
-        """Connects to a peer that has no socket, if its key is known and descriptors suffice."""
+        """Opens a socket to the next untried address of a peer.
+
+        If the peer's public key is missing or too few file descriptors are left, it only warns.
+        """
         target, keys = self.targets[peer], None
         if self._keys is not None:
             theirs = self._keys.key_of(peer)
@@ -318,7 +335,11 @@ class Dialer:
         self.sockets[peer] = PeerSocket(peer, connection, *fds)
 
     def _call_next(self, peer: str) -> None:
-        """Schedules the next attempt: at once, or after a pause if all addresses have failed."""
+        """Schedules the next attempt to connect to a peer.
+
+        The attempt is made at once if an address is still untried, and otherwise after a pause that
+        doubles each time.
+        """
         target = self.targets[peer]
         self._call_later(peer, 0.0 if target.untried else target.pause_s)
         if not target.untried:

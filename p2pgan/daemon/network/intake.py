@@ -80,7 +80,7 @@ STATUS: Final = "/proc/self/statm"
 
 @dataclass(slots=True)
 class Source:
-    """The counters of one connection."""
+    """The counts of bytes read and of malformed messages for one connection."""
 
     peer: str = ""
     """The peer that we called; empty for an incoming connection."""
@@ -101,9 +101,10 @@ class Source:
 
 
 class Intake:
-    """Tracks the buffered data of a node's connections, by descriptor.
+    """Limits the memory that unread incoming data can take, by closing connections that flood.
 
-    Where the kernel does not count received bytes, no connection is cut for its size.
+    Connections are identified by their file descriptors. The limit is enforced only on systems
+    whose kernel reports the bytes received per connection.
     """
 
     def __init__(self) -> None:
@@ -117,7 +118,10 @@ class Intake:
         self._watched_s = self._looked_s = -math.inf
 
     def opened(self, descriptor: int, peer: str = "") -> None:
-        """Registers a connection, replacing an earlier one with that descriptor."""
+        """Starts tracking the connection with this file descriptor.
+
+        `peer` is the node that we connected to, or empty for an incoming connection.
+        """
         is_known = bool(peer) or descriptor in self._early
         self._early.discard(descriptor)
         self._connections[descriptor] = Source(peer, is_stranger=not is_known)
@@ -126,7 +130,10 @@ class Intake:
         self._connections.pop(descriptor, None)
 
     def read(self, descriptor: int | None, size: int, route: bytes = b"") -> None:
-        """Counts a message that was read."""
+        """Records that a message of `size` bytes was read from the connection `descriptor`.
+
+        `route` is the sender's ZeroMQ routing id if the connection is an incoming one.
+        """
         if descriptor is None:
             return
         source = self._connections.get(descriptor)
@@ -137,14 +144,14 @@ class Intake:
         source.has_spoken, source.is_stranger, source.route = True, False, route
 
     def widen(self, descriptor: int | None) -> None:
-        """Raises the bound of a connection with several circuits."""
+        """Raises the limit on unread data for a connection that carries several virtual ones."""
         if descriptor is not None and descriptor in self._connections:
             self._connections[descriptor].shares = TRUNK_SHARES
 
     def spoilt(self, descriptor: int | None) -> dict[int, Source]:
-        """Counts a malformed message, and disconnects the sender after `RUBBISH_MAX` of them.
+        """Counts a malformed message, and closes its connection after more than `RUBBISH_MAX`.
 
-        Returns the connection by its descriptor if it was cut, as `look` does.
+        Returns `{descriptor: counters}` if the connection was closed, and an empty dict otherwise.
         """
         source = self._connections.get(descriptor) if descriptor is not None else None
         if descriptor is None or source is None:
@@ -162,16 +169,20 @@ class Intake:
         return now >= self._looked_s + LOOK_S or resident_bytes() > self._size + GROWTH_BYTES
 
     def look(self, now: float, neighbors: int) -> dict[int, Source]:
-        """Cuts connections that exceed their limits, if a check is due.
+        """Closes connections that hold too much unread data, if a periodic check is due.
 
-        Strangers (callers that have not sent a message) are cut, oldest first, if they are too many
-        or stay silent.
+        Incoming connections that have not sent a message yet are also closed, oldest first, if
+        there are too many or they stay silent for too long.
 
-        If the total is too large, strangers go first and then the largest. Otherwise many small
-        connections without a key could get members cut and banned.
+        If all connections together hold too much, those without a message are closed first and then
+        the largest. Otherwise an outsider could get real neighbors banned by opening many small
+        connections.
+
+        Args:
+            neighbors: the number of neighbors, with which the total limit grows.
 
         Returns:
-            The connections cut for their size, by descriptor.
+            The counters of the connections closed for holding too much, by file descriptor.
         """
         if not self._is_due(now):
             return {}

@@ -39,7 +39,7 @@ Stamp = tuple[int, int, int]
 
 @dataclass(frozen=True, slots=True)
 class KeyPair:
-    """A node's own keys, in Z85."""
+    """A node's public and secret CURVE key, as text in ZeroMQ's Z85 encoding."""
 
     public: str
     secret: str = field(repr=False)
@@ -62,8 +62,8 @@ def check_new(folder: Path, node: str) -> None:
             raise ConfigError(
                 message=f"node `{node}` already has a key",
                 at=str(path),
-                hint="choose another folder with `--out`, or remove both key files first and give "
-                "the new public key to everyone who has the old one",
+                hint="choose another folder with `--out`; to replace the key, delete both of its "
+                "files first, then give the new public key to the other nodes",
             )
 
 
@@ -132,10 +132,11 @@ def own_pair(folder: Path, node: str) -> KeyPair:
 
 
 def folder_of(keys: str, run: Path) -> Path | None:
-    """Returns the key folder that the setting `keys` selects, or `None` for no keys.
+    """Returns the folder with the key files, or `None` if the run uses no keys.
 
     Args:
-        run: the folder of the keys made for this run, which `auto` uses if it exists.
+        keys: the value of the setting `keys`: "auto", "none" or the path of a folder.
+        run: the key folder inside the run directory, which "auto" selects if it exists.
     """
     if keys == "auto":
         return run if run.is_dir() else None
@@ -143,12 +144,11 @@ def folder_of(keys: str, run: Path) -> Path | None:
 
 
 def provide(keys: str, run: Path, nodes: Iterable[str]) -> None:
-    """Ensures that all nodes of this machine have their keys.
+    """Checks that each of `nodes` has a usable key pair, unless the run uses no keys.
 
     Args:
-        keys, run: as for `folder_of`; `auto` creates missing keys.
-    Raises:
-        ConfigError: if a key cannot be created or read.
+        keys: the value of the setting `keys`: "auto", "none" or the path of a folder.
+        run: the key folder inside the run directory; with "auto", missing keys are created in it.
     """
     for node in nodes if keys == "auto" else ():
         if not _secret(run, node).exists():
@@ -161,22 +161,24 @@ def provide(keys: str, run: Path, nodes: Iterable[str]) -> None:
 
 
 def only_owner(folder: Path) -> str | None:
-    """Returns the owner of a folder's only key pair, or `None` unless there is exactly one."""
+    """Returns the id of the node whose secret key is in `folder`.
+
+    Returns `None` if the folder holds no secret key, or several.
+    """
     owners = [path.name.removesuffix(SECRET) for path in folder.glob(f"[!.]*{SECRET}")]
     return owners[0] if len(owners) == 1 else None
 
 
 class Keyring:
-    """A node's key pair and its peers' public keys, kept up to date with the files.
+    """A node's key pair and its peers' public keys, reloaded from the key files by `look`.
 
-    A file in `authorized_keys` overrides the overlay. An empty or malformed file shuts out only its
-    node; two equal keys shut out both nodes.
+    A key file in `authorized_keys` takes precedence over a key listed in the overlay. A node whose
+    file is empty or malformed cannot connect, nor can two peers that have the same key.
 
     Args:
         folder: holds the node's key pair and the `authorized_keys` folder.
-        listed: public keys that the overlay gives, by node.
-    Raises:
-        ConfigError: if the node's own key pair cannot be used; see `own_pair`.
+        listed: the public keys listed in the overlay file, by node id.
+        say: receives warnings about key files.
     """
 
     def __init__(
@@ -251,7 +253,7 @@ class Keyring:
         self._files[node] = "" if pair is None else pair.public
 
     def _settle(self) -> Collection[str]:
-        """Rebuilds the key tables and returns the nodes whose key changed."""
+        """Rebuilds the node-to-key lookup tables, and returns the nodes whose key changed."""
         before = self._keys
         keys = {**self._listed, **self._files, self._node: self.own.public}
         owners: dict[str, list[str]] = {}
@@ -281,9 +283,10 @@ def _public(folder: Path, node: str) -> Path:
 
 
 def _stamps(folder: Path) -> dict[str, Stamp]:
-    """Returns the stamps of a folder's public keys by file name; empty if the folder is missing.
+    """Returns the modification time, size and inode of each public key file, by file name.
 
-    This runs twice a second for all members, so it only calls `stat` on each file.
+    The result is empty if the folder is missing. This runs twice a second to detect changes, so it
+    does not open the files.
     """
     stamps: dict[str, Stamp] = {}
     with suppress(FileNotFoundError), os.scandir(folder) as entries:
@@ -298,7 +301,11 @@ def _stamps(folder: Path) -> dict[str, Stamp]:
 
 
 def _read(path: Path) -> KeyPair | None:
-    """Parses a certificate in any editor's encoding; `None` if malformed. May raise `OSError`."""
+    """Reads a key file, in any common text encoding; returns `None` if it is malformed.
+
+    Raises:
+        OSError: if the file cannot be read.
+    """
     try:
         text = decode(path.read_bytes(), str(path), ConfigError)
     except ConfigError:
@@ -324,7 +331,7 @@ def check_exposure(address: str, *, has_keys: bool, is_insecure: bool) -> None:
     if has_keys or is_insecure or is_local(address):
         return
     raise ConfigError(
-        message="other machines could reach this address, but the node has no keys",
+        message="refusing to listen without authentication keys where other machines can connect",
         at=f"address `{address}`",
         hint="create keys with `p2pgan keys new` and pass `--keys FOLDER`, or use `--insecure` to "
         "admit anyone who can reach this machine",

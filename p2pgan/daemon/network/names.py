@@ -25,7 +25,7 @@ SILENT: Final = "no name server answers"
 
 
 class Found(NamedTuple):
-    """The result of resolving an address."""
+    """The result of a DNS lookup: the IP addresses found, or the reason why there are none."""
 
     addresses: tuple[str, ...] = ()
     """The addresses with numeric hosts, IPv4 first."""
@@ -55,10 +55,10 @@ class Lookup(threading.Thread):
 
 
 class Resolver:
-    """Answers from its cache without blocking, and refreshes the name in the background.
+    """A DNS cache that never blocks: it returns cached results and refreshes them in threads.
 
-    A lookup that fails leaves the last answer in place: a peer that has not moved is reached
-    without a name server.
+    If a lookup fails, the previous result is kept, so peers stay reachable while the name server is
+    down.
     """
 
     def __init__(self) -> None:
@@ -135,7 +135,7 @@ def _found(address: str, numbers: Iterable[str], problem: str) -> Found:
 
 
 class Places(NamedTuple):
-    """The addresses to bind."""
+    """The IP addresses at which a node should listen, with an optional warning for the user."""
 
     addresses: tuple[str, ...]
     """Numeric addresses; only those that belong to this machine are bound."""
@@ -144,12 +144,11 @@ class Places(NamedTuple):
 
 
 def places_of(address: str, *, may_be_open: bool) -> Places:
-    """Returns the addresses to bind, so that peers that connect to `address` get through.
+    """Returns the local addresses to listen at, so that peers can reach this node at `address`.
 
     Args:
-        may_be_open: whether other machines may call the node: it has keys, or is `--insecure`.
-    Raises:
-        TransportError: if the name does not resolve.
+        may_be_open: whether the node may fall back to listening on all interfaces, which is the
+            case if it has keys or runs with `--insecure`.
     """
     name = name_in(address)
     if name is None or name in (interface for _, interface in socket.if_nameindex()):
@@ -162,7 +161,7 @@ def places_of(address: str, *, may_be_open: bool) -> Places:
         raise TransportError(
             message=f"cannot listen at `{name}`: {resolved.problem}",
             at=f"`{address}`",
-            hint="`--address tcp://0.0.0.0:PORT` listens on all interfaces",
+            hint="check the host name, or listen on all interfaces with `--address tcp://0.0.0.0:PORT`",
         )
     is_meant_local = "localhost" in name.lower() or name == "ip6-loopback"
     if is_meant_local or not all(map(is_loopback, resolved.addresses)):

@@ -66,7 +66,7 @@ def new_context() -> Context:
 
 
 class Connection(NamedTuple):
-    """An outgoing connection."""
+    """The ZeroMQ socket of an outgoing connection, and the monitor that reports its state."""
 
     dealer: Socket
     monitor: Socket
@@ -98,14 +98,12 @@ class Listening(NamedTuple):
 def listen(
     context: Context, address: str, own: KeyPair | None = None, others: Sequence[str] = ()
 ) -> Listening:
-    """Binds a ROUTER.
+    """Opens a ZeroMQ ROUTER socket that listens at `address`, and returns it with its monitor.
 
     Args:
-        context: needs an `Authenticator` if there is a key.
+        context: the ZeroMQ context; if `own` is given, it must already have an `Authenticator`.
         own: our key pair, or `None` for no encryption and no authentication.
-        others: further addresses of the same name and port, such as that of the other IP family.
-    Raises:
-        TransportError: if an address is in use, or none belongs to this machine.
+        others: further addresses to listen at with the same port, such as the host's IPv6 address.
     """
     bound = context.socket(zmq.ROUTER)
     _configure(bound)
@@ -132,7 +130,10 @@ def listen(
 
 
 def _bind(bound: Socket, address: str) -> None:
-    """Binds one more address, on the socket's existing port. `*` covers both IPv4 and IPv6."""
+    """Makes a socket listen at `address`; if it already listens elsewhere, that port is reused.
+
+    The host `*` covers both IPv4 and IPv6.
+    """
     if host_of(address) not in dict(socket.if_nameindex()).values():
         address = next(iter(look_up(address).addresses), address)
     if before := endpoint(bound):
@@ -184,7 +185,9 @@ def call(
     *,
     tells_retries: bool = False,
 ) -> Connection:
-    """Connects a DEALER to a peer. It reconnects by itself, except as `REBUFFS` says.
+    """Opens a ZeroMQ DEALER socket to a peer, and returns it with its monitor.
+
+    ZeroMQ reconnects by itself, except after the peer has rejected the handshake.
 
     Args:
         address: the peer's address. It must be numeric, or a name lookup blocks ZeroMQ's I/O
@@ -254,7 +257,7 @@ def has_message(source: Socket) -> bool:
 
 
 class Heard(NamedTuple):
-    """A received message."""
+    """A message read from a ZeroMQ socket, with its size and the connection that it came from."""
 
     parts: list[bytes | memoryview]
     frame: zmq.Frame
@@ -264,10 +267,10 @@ class Heard(NamedTuple):
 
     @property
     def descriptor(self) -> int | None:
-        """The connection's descriptor, which may be closed by now.
+        """The file descriptor of the connection that delivered the message, possibly closed.
 
-        It is `None` for ZMTP 1.0 and for garbage that looks like it, which ZeroMQ accepts when
-        there are no keys.
+        It is `None` if the sender used the obsolete ZeroMQ protocol 1.0, or sent garbage that looks
+        like it. ZeroMQ accepts both when the run uses no keys.
         """
         try:
             fd = self.frame.get(zmq.SRCFD)
@@ -294,7 +297,7 @@ PARTS_KEPT: Final = 5
 
 
 def hear(source: Socket) -> Heard:
-    """Reads one message and keeps its first `PARTS_KEPT` parts."""
+    """Reads one multipart message without blocking, and discards parts beyond `PARTS_KEPT`."""
     parts: list[bytes | memoryview] = []
     size = 0
     while True:
@@ -324,7 +327,7 @@ def capabilities() -> Capabilities:
 def _cannot_connect(peer: str, address: str, error: zmq.ZMQError) -> TransportError:
     is_full = error.errno in (errno.EMFILE, errno.ENFILE)
     return TransportError(
-        message=f"no file descriptor is left for neighbor `{peer}`"
+        message=f"cannot connect to neighbor `{peer}`: too many files are open"
         if is_full
         else f"cannot connect to neighbor `{peer}` at `{address}`",
         at=error.strerror or "connect",
@@ -344,7 +347,7 @@ def _cannot_bind(address: str, error: zmq.ZMQError) -> TransportError:
         at=f"`{address}`",
         hint="another process listens there: stop it, or choose another port"
         if taken
-        else f"`--address {anywhere}` listens on all interfaces, which is needed behind a router",
+        else f"if this machine is behind NAT, listen on all interfaces with `--address {anywhere}`",
     )
 
 
@@ -367,7 +370,7 @@ AT_ONCE: Final = struct.pack("ii", 1, 0)
 
 
 def cut(fd: int, port: int | None = None) -> None:
-    """Shuts a connection down, which makes ZeroMQ discard its partial message.
+    """Shuts down the TCP connection `fd`, which makes ZeroMQ free any half-received message.
 
     Args:
         port: cut the connection only if it has this local port; `None` matches any port.
@@ -427,9 +430,10 @@ MACOS_DESCRIPTORS: Final = 10_240
 
 
 def has_room(connections: int, callers: int) -> bool:
-    """Returns whether there are enough descriptors for these outgoing and incoming connections.
+    """Returns whether the limit on open files allows this many connections.
 
-    ZeroMQ busy-loops if it cannot accept a caller.
+    `connections` counts the outgoing ones and `callers` the incoming ones. The check matters
+    because ZeroMQ busy-loops when it has no file descriptor for accepting a connection.
     """
     return DESCRIPTORS + DESCRIPTORS_TO_PEER * connections + callers <= descriptors()
 

@@ -62,22 +62,24 @@ ARRIVALS_AT_ONCE: Final = 1024
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ControlRequest:
-    """A request on the control socket; `Transport.answer_control` must follow."""
+    """A local command, such as status or stop, received on the node's control socket.
+
+    It must be answered with `Transport.answer_control`.
+    """
 
     body: bytes
 
 
 class Transport:
-    """The sockets of one node; implements `node.host.Wire`.
+    """Owns all sockets of one node: sends its messages and turns received ones into events.
 
     Args:
         address: the address to listen at, `tcp://HOST:PORT` (`*` for any port) or `ipc://PATH`.
+        neighbors: the addresses to connect to, by node id.
         keys: the keyring, reloaded when its files change; `None` disables encryption and
             authentication.
-        station: this node's circuit settings; `None` disables circuits, so all links are direct.
-    Raises:
-        OverlayError: if a neighbor's address is malformed.
-        TransportError: if an address cannot be bound or connected to.
+        station: the settings for reaching peers indirectly, such as through a relay; with `None`,
+            only direct connections are used.
     """
 
     def __init__(
@@ -160,16 +162,20 @@ class Transport:
 
     @property
     def relayed(self) -> tuple[int, int]:
-        """The number of circuits currently relayed for others, and the bytes forwarded so far."""
+        """The number of connections now relayed for other nodes, and the bytes forwarded so far."""
         return self._switch.relayed, self._switch.relayed_bytes
 
     def has_hung_up(self, peer: str) -> bool:
-        """Returns whether the peer is known to have no connection or circuit to this node."""
+        """Returns whether `peer` is known to have no direct or indirect connection to us."""
         has_circuit = any(end.peer == peer for end in self._routing.callers.values())
         return self._has_circuits and not has_circuit and not self._handshakes.is_calling(peer)
 
     def ways(self) -> dict[str, LinkChanged]:
-        """Returns the outward and inward route of each link, by peer."""
+        """Returns, for each peer, how messages travel to it and from it.
+
+        Each direction is "direct", "reverse" (over the connection that the receiver opened),
+        "relayed" (through a third node) or "none".
+        """
         circuits = {end.peer: end for end in self._routing.callers.values()}
         links = {}
         for peer, path in self._routing.paths.items():
@@ -194,10 +200,10 @@ class Transport:
     # -- in ----------------------------------------------------------------------------------------
 
     def poll(self, timeout_s: float) -> list[ev.Event | ControlRequest]:
-        """Waits for input or `wake`, at most `timeout_s`, and returns the events.
+        """Waits up to `timeout_s` for network input or a call of `wake`, and returns the events.
 
-        A connection's answers are returned before its end. Closed connections are returned before
-        new callers, which may replace them.
+        Messages received on an outgoing connection come before the event that it has closed. Closed
+        connections come before messages on new incoming ones, which may replace them.
         """
         self._follow_keys()
         due_s = min(self._routing.attend(), self._dialer.attend())
@@ -230,7 +236,10 @@ class Transport:
         return events
 
     def _wait(self, wait_s: float) -> tuple[dict[Any, int], Mapping[int, Source]]:
-        """Returns the ready sockets, and the connections cut meanwhile for flooding."""
+        """Waits up to `wait_s` for input, while watching for connections that send too much.
+
+        Returns the sockets that are ready, and the connections that were closed for flooding.
+        """
         until_s = self._clock() + wait_s
         while True:
             left_s = max(0.0, until_s - self._clock())
@@ -255,7 +264,7 @@ class Transport:
                 self._intake.closed(report["value"])
 
     def _end_callers(self) -> None:
-        """Ends the trunks of connections that are gone, once their last messages are read."""
+        """Forgets closed incoming connections, after allowing time to read their messages."""
         if self._ended:
             before_s = self._clock() - LAST_WORDS_S if has_message(self._router) else math.inf
             for route in [route for route, at_s in self._ended.items() if at_s < before_s]:
@@ -320,9 +329,10 @@ class Transport:
             self._note_route(heard.descriptor, route)
 
     def _note_route(self, descriptor: int | None, route: bytes) -> None:
-        """Associates a route with its descriptor.
+        """Remembers the file descriptor of the incoming connection with the routing id `route`.
 
-        If the descriptor has been reused in the meantime, sending the answer reveals that.
+        This tells which routing ids are gone when a descriptor closes. If the descriptor is
+        unknown, the connection is treated as already closed.
         """
         if descriptor is not None and descriptor in self._routes:
             self._routes[descriptor].add(route)
@@ -332,7 +342,10 @@ class Transport:
     def _is_carried(
         self, trunk: "optional.switch.Trunk | None", frames: Frames, heard: Heard
     ) -> bool:
-        """Passes a circuit message to the switch, and returns whether it was a valid one."""
+        """Handles a message if it belongs to a virtual connection that runs over `trunk`.
+
+        Returns `False` for an ordinary or malformed message, which the caller must then handle.
+        """
         if trunk is None or not optional.sealing.is_envelope(frames[0]):
             return False
         try:
@@ -401,7 +414,7 @@ class Transport:
         return message
 
     def _outbox(self, peer: str) -> Outbox | None:
-        """Returns the outbox of a peer's link, or `None` if the link has just ended."""
+        """Returns the queue of messages to send to `peer`, or `None` if there is no link to it."""
         path, there = self._routing.paths.get(peer), self._dialer.sockets.get(peer)
         if path is not None and path.detour is not None:
             return path.outbox
@@ -429,10 +442,11 @@ class Transport:
     # -- outgoing connections ----------------------------------------------------------------------
 
     def dial(self, peer: str, address: str) -> None:
-        """Connects to a peer, replacing an earlier connection.
+        """Connects to a peer, replacing any earlier connection to it.
 
-        Without free descriptors the peer is not called, but can still call us. Without its key, the
-        call waits for the key.
+        If too few file descriptors are left, no connection is opened, but the peer can still
+        connect to this node. If the peer's public key is missing, the connection is opened once it
+        is added.
 
         Raises:
             OverlayError: if the address is malformed.
@@ -457,13 +471,16 @@ class Transport:
         self._check_keys()
 
     def _check_keys_early(self) -> None:
-        """Rereads the key files early, since a newcomer may connect as soon as it is added."""
+        """Rereads the key files ahead of schedule, a limited number of times per interval.
+
+        It is called when an unknown key connects, since that key's file may just have been added.
+        """
         if self._early_checks:
             self._early_checks -= 1
             self._check_keys()
 
     def _check_keys(self) -> None:
-        """Applies changed key files: cuts revoked peers and calls newly authorized ones."""
+        """Rereads the key files, then disconnects revoked peers and connects to new ones."""
         assert self._keys is not None
         assert self._authenticator is not None
         changed = self._keys.look()

@@ -44,7 +44,7 @@ PR_SET_PDEATHSIG: Final = 1
 
 @dataclass(frozen=True, kw_only=True)
 class ChildPlan:
-    """The arguments of a child process, which are plain data except for the pipe."""
+    """The arguments that the supervisor passes to the process of one node."""
 
     plan: NodePlan
     stderr: Path
@@ -56,7 +56,10 @@ class ChildPlan:
 
 
 def grace_s(drain_s: float) -> float:
-    """Returns the time allowed for a graceful stop."""
+    """Returns the seconds that a node gets for stopping gracefully before it is killed.
+
+    `drain_s` is the part of that time in which it may finish its pending transfers.
+    """
     return drain_s + STOP_EXTRA_S
 
 
@@ -85,11 +88,13 @@ def run_child(post: ChildPlan) -> None:
 
 
 def guard(lifelines: Connection, patience_s: float) -> None:
-    """Kills the fork server, and with it all nodes, if nodes outlive the supervisor too long.
+    """Runs a watchdog process that kills the nodes if they keep running after the supervisor ends.
+
+    It kills the fork server, their parent process, upon which Linux kills the nodes.
 
     Args:
-        lifelines: the other end of all nodes' lifelines.
-        patience_s: how long nodes may take to stop.
+        lifelines: the read end of a pipe that every node holds open; it closes when all have ended.
+        patience_s: the seconds that nodes get to stop by themselves.
     """
     os.setpgid(0, 0)
     listen()

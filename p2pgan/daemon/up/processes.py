@@ -65,7 +65,7 @@ class RestartPolicy:
 
 @dataclass
 class Restarts:
-    """The restarts of one node."""
+    """Counts the restarts of one node, and decides whether and when to restart it again."""
 
     policy: RestartPolicy
     count: int = 0
@@ -148,7 +148,11 @@ class Child:
     """Size of the stderr file before the current process started."""
 
     def left_s(self, total: int) -> float | None:
-        """Estimates the seconds until `total` iterations, from the pace since the first round."""
+        """Estimates the seconds until the node reaches `total` iterations.
+
+        The estimate uses the node's speed since the end of its first round, and is `None` until
+        that speed is known.
+        """
         first, first_s = self.first_round or (self.iterations, 0.0)
         return time_left_s(self.iterations - first, total - first, self.round_s - first_s)
 
@@ -159,11 +163,11 @@ class Child:
 
 @dataclass(kw_only=True)
 class NodeProcesses:
-    """All node processes of a run.
+    """Starts, watches, restarts and stops the processes of all nodes of a run on this machine.
 
     Args:
-        directory: must hold the overlay with all addresses.
-        resume: whether the nodes continue an earlier start.
+        directory: the run directory, whose overlay file must list an address for every node.
+        resume: whether the nodes continue from their existing logs and checkpoints.
     """
 
     experiment: Experiment
@@ -200,7 +204,7 @@ class NodeProcesses:
 
     @contextmanager
     def whole(self) -> Iterator[None]:
-        """Kills all remaining processes on exit."""
+        """Returns a context manager that kills all remaining child processes when it exits."""
         try:
             yield
         finally:
@@ -212,7 +216,7 @@ class NodeProcesses:
             self._lifeline.close()
 
     def start(self, but: Collection[str] = ()) -> None:
-        """Starts all nodes except those in `but`, until a stop is requested."""
+        """Starts a process for each node except those in `but`; a stop request ends this early."""
         for node in whole_overlay(self.experiment).nodes:
             if self.is_interrupted:
                 break
@@ -281,7 +285,7 @@ class NodeProcesses:
         )
 
     def _daemon_config(self, node: str) -> DaemonConfig:
-        """Gives the nodes consecutive HTTP ports."""
+        """Returns a node's daemon settings, with the HTTP port offset by the node's index."""
         daemon = self.experiment.config.daemon
         if not daemon.http:
             return daemon
@@ -314,7 +318,7 @@ class NodeProcesses:
             on_progress(self._progress())
 
     def _look(self, view: MergedView) -> None:
-        """Reads and shows new records, in order of time."""
+        """Reads and prints the new records in the nodes' logs, and notes their progress."""
         new: list[Record] = []
         for child in self.children:
             for record in child.follower.poll():
@@ -328,7 +332,7 @@ class NodeProcesses:
             self.ready_s = time.monotonic() - self._begun_s
 
     def _reap(self, child: Child, view: MergedView, say: Callable[[str], None]) -> None:
-        """Joins an ended process and reports a failure at once."""
+        """Cleans up a node's exited process, reports a failure, and may schedule a restart."""
         assert child.process is not None
         child.process.join()
         self._look(view)  # its last records come before the report
@@ -360,7 +364,7 @@ class NodeProcesses:
         say(f"{node_name(child.node)} died: {cause}")
 
     def _start_again(self, say: Callable[[str], None]) -> None:
-        """Starts the restarts that are due, or cancels them if the run is stopping."""
+        """Restarts the failed nodes whose delay has passed, unless the run is stopping."""
         for child in self.children:
             if child.again_at_s is None:
                 continue

@@ -72,7 +72,7 @@ def hold_port(port: int, *, at: str) -> socket.socket:
             message=f"cannot reserve {f'port {port}' if port else 'a port'} of 127.0.0.1: "
             f"{error.strerror or error}",
             at=at,
-            hint=f"`ss -ltnp sport = :{port}` shows which process uses it" if port else "",
+            hint=f"find the process that uses it with `ss -ltnp sport = :{port}`" if port else "",
         ) from None
     return held
 
@@ -83,12 +83,15 @@ _LOCAL = re.compile(r"tcp://127\.0\.0\.1:(?P<port>[0-9]{1,5})")
 
 
 def config_of(directory: RunDirectory, given: Mapping[str, Any]) -> RunConfig:
-    """Returns `resumed_config` for a run whose overlay must stay the same."""
+    """Returns the stored configuration of a run to resume, with the user's changes in `given`.
+
+    Raises `ConfigError` if `given` changes the overlay or another setting that must stay fixed.
+    """
     return resumed_config(directory, given, has_its_overlay=True)
 
 
 def resumed(config: RunConfig, data_dir: Path, directory: RunDirectory) -> Experiment:
-    """Prepares a resumed run on its stored overlay.
+    """Loads the data and model for resuming a run, using the overlay stored in its directory.
 
     Raises:
         P2PGanError: if the run cannot be read or prepared.
@@ -112,8 +115,8 @@ def ports_of(directory: RunDirectory) -> dict[str, int]:
         local = _LOCAL.fullmatch(address or "")
         if local is None:
             raise RecordError(
-                expected="a run of `p2pgan up`, whose nodes have addresses at 127.0.0.1",
-                got=f"`{address}`" if address else "none",
+                message="cannot resume a run that `p2pgan up` did not start: this node has "
+                + (f"the address `{address}`, not one at 127.0.0.1" if address else "no address"),
                 at=f"node `{node}` of {directory.overlay_json}",
             )
         ports[node] = int(local["port"])
@@ -202,9 +205,9 @@ def up(
 def gathered(
     config: RunConfig, data_dir: Path, out: Path | None, options: UpOptions
 ) -> Iterator[NodeProcesses]:
-    """Prepares the directory, ports and keys as `up` does, and yields the unstarted processes.
+    """Prepares a local run's directory, ports and keys, and yields the manager of its processes.
 
-    No process outlives the context.
+    The caller starts the nodes. Any that still run when the context exits are killed.
 
     Raises:
         P2PGanError: if the run cannot be prepared, read or written.
@@ -236,7 +239,7 @@ def gathered(
 
 
 def _among_neighbors(config: RunConfig) -> RunConfig:
-    """Resolves the membership preset `auto` to `local`."""
+    """Returns `config` with failure detection tuned for one machine, unless a preset was chosen."""
     membership = config.membership
     if membership.preset != "auto":
         return config
@@ -247,7 +250,10 @@ def _among_neighbors(config: RunConfig) -> RunConfig:
 def _begun(
     config: RunConfig, data_dir: Path, out: Path | None, held: list[socket.socket]
 ) -> tuple[Experiment, RunDirectory]:
-    """Creates a run with a port for each node, and appends the holding sockets to `held`."""
+    """Prepares a new run, reserves a local port for each node, and creates the run directory.
+
+    The sockets that reserve the ports are appended to `held`; the caller must close them.
+    """
     experiment = prepare_all(config, data_dir)
     check_algorithm(experiment)
     overlay = whole_overlay(experiment)
@@ -268,8 +274,11 @@ def _nothing_logged(family: NodeProcesses, directory: RunDirectory) -> BaseExcep
 
 @contextmanager
 def _signals(family: NodeProcesses) -> Iterator[None]:
-    """SIGINT, SIGTERM and SIGHUP stop all nodes gracefully; a second Ctrl-C aborts them. Under
-    `nohup`, SIGHUP stays ignored."""
+    """Installs signal handlers that stop all nodes, for as long as the context is active.
+
+    SIGINT, SIGTERM and SIGHUP stop them gracefully, and a SIGINT during that stop aborts them.
+    Under `nohup`, SIGHUP stays ignored.
+    """
     before: dict[signal.Signals, Any] = {}
 
     def on_signal(number: int, frame: FrameType | None) -> None:

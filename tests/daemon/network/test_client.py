@@ -92,8 +92,8 @@ def refusal(address: str, keys: Keyring | None) -> str:
 @pytest.mark.parametrize(
     ("has_keys", "known", "told"),
     [
-        (True, "AM", "give our public key"),
-        (True, "A", "put the public keys of all members into"),
+        (True, "AM", "give your public key"),
+        (True, "A", "put the public keys of all nodes of the run into"),
         (False, None, "`p2pgan keys new`"),
     ],
     ids=["not known to them", "does not know them", "has none"],

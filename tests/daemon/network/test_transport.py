@@ -330,7 +330,7 @@ def test_silence_is_an_error(open_party: Callable[..., Party]) -> None:
     a = open_party()
     with pytest.raises(TransportError, match=r"within 0\.05 s"):
         ask(a.transport.control, b"question", 0.05)
-    with pytest.raises(TransportError, match="control address"):
+    with pytest.raises(TransportError, match="at --control"):
         ask("nonsense", b"question", 0.05)
 
 

@@ -51,7 +51,7 @@ RELAY_PROBLEMS: Final[Mapping[str, str]] = {
 
 
 class Station(NamedTuple):
-    """The id, relay limit and keys that a node uses for circuits."""
+    """A node's settings for indirect connections: its id, how many it relays, and its keys."""
 
     node: str
     relays: int
@@ -60,7 +60,7 @@ class Station(NamedTuple):
 
 
 class Calls(Protocol):
-    """Controls our direct connections; `Dialer` implements it."""
+    """The interface for pausing and retrying direct connections to peers; see `Dialer`."""
 
     def rest(self, peer: str) -> None:
         """Suspends connection attempts to a peer until `hurry` is called."""
@@ -71,7 +71,7 @@ class Calls(Protocol):
 
 @dataclass(slots=True)
 class PeerPath:
-    """The routing state of the link to one peer."""
+    """How one peer is currently reached, and the state of the search for another route to it."""
 
     down_s: float
     """The time at which our direct connection was lost."""
@@ -92,12 +92,16 @@ class PeerPath:
 
     @property
     def detour(self) -> End | None:
-        """The circuit, if it carries the link."""
+        """The open indirect connection (circuit) that carries messages to the peer, or `None`."""
         return self.circuit if self.circuit is not None and self.circuit.is_open else None
 
 
 class Routing:
-    """Finds a route to every peer that this node calls."""
+    """Finds a way to reach each peer when a direct connection to it fails.
+
+    It first tries the connection that the peer has opened to this node, and otherwise a third node
+    as a relay.
+    """
 
     def __init__(
         self, station: Station, calls: Calls, tallies: Tallies, clock: Callable[[], float]
@@ -116,7 +120,7 @@ class Routing:
         self._is_searching = False
 
     def want(self, peer: str) -> None:
-        """Starts routing to a peer."""
+        """Adds a peer to those that this node tries to reach, directly or indirectly."""
         now = self._clock()
         self.paths[peer] = PeerPath(down_s=now, search_s=now + RELAY_AFTER_S)
 
@@ -139,7 +143,10 @@ class Routing:
             self.events.append(event)
 
     def flush(self, peer: str) -> None:
-        """Sends queued data over a peer's circuit, as far as credit and the trunk allow."""
+        """Sends the data queued for a peer over the indirect connection to it.
+
+        It stops early if the send window or the underlying connection is full.
+        """
         path = self.paths.get(peer)
         while path is not None and (end := path.detour) is not None and path.outbox.has_items:
             has_room = end.trunk.queued_bytes < OWN_BYTES
@@ -151,9 +158,10 @@ class Routing:
         self._waiting.discard(peer)
 
     def attend(self) -> float:
-        """Searches for routes, sends queued data, and returns the time at which to call it again.
+        """Looks for routes to unreachable peers, sends heartbeats and flushes queued data.
 
-        That time is at most a second away if there are trunks.
+        Returns the time at which it should be called again, which is infinite if no peer is
+        connected.
         """
         if not self.switch.trunks:
             return math.inf

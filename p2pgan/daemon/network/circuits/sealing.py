@@ -42,7 +42,7 @@ Short = Annotated[bytes, msgspec.Meta(max_length=PUBLIC_KEY_BYTES)]
 
 
 class Open(msgspec.Struct, frozen=True, array_like=True, tag=0):
-    """Requests a circuit."""
+    """The message that asks to open a circuit (a virtual connection) from `caller` to `callee`."""
 
     circuit: CircuitId
     caller: Name
@@ -52,7 +52,7 @@ class Open(msgspec.Struct, frozen=True, array_like=True, tag=0):
 
 
 class Accept(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """Accepts a requested circuit."""
+    """The reply by which a node accepts a request for a circuit (a virtual connection)."""
 
     circuit: CircuitId
     public: Short = b""
@@ -61,13 +61,16 @@ class Accept(msgspec.Struct, frozen=True, array_like=True, tag=1):
 
 
 class Data(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """Announces that the frames of a message follow. A single empty frame is a heartbeat."""
+    """The header that precedes a message sent over a circuit (a virtual connection).
+
+    If the message consists of one empty frame, it is a heartbeat.
+    """
 
     circuit: CircuitId
 
 
 class Close(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """Refuses or ends a circuit."""
+    """The message that refuses or closes a circuit (a virtual connection); `code` says why."""
 
     circuit: CircuitId
     code: Name
@@ -79,20 +82,20 @@ _decoder: msgspec.msgpack.Decoder[Envelope] = msgspec.msgpack.Decoder(Envelope)
 
 
 def is_envelope(frame: bytes | memoryview) -> bool:
-    """Returns whether the first frame of a message is marked as an envelope."""
+    """Returns whether a message's first frame marks it as traffic of a virtual connection."""
     return frame[:1] == MARK
 
 
 def encode(envelope: Envelope) -> bytes:
-    """Returns the frame for an envelope: the mark, the msgpack data and a checksum."""
+    """Serializes the header of a virtual connection's message: marker byte, msgpack, checksum."""
     return sealed(MARK + msgspec.msgpack.encode(envelope))
 
 
 def decode(frame: bytes | memoryview) -> Envelope:
-    """Returns the envelope that a frame holds.
+    """Parses the header (envelope) of a virtual connection's message; the inverse of `encode`.
 
     Raises:
-        RemoteProtocolError: if the frame is not a valid envelope.
+        RemoteProtocolError: if the frame is malformed or its checksum is wrong.
     """
     body = bytes(frame[:MAX_HEADER_BYTES][:-CHECKSUM_BYTES])
     try:
@@ -100,7 +103,7 @@ def decode(frame: bytes | memoryview) -> Envelope:
             return _decoder.decode(body[len(MARK) :])
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
         pass
-    raise RemoteProtocolError(message="the circuit envelope is malformed", at="frame 0")
+    raise RemoteProtocolError(message="a peer sent a message with a malformed header", at="frame 0")
 
 
 KEY_BYTES: Final = 32
@@ -109,14 +112,17 @@ TAG_BYTES: Final = 16
 
 
 class Identities(NamedTuple):
-    """The long-lived keys of a circuit's ends."""
+    """This node's long-term key pair, and the long-term public key of the node it talks to."""
 
     own: KeyPair
     theirs: bytes
 
 
 class Seal:
-    """Encrypts and decrypts at one end of a circuit, with a key and a counter per direction."""
+    """Encrypts and decrypts the messages of one relayed connection, so the relay cannot read them.
+
+    Each direction has its own AES-GCM key and its own nonce counter.
+    """
 
     def __init__(self, sending: bytes, receiving: bytes) -> None:
         self._sending, self._receiving = sending, receiving
@@ -146,26 +152,25 @@ class Seal:
                 opened.append(cipher.decrypt_and_verify(frame[:-TAG_BYTES], frame[-TAG_BYTES:]))
             except ValueError:
                 raise RemoteProtocolError(
-                    message="a frame was altered or is out of order", at="relayed circuit"
+                    message="a message relayed by another node was altered or arrived out of order",
+                    at="relayed circuit",
                 ) from None
         return opened
 
 
 def fresh_pair() -> KeyPair:
-    """Returns a new ephemeral key pair for one circuit."""
+    """Returns a new ephemeral key pair, to be used for one relayed connection only."""
     return KeyPair(secrets.token_bytes(KEY_BYTES))
 
 
 def agree(call: Open, fresh: KeyPair, theirs: bytes, identities: Identities | None) -> Seal:
-    """Derives the encryption keys for our end of a circuit.
+    """Derives the keys of a relayed connection by Diffie-Hellman, and returns its cipher.
 
     Args:
-        call: the request that opened the circuit.
+        call: the request that opened the connection.
         fresh: our ephemeral key pair.
-        theirs: the other end's ephemeral public key.
-        identities: the long-lived keys, or `None` if the nodes have none.
-    Raises:
-        RemoteProtocolError: if a public key is invalid.
+        theirs: the other node's ephemeral public key.
+        identities: both nodes' long-term keys, or `None` if the run uses no keys.
     """
     is_caller = call.public == fresh.public
     shared = [fresh.agree(theirs)]
@@ -179,5 +184,8 @@ def agree(call: Open, fresh: KeyPair, theirs: bytes, identities: Identities | No
 
 
 def _nonce(number: int, frames: int) -> bytes:
-    """Returns a frame's nonce. It includes the frame count, so truncation is detected."""
+    """Returns the AES-GCM nonce for the `number`th frame sent over a connection.
+
+    It includes `frames`, the number of frames in the message, so that truncation is detected.
+    """
     return number.to_bytes(NONCE_BYTES - 1) + bytes([frames])

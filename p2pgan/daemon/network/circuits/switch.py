@@ -80,7 +80,7 @@ Code = Literal["closed", "unreachable", "no_relay", "full", "unknown_key", "tamp
 
 @dataclass(eq=False, slots=True)
 class Trunk:
-    """A connection to a member that carries circuits."""
+    """A direct connection to another node, over which virtual connections (circuits) can run."""
 
     peer: str
     write: Callable[[Frames], bool]
@@ -95,7 +95,7 @@ class Trunk:
 
 @dataclass(eq=False, slots=True, kw_only=True)
 class End:
-    """Our end of a circuit."""
+    """This node's endpoint of a circuit, a virtual connection that replaces a direct one."""
 
     trunk: Trunk
     call: Open
@@ -111,41 +111,44 @@ class End:
 
     @property
     def peer(self) -> str:
-        """The node at the other end."""
+        """The id of the node at the other end of this virtual connection."""
         return self.call.callee if self.is_caller else self.call.caller
 
     @property
     def relay(self) -> str | None:
-        """The node that relays the circuit, or `None` if there is no relay."""
+        """The id of the node that relays this virtual connection, or `None` if none does."""
         return None if self.trunk.peer == self.peer else self.trunk.peer
 
 
 @dataclass(slots=True)
 class Hop:
-    """One direction of a circuit that we relay."""
+    """The forwarding entry for one direction of a connection that this node relays for others."""
 
     onward: Trunk
     heard_s: float
 
 
 class Ends(Protocol):
-    """Callbacks for the circuits that start or end at this node."""
+    """Callbacks for the virtual connections (circuits) that start or end at this node."""
 
     def opened(self, end: End) -> None:
-        """Called when a circuit is ready for messages."""
+        """Called when a virtual connection has been accepted and can carry messages."""
 
     def arrived(self, end: End, frames: Frames) -> None:
-        """Called when a message arrives from the other end."""
+        """Called when a message arrives over a virtual connection."""
 
     def closed(self, end: End, code: str) -> None:
-        """Called when a circuit ends or is refused."""
+        """Called when a virtual connection is closed or refused; `code` says why."""
 
 
 class Switch:
-    """All trunks of a node, and their circuits.
+    """Multiplexes virtual connections (circuits) over a node's direct connections (trunks).
+
+    A circuit either has this node as an endpoint, or is relayed by it for two other nodes.
 
     Args:
         relays: the maximum number of circuits relayed for other nodes.
+        ends: the callbacks for circuits that have this node as an endpoint.
     """
 
     def __init__(
@@ -164,14 +167,17 @@ class Switch:
         self.relayed_bytes = 0
 
     def add(self, peer: str, write: Callable[[Frames], bool]) -> Trunk:
-        """Registers a connection as a trunk."""
+        """Registers a direct connection to `peer`, so that virtual connections can run over it.
+
+        `write` sends one message over the connection, and returns whether the socket accepted it.
+        """
         self.added_s = self._clock()
         trunk = Trunk(peer, write, self.added_s)
         self.trunks.setdefault(peer, []).append(trunk)
         return trunk
 
     def remove(self, trunk: Trunk) -> None:
-        """Removes a trunk and ends its circuits."""
+        """Unregisters a direct connection, and closes the virtual connections that ran over it."""
         self.trunks[trunk.peer].remove(trunk)
         if not self.trunks[trunk.peer]:
             del self.trunks[trunk.peer]
@@ -182,7 +188,11 @@ class Switch:
     # -- our own circuits --------------------------------------------------------------------------
 
     def open(self, peer: str, trunk: Trunk) -> End:
-        """Requests a circuit to a peer, over a trunk that leads to the peer or to a relay."""
+        """Requests a virtual connection to `peer`, and returns this node's endpoint of it.
+
+        `trunk` is the direct connection to use. If it leads to another node than `peer`, that node
+        is asked to relay.
+        """
         fresh, now = None if trunk.peer == peer else fresh_pair(), self._clock()
         call = Open(secrets.token_bytes(ID_BYTES), self._node, peer, fresh.public if fresh else b"")
         end = End(trunk=trunk, call=call, is_caller=True, heard_s=now, sent_s=now, fresh=fresh)
@@ -191,18 +201,18 @@ class Switch:
         return end
 
     def send(self, end: End, frames: Frames) -> None:
-        """Sends a message over an open circuit, which ends if its trunk is full."""
+        """Sends a message over a virtual connection, or closes it if too much data is queued."""
         end.sent_s = self._clock()
         frames = frames if end.seal is None else end.seal.wrap(frames)
         if not self.put(end.trunk, [encode(Data(end.call.circuit)), *frames]):
             self.close(end, "full")
 
     def close(self, end: End, code: Code = "closed") -> None:
-        """Closes a circuit after the messages that were already sent over it."""
+        """Closes a virtual connection; messages that were already sent over it still go out."""
         self._close(end.trunk, end.call.circuit, code)
 
     def rekey(self, peers: Collection[str]) -> None:
-        """Ends the circuits of peers whose keys have changed."""
+        """Closes the virtual connections to `peers`, whose public keys have changed."""
         for _, _, leg in self._legs():
             if isinstance(leg, End) and leg.peer in peers:
                 self.close(leg, "unknown_key")
@@ -210,15 +220,19 @@ class Switch:
     # -- incoming messages -------------------------------------------------------------------------
 
     def hear(self, trunk: Trunk, frames: Frames) -> None:
-        """Handles a message that begins with an envelope.
+        """Handles a message of a virtual connection that arrived on the direct connection `trunk`.
+
+        The message opens, accepts or closes the virtual connection, or carries data to deliver or
+        to forward.
 
         Raises:
-            RemoteProtocolError: if the message violates the circuit protocol.
+            RemoteProtocolError: if the message is malformed.
         """
         envelope, carried = decode(frames[0]), frames[1:]
         if isinstance(envelope, Data) != bool(carried) or len(carried) > MAX_FRAMES:
             raise RemoteProtocolError(
-                message=f"wrong number of frames for this envelope: {len(carried)}", at="circuit"
+                message=f"a peer sent a message with the wrong number of parts ({len(carried)})",
+                at="circuit",
             )
         leg = trunk.legs.get(envelope.circuit)
         if isinstance(envelope, Close):
@@ -234,7 +248,10 @@ class Switch:
             self._take(leg, envelope, carried)
 
     def _called(self, trunk: Trunk, call: Open) -> Code | None:
-        """Accepts or relays a call, or returns the reason to refuse it."""
+        """Handles a request for a virtual connection, to this node or through it to another.
+
+        Returns the reason for refusing it, or `None` if it was accepted or forwarded.
+        """
         now = self._clock()
         if call.circuit in trunk.legs or len(trunk.legs) >= CIRCUITS_MAX:
             return "full"
@@ -282,16 +299,18 @@ class Switch:
         theirs = self._keys.public_of(peer)
         if theirs is None:
             raise RemoteProtocolError(
-                message=f"the public key of `{peer}` is unknown", at="relayed circuit"
+                message=f"cannot encrypt messages to node `{peer}`: its public key is missing",
+                at="relayed circuit",
             )
         return Identities(self._own, theirs)
 
     # -- relayed circuits --------------------------------------------------------------------------
 
     def _relay(self, trunk: Trunk, call: Open) -> Code | None:
-        """Relays a circuit request, or returns the reason to refuse it.
+        """Forwards a request for a virtual connection to the node that it is addressed to.
 
-        A member may only request circuits in its own name, so no circuit passes two relays.
+        Returns the reason for refusing it, or `None` if it was forwarded. The request must come
+        directly from the node that makes it, so no connection passes through two relays.
         """
         now = self._clock()
         settled = [to for to in self.trunks.get(call.callee, ()) if now >= to.since_s + SETTLED_S]
@@ -322,7 +341,10 @@ class Switch:
     # -- trunks ------------------------------------------------------------------------------------
 
     def put(self, trunk: Trunk, frames: Frames, room: int = TRUNK_BYTES) -> bool:
-        """Sends or queues a message; returns `False` if the backlog has reached `room` bytes."""
+        """Sends a message on a direct connection, or queues it if the socket is full.
+
+        Returns `False`, and drops the message, if `room` bytes or more are already queued.
+        """
         if not trunk.queue and trunk.write(frames):
             return True
         if trunk.queued_bytes >= room:
@@ -342,7 +364,10 @@ class Switch:
         return self._clock() + RETRY_S if self._full else math.inf
 
     def beat(self) -> None:
-        """Sends heartbeats and closes silent circuits. Call it about once a second."""
+        """Sends heartbeats on idle virtual connections, and closes those that have timed out.
+
+        Call it about once a second.
+        """
         now = self._clock()
         for trunk, circuit, leg in self._legs():
             is_call = isinstance(leg, End) and not leg.is_open
@@ -356,7 +381,10 @@ class Switch:
         return [(trunk, circuit, leg) for trunk in trunks for circuit, leg in trunk.legs.items()]
 
     def _say(self, trunk: Trunk, envelope: Envelope) -> None:
-        """Sends an envelope with extra room, so that an overflowing circuit can still be closed."""
+        """Sends a control message that opens, accepts or closes a virtual connection.
+
+        It may exceed the usual queue limit, so that an overloaded connection can still be closed.
+        """
         self.put(trunk, [encode(envelope)], TRUNK_BYTES + OWN_BYTES)
 
     def _close(self, trunk: Trunk, circuit: bytes, code: Code) -> None:
@@ -364,7 +392,11 @@ class Switch:
         self._drop(trunk, circuit, code)
 
     def _drop(self, trunk: Trunk, circuit: bytes, code: str) -> None:
-        """Removes a circuit from a trunk and notifies its other side."""
+        """Forgets the virtual connection with the id `circuit`, which ran over `trunk`.
+
+        If this node relayed it, the node on the other side is told. Otherwise the `closed` callback
+        is called.
+        """
         leg = trunk.legs.pop(circuit, None)
         if isinstance(leg, Hop):
             del leg.onward.legs[circuit]
@@ -387,7 +419,7 @@ def _cost(frames: Frames) -> int:
 
 @dataclass(slots=True, kw_only=True)
 class Caller:
-    """An incoming connection over which a peer has sent `Hello`."""
+    """An incoming connection on which a peer has begun the handshake by sending `Hello`."""
 
     peer: str
     knows_circuits: bool
@@ -395,11 +427,15 @@ class Caller:
 
 
 class Handshakes:
-    """Follows the handshakes of a node's connections, and adds and removes the switch's trunks.
+    """Watches handshakes to find the direct connections that may carry virtual ones.
+
+    A connection is added to `switch` once its handshake succeeds, and removed when it is refused or
+    closed.
 
     Args:
-        to_peer: writes to our connection to a peer; returns whether the socket took the message.
-        to_caller: writes to the incoming connection with a given route, and returns the same.
+        to_peer: sends on our outgoing connection to a peer, and returns whether the socket accepted
+            the message.
+        to_caller: does the same for an incoming connection, given its ZeroMQ routing id.
     """
 
     def __init__(
@@ -418,7 +454,11 @@ class Handshakes:
         """The route of each peer whose call was accepted."""
 
     def inward(self, route: bytes, key_owner: str | None = None) -> Trunk | None:
-        """Returns the trunk of a route, or `None` if it has none or `key_owner` is not its peer."""
+        """Returns the switch's entry for the incoming connection with the routing id `route`.
+
+        Returns `None` if it has no entry, or if `key_owner`, the authenticated sender, is given and
+        is not the node that made the handshake.
+        """
         caller = self._callers.get(route)
         return caller.trunk if caller and key_owner in (None, caller.peer) else None
 
@@ -431,7 +471,11 @@ class Handshakes:
         return any(caller.peer == peer for caller in self._callers.values())
 
     def answered(self, peer: str, message: Message) -> None:
-        """Handles an answer that arrived on our outgoing connection."""
+        """Examines a peer's reply on our outgoing connection for the result of the handshake.
+
+        A `Welcome` adds the connection to the switch if the peer supports virtual connections. A
+        refusal removes it, unless it only says that the peer is leaving.
+        """
         if _dismisses(message):
             self.lost(peer)
         if isinstance(message, Welcome) and not message.circuits:
@@ -441,20 +485,27 @@ class Handshakes:
             self.outward[peer] = self._switch.add(peer, partial(self._to_peer, peer))
 
     def lost(self, peer: str) -> None:
-        """Removes the trunk of our outgoing connection to a peer, which has ended."""
+        """Removes our outgoing connection to `peer` from the switch, after it has ended."""
         self.outdated.discard(peer)
         if peer in self.outward:
             self._switch.remove(self.outward.pop(peer))
 
     def greeted(self, event: ev.Received, hello: Hello) -> None:
-        """Records a caller's `Hello`. If nodes have keys, the key determines who the caller is."""
+        """Records which peer has sent `Hello` on an incoming connection.
+
+        If the run uses keys, the connection's key identifies the peer, not the id in the message.
+        """
         peer, known = event.caller or hello.node, self._callers.get(event.route)
         if known is None or known.peer != peer:
             self.left(event.route)
             self._callers[event.route] = Caller(peer=peer, knows_circuits=bool(hello.circuits))
 
     def replying(self, route: bytes, message: Message) -> None:
-        """Adds or removes a caller's trunk according to the reply that is about to be sent."""
+        """Examines a reply that is about to be sent on the incoming connection `route`.
+
+        A `Welcome` adds the connection to the switch, in place of the peer's earlier one. A refusal
+        removes it, unless it only says that this node is leaving.
+        """
         caller = self._callers.get(route)
         if caller is None:
             return
@@ -483,5 +534,8 @@ class Handshakes:
 
 
 def _dismisses(message: Message) -> bool:
-    """Returns whether a message ends a trunk. A leaving node keeps its circuits to drain them."""
+    """Returns whether a message is a refusal after which a connection may no longer be used.
+
+    A refusal by a node that is leaving does not count, since data in transit must still arrive.
+    """
     return isinstance(message, Refuse) and message.code != "leaving"
