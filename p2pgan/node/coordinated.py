@@ -97,7 +97,10 @@ class _FlGan:
         return of_networks(self.experiment, self.place)
 
     def coordinator_work(self) -> tuple[Callable[[], NodeWork], Snapshot]:
-        """Builds the coordinator's work now, since workers need the model before its first job."""
+        """Returns a factory for the coordinator's job runner, and the model's initial weights.
+
+        The model is built right away, since workers need it before the coordinator runs any job.
+        """
         plain = AsyncModelWork if self.experiment.algorithm.staleness else ModelWork
         work = (MaskedModelWork if self._config.secure else plain)(self.experiment, self.place)
         return work.in_this_thread, work.snapshot()
@@ -170,7 +173,11 @@ def machine_inputs(plan: Experiment, place: NodePlace, known: KnownMembers | Non
 
 
 def work_of(plan: Experiment, place: NodePlace) -> tuple[Callable[[], NodeWork], Snapshot]:
-    """Returns a factory for a node's work, and the networks it may send before its first job."""
+    """Returns a factory for the object that runs a coordinator's or worker's jobs.
+
+    The second result holds the weights that the node may send before it has run any job. It is
+    empty except for an FL-GAN coordinator.
+    """
     sides = _SYSTEMS[plan.algorithm.system](plan, place)
     return sides.coordinator_work() if place.node == COORDINATOR else (sides.worker_work, {})
 

@@ -26,10 +26,14 @@ from p2pgan.types import Net
 
 
 class Differences:
-    """Holds one node's reference copies for sparse gossip, for each group of networks."""
+    """Encodes and decodes one node's messages in sparse gossip, where only changes are sent.
+
+    A change refers to a copy of the sender's weights that both the sender and the receiver keep.
+    This class holds those copies.
+    """
 
     def __init__(self, plan: RunPlan, check: Inspection) -> None:
-        """Creates empty copies. `check` is the norm check to apply to decoded, full vectors."""
+        """Starts without copies. `check` is applied to received weights once they are decoded."""
         self._check = check
         self._copies = {nets: plan.copies(nets) for nets in plan.algorithm.groups}
         self._waiting: dict[tuple[str, Nets], Decoded] = {}
@@ -43,10 +47,10 @@ class Differences:
         return self._copies[nets].encode(peer, self._own(nets))
 
     def inspect(self, arrival: Arrival, round: int) -> str:
-        """Decodes and checks an arrival, and returns the reason to refuse it, or an empty string.
+        """Decodes and checks a received message, and returns the reason to refuse it.
 
-        This is the node's `Inspection`. The copy of the sender's networks is updated only if the
-        check passes.
+        An empty string means that it is accepted. Only then is our copy of the sender's weights
+        updated.
         """
         if arrival.purpose != "mix":
             return self._check(arrival, round)
@@ -67,7 +71,11 @@ class Differences:
         return ""
 
     def translated(self, order: do.Instruction) -> do.Instruction:
-        """Adapts an instruction for the host: adds receipts to acks and expands sparse vectors."""
+        """Adapts an instruction of the state machine to sparse gossip, before it is carried out.
+
+        An acknowledgment gets a note on whether we kept a copy of the sender's weights. A `Mix`
+        gets full weights in place of sparse changes. A `HangUp` drops the copies for that peer.
+        """
         exchange, receipt = self._receipt
         match order:
             case do.Reply(message=VectorAck(accepted=True) as ack) if ack.exchange == exchange:
@@ -82,7 +90,7 @@ class Differences:
         return order
 
     def see(self, event: ev.Event) -> None:
-        """Updates the copies when a peer acknowledges or refuses a message, or its link breaks."""
+        """Updates the weight copies shared with a peer when it answers or disconnects."""
         for copies in self._copies.values():
             match event:
                 case ev.Answered(message=VectorAck(accepted=True, reason=receipt)):
@@ -93,7 +101,7 @@ class Differences:
                     copies.forget(event.peer)
 
     def whole(self, mix: do.Mix) -> do.Mix:
-        """Returns `mix` with its sparse messages replaced by full float32 vectors."""
+        """Returns the instruction `mix` with its sparse messages expanded to full weights."""
 
         def vector(arrival: Arrival) -> Arrival:
             message = self._waiting[arrival.peer, arrival.nets]

@@ -36,7 +36,7 @@ Recorder = Callable[[do.Record], None]
 
 
 class Wire(Protocol):
-    """Carries a node's messages: a daemon's `Transport`, or a simulated network."""
+    """The interface for sending a node's messages, over real sockets or a simulated network."""
 
     @property
     def tallies(self) -> Tallies: ...
@@ -45,10 +45,14 @@ class Wire(Protocol):
         """Queues a message on our link to a peer. Membership messages jump the queue."""
 
     def send_vector(self, order: do.SendVector, data: bytes, chunk_bytes: int) -> str | None:
-        """Queues a vector, and returns the exchange id of the one that it replaces, if any."""
+        """Queues network weights or another large payload, to be sent in chunks of `chunk_bytes`.
+
+        If it supersedes a queued payload whose sending has not begun, that payload's id is
+        returned.
+        """
 
     def reply(self, route: bytes, message: Message) -> None:
-        """Sends a reply to a caller, if it is still connected and reading."""
+        """Replies on the incoming connection `route`, unless that is closed or full."""
 
     def credit(self, peer: str, answer: Credit | VectorAck) -> None:
         """Records that a peer has received data, which frees space in the send window."""
@@ -64,18 +68,21 @@ class Wire(Protocol):
 
 
 class Worker(Protocol):
-    """Runs jobs in order: a daemon's `Trainer`, or a simulated one."""
+    """The interface for running a node's jobs, such as training, in a thread or in a simulation."""
 
     def give(self, job: Job) -> None:
         """Queues a job, whose result later goes to `Host.take`."""
 
     def stop_training(self) -> None:
-        """Lets the running `Train` end as early as it can."""
+        """Makes the running training job end as early as it can."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Surroundings:
-    """The services that a daemon or a simulation supplies to a `Host`."""
+    """The network, job runner, timers, log and clock that a node's state machine runs on.
+
+    A daemon supplies real ones, and a simulation supplies virtual ones.
+    """
 
     network: Wire
     worker: Worker
@@ -93,7 +100,7 @@ class Surroundings:
 
 
 class SentVector(NamedTuple):
-    """A sent vector that is kept, in its encoded form, in case it is needed again."""
+    """Encoded weights that were sent and are kept, to be resent or used in a later mixing step."""
 
     order: do.SendVector
     data: bytes
@@ -111,23 +118,27 @@ class Ended:
 
 
 class Forger(Protocol):
-    """Replaces the outgoing vectors of a simulated attacker with forged ones."""
+    """The interface of a simulated attacker, which replaces the weights that a node sends."""
 
     def hear(self, arrivals: Sequence[Arrival]) -> None:
-        """Observes the vectors of other nodes just before they are mixed."""
+        """Shows the attacker the weights received from other nodes, just before they are mixed."""
 
     def tell(self, order: do.SendVector, data: bytes) -> bytes:
-        """Returns a forged vector of the same length as the honest one in `data`."""
+        """Returns forged bytes to send instead of the honest weights `data`, of equal length."""
 
 
 class EventHandler(Protocol):
-    """A `Machine`, or a wrapper that observes one."""
+    """A node's protocol state machine, or a wrapper with the same `handle` method."""
 
     def handle(self, event: ev.Event, now: float) -> list[do.Instruction]: ...
 
 
 def carry(event: ev.Event, network: Wire) -> None:
-    """Applies an event to the wire's flow control, before the machine sees it."""
+    """Does the flow control that an event requires, before the state machine handles the event.
+
+    It confirms a received chunk if the sender asks for that, passes a peer's confirmation to the
+    send window, and empties the queue of a broken link.
+    """
     if type(event) is ev.Received:
         chunk = event.message
         if type(chunk) is Chunk and chunk.asks:
@@ -142,7 +153,11 @@ def carry(event: ev.Event, network: Wire) -> None:
 
 
 class Host:
-    """Runs one state machine until it issues a `Close` instruction."""
+    """Feeds events to a node's state machine, and carries out the instructions that it returns.
+
+    The state machine does no I/O itself: the host sends its messages, starts its jobs, sets its
+    timers and writes its log.
+    """
 
     def __init__(self, machine: EventHandler, around: Surroundings) -> None:
         self._machine = machine
@@ -182,29 +197,44 @@ class Host:
         write: Callable[[Net, bytes], bytes] = lambda net, data: data,
         differences: "optional.differences.Differences | None" = None,
     ) -> None:
-        """Sets the parts of `NodeParts` that sending and saving need. `voice` is its `attacker`."""
+        """Sets the initial weights, and the functions used for sending and saving.
+
+        Args:
+            snapshot: the weights to send until a job produces newer ones, by network.
+            seal: adds the state of the random generators to the state machine's saved state.
+            voice: forges outgoing weights, if the node simulates an attacker.
+            write: encodes one network's float32 weights for sending.
+            differences: the encoder and decoder for sparse gossip, if the run uses it.
+        """
         self._snapshot, self._seal, self._attacker, self._encode = snapshot, seal, voice, write
         self._differences = differences
         self._joined.clear()
 
     def overhear(self, through: Callable[[EventHandler], EventHandler]) -> None:
-        """Wraps the machine in an observer, such as a tape."""
+        """Replaces the state machine with `through(machine)`, for example to record its events."""
         self._machine = through(self._machine)
 
     @property
     def snapshot(self) -> Mapping[Net, bytes]:
-        """The networks that the node currently sends; empty if its role packs its own payloads."""
+        """The weights that the node currently sends to others, as float32 bytes by network.
+
+        It is empty for nodes that build each payload in a job, such as a coordinator's workers.
+        """
         return self._snapshot
 
     def complete(self, mix: do.Mix) -> do.Mix:
-        """Returns `mix` with sparse messages expanded and the kept vectors it refers to added."""
+        """Returns the instruction `mix` with all the data that is needed to run it.
+
+        Sparse messages are expanded to full weights, and any weights that this node sent earlier
+        and that `mix` refers to are attached.
+        """
         return self._with_kept(mix if self._differences is None else self._differences.whole(mix))
 
     def _with_kept(self, mix: do.Mix) -> do.Mix:
         return mix.with_kept({exchange: vector.data for exchange, vector in self._kept.items()})
 
     def take(self, done: JobDone) -> None:
-        """Takes a job's result: updates the snapshot and queues the event."""
+        """Stores any new weights from a finished job, and queues the job's event for `feed`."""
         if done.snapshot:
             self._snapshot = done.snapshot
             self._joined.clear()
@@ -243,10 +273,10 @@ class Host:
             self._around.settle()
 
     def _obey(self, instruction: do.Instruction) -> None:
-        """Carries out an instruction.
+        """Carries out one instruction of the state machine.
 
-        Frequent ones are tested first and by exact type, since a failed `case` costs several times
-        as much.
+        Frequent kinds are tested first and by exact type, which is several times faster than
+        `match`.
         """
         if type(instruction) is do.Record:
             self._write(instruction)
@@ -320,10 +350,10 @@ class Host:
             self._dial(peer, address)
 
     def _write(self, record: do.Record) -> None:
-        """Logs a record, along with the records that accompany it.
+        """Writes a log record, and any further records that belong with it.
 
-        Traffic is logged after each round and before the stop record. Samples are logged after
-        scores.
+        Traffic counts are added after a round's record and before the node's stop record. Records
+        of sample images and discriminator results are added after a record of scores.
         """
         self._has_written, self._clock = True, record.clock
         if record.kind == "node_stopped":
@@ -369,7 +399,10 @@ class Host:
                 del self._kept[instruction.exchange]
 
     def _own(self, nets: Nets) -> bytes:
-        """Returns our encoded networks, concatenated, or our images if `nets` is empty."""
+        """Returns the encoded weights of the networks `nets`, concatenated for sending.
+
+        If `nets` is empty, it returns the node's latest generated images instead.
+        """
         if not nets:
             return self._images
         if nets not in self._joined:

@@ -46,12 +46,12 @@ class NodeScores:
 
     @property
     def beside(self) -> tuple[SamplesSaved | Recognition, ...]:
-        """Records to log after the scores."""
+        """The extra log records of this scoring: discriminator results and saved sample images."""
         return tuple(body for body in (self.recognition, self.saved) if body is not None)
 
 
 class Criticised(NamedTuple):
-    """The result of one iteration of an MD-GAN worker."""
+    """An MD-GAN worker's result of one iteration: feedback for the generator, losses and time."""
 
     feedback: bytes
     loss_g: float
@@ -60,9 +60,10 @@ class Criticised(NamedTuple):
 
 
 class NodeWork:
-    """The operations on a node's networks, called only from the training thread.
+    """The base class for a node's computations on its networks: training, mixing, scoring, saving.
 
-    Each role implements only the methods that its state machine needs.
+    Each kind of node (peer, coordinator, worker) implements only the methods that it needs. Only
+    the training thread may call them.
     """
 
     def train(self, iterations: int) -> tuple[float, float]:
@@ -74,9 +75,9 @@ class NodeWork:
         return True
 
     def snapshot(self) -> Mapping[Net, bytes]:
-        """Returns copies of the networks in their exchange layout, as little-endian float32.
+        """Returns a copy of each network's weights for sending, as little-endian float32 bytes.
 
-        The result is empty if the role sends its payload through `pack` instead.
+        The result is empty for nodes that build their payload with `pack` instead.
         """
         return {}
 
@@ -85,15 +86,18 @@ class NodeWork:
         return b""
 
     def mix(self, order: do.Mix) -> Mapping[str, float]:
-        """Mixes received vectors into the networks, and returns their weights by exchange id."""
+        """Mixes received weights into the node's networks.
+
+        Returns the mixing coefficient that each received message got, by the message's id.
+        """
         self._cannot(order)
 
     def judge(self, arrival: Arrival) -> float:
-        """Scores another node's generator on the local shard; lower is better."""
+        """Scores a received generator on this node's training images; lower is better."""
         self._cannot(arrival)
 
     def adopt(self, arrival: Arrival) -> None:
-        """Replaces the node's networks with an arrival's."""
+        """Replaces the node's network weights with those received in `arrival`."""
         self._cannot(arrival)
 
     def describe(self) -> bytes:
@@ -101,42 +105,62 @@ class NodeWork:
         self._cannot()
 
     def learn_of(self, totals: Sequence[do.Total]) -> None:
-        """Stores the summed statistics of all nodes' test images as a second scoring reference."""
+        """Stores the combined statistics of all nodes' test images.
+
+        Later scores then include an FID against those statistics.
+        """
         self._cannot(totals)
 
     def score(self) -> NodeScores:
         self._cannot()
 
     def save(self, state: bytes) -> Path | None:
-        """Saves the networks and the machine's state; returns the path, if anything was written."""
+        """Writes a checkpoint with the networks and `state`, the state machine's serialized state.
+
+        Returns its path, or `None` if nothing was written.
+        """
         self._cannot(state)
 
     def pack(self) -> tuple[bytes, int]:
-        """Returns a copy of the payload to send, and its number of images or optimizer steps."""
+        """Returns a worker's payload to send, and a count that goes with it.
+
+        In FL-GAN, these are the model update and the number of training images. In MD-GAN, they are
+        the discriminator and its number of optimizer steps.
+        """
         self._cannot()
 
     def average(self, updates: Sequence[Arrival]) -> Mapping[str, float]:
-        """Computes the next model, and returns the updates' weights by exchange id."""
+        """Combines the workers' updates into the coordinator's next model.
+
+        Returns the coefficient that each update got, by the id of its message.
+        """
         self._cannot(updates)
 
     def mask(self, relayed: Arrival) -> tuple[bytes, int]:
-        """Runs a worker's secure aggregation step; returns its answer and clipped value count.
+        """Runs a worker's next step of secure aggregation, as requested by the coordinator.
+
+        Returns the reply to send, and the number of update values that had to be clipped.
 
         Raises:
-            RemoteProtocolError: if the request must not be answered.
+            RemoteProtocolError: if the request is invalid or unsafe to answer.
         """
         self._cannot(relayed)
 
     def relay(self, answers: Sequence[Arrival]) -> Mapping[str, bytes]:
-        """Runs the coordinator's secure aggregation step; returns each worker's next message.
+        """Runs the coordinator's next step of secure aggregation on the workers' `answers`.
+
+        Returns the next message for each worker, by the worker's id.
 
         Raises:
-            RemoteProtocolError: if the answers cannot yield a sum.
+            RemoteProtocolError: if the aggregation cannot be completed with these answers.
         """
         self._cannot(answers)
 
     def unmask(self, updates: Sequence[Arrival], shares: Sequence[Arrival]) -> Mapping[str, float]:
-        """Computes the next model from masked updates, and returns their weights by exchange id.
+        """Finishes secure aggregation: computes the next model from the workers' masked updates.
+
+        `shares` holds the secret shares that remove the masks. Returns the coefficient that each
+        update has in the mean, by the id of its message.
 
         Raises:
             RemoteProtocolError: if the sum cannot be unmasked or is unusable.
@@ -144,23 +168,29 @@ class NodeWork:
         self._cannot(updates, shares)
 
     def generate(self, slots: Sequence[int]) -> tuple[bytes, ...]:
-        """Returns the encoded batches for the discriminators in these slots, in order."""
+        """Returns encoded generated images for each MD-GAN discriminator index in `slots`."""
         self._cannot(slots)
 
     def learn(self, feedback: Sequence[do.Feedback]) -> Sequence[int]:
-        """Steps the generator, and returns the slots whose malformed feedback was left out."""
+        """Updates MD-GAN's generator with the feedback (image gradients) of the discriminators.
+
+        Returns the indices of the discriminators whose feedback was malformed and was ignored.
+        """
         self._cannot(feedback)
 
     def make(self, slot: int) -> None:
-        """Creates a slot's discriminator with its initial weights."""
+        """Creates the MD-GAN discriminator with the index `slot` on this worker, untrained."""
         self._cannot(slot)
 
     def take(self, arrival: Arrival) -> None:
-        """Takes over a received discriminator."""
+        """Makes a discriminator that another MD-GAN worker has sent this worker's own."""
         self._cannot(arrival)
 
     def criticise(self, arrival: Arrival) -> Criticised:
-        """Runs one discriminator iteration on the received batches."""
+        """Trains an MD-GAN worker's discriminator for one iteration on received generated images.
+
+        The result includes the feedback to send back to the generator.
+        """
         self._cannot(arrival)
 
     def _cannot(self, *asked: object) -> NoReturn:
@@ -169,7 +199,7 @@ class NodeWork:
 
 @dataclass(slots=True, kw_only=True)
 class JobDone:
-    """The result of a job: an event for the state machine, and data for the host."""
+    """A job's result: an event for the state machine, and any new weights or images to send."""
 
     event: ev.Event
     snapshot: Mapping[Net, bytes] = field(default_factory=dict, repr=False)
@@ -185,7 +215,7 @@ class JobDone:
 
 
 def trained(work: NodeWork, event: ev.TrainingDone) -> JobDone:
-    """Returns the result of a `Train` job, which the daemon or simulator has run itself."""
+    """Builds the result of a finished training job from its event and the node's new weights."""
     return JobDone(event=event, snapshot=work.snapshot(), images=work.images())
 
 
@@ -226,7 +256,10 @@ def perform(work: NodeWork, job: Job) -> JobDone:
 
 
 def _masked(work: NodeWork, job: Masked) -> JobDone:
-    """Runs a secure aggregation job. Invalid input becomes an objection or a `SumFailed` event."""
+    """Runs one step of secure aggregation.
+
+    Invalid input from another node does not raise: it is reported in the returned event.
+    """
     try:
         match job:
             case do.Mask():
@@ -295,7 +328,10 @@ def _judging(work: NodeWork, job: Judging) -> JobDone:
 
 
 def _saving(work: NodeWork, job: do.Save) -> JobDone:
-    """Saves a checkpoint. A failure becomes an event, and the machine decides if it is fatal."""
+    """Saves a checkpoint.
+
+    A failure is returned as an event, so that the state machine can decide whether to go on.
+    """
     try:
         path = work.save(job.state)
     except CheckpointError as error:

@@ -60,7 +60,10 @@ class KnownMembers:
 
 
 class Views:
-    """Computes and caches the overlay for a set of members, by one rule for all nodes."""
+    """Computes the current overlay graph from the nodes that have joined and left, with a cache.
+
+    The rule is deterministic, so nodes that know the same members compute the same graph.
+    """
 
     def __init__(self, base: Overlay, *, mend: bool) -> None:
         self._base, self._mend = base, mend
@@ -91,11 +94,11 @@ class Views:
 
 
 def timing_of(config: MembershipConfig, auto: Literal["off", "local", "lan"]) -> Timing | None:
-    """Returns the failure detector's timing, or `None` if failure detection is off.
+    """Returns the failure detector's intervals and timeouts, or `None` if it is turned off.
 
     Args:
-        auto: the preset to use if the configured one is `auto`. With partial views, `off` becomes
-            `lan`.
+        auto: the preset to use if the configured one is `auto`. If this is `off` and the run sets
+            `membership.views=partial`, `lan` is used instead.
     """
     usual = "lan" if auto == "off" and config.views == "partial" else auto
     preset = usual if config.preset == "auto" else config.preset
@@ -116,7 +119,15 @@ def shuffled(rng: np.random.Generator, peers: Sequence[str]) -> Sequence[str]:
 def around_of(
     design: RunPlan, seat: NodePlace, company: KnownMembers, timing: Timing, views: Views
 ) -> OverlaySettings:
-    """Returns a peer's membership settings. `views` must be built on `company.base`."""
+    """Returns a gossip peer's settings for failure detection, overlay repair and admitting nodes.
+
+    Args:
+        design: the run's plan.
+        seat: this node's identity and keys.
+        company: the members that the node knows at startup.
+        timing: the failure detector's intervals and timeouts.
+        views: computes the current overlay; it must start from the overlay `company.base`.
+    """
     has_last_step = design.config.final != "none"
     settings = MembershipSettings(
         members=_rows(seat, company),
@@ -138,7 +149,10 @@ def around_of(
 def arrivals_of(
     design: RunPlan, seat: NodePlace, company: KnownMembers | None
 ) -> "optional.coordinator_settings.JoinSettings | str":
-    """Returns a coordinator's settings for admitting workers, or the reason why it admits none."""
+    """Returns a coordinator's settings for admitting workers that join during the run.
+
+    If it admits none, the result is a string instead, which gives the reason or is empty.
+    """
     config = design.config
     if company is None or not company.config:
         return ""
@@ -161,7 +175,10 @@ def links_workers(plan: RunPlan) -> bool:
 
 
 def _charter_of(place: NodePlace, known: KnownMembers) -> Callable[[Sequence[Member]], bytes]:
-    """Returns a function that encodes the run's description (charter) for a list of members."""
+    """Returns a function that serializes the description of the run that a joining node gets.
+
+    The description holds the run's name, settings and overlay, and the members passed in.
+    """
 
     @lru_cache(maxsize=1)  # a newcomer requests it in many parts
     def charter_of(members: tuple[Member, ...]) -> bytes:

@@ -37,20 +37,20 @@ INVITED: Final = 8
 
 
 def has_partial_views(plan: RunPlan) -> bool:
-    """Returns whether the run tracks members by partial views rather than by a full table.
+    """Returns whether each node tracks only a few other nodes (a partial view) instead of all.
 
     Raises:
-        ConfigError: if view sizes are set for a run that uses a full table.
+        ConfigError: if the size of a partial view is set although each node tracks all others.
     """
     if _takes_views(plan):
         return True
     for key in VIEW_SIZES:
         if (size := getattr(plan.config.membership, key)) != getattr(MembershipConfig(), key):
             raise ConfigError(
-                message=f"a view size ({size}) has no effect, since each node of this run tracks "
-                "all members",
+                message=f"the limit of {size} tracked peers has no effect, because each node of "
+                "this run tracks all other nodes",
                 at=f"membership.{key}",
-                hint="leave it out, or set `membership.views=partial`",
+                hint="remove this setting, or set `membership.views=partial` to track only some",
             )
     return False
 
@@ -71,11 +71,12 @@ def _takes_views(plan: RunPlan) -> bool:
 def with_partial_views(
     settings: PeerSettings, plan: RunPlan, place: NodePlace, known: KnownMembers, timing: Timing
 ) -> PeerSettings:
-    """Returns a peer's settings with its initial partial views added.
+    """Returns a peer's settings, changed so that it tracks only a few other nodes.
 
-    An initial node starts with its overlay neighbors as its active view, and random initial nodes
-    as its passive view. A newcomer starts with the members it was sent, the first of which is its
-    contact.
+    The peer connects to the nodes of its active view, and keeps a passive view of replacements. A
+    node of the initial overlay starts with its neighbors as the active view and random nodes as the
+    passive one. A node that joins later starts with the node that admitted it, and the nodes which
+    that one listed.
     """
     config, base, us = plan.config.membership, known.base, place.node
     rng = stream(plan.config.seed, us, "probes")
@@ -110,7 +111,11 @@ def with_partial_views(
 
 
 def _rank(node: str, other: str) -> bytes:
-    """Returns an edge's hash, so that two nodes with too many edges tend to keep the same ones."""
+    """Returns a hash of the edge between two nodes that is the same from both sides.
+
+    Nodes with too many neighbors keep the edges with the highest hashes, so both ends of an edge
+    tend to make the same choice.
+    """
     return hashlib.blake2b("\x1f".join(sorted((node, other))).encode(), digest_size=8).digest()
 
 
@@ -123,7 +128,11 @@ def _is_valid(contact: Contact) -> bool:
 
 
 def _charter_of(run: str, config: str) -> Callable[[Sequence[Member]], bytes]:
-    """Returns a function that encodes the run's charter for a member list, this node first."""
+    """Returns a function that serializes the description of the run that a joining node gets.
+
+    The function takes a list of members that starts with this node, and includes only the first
+    `INVITED` of them.
+    """
     # A newcomer sees too few members for `auto` to decide.
     tables = merge(tables_of(config, "the run's settings"), nested("membership.views", "partial"))
     settings = tomli_w.dumps(tables)

@@ -82,11 +82,11 @@ class Played(NamedTuple):
 
 
 def play_run(directory: RunDirectory, node: str | None = None) -> Iterator[Played]:
-    """Replays all tapes of a run, or those of one node, one after the other.
+    """Replays the recordings of all nodes' state machines, or only of `node`, and yields results.
 
     Raises:
-        RecordError: if there is no tape, or one cannot be read.
-        CheckFailed: if a replay differs from its tape.
+        RecordError: if there is no recording, or one cannot be read.
+        CheckFailed: if a state machine now behaves differently than recorded.
     """
     folders = sorted((directory.path / "nodes").glob("*"), key=lambda path: natural(path.name))
     if node is not None:
@@ -102,7 +102,7 @@ def play_run(directory: RunDirectory, node: str | None = None) -> Iterator[Playe
 
 
 def play(path: Path) -> Played:
-    """Replays one tape and checks that the state machine gives the same instructions.
+    """Feeds a recording's events to a new state machine, and checks that it responds as recorded.
 
     Raises:
         CheckFailed: at the first event whose instructions differ; it lists the preceding events.
@@ -111,7 +111,7 @@ def play(path: Path) -> Played:
     parts = read(path)
     header = next(parts, None)
     if not isinstance(header, TapeHeader):
-        raise RecordError(message="the tape is empty or has no header", at=str(path))
+        raise RecordError(message="the recording is empty or has no header", at=str(path))
     player = _Player(path, header)
     for part in parts:
         if isinstance(part, End):
@@ -122,10 +122,12 @@ def play(path: Path) -> Played:
 
 
 def read(path: Path) -> Iterator[TapePart]:
-    """Yields the parts of a tape, skipping a last part that a killed node left incomplete.
+    """Yields the entries of a state machine's recording: its header, then one step per event.
+
+    A last entry that a killed node left incomplete is skipped.
 
     Raises:
-        RecordError: during iteration, if the file cannot be read or is not a tape.
+        RecordError: during iteration, if the file cannot be read or is not such a recording.
     """
     decoder = msgspec.msgpack.Decoder(TapeHeader | TapeStep | End)
     number = 0
@@ -139,29 +141,29 @@ def read(path: Path) -> Iterator[TapePart]:
                 yield decoder.decode(data)
     except OSError as error:
         raise RecordError(
-            message=f"cannot read the tape: {error.strerror or error}",
+            message=f"cannot read the recording: {error.strerror or error}",
             got=error.strerror or str(error),
             at=str(path),
         ) from None
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
         raise RecordError(
-            message=f"the tape is damaged or from another version: {error}",
+            message=f"the recording is damaged or from another version of p2pgan: {error}",
             at=f"{path}: part {number}",
         ) from None
 
 
 class _QuestionError(Exception):
-    """The state machine called a callback that the tape does not record at this point."""
+    """Raised when a replayed state machine calls a callback that the recorded one did not."""
 
 
 class _Player:
-    """A replay in progress."""
+    """Replays a recording step by step on a rebuilt state machine, and compares the outputs."""
 
     def __init__(self, path: Path, birth: TapeHeader) -> None:
         if birth.version != VERSION:
             raise RecordError(
-                expected=f"a tape of version {VERSION}",
-                got=f"`{birth.version}`",
+                message=f"the recording has format version {birth.version}, but this version of "
+                f"p2pgan reads only format version {VERSION}",
                 at=str(path),
                 hint=f"replay it with p2pgan {birth.made_by.get('p2pgan', '')}, which wrote it",
             )
@@ -197,12 +199,15 @@ class _Player:
         self._story.append(step)
 
     def _given(self, step: TapeStep) -> tuple[Sequence[Plain], str]:
-        """Returns the machine's instructions in tape form, and the text of any error it raised."""
+        """Feeds a recorded event to the state machine, and returns its instructions as plain lists.
+
+        The second result is the text of the error that it raised, or an empty string.
+        """
         try:
             event = event_of(step.event)
         except (ValueError, TypeError) as error:
             at = f"{self._path}: event {self._events}"
-            message = f"the tape is damaged or from another version: {error}"
+            message = f"the recording is damaged or from another version of p2pgan: {error}"
             raise RecordError(message=message, at=at) from None
         try:
             answers = self._machine.handle(event, step.now)
@@ -217,7 +222,7 @@ class _Player:
         del find_out
         if not self._asked or self._asked[0][0] != name:
             raise _QuestionError(
-                f"the machine called `{name}`, which the tape does not record here"
+                f"the replayed node called `{name}`, but the recorded node did not at this point"
             )
         return self._asked.popleft()[1]
 
@@ -236,7 +241,10 @@ class _Player:
 
 
 def _as_logged(instruction: Plain) -> Plain:
-    """Removes the fields of a `Record` that are never logged, since they vary between versions."""
+    """Returns an instruction ready for comparison: a log record loses its unlogged fields.
+
+    Those fields vary between versions of p2pgan. Other instructions are returned unchanged.
+    """
     match instruction:
         case ["Record", kind, dict(fields), clock]:
             logged = {name: value for name, value in fields.items() if value is not None}
@@ -247,7 +255,10 @@ def _as_logged(instruction: Plain) -> Plain:
 
 
 def _extends(new: Any, old: Any) -> bool:
-    """Returns whether `new` equals an older version's `old`, apart from added empty fields."""
+    """Returns whether `new` equals `old`, ignoring empty fields that only `new` has.
+
+    This lets recordings made by older versions of p2pgan match.
+    """
     if isinstance(new, bytes) and isinstance(old, bytes) and new != old:
         # The bytes may not be a saved state.
         with suppress(msgspec.DecodeError, UnicodeDecodeError):
@@ -262,7 +273,7 @@ def _extends(new: Any, old: Any) -> bool:
 
 
 def _hint(made_by: Mapping[str, str]) -> str:
-    """Returns a hint that names the recorded library versions that differ from the installed."""
+    """Returns an error hint that lists the recorded library versions that are not installed now."""
     unlike = [
         f"{name} {version}" for name, version in made_by.items() if versions().get(name) != version
     ]
@@ -270,7 +281,12 @@ def _hint(made_by: Mapping[str, str]) -> str:
 
 
 def machine(birth: TapeHeader, ask: Ask) -> Machine:
-    """Rebuilds a tape's machine in its initial state, with its callbacks routed through `ask`."""
+    """Rebuilds a node's state machine as it was when its recording began.
+
+    Args:
+        birth: the header of the recording.
+        ask: supplies the recorded results of the state machine's callbacks.
+    """
     overlay = _overlay(birth.overlay)
     experiment = _experiment(birth, overlay)
     seat = NodePlace(
@@ -286,7 +302,7 @@ def machine(birth: TapeHeader, ask: Ask) -> Machine:
 
 
 def _experiment(birth: TapeHeader, overlay: Overlay) -> Experiment:
-    """Rebuilds a tape's experiment without its images, which state machines never see."""
+    """Rebuilds the experiment from a recording's header, without loading any images."""
     config = msgspec.convert(as_replayed(birth.config), RunConfig)
     pair, chosen = model_of(config), algorithm(config.algorithm)
     data = without_images(birth.data, pair.image_shape).dataset
@@ -301,7 +317,10 @@ def _experiment(birth: TapeHeader, overlay: Overlay) -> Experiment:
 
 
 def _resumption(birth: TapeHeader, experiment: Experiment) -> Resumption | None:
-    """Returns the saved state that the machine resumed from, with placeholder networks."""
+    """Returns the saved state that the recorded node resumed from, or `None` if it started anew.
+
+    The network weights in it are placeholders, since a recording does not store weights.
+    """
     if birth.sealed is None:
         return None
     nothing = Checkpoint(
@@ -335,7 +354,7 @@ def _overlay(text: str) -> Overlay:
 
 
 def line_of(step: TapeStep) -> str:
-    """Formats a tape step as one line of text."""
+    """Formats one recorded step as a line of text: its time, its event and the instructions."""
     answers = "; ".join(map(in_short, step.answers)) or step.error
     line = f"  {step.now:12.6f} s  {in_short(step.event)}"
     return f"{line} -> {answers}" if answers else line

@@ -31,10 +31,11 @@ def sum_up(
     busy_s: float | None = None,
     counted: Collection[str] | None = None,
 ) -> dict[str, Any]:
-    """Returns the content of `summary.json`.
+    """Summarizes a finished run from its logs and checkpoints, as the content of `summary.json`.
 
-    Besides the usual keys it has `least_iterations`, the iterations of the slowest node, and
-    `unaccounted`, the number of vectors that have no logged outcome and were not lost in a crash.
+    Unlike a lockstep simulation's summary, it also has `least_iterations`, the iterations of the
+    slowest node, and `unaccounted`, the number of sent payloads whose fate no log or crash
+    explains.
 
     Args:
         wall_s: the run's duration in seconds, including startup.
@@ -131,10 +132,11 @@ def last_step(design: RunPlan, directory: RunDirectory, rounds: int) -> LastStep
 def consensus(
     design: RunPlan, directory: RunDirectory, counted: Collection[str] | None = None
 ) -> dict[Net, float]:
-    """Returns the consensus distance of the saved networks; empty if a counted node has none.
+    """Returns how far the nodes' saved weights are from each other, for each network.
 
-    A run with a coordinator has only one generator. FL-GAN's workers keep no model between rounds.
-    MD-GAN's discriminators differ, and have a distance if they share an architecture.
+    `counted` selects the nodes to compare; `None` means all. The result is empty if a checkpoint is
+    missing, and for FL-GAN, which has a single model. For MD-GAN it covers only the discriminators,
+    and only if they share an architecture.
     """
     nets = design.system.consensus_nets
     if not nets:
@@ -156,7 +158,11 @@ def consensus(
 
 
 def quality(design: RunPlan, directory: RunDirectory) -> dict[str, Quality]:
-    """Returns the quality metrics of the nodes selected for measuring that have a checkpoint."""
+    """Measures the final image quality of the nodes' saved generators, and returns it by node.
+
+    Only the nodes selected for this measurement are included, if they have a checkpoint. The result
+    is empty if `score.final_samples` is 0.
+    """
     if not design.config.score.final_samples:
         return {}
     assert isinstance(design, Experiment), "quality needs real networks and data"

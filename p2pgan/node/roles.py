@@ -76,7 +76,10 @@ class NodeParts:
 
 
 class MachineInputs(NamedTuple):
-    """A state machine's settings, and the `NodeParts.seal` function for their random streams."""
+    """The settings for a node's state machine, and a function used when its state is saved.
+
+    That function, `seal`, adds the state of the random generators to the saved bytes.
+    """
 
     settings: NodeSettings
     seal: Callable[[bytes], bytes] = lambda state: state
@@ -91,15 +94,16 @@ def assemble(
     *,
     row: Row | None = None,
 ) -> NodeParts:
-    """Assembles a node.
+    """Builds a node's state machine, and the other parts needed to run it in its role.
 
     Args:
-        experiment: the run. A plan without images suffices for a peer with a `row`.
-        overlay: includes the coordinator, if there is one.
+        experiment: the run's plan. It must include the images, unless `row` is given.
+        overlay: the graph of all nodes, including any coordinator.
         seat: the node's identity and files.
-        company: the members known at the start; `None` disables failure detection and joining.
-        listen: adapts the settings before the machine is built, as a tape or a simulator needs.
-        row: a peer's row in a shared cohort; with `None`, it gets a cohort of its own.
+        company: the members known at startup; `None` disables failure detection and joining.
+        listen: changes the settings before the state machine is built, for example to record it.
+        row: a peer's place in a batch of simulated nodes that train together; with `None`, the peer
+            trains by itself.
     """
     settings, seal = machine_inputs(experiment, overlay, seat, company)
     make_work, snapshot = _work_of(experiment, seat, row)
@@ -168,7 +172,7 @@ def whole_overlay(design: RunPlan) -> Overlay:
 
 
 def sealed_with(streams: Sequence[np.random.Generator], state: bytes) -> bytes:
-    """Returns a machine's state with the positions of its random streams."""
+    """Serializes a state machine's saved `state` together with its random generator states."""
     return SealedState(machine=state, draws=positions(streams)).encode()
 
 
@@ -217,18 +221,21 @@ EXCHANGES: Final = {one.merging: one.traits.trade for one in ALGORITHMS.values()
 
 
 class PeerDraws(NamedTuple):
-    """The random streams of a peer's machine."""
+    """A gossip peer's random generators: one picks whom to send to, and one picks judges.
+
+    Judges are the peers that score this node's generator when the nodes vote on a final model.
+    """
 
     targets: np.random.Generator
     judges: np.random.Generator
 
     def seal(self, state: bytes) -> bytes:
-        """Adds the streams' positions to a machine's state."""
+        """Serializes a state machine's saved `state` together with these generators' states."""
         return sealed_with(self, state)
 
 
 def peer_draws(design: RunPlan, seat: NodePlace) -> PeerDraws:
-    """Returns a peer's random streams, at their saved positions if it resumes."""
+    """Creates a gossip peer's random generators, restored from its checkpoint if it resumes."""
     seed, node = design.config.seed, seat.node
     draws = PeerDraws(stream(seed, node, "draws"), stream(seed, node, "judges"))
     if seat.resumption is not None:
@@ -239,7 +246,10 @@ def peer_draws(design: RunPlan, seat: NodePlace) -> PeerDraws:
 def peer_settings(
     design: RunPlan, overlay: Overlay, seat: NodePlace, draws: PeerDraws
 ) -> PeerSettings:
-    """Returns the settings of a peer's state machine, without membership."""
+    """Returns the settings of a gossip peer's state machine.
+
+    Failure detection and joining are not included; the caller adds them.
+    """
     config, exchange = design.config, design.config.exchange
     rng, resumption = draws.targets, seat.resumption
 
@@ -288,7 +298,14 @@ def _own(plan: RunPlan, node: str) -> OwnSettings | None:
 
 
 def sum_settings(plan: RunPlan, place: NodePlace, *, ways: int) -> SumSettings | None:
-    """Returns the settings for summing test image statistics, if the nodes share them."""
+    """Returns the settings for securely summing the statistics of all nodes' test images.
+
+    The sum allows an FID against everyone's data. The result is `None` if the run does not share
+    these statistics.
+
+    Args:
+        ways: the fewest neighbors that must take part for this node to contribute its statistics.
+    """
     if not plan.sums_bytes:
         return None
     is_hub = place.node == COORDINATOR
@@ -322,7 +339,10 @@ def _swap(plan: RunPlan, rng: np.random.Generator) -> SwapSettings:
 def _last_step(
     plan: RunPlan, overlay: Overlay, node: str, rng: np.random.Generator
 ) -> LastStepSettings | None:
-    """Returns the settings of the final step, or `None` if there is none or only one node."""
+    """Returns the settings of the phase after training that gives all nodes the same networks.
+
+    The result is `None` if the run has no such phase (`--final`), or only one node.
+    """
     config = plan.config
     if config.final == "none" or len(overlay.nodes) == 1:
         return None

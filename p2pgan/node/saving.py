@@ -29,7 +29,7 @@ from p2pgan.seeds import go_to, position
 
 
 class SealedState(msgspec.Struct, frozen=True, kw_only=True):
-    """The state machine's part of a checkpoint: its state and its random streams' positions."""
+    """The protocol's part of a checkpoint: the state machine's state and its random generators."""
 
     machine: bytes
     draws: tuple[str, ...]
@@ -39,7 +39,10 @@ class SealedState(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class WorkState(msgspec.Struct, frozen=True, kw_only=True):
-    """The training thread's part of a checkpoint: its random streams' positions and counters."""
+    """The training part of a checkpoint apart from tensors: counters and random generator states.
+
+    Its field `sealed` holds the serialized state of the protocol.
+    """
 
     sealed: bytes
     streams: tuple[str, ...] = ()
@@ -93,19 +96,19 @@ class Resumption:
 
     @classmethod
     def of(cls, path: Path, checkpoint: Checkpoint) -> "Resumption":
-        """Decodes the state in a checkpoint, which need not be on disk.
+        """Decodes the training and protocol state in a checkpoint that is already in memory.
 
         Raises:
-            CheckpointError: if the checkpoint holds no node state.
+            CheckpointError: if the checkpoint lacks the state that is needed to resume.
         """
         try:
             kept = msgspec.msgpack.decode(checkpoint.state, type=WorkState)
             sealed = msgspec.msgpack.decode(kept.sealed, type=SealedState)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
             raise CheckpointError(
-                message="cannot resume from this checkpoint: it holds no node state",
+                message="cannot resume from this checkpoint: it has weights but no training state",
                 at=str(path),
-                hint="checkpoints of simulations and of workers cannot be resumed by a daemon",
+                hint="start a new run; a node cannot resume from a simulation's or worker's file",
             ) from None
         return cls(path=path, checkpoint=checkpoint, kept=kept, sealed=sealed)
 
@@ -123,23 +126,24 @@ def previous_of(path: Path) -> Path:
 
 
 def positions(streams: Sequence[np.random.Generator]) -> tuple[str, ...]:
-    """Returns the positions of random streams, for `set_positions`."""
+    """Returns the state of each random generator as text, which `set_positions` can restore."""
     return tuple(map(position, streams))
 
 
 def set_positions(streams: Sequence[np.random.Generator], kept: Sequence[str]) -> None:
-    """Restores the positions of random streams.
+    """Restores random generators to the states in `kept`, which `positions` returned.
 
     Raises:
-        CheckpointError: if the positions do not fit the streams.
+        CheckpointError: if the saved states do not fit the generators.
     """
     try:
         for generator, where in zip(streams, kept, strict=True):
             go_to(generator, where)
     except ValueError:
         raise CheckpointError(
-            message=f"the saved random state does not fit the node's {len(streams)} random streams",
+            message="the checkpoint's random generator states are damaged or do not fit this node",
             at="checkpoint",
+            hint="resume with the settings and the version of p2pgan that wrote it",
         ) from None
 
 
@@ -152,9 +156,10 @@ COLUMNS: Final = 8
 def save_samples(
     design: RunPlan, node: str, vector_P: Tensor, folder: Path, iterations: int
 ) -> SamplesSaved | None:
-    """Writes a sheet of a generator's images for fixed noise under `folder/samples`.
+    """Saves a PNG grid of images under `folder/samples`, generated from fixed noise.
 
-    A failed write is ignored, since a missing picture should not stop the training.
+    `vector_P` holds the generator's flat weights. A failed write is ignored, since a missing
+    picture should not stop the training.
 
     Returns:
         The record to log, or `None` if nothing was saved.
@@ -172,7 +177,11 @@ def save_samples(
 
 
 def _write(folder: Path, iterations: int, png: bytes) -> Path:
-    """Writes a sheet without overwriting: mixing can give one iteration several generators."""
+    """Writes a PNG file named after `iterations`, and returns its path.
+
+    If a different picture already has that name, a number is appended. This happens because mixing
+    changes the generator without advancing the iteration count.
+    """
     folder.mkdir(parents=True, exist_ok=True)
     for number in itertools.count(1):
         path = folder / (f"{iterations}.png" if number == 1 else f"{iterations}-{number}.png")
@@ -209,7 +218,7 @@ class Ledger:
     """Tracks the privacy budget that one node has spent, across restarts."""
 
     def __init__(self, experiment: Experiment, node: str, path: Path) -> None:
-        """Continues the ledger at `path`, if there is one.
+        """Loads the privacy spending already recorded in the file `path`, if it exists.
 
         Raises:
             CheckpointError: if it cannot be read.
@@ -231,7 +240,10 @@ class Ledger:
         return optional.privacy.epsilon([*self._before, self._spending(iterations)], self._delta)
 
     def once(self, release: Tensor) -> Tensor:
-        """Returns the statistics released before a restart, or else charges for and stores these.
+        """Returns the noisy statistics of the node's data, which may be published only once.
+
+        On first use, it stores `release` in a file and charges it to the privacy budget. After a
+        restart it returns the stored values instead, so that no more budget is spent.
 
         Raises:
             CheckpointError: if the earlier statistics are missing or damaged.
@@ -242,8 +254,10 @@ class Ledger:
             self.spend(1)
             self._before, self._used, self._booked = read_ledger(self._path), 0, 0
         if not path.is_file() or path.stat().st_size != 4 * len(release):
-            message = "the file with the statistics that this node released is missing or damaged"
-            hint = "restore it; releasing new statistics would spend the privacy budget again"
+            message = (
+                "the file with this node's differentially private statistics is missing or damaged"
+            )
+            hint = "restore it from a backup; computing them again would spend more privacy budget"
             raise CheckpointError(message=message, at=str(path), hint=hint)
         return numbers(path.read_bytes())
 
@@ -263,7 +277,13 @@ class Ledger:
             self._book(self._used + min(self._ahead, self.left))
 
     def settle(self) -> None:
-        """Releases unused reservations. Raises `CheckpointError` if the write fails."""
+        """Lowers the privacy spending on disk to the iterations that actually ran.
+
+        `spend` records some iterations in advance, in case the process is killed.
+
+        Raises:
+            CheckpointError: if the write fails.
+        """
         if self._booked > self._used:
             self._book(self._used)
 
@@ -282,21 +302,26 @@ class Ledger:
 
 
 def ledger_of(design: RunPlan, node: str, checkpoint: Path) -> Ledger | None:
-    """Returns a node's ledger, or `None` without differential privacy or without images.
+    """Returns the tracker of a node's spent privacy budget, stored beside its checkpoint.
+
+    The result is `None` if differential privacy is off, or if the plan `design` has no real data.
 
     Raises:
-        CheckpointError: if the ledger cannot be read, or exists although privacy is now off.
+        CheckpointError: if the tracker's file cannot be read, or exists although privacy is now
+            off.
     """
     if not design.config.privacy.is_on and (path := ledger_beside(checkpoint)).is_file():
         message = "this node was trained with differential privacy and cannot resume without it"
-        raise CheckpointError(message=message, at=str(path), hint="leave out `privacy.noise=0`")
+        raise CheckpointError(
+            message=message, at=str(path), hint="resume without `privacy.noise=0`"
+        )
     if not design.config.privacy.is_on or not isinstance(design, Experiment):
         return None
     return Ledger(design, node, ledger_beside(checkpoint))
 
 
 def read_ledger(path: Path) -> "list[optional.privacy.Spending]":
-    """Returns the entries of a ledger, or an empty list if the file is missing.
+    """Returns the privacy spending recorded in the file `path`; empty if the file is missing.
 
     Raises:
         CheckpointError: if it cannot be read.
@@ -307,10 +332,9 @@ def read_ledger(path: Path) -> "list[optional.privacy.Spending]":
         return msgspec.json.decode(path.read_bytes(), type=list[optional.privacy.Spending])
     except (OSError, msgspec.DecodeError) as error:
         raise CheckpointError(
-            message=f"cannot read the node's privacy ledger: {error}",
+            message=f"cannot read the file that records the node's spent privacy budget: {error}",
             at=str(path),
-            hint="without it, the privacy already spent is unknown; restore the file, or start a "
-            "new run in another directory",
+            hint="restore the file from a backup, or start a new run in another directory",
         ) from None
 
 
@@ -325,7 +349,7 @@ def write_checkpoint(path: Path, data: bytes, reached: Reached = unwatched) -> N
 
 @dataclass(frozen=True, kw_only=True)
 class NodePlace:
-    """A node's identity, keys and files, valid until it restarts."""
+    """The id, keys and checkpoint files of a node, for the lifetime of one process."""
 
     node: str
     run: str

@@ -57,7 +57,10 @@ ROUNDING: Final = 1e-9
 
 
 def plain(value: Any) -> Any:
-    """Converts an event or instruction to msgpack values, replacing its payload with sizes."""
+    """Converts an event or instruction to nested lists that msgpack can store.
+
+    Large payloads, such as network weights, are replaced by their sizes in bytes.
+    """
     if isinstance(value, Value):
         fields = msgspec.structs.asdict(value).items()
         values = (_sizes(part) if name == value.PAYLOAD else plain(part) for name, part in fields)
@@ -70,10 +73,13 @@ def plain(value: Any) -> Any:
 
 
 def event_of(told: Plain) -> ev.Event:
-    """Rebuilds an event from `plain` form, with zeros as payload and defaults for missing fields.
+    """Rebuilds an event from the list that `plain` made of it.
+
+    Payloads, of which only the sizes were stored, become zero bytes. Fields that the list lacks get
+    their defaults.
 
     Raises:
-        ValueError: if this version has no such event.
+        ValueError: if this version of p2pgan has no such event.
     """
     name, *values = told
     kind = EVENTS.get(name)
@@ -99,7 +105,7 @@ def names_of(name: str) -> Sequence[str]:
 
 
 def is_same(one: Any, other: Any) -> bool:
-    """Returns whether two plain values are equal, with floats compared within `ROUNDING`."""
+    """Returns whether two nested values are equal, allowing floats to differ by `ROUNDING`."""
     if isinstance(one, float) and isinstance(other, float):
         both_nan = math.isnan(one) and math.isnan(other)
         return both_nan or math.isclose(one, other, rel_tol=ROUNDING, abs_tol=ROUNDING)
@@ -153,7 +159,7 @@ Ask = Callable[[str, Callable[[], Any]], Any]
 
 
 class TapedMembers(msgspec.Struct, frozen=True, kw_only=True):
-    """A node's `KnownMembers` at its start."""
+    """The members that a node knew at startup, in the form in which a recording stores them."""
 
     base: str
     """The initial overlay as node-link JSON."""
@@ -166,7 +172,7 @@ class TapedMembers(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class TapeHeader(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag="birth"):
-    """The first part of a tape, from which its machine can be rebuilt."""
+    """The first entry of a state machine's recording, with all that is needed to rebuild it."""
 
     version: int = VERSION
     made_by: dict[str, str]
@@ -216,7 +222,7 @@ class TapeHeader(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag
 
 
 class TapeStep(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag="step"):
-    """One call of `Machine.handle`."""
+    """One entry of a state machine's recording: an event, and the instructions that it caused."""
 
     now: float
     """Seconds on the node's own clock."""
@@ -230,7 +236,7 @@ class TapeStep(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag="
 
 
 class End(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag="end"):
-    """The last part of a tape that ends before its node did."""
+    """The last entry of a recording that stopped before its node did, with the reason."""
 
     reason: str
 
@@ -239,7 +245,12 @@ TapePart = TapeHeader | TapeStep | End
 
 
 def listening(settings: NodeSettings, ask: Ask) -> NodeSettings:
-    """Returns the settings with each callback that a replay cannot repeat routed through `ask`."""
+    """Returns a state machine's settings with some callbacks wrapped for recording or replay.
+
+    These are the callbacks that depend on weights or keys, which a replay does not have. Each call
+    becomes `ask(name, compute)`, which either computes and records the result or returns the
+    recorded one.
+    """
 
     def inspect(arrival: Arrival, round: int) -> str:
         reason: str = ask("inspect", lambda: settings.inspect(arrival, round))
@@ -275,7 +286,10 @@ def listening(settings: NodeSettings, ask: Ask) -> NodeSettings:
 
 
 def _sized(ask: Ask, name: str, make: Callable[[], bytes]) -> bytes:
-    """Returns the bytes from `make`, passing only their size through `ask`; a replay gets zeros."""
+    """Calls `make` through the record-or-replay hook `ask`, storing only the length of its result.
+
+    When recording, it returns the real bytes. In a replay, it returns that many zero bytes.
+    """
     results: list[bytes] = []
 
     def size() -> int:
@@ -287,7 +301,7 @@ def _sized(ask: Ask, name: str, make: Callable[[], bytes]) -> bytes:
 
 
 class _Digest:
-    """A hasher whose result goes through `ask`."""
+    """Wraps a hasher so that the hook `ask` can record its digest, or supply it in a replay."""
 
     def __init__(self, digest: Digest, ask: Ask) -> None:
         self._digest, self._ask = digest, ask
@@ -301,7 +315,11 @@ class _Digest:
 
 
 class _Masks:
-    """Wraps `Masks` so that results go through `ask`; for masked values, only the size does."""
+    """Wraps the masking operations of a secure sum, so that their results can be replayed.
+
+    The hook `ask` records each result, or supplies it in a replay. Of masked data, only the length
+    is recorded.
+    """
 
     def __init__(self, masks: Masks, ask: Ask) -> None:
         self._masks, self._ask = masks, ask
@@ -332,11 +350,13 @@ class _Masks:
 
 
 class Tape:
-    """Records one state machine. Enter it before the first event, and exit it after the last.
+    """Records a state machine's events and instructions in a file, for `p2pgan logs replay`.
+
+    Use it as a context manager, entered before the first event and exited after the last.
 
     Args:
-        birth: returns the tape's header.
-        most_bytes: the size limit; 0 turns recording off.
+        birth: returns the header of the recording.
+        most_bytes: the limit on the file's size; 0 turns recording off.
     """
 
     def __init__(self, folder: Path, birth: Callable[[], TapeHeader], most_bytes: int) -> None:
@@ -357,15 +377,18 @@ class Tape:
 
     @property
     def problem(self) -> str:
-        """The reason why the tape ended early, or an empty string."""
+        """The reason why recording stopped early, or an empty string."""
         return "" if self._spool is None else self._spool.problem
 
     def settings(self, settings: NodeSettings) -> NodeSettings:
-        """Wraps a machine's settings, to record its callbacks."""
+        """Returns a state machine's settings, with callbacks wrapped to record their results."""
         return listening(settings, self._ask) if self._most_bytes else settings
 
     def through(self, machine: EventHandler) -> EventHandler:
-        """Wraps a machine, to record its events and instructions."""
+        """Returns a stand-in for the state machine that records its events and instructions.
+
+        If recording is off, the state machine itself is returned.
+        """
         self._machine = machine
         return self if self._most_bytes else machine
 
@@ -398,12 +421,12 @@ class Tape:
 
 
 def told_of(error: Exception) -> str:
-    """Formats an exception for `TapeStep.error`."""
+    """Formats an exception as "Type: message", the form in which a recording stores it."""
     return f"{type(error).__name__}: {error}"
 
 
 class Spool:
-    """Writes parts to a new file in a thread, up to `most_bytes`."""
+    """Writes a recording's entries to a new file in a background thread, up to `most_bytes`."""
 
     def __init__(self, path: Path, most_bytes: int) -> None:
         self._path, self._left_bytes = path, most_bytes
@@ -417,7 +440,7 @@ class Spool:
         self._thread.start()
 
     def add(self, part: TapePart) -> None:
-        """Queues a part for writing, unless the tape has ended."""
+        """Queues an entry for writing; does nothing once recording has stopped."""
         data = self._framed(part)
         with self._lock:
             if self.problem:
@@ -430,7 +453,7 @@ class Spool:
             self._waiting += self._framed(End(reason=self.problem)) if self.problem else data
 
     def close(self) -> None:
-        """Writes the queued parts, waiting at most `CLOSE_S` for the disk."""
+        """Writes the remaining entries and closes the file, waiting at most `CLOSE_S` seconds."""
         self._is_closing.set()
         self._thread.join(CLOSE_S)
 
@@ -456,12 +479,12 @@ class Spool:
 
 
 def tapes_of(folder: Path) -> list[Path]:
-    """Returns a node's tapes, one for each start, oldest first."""
+    """Returns the recordings in a node's folder, oldest first; each restart adds one."""
     return list(itertools.takewhile(Path.is_file, _names(folder)))
 
 
 def next_tape(folder: Path) -> Path:
-    """Returns the path for the tape of a new start."""
+    """Returns the first unused file name for a recording in a node's folder."""
     return next(path for path in _names(folder) if not path.exists())
 
 

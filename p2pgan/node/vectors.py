@@ -26,7 +26,10 @@ from p2pgan.types import NETS, Net
 
 
 class VectorEncoder:
-    """Encodes a node's networks with the run's codecs, keeping their state between sends."""
+    """Encodes a node's network weights for sending, with the compression that the run uses.
+
+    It keeps any state that the compression carries from one message to the next.
+    """
 
     def __init__(self, design: RunPlan) -> None:
         self._senders = {net: design.sender(net) for net in NETS}
@@ -43,14 +46,17 @@ def written(coded_1B: Tensor) -> bytes:
 
 
 def read(codec: Codec, data: bytes | memoryview) -> Tensor:
-    """Decodes a received network into a new tensor `(E,)`."""
+    """Decodes the received bytes of one network into a new flat tensor."""
     if codec.is_plain:
         return torch.from_numpy(np.frombuffer(data, "<f4").copy())
     return codec.decode(_row(data, "u1"))[0]
 
 
 def part(design: RunPlan, arrival: Arrival, net: Net) -> Tensor:
-    """Decodes one network of an arrival into `(E,)`, with Adam's moments if they are sent."""
+    """Extracts the network `net` from a received message, as a flat tensor.
+
+    The tensor holds the weights, followed by Adam's moments if the run sends them.
+    """
     if design.sparse:  # `Differences` has already expanded mixed vectors to float32
         sizes = [design.codecs[other].values for other in arrival.nets]
         if len(arrival.data) == optional.md_parties.WORD_BYTES * sum(sizes):
@@ -61,7 +67,7 @@ def part(design: RunPlan, arrival: Arrival, net: Net) -> Tensor:
 
 
 def _row(data: bytes | memoryview, kind: str) -> Tensor:
-    """Returns bytes as a one-row matrix; they are copied, since tensors cannot be read-only."""
+    """Copies bytes into a tensor of shape `(1, n)`, reading them as the NumPy dtype `kind`."""
     return torch.from_numpy(np.frombuffer(data, kind).copy())[None]
 
 
@@ -90,15 +96,18 @@ def inspection(
     read: Callable[[Arrival], np.ndarray] | None = None,
     age_max: int = 0,
 ) -> Inspection:
-    """Builds a check that refuses unusually large vectors.
+    """Builds a function that checks received weights or gradients for unusually large norms.
 
-    The first vector of a kind passes if there is no initial norm to compare it with.
+    The function takes a message and the current round, and returns the reason to refuse the
+    message, or an empty string. If no initial norm is known, the first message passes.
 
     Args:
-        factor: the allowed multiple of the usual norm; 0 disables the check.
-        pieces_of: splits a vector into pieces, with their initial norms.
-        read: decodes a compressed vector, whose values are then checked for being finite.
-        age_max: the number of rounds in the run, which caps the round that a sender may claim.
+        factor: the largest allowed multiple of the usual norm; 0 disables the norm check.
+        pieces_of: returns the layout of a message: named groups of segments, with their initial
+            norms.
+        read: decodes a compressed message, whose values are then also checked for being finite.
+        age_max: the number of rounds in the run. Allowed norms grow with the round that a sender
+            claims, up to this one.
     """
     usual: dict[Hashable, UsualNorms] = {}
 
@@ -129,9 +138,10 @@ def _gate(
     pieces_of: Callable[[Arrival], Sequence[Piece]],
     read: Callable[[Arrival], np.ndarray] | None = None,
 ) -> Inspection:
-    """Builds a run's norm check for incoming vectors.
+    """Builds the check that refuses received values with too large a norm, using `gate.norm`.
 
-    Runs of revision 1 use one factor for networks and moments, regardless of the round.
+    `pieces_of` and `read` are passed to `inspection`. Old runs (`revision` 1) use the same factor
+    for weights and for Adam's moments, and do not relax it as the rounds go on.
     """
     if plan.config.revision > 1:
         return inspection(plan.config.gate.norm, pieces_of, read, plan.rounds)
@@ -156,9 +166,10 @@ def _stride(plan: RunPlan, net: Net) -> float:
 
 
 def of_networks(design: RunPlan, seat: NodePlace) -> Inspection:
-    """Builds the norm check for networks that peers and FL-GAN nodes receive.
+    """Builds the check that refuses received network weights whose norm is unusually large.
 
-    A network has the same usual norm whatever it is sent for.
+    The reference norms start from the run's initial weights, or from the node's checkpoint if it
+    resumes. Gossip peers and FL-GAN nodes use this check.
     """
     own = design.first_vectors if seat.resumption is None else seat.resumption.checkpoint.vectors
     parts = {
@@ -171,9 +182,10 @@ def of_networks(design: RunPlan, seat: NodePlace) -> Inspection:
 
 
 def of_updates(experiment: Experiment, seat: NodePlace) -> Inspection:
-    """Builds the norm check for the updates that FL-GAN's coordinator receives.
+    """Builds the check by which FL-GAN's coordinator refuses updates with an unusually large norm.
 
-    Deltas have no usual norm until the first ones arrive.
+    If workers send weight changes instead of weights, the usual norm is learned from the first
+    updates.
     """
     if experiment.sends_changes:
         return _of_changes(experiment)
@@ -184,9 +196,9 @@ def of_updates(experiment: Experiment, seat: NodePlace) -> Inspection:
 
 
 def _of_changes(plan: RunPlan) -> Inspection:
-    """Builds the norm check for updates in the format of `p2pgan.run.updates`.
+    """Builds the norm check for worker updates that hold weight changes followed by a loss.
 
-    The loss comes after the checked pieces, and only has to be finite.
+    `p2pgan.run.updates` defines that format. The loss only has to be finite.
     """
     pieces = []
     for net, network in plan.model.networks.items():
@@ -203,7 +215,10 @@ def _of_changes(plan: RunPlan) -> Inspection:
 
 
 def _change_parts(plan: RunPlan, net: Net) -> list[Segment]:
-    """Returns the segments of a network's delta, including its moments."""
+    """Returns the segments of an update to `net` whose norms are checked separately.
+
+    These are the weight changes and, if they are sent, the changes of Adam's moments.
+    """
     size, values = plan.model.networks[net].size, plan.exchanged_size(net)
     if plan.config.revision == 1:
         return [Segment(values)]
@@ -212,7 +227,7 @@ def _change_parts(plan: RunPlan, net: Net) -> list[Segment]:
 
 
 def _of_written(plan: RunPlan, pieces_of: Callable[[Arrival], Sequence[Piece]]) -> Inspection:
-    """Builds a norm check for networks that are encoded with the run's codecs."""
+    """Builds a norm check for received network weights, which decompresses them first if needed."""
 
     def read(arrival: Arrival) -> np.ndarray:
         return torch.cat([part(plan, arrival, net) for net in arrival.nets]).numpy()
@@ -221,9 +236,9 @@ def _of_written(plan: RunPlan, pieces_of: Callable[[Arrival], Sequence[Piece]]) 
 
 
 def of_feedback(parties: "optional.md_parties.Parties") -> Inspection:
-    """Builds the norm check for the feedback that MD-GAN's coordinator receives.
+    """Builds the check by which MD-GAN's coordinator refuses unusually large image gradients.
 
-    Gradients have no usual norm until the first ones arrive. Iterations count as rounds.
+    The usual norm is learned from the first gradients that the workers send.
     """
     payloads = optional.md_parties.Payloads.of(parties)
     logits = payloads.logit_values
@@ -243,10 +258,10 @@ def of_feedback(parties: "optional.md_parties.Parties") -> Inspection:
 
 
 def of_discriminators(parties: "optional.md_parties.Parties") -> Inspection:
-    """Builds the norm check for the discriminators and batches that MD-GAN's workers receive.
+    """Builds the check by which an MD-GAN worker refuses received data with too large a norm.
 
-    A batch holds generated images in [-1, 1] and their labels. If images are sent as bytes, this is
-    the only check that values are finite.
+    It covers discriminators from other workers, and batches of generated images with their labels.
+    If images are sent with 8 bits per value, it also checks that all values are finite.
     """
     payloads = optional.md_parties.Payloads.of(parties)
     largest = math.sqrt(2 * (payloads.values + payloads.labels * payloads.classes**2))
@@ -286,16 +301,20 @@ COUNT_MAX: Final = 2**24
 def network_parts(
     network: Network, vector_P: Tensor, values: int, stride: float = 0.0
 ) -> list[Segment]:
-    """Returns a segment with its initial norm for each tensor of a network and its moments.
+    """Returns the reference norms against which received copies of a network are checked.
 
-    Biases start at 0 but soon grow, so a tensor's norm is at least that of values as large as the
-    average trained value. Batch norm's running means and variances describe activations, so their
-    norm is at least that of values of 1.
+    There is one segment for each tensor of the network, plus segments for any optimizer state that
+    is sent with it.
+
+    A reference norm is the tensor's initial norm, but has a lower bound. Biases start at 0 and soon
+    grow, so their bound assumes values of the size of an average parameter. For batch norm's
+    running statistics, it assumes values of 1.
 
     Args:
-        vector_P: the initial weights.
-        values: the exchanged length: P, or 3P with moments, and P more with tracking.
-        stride: the distance that one round moves a weight; activations grow in proportion.
+        vector_P: the network's initial weights, P values in all.
+        values: the number of values sent: P, or 3P with Adam's moments, and P more with gradient
+            tracking.
+        stride: the estimated distance that one round of training moves a single weight.
     """
     usual = math.sqrt(float(vector_P[: network.parameters].square().mean()))
     parts = []
@@ -319,7 +338,7 @@ def network_parts(
 
 
 class Attacker:
-    """Forges an attacking peer's vectors on their way from the state machine to the wire.
+    """Simulates a malicious gossip peer by replacing the weights that it sends with forged ones.
 
     The rest of the node behaves honestly. An attacker knows only what other nodes have sent it.
     """
@@ -331,14 +350,14 @@ class Attacker:
         """The latest vector received from each peer, by network."""
 
     def hear(self, arrivals: Sequence[Arrival]) -> None:
-        """Remembers received vectors, if the attack uses them."""
+        """Remembers the weights received from other nodes, if the attack is computed from them."""
         if self._attack.kind in optional.attacks.AIMED:
             for arrival in arrivals:
                 for net in self._known.keys() & set(arrival.nets):
                     self._known[net][arrival.peer] = part(self._plan, arrival, net)
 
     def tell(self, order: do.SendVector, data: bytes) -> bytes:
-        """Returns a forged vector of the same length as the honest one in `data`."""
+        """Returns forged bytes to send instead of the honest weights `data`, of equal length."""
         if not order.nets:  # images are poisoned by training, not here
             return data
         parts, begin = [], 0
@@ -360,9 +379,8 @@ class Attacker:
 
 
 def attacker_of(design: RunPlan, node: str) -> Attacker | None:
-    """Returns the `Attacker` for a node, or `None` unless it is an attacking peer.
+    """Returns the forger of a node's outgoing weights, or `None` unless it is a malicious peer.
 
-    Attacking workers forge their payloads in their work instead, which can tell networks from
-    feedback.
+    Malicious workers of FL-GAN and MD-GAN get `None` too: they forge their data while computing it.
     """
     return Attacker(design, node) if node in design.system.peers(design.attackers) else None

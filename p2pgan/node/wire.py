@@ -96,7 +96,7 @@ MARKS_MAX: Final = 1024
 
 
 class Mark(msgspec.Struct, frozen=True):
-    """A sent chunk for which a credit or an acknowledgment is expected."""
+    """A sent chunk whose receipt the peer has yet to confirm, with the time of sending."""
 
     chunk: Chunk
     sent: int
@@ -106,7 +106,10 @@ class Mark(msgspec.Struct, frozen=True):
     """Total bytes that had been confirmed when this chunk was sent."""
 
     def is_meant(self, answer: Credit | VectorAck) -> bool:
-        """Returns whether an answer confirms this chunk; an ack confirms a vector's last chunk."""
+        """Returns whether the peer's `answer` confirms this chunk.
+
+        A `Credit` names a chunk by its end offset. A `VectorAck` confirms a payload's last chunk.
+        """
         chunk = self.chunk
         if chunk.exchange != answer.exchange:
             return False
@@ -115,10 +118,10 @@ class Mark(msgspec.Struct, frozen=True):
 
 @dataclass(slots=True)
 class Flow:
-    """The send window of one connection.
+    """The flow control of one connection: an adaptive limit (window) on unconfirmed bytes.
 
-    Invariants: no more is credited than was sent; the window stays within its bounds; marks are
-    unanswered and in sending order.
+    The receiver confirms bytes with `Credit` and `VectorAck` messages. The window stays between
+    `LEAST_WINDOW` and `MOST_WINDOW`.
     """
 
     window: int = START_WINDOW
@@ -133,15 +136,19 @@ class Flow:
 
     @property
     def on_the_way(self) -> int:
-        """Bytes that were sent and not credited."""
+        """The number of bytes that were sent and that the receiver has not confirmed yet."""
         return self._sent - self._credited
 
     def size(self, most: int) -> int:
-        """Returns the size of the next chunk, which is `most` on a fast link."""
+        """Returns the next chunk's size in bytes: `most`, or less if the send window is small."""
         return min(most, self.window // PIECES)
 
     def has_room(self, size: int, now: float) -> bool:
-        """Returns whether `size` bytes may be sent now; overdue bytes are written off first."""
+        """Returns whether the send window allows `size` more bytes now.
+
+        If the window is full and a confirmation is overdue, the unconfirmed bytes are assumed lost,
+        the window is halved, and sending may go on.
+        """
         if not self.on_the_way or self.on_the_way + size <= self.window:
             return True
         if now < self.resumes_s:
@@ -152,11 +159,11 @@ class Flow:
 
     @property
     def resumes_s(self) -> float:
-        """The time at which the bytes in flight are written off, unless credit arrives."""
+        """The time at which unconfirmed bytes are assumed lost, so that sending can go on."""
         return self._latest_s + self._patience_s
 
     def asks(self, size: int) -> bool:
-        """Returns whether the next chunk, of `size` bytes, should request credit."""
+        """Returns whether the next chunk, of `size` bytes, should request a confirmation."""
         heard = max(self._credited, self._asked)
         return self._sent + size - heard >= self.window // 2
 
@@ -170,10 +177,10 @@ class Flow:
             del self._marks[:-MARKS_MAX]
 
     def credit(self, answer: Credit | VectorAck, now: float) -> None:
-        """Confirms a chunk or vector, and all bytes before it.
+        """Handles the receiver's confirmation of a chunk, which also covers all bytes sent before.
 
-        An answer that matches no mark is ignored. It belongs to an earlier connection, was written
-        off or overtaken, or is forged.
+        It frees space in the send window and adapts the window's size. A confirmation that matches
+        no outstanding chunk is ignored.
         """
         for place, mark in enumerate(self._marks):
             if mark.is_meant(answer):
@@ -202,7 +209,7 @@ CountedFrames = Sequence[bytes | memoryview]
 
 
 class _Count(msgspec.Struct, gc=False):
-    """A mutable `Tally`."""
+    """Running counts of the messages and bytes of one kind of message."""
 
     messages: int = 0
     payload_bytes: int = 0
@@ -210,10 +217,10 @@ class _Count(msgspec.Struct, gc=False):
 
 
 class Tallies:
-    """Counts the traffic in both directions.
+    """Counts the messages and bytes that a node sends and receives, by kind of message.
 
-    A vector counts as one message when its last chunk passes; its bytes are counted chunk by chunk.
-    Malformed messages have no kind and are not counted.
+    A payload sent in chunks counts as one message, at its last chunk; its bytes are counted chunk
+    by chunk. Malformed messages are not counted.
     """
 
     def __init__(self) -> None:
@@ -221,15 +228,15 @@ class Tallies:
         self._received: dict[str, _Count] = {}
 
     def sent(self, message: Message, frames: CountedFrames) -> None:
-        """Counts an outgoing message.
+        """Adds an outgoing message to the traffic counts.
 
         Args:
-            frames: header and payload, without the route of an answer.
+            frames: the encoded message (header and payload), without any ZeroMQ routing id.
         """
         _add(self._sent, message, frames)
 
     def received(self, message: Message, frames: CountedFrames) -> None:
-        """Counts an incoming message; the arguments are those of `sent`."""
+        """Adds an incoming message to the traffic counts; `frames` is its encoded form."""
         _add(self._received, message, frames)
 
     def take(self) -> tuple[dict[str, Tally], dict[str, Tally]]:
@@ -243,10 +250,12 @@ PURPOSES: Final = frozenset(get_args(Purpose))
 
 
 def kind_of(message: Message) -> str:
-    """Returns a chunk's purpose, or the name of any other message, such as `hello`.
+    """Returns the name under which a message is counted in the traffic statistics.
 
-    A message that requests a vector and shares its name with that vector's purpose gets the suffix
-    `_order`: `move` is a discriminator in transit, and `move_order` is the request to send it.
+    A chunk of a large payload is counted under the payload's purpose, such as `mix`. Any other
+    message is counted under its type, such as `hello`. If a type has the same name as a purpose, it
+    gets the suffix `_order`: `move` is a discriminator in transit, and `move_order` is the request
+    to send it.
     """
     return message.purpose if type(message) is Chunk else _name_of(type(message))
 
@@ -291,7 +300,7 @@ TALK_QUEUE_MAX: Final = 64
 
 @dataclass(slots=True)
 class QueuedVector:
-    """A queued vector, which is sent chunk by chunk."""
+    """A large payload, such as network weights, that waits in a queue to be sent in chunks."""
 
     exchange: str
     nets: Nets
@@ -306,9 +315,10 @@ class QueuedVector:
 
 @dataclass(slots=True)
 class Outbox:
-    """The ordered queue of messages and vectors for one peer.
+    """The queue of outgoing messages and large payloads for one peer, with its flow control.
 
-    Its queues are lists: they are short and mostly empty, and an empty deque takes 600 bytes.
+    It uses lists rather than deques: the queues are short and mostly empty, and an empty deque
+    takes 600 bytes.
     """
 
     items: list[Frames | QueuedVector] = field(default_factory=list)
@@ -324,7 +334,7 @@ class Outbox:
 
     @property
     def vectors(self) -> int:
-        """The number of queued or partly sent vectors."""
+        """The number of large payloads, such as network weights, that are queued or partly sent."""
         return sum(isinstance(item, QueuedVector) for item in self.items)
 
     def push(self, frames: Frames) -> None:
@@ -341,10 +351,10 @@ class Outbox:
         del self.talk[:-TALK_QUEUE_MAX]
 
     def push_vector(self, vector: QueuedVector) -> str | None:
-        """Appends a vector, and returns the exchange id of the one that it replaces, if any.
+        """Queues a large payload, and returns the id of the older one that it replaces, if any.
 
-        It replaces an unstarted vector of the same networks and purpose. A started one continues,
-        or nothing would ever arrive whole on a slow link.
+        It replaces a queued payload with the same networks and purpose, unless sending that one has
+        begun. Otherwise nothing would ever arrive complete on a slow link.
         """
         self.items.append(vector)
         for place, older in enumerate(self.items[:-1]):
@@ -354,7 +364,7 @@ class Outbox:
         return None
 
     def next(self, now: float) -> Frames | None:
-        """Returns the next frames to send, or `None` if the queue is empty or waits for credit."""
+        """Takes the next message or chunk to send; `None` if none is queued or may be sent yet."""
         self.under_way = None
         if self.talk:
             return self.talk.pop(0)
@@ -385,7 +395,10 @@ class Outbox:
 
     @property
     def resumes_s(self) -> float | None:
-        """The time at which to send again without credit; `None` if no vector waits for any."""
+        """The time at which a payload held back by flow control is sent even without confirmation.
+
+        It is `None` unless a large payload is next in the queue.
+        """
         is_held = not self.talk and self.items and isinstance(self.items[0], QueuedVector)
         return self.flow.resumes_s if is_held else None
 
@@ -398,7 +411,7 @@ def _gives_way(older: QueuedVector, vector: QueuedVector) -> bool:
 
 
 def counted(message: Message, tallies: Tallies, payload: bytes | memoryview = b"") -> Frames:
-    """Encodes and counts an outgoing message."""
+    """Encodes an outgoing message into frames, and adds it to the traffic counts `tallies`."""
     frames = encode(message, payload)
     tallies.sent(message, frames)
     return frames
@@ -417,8 +430,11 @@ def post(message: Message, outbox: Outbox, tallies: Tallies) -> None:
 
 
 def queued(order: SendVector, data: bytes, chunk_bytes: int, tallies: Tallies) -> QueuedVector:
-    """Prepares a vector for an outbox. Chunks are cut on demand, so a replaced vector is not
-    counted."""
+    """Wraps the payload `data` for a peer's queue, to be sent in chunks of at most `chunk_bytes`.
+
+    Each chunk is added to the traffic counts `tallies` only when it is sent, so a payload that is
+    replaced in the queue is never counted.
+    """
     return QueuedVector(
         exchange=order.exchange,
         nets=order.nets,
@@ -442,13 +458,13 @@ SHORT_BYTES: Final = 4_096
 def received(
     route: bytes, frames: CountedFrames, tallies: Tallies, caller: str | None = None
 ) -> ev.Received | ev.Malformed:
-    """Decodes a caller's frames into an event.
+    """Decodes a message from an incoming connection into an event for the state machine.
 
     Args:
-        route: identifies the caller's connection.
-        frames: the message's frames, without the route.
-        tallies: counts well-formed messages.
-        caller: the authenticated node, or `None` if nodes have no keys.
+        route: the routing id of the connection, which a reply needs.
+        frames: the message's frames, without the routing id.
+        tallies: the traffic counts, to which a well-formed message is added.
+        caller: the id of the authenticated sender, or `None` if the run uses no keys.
     """
     try:
         message, payload = decode(frames)
@@ -461,7 +477,10 @@ def received(
 
 
 def answered(peer: str, frames: CountedFrames, tallies: Tallies) -> ev.Answered | ev.Malformed:
-    """Decodes an answer on our own connection into an event, and counts it."""
+    """Decodes a reply on our outgoing connection to `peer` into an event for the state machine.
+
+    A well-formed reply is added to the traffic counts `tallies`.
+    """
     try:
         message, _ = decode(frames)
     except RemoteProtocolError:

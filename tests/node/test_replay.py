@@ -166,7 +166,7 @@ def test_a_tape_that_was_cut_short_is_played_as_far_as_it_goes(
 @pytest.mark.parametrize("data", [b"", b"\0\0\0\1\xc1", b"\0\0\0\2\x91\xa0", b"no tape at all"])
 def test_what_is_no_tape_is_one_line(tmp_path: Path, data: bytes) -> None:
     (tmp_path / "tape").write_bytes(data)
-    with pytest.raises(RecordError, match=r"the tape|a tape"):
+    with pytest.raises(RecordError, match="the recording"):
         play(tmp_path / "tape")
 
 
@@ -175,7 +175,7 @@ def test_a_tape_of_another_version_names_who_wrote_it(taped: Taped, tmp_path: Pa
     assert isinstance(birth, TapeHeader)
     made_by = {"p2pgan": "9.9"}
     newer = msgspec.structs.replace(birth, version=99, made_by=made_by)
-    with pytest.raises(RecordError, match=r"version 1, got `99`.*play it with p2pgan 9\.9"):
+    with pytest.raises(RecordError, match=r"version 99, .*version 1 .*play it with p2pgan 9\.9"):
         play(written(tmp_path / "tape", [newer]))
 
 

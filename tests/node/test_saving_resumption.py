@@ -43,7 +43,7 @@ def test_what_was_kept_comes_back(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("state", [b"", b"garbage", WorkState(sealed=b"x").encode()])
 def test_nobody_goes_on_from_a_checkpoint_without_a_state(tmp_path: Path, state: bytes) -> None:
-    with pytest.raises(CheckpointError, match="no node state"):
+    with pytest.raises(CheckpointError, match="no training state"):
         Resumption.read(saved(tmp_path / "c", state), DIGITS)
 
 
@@ -89,5 +89,5 @@ def test_streams_go_on_where_they_stood() -> None:
 
 @pytest.mark.parametrize("kept", [("1 2",), ("x y z w",), (), ("1 1 0 0", "1 1 0 0")])
 def test_positions_that_make_no_sense_are_refused(kept: tuple[str, ...]) -> None:
-    with pytest.raises(CheckpointError, match="1 random streams - at checkpoint"):
+    with pytest.raises(CheckpointError, match=r"random generator.* - at checkpoint"):
         set_positions([stream(0, "a", "latents")], kept)

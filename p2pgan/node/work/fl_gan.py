@@ -33,7 +33,7 @@ from p2pgan.types import COORDINATOR, NETS, Net
 
 
 class UpdateWork(CohortWork):
-    """An FL-GAN worker, which trains the coordinator's model and packs the update."""
+    """An FL-GAN worker's computations: training the global model and encoding the update."""
 
     def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
         super().__init__(experiment, seat, own_cohort(experiment, seat.node))
@@ -45,11 +45,14 @@ class UpdateWork(CohortWork):
         self._write_changes = UpdateWriter(experiment) if experiment.sends_changes else None
 
     def snapshot(self) -> Mapping[Net, bytes]:
-        """Returns no networks, since updates are sent through `pack`."""
+        """Returns an empty mapping, since a worker builds its payload with `pack` instead."""
         return {}
 
     def adopt(self, arrival: Arrival) -> None:
-        """Begins a round with the coordinator's model, or an elastic step towards it."""
+        """Starts a round by loading the coordinator's model from `arrival`.
+
+        With `fl.elastic`, the worker keeps that fraction of its own weights.
+        """
         kept = self._experiment.config.fl.elastic if self._iterations else 0.0
         own = {net: self._own(net).clone() for net in NETS} if kept else {}
         super().adopt(arrival)
@@ -60,7 +63,10 @@ class UpdateWork(CohortWork):
             stretch(self._own(net), own_E, kept)
 
     def pack(self) -> tuple[bytes, int]:
-        """Returns the encoded networks or their deltas, and the size of the shard."""
+        """Returns the encoded update for the coordinator, and the worker's number of images.
+
+        The update holds either the trained weights or their changes in this round.
+        """
         own = {net: self._own(net) for net in NETS}
         if self._liar is not None:
             own = {net: self._liar.sent(net, vector) for net, vector in own.items()}
@@ -103,7 +109,7 @@ class ModelWork(CoordinatorWork):
         self._rules = {net: rule_for(experiment.config.robust, net) for net in NETS}
 
     def in_this_thread(self) -> "ModelWork":
-        """Hands the work over to the calling thread."""
+        """Sets PyTorch's thread count for the calling thread, and returns `self`."""
         torch.set_num_threads(self._experiment.config.daemon.threads)
         return self
 
@@ -111,9 +117,10 @@ class ModelWork(CoordinatorWork):
         return {net: words(server.model_P) for net, server in self._servers.items()}
 
     def average(self, updates: Sequence[Arrival]) -> Mapping[str, float]:
-        """Moves the model to the mean of the updates, or toward it, and returns their weights.
+        """Moves the global model to the weighted mean of the workers' updates, or a step toward it.
 
-        Weights follow from the shard sizes that all nodes know, or else from those that workers
+        Returns each update's coefficient in the mean, by the id of its message. Weighting by data
+        size uses the image counts in the run's plan if it has them, or else those that the workers
         report.
         """
         config, size_of = self._experiment.config.fl, self._experiment.size_of
@@ -139,7 +146,7 @@ class ModelWork(CoordinatorWork):
         return self._score_model({net: self._vector(net) for net in NETS}, self._iterations)
 
     def save(self, state: bytes) -> Path:
-        """Writes the model, its moments and the server's velocity."""
+        """Writes a checkpoint with the model, Adam's moments and the server's momentum buffer."""
         checkpoint = Checkpoint(
             vectors={net: self._vector(net) for net in NETS},
             run=self._place.run,
@@ -164,7 +171,7 @@ class ModelWork(CoordinatorWork):
         return min(self._experiment.config.iterations, self._rounds * every)
 
     def _vector(self, net: Net) -> torch.Tensor:
-        """Returns a network's weights without its moments, `(P,)`."""
+        """Returns a view of the flat weights of the network `net`, without Adam's moments."""
         return self._servers[net].model_P[: self._networks[net].size]
 
 
@@ -181,7 +188,10 @@ class AsyncModelWork(ModelWork):
                 server.pushes = int(kept[f"{net}.pushes"].view(torch.int64))
 
     def average(self, updates: Sequence[Arrival]) -> Mapping[str, float]:
-        """Applies the updates in order; their workers then get the result."""
+        """Applies the workers' updates to the model one by one, as a parameter server does.
+
+        Returns the factor by which each update was scaled, by the id of its message.
+        """
         weights = {}
         for update in updates:
             changes = read_update(self._experiment, update.data)
@@ -206,7 +216,10 @@ class AsyncModelWork(ModelWork):
 
 
 class MaskingGroup:
-    """The workers of a secure sum, with the 1-based numbers ("places") that both sides use."""
+    """The workers that take part in secure aggregation, numbered from 1.
+
+    Workers and coordinator use these numbers, called places, in their messages.
+    """
 
     def __init__(self, experiment: Experiment, run: str) -> None:
         self._experiment, self._run = experiment, run
@@ -214,12 +227,13 @@ class MaskingGroup:
         self.limit = experiment.config.fl.secure_limit
 
     def terms(self, round_: int, model: bytes) -> SumTerms:
-        """Returns the parameters of one round's secure sum.
+        """Returns the parameters of one round's secure aggregation: its id and group size limits.
 
         Args:
-            model: the round's starting model. Workers with different models share no masks;
-                otherwise a coordinator could isolate one update (Pasquini et al. 2022, "Eluding
-                secure aggregation").
+            model: the model that the round starts from, which is hashed into the id. The masks of
+                workers that were sent different models then do not cancel. Otherwise a coordinator
+                could isolate one worker's update (Pasquini et al. 2022, "Eluding secure
+                aggregation").
         """
         most = self._experiment.round_nodes
         occasion = f"{self._run} {round_} ".encode() + blake2b(model).digest()
@@ -236,30 +250,35 @@ class MaskingGroup:
                 raise RemoteProtocolError(
                     message=f"the public key of worker `{node}` is missing",
                     at="our keys",
-                    hint=f"put it into `authorized_keys`, as `{node}.key`",
+                    hint=f"save it as `authorized_keys/{node}.key` in this node's key folder",
                 )
             return key
 
         return Identity(secret=keys.secret, public_of=public_of)
 
     def weights(self, places: Sequence[int]) -> dict[int, float]:
-        """Returns the workers' weights by place: by shard size if all know it, otherwise equal."""
+        """Returns each worker's coefficient in the mean of the updates, by the worker's number.
+
+        The coefficients follow `fl.weighting` if all nodes know the workers' image counts, and are
+        equal otherwise.
+        """
         samples = [self._experiment.size_of(self._node(place)) or 1 for place in places]
         weights_K = shares(samples, self._experiment.config.fl.weighting)
         return dict(zip(places, weights_K.tolist(), strict=True))
 
     def _node(self, place: int) -> str:
-        """Returns the worker with a given place number, which comes from an untrusted message."""
+        """Returns the id of worker number `place`, counted from 1; raises if it is too large."""
         nodes = self._experiment.nodes
         if place > len(nodes):
             raise RemoteProtocolError(
-                expected=f"one of {len(nodes)} workers", got=f"`{place}`", at="masks of a round"
+                message=f"the coordinator named worker {place}, but the run has only {len(nodes)}",
+                at="masks of a round",
             )
         return nodes[place - 1]
 
 
 class MaskedUpdateWork(UpdateWork):
-    """A worker that sends only masked updates."""
+    """An FL-GAN worker under secure aggregation, which masks its update so that it stays hidden."""
 
     def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
         super().__init__(experiment, seat)
@@ -277,7 +296,10 @@ class MaskedUpdateWork(UpdateWork):
         self._masked_round, self._masker = arrival.round, None
 
     def pack(self) -> tuple[bytes, int]:
-        """Returns the worker's first masking message and its shard size, or 0 if it diverged."""
+        """Stores the update for masking, and returns the first message of secure aggregation.
+
+        The second result is the worker's number of images, or 0 if its update is not finite.
+        """
         data, images = super().pack()
         self._update_P = np.frombuffer(data, dtype="<f4")
         place = self._circle.places[self._place.node]
@@ -288,11 +310,16 @@ class MaskedUpdateWork(UpdateWork):
         return introduction, images if is_finite else 0
 
     def mask(self, relayed: Arrival) -> tuple[bytes, int]:
-        """Returns this step's answer: secret shares, the masked update, or the unmasking shares."""
+        """Returns the worker's reply to the coordinator's request in secure aggregation.
+
+        In step 1 the reply holds shares of the worker's secrets, in step 2 its masked update, and
+        in step 3 the shares that unmask the sum. The second result is the number of update values
+        that were clipped, which is 0 except in step 2.
+        """
         masker = self._masker
         if masker is None or relayed.round != self._masked_round:
             raise RemoteProtocolError(
-                message="the request is not for the round that this worker is masking",
+                message="the coordinator asked for an update that this worker has not prepared",
                 at="masks of a round",
             )
         match relayed.slot:
@@ -318,7 +345,11 @@ class MaskedModelWork(ModelWork):
         self._inspect = of_updates(experiment, seat)
 
     def relay(self, answers: Sequence[Arrival]) -> Mapping[str, bytes]:
-        """Returns this step's message for each worker: the roster, its shares, or the survivors."""
+        """Returns the coordinator's next message of secure aggregation for each worker, by its id.
+
+        Depending on the step, the message lists the participants' public keys, the secret shares
+        addressed to that worker, or the workers whose masked updates arrived.
+        """
         by_place, slot = self._said(answers), answers[0].slot
         if slot == 0:
             snapshot = self.snapshot()
@@ -334,9 +365,10 @@ class MaskedModelWork(ModelWork):
         }
 
     def unmask(self, updates: Sequence[Arrival], shares: Sequence[Arrival]) -> Mapping[str, float]:
-        """Unmasks the mean of the updates and moves the model to it, or toward it.
+        """Recovers the mean of the masked updates with the secret `shares`, and updates the model.
 
-        Single updates are hidden, so the norm check applies to their mean.
+        Returns each update's coefficient in the mean, by the id of its message. Single updates stay
+        hidden, so only their mean is checked for too large a norm.
         """
         sum_P = np.zeros(len(updates[0].data) // WORD.itemsize, WORD)
         for update in updates:
@@ -348,9 +380,9 @@ class MaskedModelWork(ModelWork):
         mean = replace(updates[0], purpose="update", data=mean_P.tobytes())
         if reason := self._inspect(mean, self._rounds):
             raise RemoteProtocolError(
-                message=f"the mean of the updates failed the norm check (`{reason}`)",
+                message=f"the mean of the workers' updates is too large or invalid (`{reason}`)",
                 at="masked updates of a round",
-                hint="at least one worker attacks or has diverged; `gate.norm` sets the limit",
+                hint="look for a diverged or malicious worker, or raise the limit `gate.norm`",
             )
         self.average([mean])
         return {u.exchange: weight / sum(own) for u, weight in zip(updates, own, strict=True)}

@@ -50,7 +50,10 @@ class OwnMixer:
     def __call__(
         self, order: OwnMix, net: Net, own_E: Tensor, incoming: Mapping[str, Incoming]
     ) -> list[float]:
-        """Mixes one network's arrivals, given by exchange id, through `OwnExchange.mix`."""
+        """Runs the user's mixing function on the network `net`, changing its weights `own_E`.
+
+        `incoming` holds the received weights by message id. Returns a mixing coefficient for each.
+        """
         exchange = self._plan.own_exchange
         self._overlay = order.overlay or self._overlay or exchange.first
         by_exchange = {arrival.exchange: arrival for arrival in order.arrivals}
@@ -76,7 +79,7 @@ class OwnMixer:
         }
 
     def recall(self, net: Net, saved: Mapping[str, Tensor], device: torch.device) -> None:
-        """Restores the memory from a checkpoint."""
+        """Restores the user-defined mixer's state for `net` from a checkpoint's tensors."""
         prefix = f"{net}.memory."
         self._memory[net] = {
             name.removeprefix(prefix): kept.to(device, copy=True)
@@ -97,7 +100,11 @@ class Row(NamedTuple):
 
 
 class CohortWork(ScoredWork):
-    """Trains, mixes, judges, scores and saves one peer. Only the training thread may use it."""
+    """The computations of one gossip peer: training, mixing, scoring and saving its networks.
+
+    Its weights are one row of a cohort, a batch of one or more nodes that train together. Only the
+    training thread may use this object.
+    """
 
     def __init__(self, experiment: RunPlan, seat: NodePlace, row: Row) -> None:
         super().__init__(experiment, seat)
@@ -149,7 +156,10 @@ class CohortWork(ScoredWork):
 
     @property
     def is_idle(self) -> bool:
-        """Whether the node only pretends to train, or its privacy budget cannot cover the round."""
+        """Whether the node skips training in this round.
+
+        It does so if it simulates a free rider, or if its privacy budget cannot cover the round.
+        """
         plan, ledger = self._experiment, self._ledger
         rest = plan.exchange_every - self._played
         if 0 < (left := plan.config.iterations - self._iterations) < rest:
@@ -174,7 +184,11 @@ class CohortWork(ScoredWork):
         return (self._iterations - self._round_from) % self._experiment.exchange_every
 
     def trained(self, iterations: int, losses: Losses) -> tuple[float, float]:
-        """Records iterations that the cohort has run, and returns this node's losses."""
+        """Advances the node's iteration count after its networks were trained for `iterations`.
+
+        `losses` covers all nodes that trained together. Returns this node's generator and
+        discriminator loss; the former is infinite if the generator has diverged.
+        """
         self._iterations += iterations
         self._round.end(self._played or self._experiment.exchange_every)
         loss_g, loss_d = float(losses.g[self._index]), float(losses.d[self._index])
@@ -207,9 +221,10 @@ class CohortWork(ScoredWork):
         return self._cohort.pack(self._index, -(-done // plan.exchange_every)) if is_due else b""
 
     def mix(self, order: do.Mix) -> Mapping[str, float]:
-        """Merges, swaps or stores the arrivals, and returns their weights by exchange id.
+        """Applies received messages: mixes in weights, swaps discriminators, or stores images.
 
-        If an arrival's networks get different weights, the smaller one is returned.
+        Returns the mixing coefficient of each message, by its id. If a message's generator and
+        discriminator got different coefficients, the smaller one is returned.
         """
         weights: dict[str, float] = {}
         whole = parts_of(order)
@@ -246,7 +261,10 @@ class CohortWork(ScoredWork):
         return weights
 
     def _merit(self, net: Net, vector_E: torch.Tensor) -> float:
-        """Rates a network for a gating rule. Such rules exchange no moments, so it is bare."""
+        """Scores the flat weights `vector_E` of `net` on this node's images; higher is better.
+
+        Mixing rules that choose among received networks by their quality use this score.
+        """
         return self._experiment.merit(net, vector_E, self._networks, self._node)
 
     def judge(self, arrival: Arrival) -> float:
@@ -255,7 +273,10 @@ class CohortWork(ScoredWork):
         return self._experiment.judge(vector_P, self._node)
 
     def adopt(self, arrival: Arrival) -> None:
-        """Replaces each network that the arrival carries, with its moments if they are sent."""
+        """Overwrites the node's networks with those in a received message.
+
+        Adam's moments are overwritten too if the run sends them.
+        """
         self._replace(arrival)
         if arrival.purpose == "gift":
             for tracking in self._round.tracked.values():
@@ -267,9 +288,10 @@ class CohortWork(ScoredWork):
         self._follow()
 
     def _swap(self, arrival: Arrival, *, is_back: bool) -> float:
-        """Takes over a swapped discriminator and returns its weight.
+        """Replaces the node's discriminator with a received one, keeping the share `swap.kept`.
 
-        Our own discriminator, returned after a refused swap, is restored in full.
+        Returns the share of the received weights in the result. `is_back` means that they are our
+        own, returned after a refused swap; then they are restored in full.
         """
         kept = 0.0 if is_back else self._experiment.config.swap.kept
         own = {net: self._own(net).clone() for net in arrival.nets} if kept else {}
@@ -289,10 +311,10 @@ class CohortWork(ScoredWork):
         return self._experiment.sums(self._node)
 
     def score(self) -> NodeScores:
-        """Scores the current generator.
+        """Scores the generator, using the running mean of its weights if the run keeps one.
 
-        Before the final step, the scored generator replaces the trained one, as in lockstep
-        simulation.
+        If training is over and a final step (`--final`) follows, the running mean first replaces
+        the trained weights, so that the nodes exchange the generator that was scored.
         """
         config = self._experiment.config
         if config.final != "none" and self._iterations >= config.iterations:
@@ -305,7 +327,10 @@ class CohortWork(ScoredWork):
         return replace(scores, recognition=known)
 
     def _follow(self) -> None:
-        """Keeps the scored and the trained generator equal during the final step."""
+        """Copies the generator's weights into their running mean, during the final step only.
+
+        Scores then reflect the weights that the nodes average or agree on after training.
+        """
         if self._is_published:
             self._scored.copy_(self._cohort.vectors["G"][self._index])
 
@@ -316,11 +341,11 @@ class CohortWork(ScoredWork):
         return path
 
     def checkpoint(self, state: bytes = b"") -> Checkpoint:
-        """Returns a copy of the networks, the generator's running mean and the training state.
+        """Returns an unsaved checkpoint with copies of the networks and the training state.
 
         Args:
-            state: the state machine's sealed state. If it is empty, the checkpoint holds only the
-                networks and cannot be resumed.
+            state: the serialized state of the protocol's state machine. If it is empty, the
+                checkpoint holds only weights and cannot be resumed.
         """
         vectors = self._cohort.vectors
         memory = self._cohort.remember(self._index) if state else Memory()
@@ -343,7 +368,10 @@ class CohortWork(ScoredWork):
         )
 
     def _mixing_memory(self) -> dict[str, torch.Tensor]:
-        """Returns the state of the mixers and of drift control, by checkpoint key."""
+        """Returns the tensors that mixing and drift correction keep between rounds.
+
+        The keys are the names under which a checkpoint stores them.
+        """
         tensors = self._own_mixer.memory()
         for net, mixes in self._mixers.items():
             if (mixed := mixes.memory()) is not None:
@@ -358,7 +386,7 @@ class CohortWork(ScoredWork):
         return tensors
 
     def ema(self) -> torch.Tensor | None:
-        """Returns a copy of the generator's running mean `(P,)`, if there is one."""
+        """Returns a copy of the moving average of the generator's weights, or `None` if off."""
         return self._scored.clone() if self._experiment.config.train.ema else None
 
     def restore(self, saved: Checkpoint, kept: WorkState) -> None:
@@ -401,20 +429,23 @@ class CohortWork(ScoredWork):
 
     @property
     def _scored(self) -> torch.Tensor:
-        """The generator that is scored and sampled, `(P,)`."""
+        """The flat generator weights used for scores and samples: the running mean, if enabled."""
         return self._cohort.scored[self._index].detach()
 
     @property
     def _networks(self) -> Mapping[Net, torch.Tensor]:
-        """Both networks, `(P,)` each, without moments."""
+        """The flat weights of the generator and of the discriminator, without Adam's moments."""
         return {net: self._cohort.vectors[net][self._index].detach() for net in NETS}
 
     def _own(self, net: Net) -> torch.Tensor:
-        """Returns a view of one of the node's networks in its exchange layout, `(E,)`."""
+        """Returns a flat view of the values of `net` that are exchanged with other nodes.
+
+        These are the weights, followed by any optimizer state that the run sends with them.
+        """
         return self._exchanged[net]
 
     def _vector(self, arrival: Arrival, net: Net) -> torch.Tensor:
-        """Decodes one network of an arrival, with its moments if they are sent."""
+        """Decodes the network `net` from a received message, with any Adam moments it has."""
         vector_E = part(self._experiment, arrival, net)
         self._clamp_moments(vector_E, net)
         return vector_E
@@ -424,18 +455,21 @@ class CohortWork(ScoredWork):
             without_negative_moments(vector_E, self._with_moments[net])
 
     def _like_own(self, arrival: Arrival, net: Net) -> torch.Tensor:
-        """Returns `_vector` converted to the dtype and device of the node's own network."""
+        """Decodes the network `net` from a received message, in the dtype and device of our own."""
         vector_E = self._vector(arrival, net)
         return vector_E if self._arrays else vector_E.to(self._own(net))
 
 
 def _lesser(share: float, other: float) -> float:
-    """Returns the smaller of two weights, or NaN if either is NaN."""
+    """Returns the smaller of two mixing coefficients, or NaN if either is NaN."""
     return float(share if share < other or math.isnan(share) else other)
 
 
 def own_cohort(experiment: Experiment, node: str) -> Row:
-    """Creates a cohort of one node, to be trained in the calling thread."""
+    """Builds the networks and optimizers of a node that trains by itself, as a batch of one.
+
+    Call it in the thread that will train them, since it sets PyTorch's thread count there.
+    """
     threads = experiment.config.daemon.threads
     # The thread count does not apply to threads that already exist, so set it in this one.
     torch.set_num_threads(threads)
@@ -443,7 +477,11 @@ def own_cohort(experiment: Experiment, node: str) -> Row:
 
 
 class MixedArrival(NamedTuple):
-    """A received vector to mix, with its weight and, if it has one, the base it refers to."""
+    """Received weights to mix in, with their mixing coefficient.
+
+    `base`, if set, holds weights that this node sent earlier. Then half of the difference between
+    the received weights and `base` is added, instead of taking a mean.
+    """
 
     exchange: str
     arrival: Arrival
@@ -452,7 +490,10 @@ class MixedArrival(NamedTuple):
 
 
 def parts_of(order: do.Mix) -> list[MixedArrival]:
-    """Returns the arrivals of a `Mix` with their weights and bases, in order."""
+    """Returns the messages of a `Mix` instruction, each with its coefficient and its data.
+
+    Where the instruction refers by id to weights that this node sent earlier, they are filled in.
+    """
     weights = order.weights or (1.0,) * len(order.arrivals)
     parts = []
     for arrival, weight in zip(order.arrivals, weights, strict=True):
@@ -486,11 +527,12 @@ def recognition_of(
 def without_negative_moments(vector_E: torch.Tensor, network: Network) -> None:
     """Clamps Adam's second moments, if present, to 0 or more, in place.
 
-    Adam divides by their root. A negative one would make a weight NaN, and the next exchange would
-    spread it.
+    Adam divides by their square root. A negative one would make a weight NaN, and the next exchange
+    would spread it.
 
     Args:
-        vector_E: `(P,)`, or `(3P,)` with moments; or a matrix of such rows.
+        vector_E: a network's P weights, optionally followed by P first and P second moments; or a
+            matrix of such rows.
     """
     if vector_E.shape[-1] > 2 * network.size:
         vector_E[..., 2 * network.size : 3 * network.size].clamp_(min=0)

@@ -65,9 +65,11 @@ class GeneratorWork(CoordinatorWork):
             set_positions(self._source.latents.generators, resumption.kept.streams)
 
     def generate(self, slots: Sequence[int]) -> tuple[bytes, ...]:
-        """Returns, for each discriminator, one batch to train on and one to give feedback on.
+        """Returns one payload of generated images for each discriminator index in `slots`.
 
-        They are chosen from k shared batches or, in asynchronous mode, generated for each one.
+        A payload holds one batch for the discriminator to train on, and one to give feedback on.
+        The batches are picked from a set generated for all, or in asynchronous mode generated anew
+        for each discriminator.
         """
         with _computing(self._parties):
             if not self._asynchronous:
@@ -92,7 +94,10 @@ class GeneratorWork(CoordinatorWork):
         return [self._payloads.batch(images, labels_B) for images, labels_B in pairs]
 
     def learn(self, feedback: Sequence[do.Feedback]) -> Sequence[int]:
-        """Steps the generator along the mean valid feedback, and returns the refused slots."""
+        """Updates the generator with the feedback (image gradients) of the discriminators.
+
+        Returns the indices of the discriminators whose feedback was malformed and was ignored.
+        """
         valid, refused = {}, []
         with _computing(self._parties):
             for one in feedback:
@@ -129,13 +134,17 @@ class GeneratorWork(CoordinatorWork):
 
     @property
     def _iterations(self) -> int:
-        """Number of global iterations; if asynchronous, each takes one step per discriminator."""
+        """The number of training iterations done so far.
+
+        In asynchronous mode, one iteration consists of as many generator steps as there are
+        discriminators.
+        """
         per_iteration = self._parties.discriminators if self._asynchronous else 1
         return self._source.player.steps // per_iteration
 
     @property
     def _scored(self) -> torch.Tensor:
-        """The generator that is scored and sampled, `(P,)`."""
+        """The flat generator weights used for scores and samples: the running mean, if enabled."""
         size = self._parties.experiment.model.generator.size
         return self._row_1E[0, -size:] if self._parties.config.train.ema else self._row_1E[0, :size]
 
@@ -166,7 +175,11 @@ class CriticWork(NodeWork):
         self._hold(slot, self._parties.discriminator_row(slot), 0)
 
     def take(self, arrival: Arrival) -> None:
-        """Takes over a discriminator. Adam continues if its moments were sent, or else restarts."""
+        """Makes a discriminator that another worker has sent this worker's own.
+
+        The Adam optimizer continues from the sender's state if that was sent too, and otherwise
+        starts anew.
+        """
         row = self._parties.discriminator_row(arrival.slot)
         values = numbers(arrival.data).to(row)
         row[0, : len(values)] = values
@@ -195,7 +208,10 @@ class CriticWork(NodeWork):
         )
 
     def pack(self) -> tuple[bytes, int]:
-        """Returns the discriminator, with its moments if they are sent, and Adam's step count."""
+        """Serializes the discriminator for another worker, and returns it with Adam's step count.
+
+        Adam's moments are included if `md.moments` is "travel".
+        """
         assert self._critics is not None, "no discriminator to send"
         size = self._parties.network(self._slot).size
         sent = words(self._said("D", self._row_1E[0, :size]))
@@ -204,7 +220,10 @@ class CriticWork(NodeWork):
         return sent, self._critics.player.steps
 
     def _said(self, net: Net, truth: torch.Tensor) -> torch.Tensor:
-        """Returns the feedback or discriminator to send, forged if the worker is an attacker."""
+        """Returns the tensor `truth` for sending, or a forgery of it if this worker is an attacker.
+
+        `net` is "G" for feedback to the generator, and "D" for the discriminator's weights.
+        """
         return truth if self._liar is None else self._liar.sent(net, truth)
 
     def save(self, state: bytes) -> Path | None:
@@ -240,7 +259,10 @@ class CriticWork(NodeWork):
 
 @contextmanager
 def _computing(parties: Parties) -> Iterator[None]:
-    """Enters the modes in which a cohort trains: no autograd, and the configured precision."""
+    """Sets up PyTorch for training: the configured matmul precision, and inference mode.
+
+    The training code computes gradients itself, or turns autograd on where it needs it.
+    """
     with products_in(parties.config.engine.precision), torch.inference_mode():
         yield
 

@@ -30,9 +30,12 @@ class ScoredWork(NodeWork):
     def _score(
         self, networks: Checkpoint, epsilon: float | None, *, has_tests: bool = True
     ) -> NodeScores:
-        """Saves samples, scores the generator, and keeps the networks if they are the best so far.
+        """Scores the generator in `networks`, saves samples, and keeps the best weights so far.
 
-        A node without test images of its own is scored against the shared statistics alone.
+        Args:
+            epsilon: the privacy budget spent so far, or `None` without differential privacy.
+            has_tests: whether the node has test images. If not, it is scored only against the
+                combined statistics of the other nodes' test images, if those are known.
         """
         plan, place, shared = self._experiment, self._place, self._reference
         saved = place.save_samples(plan, networks.generator, networks.iterations)
@@ -55,7 +58,10 @@ class ScoredWork(NodeWork):
 
 
 class CoordinatorWork(ScoredWork):
-    """Base class for coordinators, which have no shard and report their workers' privacy cost."""
+    """The base class for a coordinator's computations, with the scoring of the global model.
+
+    A coordinator has no training images, so the privacy cost that it reports is its workers'.
+    """
 
     _experiment: Experiment
 

@@ -174,7 +174,7 @@ def test_a_question_of_another_round_is_not_answered(tmp_path: Path) -> None:
     team = Team(experiment_of(tmp_path), tmp_path)
     team.train(1)
     told = team.coordinator.relay([arrival(n, w.pack()[0]) for n, w in team.workers.items()])
-    with pytest.raises(RemoteProtocolError, match="not for the round"):
+    with pytest.raises(RemoteProtocolError, match="has not prepared"):
         team.workers["0"].mask(arrival("coordinator", told["0"], 1, round_=2))
 
 
@@ -201,9 +201,9 @@ def test_workers_that_there_are_not_are_refused(tmp_path: Path) -> None:
     circle = MaskingGroup(experiment_of(tmp_path), "run")
     identity = circle.identity(NodeKeys(secret=urandom(32), public_of=lambda node: None))
     assert identity is not None
-    with pytest.raises(RemoteProtocolError, match="one of 4 workers"):
+    with pytest.raises(RemoteProtocolError, match="has only 4"):
         circle.weights([1, 5])
-    with pytest.raises(RemoteProtocolError, match="one of 4 workers"):
+    with pytest.raises(RemoteProtocolError, match="has only 4"):
         identity.public_of(5)
 
 
