@@ -68,7 +68,10 @@ class Dataset:
     """The group number of each training image, as `site.together` groups them."""
 
     def patients_of(self, shard: Labels) -> Labels:
-        """Returns the patients of some training images; without groups, each image is one."""
+        """Returns the patient number of each training image whose index is in `shard`.
+
+        If the data set has no patient information, each image counts as a separate patient.
+        """
         return np.arange(len(shard)) if self.patients is None else self.patients[shard]
 
     @property
@@ -81,7 +84,7 @@ class Dataset:
 
     @property
     def image_shape(self) -> tuple[int, int, int]:
-        """`(C, H, W)`."""
+        """The shape of one image, as `(channels, height, width)`."""
         channels, height, width = self.images.shape[1:]
         return channels, height, width
 
@@ -89,11 +92,12 @@ class Dataset:
         """Returns a copy with `count` training images, sampled without replacement.
 
         Raises:
-            DataError: if there are fewer.
+            DataError: if the data set has fewer than `count` training images.
         """
         if count > len(self.images):
             raise DataError(
-                expected=f"at most {len(self.images)}, the training images of `{self.name}`",
+                expected=f"at most {len(self.images)}, the number of training images in "
+                f"`{self.name}`",
                 got=f"`{count}`",
                 at="images",
             )
@@ -115,14 +119,14 @@ def load(
 
     Args:
         name: one of `DATASETS`, or `folder:PATH`.
-        data_dir: the folder that holds one folder per data set, and the start of a relative PATH
-            that is not in the working directory; `digits` does not need it.
-        image_shape: the target shape of a folder's images; the others have a shape of their own.
-        seed: decides which of a folder's images are for tests; the others have a fixed split.
-        reading: how a folder is read.
+        data_dir: the folder with the downloaded data sets. A relative PATH is also looked up here
+            if it is not in the working directory.
+        image_shape: the shape to which a folder's images are resized; built-in data sets ignore it.
+        seed: decides which of a folder's images become test images; built-in data sets ignore it.
+        reading: options for reading a folder, such as class names and the cache.
     Raises:
         DataError: for an unknown name or a damaged file.
-        MissingDataError: if a file is not there.
+        MissingDataError: if a file is missing.
     """
     kind = kind_of(name)
     if kind == FOLDER:
@@ -135,18 +139,19 @@ def load(
         )
     if kind not in _LOADERS:
         raise DataError(
-            message=f"`{name}` gives every node its own images, so it cannot be split into shards",
+            message=f"cannot divide `{name}` among the nodes: it already gives each its own images",
             at="--dataset",
         )
     return _LOADERS[kind](data_dir)
 
 
 def kind_of(name: str) -> str:
-    """Returns a data set's name without its path: one of `DATASETS`, `folder`, `sites`, `memory` or
-    `own`.
+    """Returns the part of a data set's name before the colon, such as `folder` for `folder:PATH`.
+
+    The result is one of `DATASETS`, `folder`, `sites`, `memory` or `own`.
 
     Raises:
-        DataError: if there is none of that name.
+        DataError: if the name is not known.
     """
     kind, _, path = name.partition(":")
     if name == OWN or (kind in (FOLDER, SITES, MEMORY) and path):
@@ -183,8 +188,10 @@ def _digits(data_dir: Path) -> Dataset:
 
 
 def _digits_table() -> npt.NDArray[np.float64]:
-    """Returns rows of 64 pixels and a label. It avoids the slow import of scikit-learn if it
-    can."""
+    """Returns scikit-learn's digits as rows of 64 pixels and a label.
+
+    It reads the package's CSV file directly if possible, because importing scikit-learn is slow.
+    """
     spec = importlib.util.find_spec("sklearn")
     if spec is not None and spec.origin is not None:
         path = Path(spec.origin).parent / "datasets" / "data" / "digits.csv.gz"
@@ -217,8 +224,8 @@ def _published(name: str, data_dir: Path) -> Dataset:
                 message=f"the data set `{name}` is missing, but `{other}` has files in its format",
                 got=f"no files, but some of its format in `{other}`",
                 at=str(files.place),
-                hint="move them here, or read them as another data set: `--dataset folder:PATH`; "
-                f"`p2pgan data download {name}` fetches it",
+                hint=f"run `p2pgan data download {name}`, or use those files with `--dataset "
+                f"folder:{other}`",
             )
         training, tests = (
             optional.benchmarks.read_published(name, files, is_test=each) for each in (False, True)
@@ -249,7 +256,7 @@ def _folder(
             at=path,
             hint=""
             if Path(path).expanduser().is_absolute()
-            else f"it is not in `{data_dir}` either",
+            else f"check the path; it is in neither the working directory nor `{data_dir}`",
         )
     note = ""
     if not Path(path).is_absolute() and Path(path).exists() and (data_dir / path).exists():

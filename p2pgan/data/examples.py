@@ -23,7 +23,7 @@ ALIASES: Final = {"arr_0": "x", "arr_1": "y", "x_train": "x", "y_train": "y"}
 
 @dataclass(frozen=True, eq=False)
 class Examples:
-    """Inputs `[M, ...]` float32, and targets `[M, ...]` float32 or int64."""
+    """The `M` examples of a supervised task: float32 inputs, and float32 or int64 targets."""
 
     inputs: Array
     targets: Array
@@ -32,7 +32,10 @@ class Examples:
 
 
 def examples_of(arrays: Mapping[str, Array], at: str) -> Examples | None:
-    """Converts arrays named as in `NAMES`. Returns `None` for other names or labeled 8-bit images.
+    """Builds `Examples` from arrays named `x` and `y`, and optionally `x_test` and `y_test`.
+
+    Returns `None` if the arrays have other names, or if they are 8-bit images with class labels and
+    no test arrays. Errors give `at` as their location.
 
     Raises:
         DataError: if values are not finite numbers, or shapes do not match.
@@ -58,7 +61,8 @@ def examples_of(arrays: Mapping[str, Array], at: str) -> Examples | None:
             or not is_alike
         ):
             raise DataError(
-                expected="inputs `(M, ...)` with a target each, alike for training and tests",
+                expected="inputs of shape (examples, ...) with one target per example, and the "
+                "same shapes and target type in the training and test arrays",
                 got=", ".join(f"`{name}` {a.shape} {a.dtype}" for name, a in arrays.items()),
                 at=at,
             )
@@ -67,12 +71,12 @@ def examples_of(arrays: Mapping[str, Array], at: str) -> Examples | None:
 
 
 def read_examples(path: Path) -> Examples | None:
-    """Calls `examples_of` on an `.npz` file. Returns `None` for any other path."""
+    """Reads inputs and targets from an `.npz` file (see `examples_of`); `None` for other paths."""
     is_arrays = path.suffix.lower() == ".npz" and path.is_file()
     arrays = arrays_of(path) if is_arrays else {}
     examples = examples_of(arrays, str(path))
     if examples is None and any(a.dtype.kind == "f" and a.ndim > 1 for a in arrays.values()):
-        expected = "arrays `x` and `y`, and perhaps `x_test` and `y_test`"
+        expected = "arrays `x` and `y`, and optionally `x_test` and `y_test`"
         raise DataError(expected=expected, got=", ".join(f"`{n}`" for n in arrays), at=str(path))
     return examples
 
@@ -88,7 +92,7 @@ def _are_pixels(array: Array) -> bool:
 
 def _numbers(array: Array, name: str, at: str) -> Array:
     if array.dtype.kind not in "biuf":
-        raise DataError(expected="numbers", got=f"{array.dtype}", at=f"{at}: `{name}`")
+        raise DataError(expected="an array of numbers", got=f"{array.dtype}", at=f"{at}: `{name}`")
     if name.startswith("y") and array.dtype.kind != "f":
         return array.astype(np.int64)
     with np.errstate(over="ignore"):

@@ -35,7 +35,7 @@ TEST_SHARE = 1 / 20
 
 @dataclass(frozen=True, eq=False)
 class FolderImages:
-    """Images of one shape, those for tests first."""
+    """A folder's resized images and their labels, with the test images at the front."""
 
     images: ImagesU8
     """uint8, shape `[M, C, H, W]`."""
@@ -77,15 +77,15 @@ def read_folder(
     """Reads the images of a folder. Subfolders with images are the classes.
 
     Args:
-        path: the folder. Where its topmost subfolders are `train` and `val` or `test`, with classes
-            in them, these are the splits. Any source of `images_at` works too.
+        path: a folder, an archive or a NumPy file. Top-level subfolders named `train` and `val` or
+            `test`, with class subfolders in them, define the training and test split.
         shape: `(C, H, W)` of the result, with C 1 or 3. Each image is center-cropped to these
             proportions.
-        rng: draws the test images, unless the folder says which they are.
-        reading: agreed classes, cache and progress.
+        rng: chooses the test images, unless the folder defines a split.
+        reading: the run's class names, the cache folder and the progress callback.
     Raises:
-        DataError: if the folder is not there, holds too few images or images beside classes, or an
-            image cannot be read.
+        DataError: if the folder is missing, holds too few images, has images outside its class
+            subfolders, or an image cannot be read.
     """
     source = images_at(path)
     if isinstance(source, Arrays):
@@ -103,7 +103,7 @@ def read_folder(
             got=f"{len(images.files)}",
             at=str(path),
             hint=source.passed_over_text
-            or f"images end in {', '.join(sorted(SUFFIXES))}; subfolders are classes",
+            or f"add image files whose names end in {', '.join(sorted(SUFFIXES))}",
         )
     is_test = np.array([bool(file.is_test) for file in images.files])
     if not TEST_MIN <= is_test.sum() < len(is_test):
@@ -123,7 +123,10 @@ def read_folder(
 
 
 def class_names(path: Path) -> list[str]:
-    """Returns the classes that a run would find, without decoding images, or nothing for arrays."""
+    """Returns the class names of the image files at `path`, without decoding them.
+
+    The list is empty if `path` holds arrays, such as a NumPy file, instead of image files.
+    """
     source = images_at(path)
     if isinstance(source, Arrays):
         return []
@@ -133,7 +136,10 @@ def class_names(path: Path) -> list[str]:
 
 
 def _fitted(tree: ImageTree, shape: tuple[int, int, int], reading: ReadOptions) -> FittedImages:
-    """Reads the labeled images; caches them if that takes less space than their files."""
+    """Assigns classes to a folder's images and resizes them to `shape`.
+
+    The resized images are cached only if they take less space than the original files.
+    """
     is_smaller = len(tree.files) * math.prod(shape) < sum(file.stamp[0] for file in tree.files)
     kept = kept_folder(reading.store, tree.root, reading.say)
     cache = kept / shape_name(shape) if kept and is_smaller else None
@@ -145,6 +151,9 @@ def _fitted(tree: ImageTree, shape: tuple[int, int, int], reading: ReadOptions) 
 
 
 def _flat(tree: ImageTree) -> list[str]:
-    """Returns all folder names, even `train` or `test`, as classes if images are one level deep."""
+    """Returns the subfolder names as class names if every image is exactly one folder deep.
+
+    In that layout even `train` and `test` count as classes. Any other layout gives an empty list.
+    """
     is_flat = all(len(file.inside) == len(tree.wrapping) + 2 for file in tree.files)
     return sorted({file.inside[-2] for file in tree.files}) if is_flat and not tree.is_disc else []

@@ -34,7 +34,7 @@ Site = Sequence[ArrayPart] | Path | Examples
 
 @dataclass(frozen=True, eq=False)
 class MemoryImages:
-    """One set of images, or one for each node."""
+    """Images that a Python program passed in: either one set for all nodes, or one set per node."""
 
     name: str
     sites: Mapping[str, Site]
@@ -46,20 +46,20 @@ class MemoryImages:
 
     @property
     def shapes(self) -> set[tuple[int, ...]]:
-        """Every `(C, H, W)` among the arrays."""
+        """The distinct image shapes `(C, H, W)` of the arrays that were passed in."""
         arrays = [site for site in self.sites.values() if isinstance(site, Sequence)]
         return {part.images.shape[1:] for parts in arrays for part in parts}
 
     @property
     def is_numbered(self) -> bool:
-        """Whether classes have numbers alone, and no names."""
+        """Whether the class names are just the numbers `0`, `1`, `2` and so on."""
         return bool(self.classes) and self.classes == tuple(map(str, range(len(self.classes))))
 
     def read(self, wanted: ImageSpec, say: Say) -> dict[str, OwnImages]:
-        """Returns each site's images, resized and split in the same way as files.
+        """Returns each node's images, resized and split into training and test images.
 
         Raises:
-            DataError: if they are too few, or of classes that the run does not have.
+            DataError: if there are too few images, or some have a class that the run does not have.
         """
         wanted = replace(wanted, classes=wanted.classes or self.classes)
         images, report = {}, (lambda _: None) if self.streams else say
@@ -74,12 +74,12 @@ class MemoryImages:
         return images if wanted.classes else with_all_classes(images)
 
     def _named(self, part: ArrayPart, classes: Sequence[str]) -> ArrayPart:
-        """Maps numeric labels to the run's class names, unless those are numbers too."""
+        """Replaces numeric labels with the names in `classes`, unless those are numbers too."""
         if not self.is_numbered or all(name.isdecimal() for name in classes):
             return part
         if len(self.classes) > len(classes):
             raise DataError(
-                expected=f"labels from 0 to {len(classes) - 1}, which index `classes`",
+                expected=f"labels from 0 to {len(classes) - 1}, one for each name in `classes`",
                 got=f"`{self.classes[-1]}`",
                 at="data",
             )
@@ -94,7 +94,10 @@ def hold(
     classes: tuple[str, ...] = (),
     streams: Mapping[str, Stream] | None = None,
 ) -> MemoryImages:
-    """Registers images under a name derived from their content."""
+    """Registers in-memory images under a name `memory:DIGEST`, by which `held` finds them again.
+
+    `sites` maps each node to its images. The name is valid while the result is referenced.
+    """
     digest = hashlib.sha256(repr(classes).encode())
     for node, site in sites.items():
         if isinstance(site, Path):
@@ -117,12 +120,12 @@ def hold(
 
 
 def is_held(name: str) -> bool:
-    """Returns whether a name stands for images in memory, of this process or another."""
+    """Returns whether a data set name has the form `memory:…`, which denotes in-memory images."""
     return name.startswith(f"{MEMORY}:")
 
 
 def held(name: str) -> MemoryImages:
-    """Returns the images of that name.
+    """Returns the in-memory images that `hold` registered under `name`.
 
     Raises:
         MissingDataError: if this process does not have them.
@@ -138,5 +141,5 @@ def held(name: str) -> MemoryImages:
 
 
 def place_of(node: str) -> str:
-    """Returns the name of a node's images in errors."""
+    """Returns how error messages refer to a node's in-memory images, such as `data[alice]`."""
     return f"data[{node}]" if node else "data"

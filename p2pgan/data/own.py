@@ -59,7 +59,7 @@ from p2pgan.types import SITE_SEPARATOR
 
 @dataclass(frozen=True, slots=True)
 class ImageOrigin:
-    """The properties of an image that decide its split."""
+    """The hashes and the group of an image, which decide whether it is for training or testing."""
 
     key: bytes
     """Digest of the source image."""
@@ -71,7 +71,7 @@ class ImageOrigin:
 
 @dataclass(slots=True)
 class _Group:
-    """Images that share a split."""
+    """Images that all go into the training set or all into the test set, such as a patient's."""
 
     draw: float
     """A number in [0, 1), hashed from the group's content or name."""
@@ -83,7 +83,11 @@ class _Group:
 
     @property
     def rank(self) -> tuple[int, float]:
-        """Sort key: earlier test groups, then new groups, then earlier training groups."""
+        """The sort key that decides which groups are considered for the test set first.
+
+        Groups that were in the test set before come first, then new groups, then groups that were
+        in the training set.
+        """
         if self.tests > self.training:
             return 0, self.draw
         return (2 if self.training else 1), self.draw
@@ -92,12 +96,13 @@ class _Group:
 def chosen_for_tests(
     origins: Sequence[ImageOrigin], share: float, known: Mapping[bytes, bool]
 ) -> npt.NDArray[np.bool_]:
-    """Returns a mask of the test images: about `share` of the groups, and at least `TEST_MIN`
-    images.
+    """Chooses the test images, and returns a Boolean mask over `origins`.
 
-    `known` maps a `key` to whether an image was a test image before; those stay. Duplicates
-    share a split, and so does a group, except for duplicates of an image in the other split. New
-    test images are added only while half of all images remain for training.
+    It aims at the fraction `share` of the groups (such as patients), and at least `TEST_MIN`
+    images. `known` maps an image's `key` to whether it was a test image before; earlier test images
+    remain test images. Duplicates always go into the same split. So do the images of a group,
+    unless one duplicates an image in the other split. New test images are added only while half of
+    all images remain for training.
     """
     first: dict[bytes, ImageOrigin] = {}
     for origin in origins:
@@ -157,7 +162,7 @@ _SCREEN: Final = re.compile(r"screen.?(shot|cap)|bildschirmfoto|capture d.écran
 
 @dataclass(frozen=True, kw_only=True)
 class ImageSpec:
-    """A run's requirements for images."""
+    """How a run wants its images: their shape, the class names, and how test images are chosen."""
 
     shape: tuple[int, int, int]
     """The target `(C, H, W)`."""
@@ -176,7 +181,7 @@ class ImageSpec:
 
 @dataclass(frozen=True, eq=False)
 class OwnImages:
-    """A node's own images."""
+    """A node's private images as a data set, with the class names and each image's patient."""
 
     dataset: Dataset
     classes: tuple[str, ...]
@@ -186,7 +191,7 @@ class OwnImages:
 
 
 class _Parts(msgspec.Struct):
-    """The split of the last start, by `ImageOrigin.key`."""
+    """The train/test split saved when the images were last read, as lists of image keys."""
 
     together: str
     tests: list[bytes]
@@ -195,12 +200,14 @@ class _Parts(msgspec.Struct):
 
 
 def read_own(path: Path, wanted: ImageSpec, *, store: Path | None, say: Say) -> OwnImages:
-    """Reads a node's images from any source of `images_at`, and splits them.
+    """Reads a node's private images, and splits them into training and test images.
 
-    `store`, if given, keeps the resized images and the split for the next start.
+    `path` is a folder, an archive or a NumPy file. The folder `store`, if given, caches the resized
+    images and the split for the next time. `say` is called with messages for the user.
 
     Raises:
-        DataError: if they cannot be read, are too few, or have classes without an agreed name.
+        DataError: if the images cannot be read, are too few, or have a class that is not in
+            `wanted.classes`.
     """
     if wanted.is_exact and (examples := read_examples(path)):
         return own_of_examples(examples, wanted, str(path), say)
@@ -209,15 +216,21 @@ def read_own(path: Path, wanted: ImageSpec, *, store: Path | None, say: Say) -> 
 
 
 def own_of_arrays(parts: Sequence[ArrayPart], wanted: ImageSpec, at: str, say: Say) -> OwnImages:
-    """Does the work of `read_own` for images in memory, without a cache. Errors name them `at`."""
+    """Resizes and splits in-memory images as `read_own` does for files, but without a cache.
+
+    `at` is the location that error messages give.
+    """
     return _parted(at, _fitted_parts(at, parts, wanted, say), wanted, None, say)
 
 
 def own_of_examples(examples: Examples, wanted: ImageSpec, at: str, say: Say) -> OwnImages:
-    """Splits examples like images. Targets that are single non-negative integers become labels."""
+    """Splits the inputs and targets of a supervised task into a training set and a test set.
+
+    Targets that are single non-negative integers are treated as class labels.
+    """
     x, y = examples.inputs, examples.targets
     if wanted.together not in ("none", "auto"):
-        expected = "`none`, or a split of your own: `x_test` and `y_test`"
+        expected = "`none` or `auto`, because the arrays `x` and `y` cannot be grouped"
         raise DataError(expected=expected, got=f"`{wanted.together}`", at="site.together")
     is_test = np.arange(len(x)) >= len(x) - examples.tests
     if not examples.tests:
@@ -239,7 +252,10 @@ def own_of_examples(examples: Examples, wanted: ImageSpec, at: str, say: Say) ->
 def _parted(
     path: Path | str, found: FittedImages, wanted: ImageSpec, kept: Path | None, say: Say
 ) -> OwnImages:
-    """Splits resized images into a data set."""
+    """Splits resized images into training and test images, and builds a node's data set from them.
+
+    The split is saved in the cache folder `kept`, if one is given.
+    """
     if len(found.files) < IMAGES_MIN:
         raise _too_few(path, len(found.files))
     names = wanted.classes or _sorted({file.label for file in found.files})
@@ -275,7 +291,10 @@ def _parted(
 def _grouped(
     path: Path | str, found: FittedImages, wanted: ImageSpec, say: Say
 ) -> tuple[ImageSpec, list[str]]:
-    """Returns each image's group, and `wanted` with `auto` resolved to `patient` or `none`."""
+    """Finds the group (such as the patient) of each image; a group is not divided between splits.
+
+    Returns `wanted`, with `together = "auto"` resolved to `patient` or `none`, and the group names.
+    """
     together = "none" if wanted.together == "auto" and RULES.get().is_old else wanted.together
     if together not in ("auto", "patient"):
         groups = [_group(file, together) for file in found.files]
@@ -297,8 +316,8 @@ def _grouped(
     largest = max(Counter(filter(None, groups)).values(), default=0)
     if together == "patient":
         if not largest:
-            hint = "list them in a table, `--labels FILE`, or choose another `site.together`"
-            raise DataError(message="no image names its patient", at=str(path), hint=hint)
+            hint = "list the patients in a table with `--labels FILE`, or change `site.together`"
+            raise DataError(message="found no patient ids to group by", at=str(path), hint=hint)
     elif largest > 1 and APART.get():
         say("warning: privacy protects single images; `site.together = patient` protects patients")
     elif largest > 1 and len(groups) - largest < TEST_MIN:
@@ -352,7 +371,10 @@ def _read(path: Path, wanted: ImageSpec, kept: Path | None, say: Say) -> FittedI
 
 
 def _doubts(tree: ImageTree) -> list[str]:
-    """Returns warnings about what the names of files and folders suggest."""
+    """Returns warnings about files and folders whose names suggest a mistake.
+
+    These are names of screenshots or masks, and class folders that look like patient ids.
+    """
     lines = []
     if screens := [name for file in tree.files if _SCREEN.search(name := plain(file.inside[-1]))]:
         lines.append(
@@ -382,8 +404,10 @@ def _fitted_parts(
 ) -> FittedImages:
     """Resizes arrays and maps their labels to the run's classes."""
     if RULES.get().labels:
-        hint = "leave `--labels` out, and save them as the array `labels`"
-        raise DataError(message="a table cannot label arrays", at=str(path), hint=hint)
+        hint = "remove `--labels`, and store the labels in an array named `labels`"
+        raise DataError(
+            message="a label table works only with image files, not arrays", at=str(path), hint=hint
+        )
     if wanted.together not in ("none", "auto") and not all(part.groups for part in parts):
         raise DataError(
             message=f"`site.together = {wanted.together}` needs an array `groups`, but there is "
@@ -401,9 +425,9 @@ def _fitted_parts(
 def read_sites(
     path: Path, wanted: ImageSpec, *, store: Path | None, say: Say
 ) -> dict[str, OwnImages]:
-    """`read_own` for each node's subfolder, in natural order.
+    """Reads the images of several nodes with `read_own`, from one subfolder or file per node.
 
-    Without agreed classes, every node gets the union of all nodes' classes.
+    If `wanted` names no classes, every node gets the union of all nodes' classes.
 
     Raises:
         DataError: if `read_own` fails, there are no nodes, or they spell a class differently.
@@ -420,8 +444,10 @@ def read_sites(
 
 
 def _listed_sites(text: str) -> list[tuple[str, Path]]:
-    """Returns the sites in the order given, named by their last parts, or by whole paths if those
-    clash."""
+    """Parses a list of image paths, one per node, into `(name, path)` pairs in the given order.
+
+    The name is the last component of the path, or the whole path if any two names would be equal.
+    """
     paths = [Path(part).expanduser() for part in text.split(SITE_SEPARATOR) if part]
     if len({path.resolve() for path in paths}) < len(paths):
         got = ", ".join(f"`{path}`" for path in paths)
@@ -431,8 +457,11 @@ def _listed_sites(text: str) -> list[tuple[str, Path]]:
 
 
 def site_places(path: Path) -> list[tuple[str, Path]]:
-    """Returns the name and path of each node's images: those listed, or a folder's in natural
-    order."""
+    """Returns the name and path of each node's images.
+
+    `path` is either a list of paths joined by `SITE_SEPARATOR`, or a folder with one subfolder,
+    archive or NumPy file per node. A folder's entries are sorted naturally (2 before 10).
+    """
     if str(path).endswith(SITE_SEPARATOR):
         return _listed_sites(str(path))
     try:
@@ -440,7 +469,8 @@ def site_places(path: Path) -> list[tuple[str, Path]]:
     except OSError as error:
         got = error.strerror or str(error)
         hint = "unpack it first; each node's images may be an archive" if archive_of(path) else ""
-        raise DataError(expected="a folder of nodes", got=got, at=str(path), hint=hint) from None
+        message = f"cannot list the folder that holds the nodes' images: {got}"
+        raise DataError(message=message, at=str(path), hint=hint) from None
     places = [(each.name, each) for each in below if each.is_dir()]
     places += [(each.stem, each) for each in below if each.suffix.lower() in ARRAYS]
     unpacked = {name for name, _ in places}
@@ -450,10 +480,10 @@ def site_places(path: Path) -> list[tuple[str, Path]]:
     images = sorted(each.name for each in below if each.suffix.lower() in {*SUFFIXES, DICOM})
     twice = sorted(name for name, count in Counter(names).items() if count > 1)
     if not places or images or twice:
-        wrong = f"`{images[0]}` beside them" if images else "none"
+        wrong = f"the loose image `{images[0]}`" if images else "none"
         raise DataError(
-            expected="a subfolder, an archive or a file of arrays for each node",
-            got=f"both for `{twice[0]}`" if twice else wrong,
+            expected="exactly one subfolder, archive or NumPy file for each node",
+            got=f"several for `{twice[0]}`" if twice else wrong,
             at=str(path),
         )
     return sorted(places, key=lambda each: natural(each[0]))
@@ -462,7 +492,11 @@ def site_places(path: Path) -> list[tuple[str, Path]]:
 def _cut(
     found: FittedImages, wanted: ImageSpec, groups: list[str], ledger: Path | None, say: Say
 ) -> np.ndarray:
-    """Returns a mask of test images: the folder's own split if it has one, else by content."""
+    """Returns a Boolean mask of the test images.
+
+    A split that comes with the data is used as it is. Otherwise the images are chosen by content
+    hash, and the choice is saved in the file `ledger`, if given, so that it stays stable.
+    """
     sizes = Counter(filter(None, groups))
     if wanted.together != "none" and max(sizes.values(), default=0) < 2:
         say(f"warning: `site.together = {wanted.together}` finds no images that belong together")
@@ -498,7 +532,10 @@ def _cut(
 
 
 def _known(ledger: Path, wanted: ImageSpec, say: Say) -> dict[bytes, bool]:
-    """Returns the split of the last start, or nothing if that had other settings."""
+    """Reads the saved split from the file `ledger`, as a map from image key to "is a test image".
+
+    The map is empty if the file is missing or damaged, or was written with other split settings.
+    """
     with suppress(OSError, msgspec.DecodeError):
         parts = msgspec.msgpack.decode(ledger.read_bytes(), type=_Parts)
         if (parts.together, parts.test_share) == (wanted.together, wanted.test_share):
@@ -508,7 +545,10 @@ def _known(ledger: Path, wanted: ImageSpec, say: Say) -> dict[bytes, bool]:
 
 
 def _group(file: ImageEntry, together: str) -> str:
-    """Returns an image's group under `site.together`, or an empty string for none."""
+    """Returns the name of an image's group (such as its patient), or an empty string for none.
+
+    `together` is the setting `site.together`: images are grouped by folder or by file name prefix.
+    """
     if together == "folder":
         rules = RULES.get()
         is_top = not (rules.is_old or rules.needs_labels) and file.label in file.inside[:-1]
@@ -526,7 +566,7 @@ def _group(file: ImageEntry, together: str) -> str:
 
 
 def _check_damaged(path: Path, tree: ImageTree, found: FittedImages, say: Say) -> None:
-    """Reports damaged files; too many are an error."""
+    """Reports the files that could not be read, and raises `DataError` if there are too many."""
     count, files = len(found.damaged), len(tree.files)
     if not count:
         return
@@ -547,7 +587,7 @@ def _check_damaged(path: Path, tree: ImageTree, found: FittedImages, say: Say) -
 
 
 def _say_found(dataset: Dataset, names: Sequence[str], say: Say) -> None:
-    """Prints the counts by split and class, so that a misreading shows."""
+    """Prints how many images each split and each class has, so that the user can spot mistakes."""
     labels = np.concatenate([dataset.labels, dataset.test_labels])
     counts = np.bincount(labels, minlength=len(names))
     listed = [f"`{name}` {counts[place]:,}" for place, name in enumerate(names[:NAMED_MAX])]
@@ -573,7 +613,7 @@ def _not_parted(path: Path | str, training: int, tests: int) -> DataError:
         message=f"cannot split the images: {training} for training and {tests} for tests, but at "
         f"least 1 and {TEST_MIN} are needed",
         at=str(path),
-        hint="add more distinct images; duplicates and groups (`site.together`) stay in one split",
+        hint="add more distinct images; duplicates and images of one patient are never separated",
     )
 
 
@@ -587,7 +627,7 @@ def _named(node: str, say: Say) -> Say:
 
 
 def with_all_classes(sites: dict[str, OwnImages]) -> dict[str, OwnImages]:
-    """Relabels the sites with the union of their classes."""
+    """Renumbers each node's labels so that all nodes use the union of their class lists."""
     names = tuple(sorted({name for own in sites.values() for name in own.classes}, key=natural))
     result = {}
     for node, own in sites.items():

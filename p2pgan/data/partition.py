@@ -23,7 +23,7 @@ SCHEMES = ("iid", "by-class:K", "dirichlet:ALPHA", "quantity:ALPHA")
 
 @dataclass(frozen=True)
 class Shard:
-    """Size and class counts of a node's shard."""
+    """The number of training images that a node holds, in total and per class."""
 
     node: str
     size: int
@@ -39,7 +39,7 @@ def partition(spec: str, labels: Labels, nodes: int, rng: np.random.Generator) -
       several nodes hold is shared evenly among them (the thesis's non-i.i.d. split, chapter 4).
     - `dirichlet:ALPHA`: each class is divided in proportions drawn from a symmetric Dirichlet
       distribution (Hsu et al. 2019; Yurochkin et al. 2019). Small `ALPHA`: few classes per node;
-      large: nearly i.i.d. Unlike there, small shards are not redrawn; see `check_shards`.
+      large: nearly i.i.d. Unlike those papers, small shards are not redrawn.
     - `quantity:ALPHA`: classes mixed as in `iid`, sizes in proportions drawn likewise.
 
     Returns:
@@ -57,24 +57,26 @@ def partition(spec: str, labels: Labels, nodes: int, rng: np.random.Generator) -
 
 
 def check_shards(shards: Sequence[Indices], batch_size: int, nodes: Sequence[str]) -> None:
-    """Requires every shard to fill a batch; `nodes` are the ids in shard order.
+    """Checks that each node has at least one full batch of images.
+
+    `shards[i]` holds the image indices of the node `nodes[i]`.
 
     Raises:
-        DataError: naming the smallest shard, its node and its size.
+        DataError: naming the node with the fewest images, if it has too few.
     """
     sizes = [len(shard) for shard in shards]
     smallest = int(np.argmin(sizes))
     if sizes[smallest] < batch_size:
         raise DataError(
-            message=f"a shard has {sizes[smallest]} images, fewer than one batch of {batch_size}",
+            message=f"a node gets {sizes[smallest]} images, fewer than one batch of {batch_size}",
             at=f"node {nodes[smallest]}, the smallest of {len(shards)} shards",
-            hint="take fewer nodes, a smaller `--batch-size` or a more even `--partition`; "
-            "with `--data PATH` a node trains on all of its own images",
+            hint="use fewer nodes, a smaller `--batch-size` or a more even `--partition`, or give "
+            "the node its own images with `--data PATH`",
         )
 
 
 def unheld(shards: Iterable[Indices], labels: Labels, classes: int) -> list[int]:
-    """Returns the classes that no shard contains."""
+    """Returns the classes of which no node has an image, given each node's image indices."""
     held = {int(label) for shard in shards for label in np.unique(labels[shard])}
     return [label for label in range(classes) if label not in held]
 
@@ -146,7 +148,7 @@ def _proportions(alpha: float, nodes: int, rng: np.random.Generator) -> npt.NDAr
 
 
 def _cut(deck: Indices, proportions: npt.NDArray[np.float64]) -> Shards:
-    """Splits indices at the rounded cumulative proportions, so that none is lost."""
+    """Splits the index array `deck` into consecutive pieces with sizes in the given proportions."""
     ends = np.rint(np.cumsum(proportions)[:-1] * len(deck)).astype(np.int64)
     return np.split(deck, ends)
 
@@ -154,7 +156,9 @@ def _cut(deck: Indices, proportions: npt.NDArray[np.float64]) -> Shards:
 def _no_parameter(scheme: str, parameter: str) -> None:
     if parameter:
         raise DataError(
-            expected=f"`{scheme}` alone", got=f"`{scheme}:{parameter}`", at="--partition"
+            expected=f"`{scheme}` without a parameter",
+            got=f"`{scheme}:{parameter}`",
+            at="--partition",
         )
 
 
@@ -162,7 +166,7 @@ def _classes_per_node(parameter: str, classes: int) -> int:
     text = parameter or "1"
     if not (text.isascii() and text.isdigit() and 1 <= int(text) <= classes):
         raise DataError(
-            expected=f"`by-class:K` with K from 1 to {classes}",
+            expected=f"`by-class:K` with K from 1 to {classes}, the number of classes",
             got=f"`by-class:{parameter}`",
             at="--partition",
         )
@@ -199,16 +203,16 @@ _CUTS: dict[str, Callable[[str, Labels, int, np.random.Generator], Shards]] = {
 
 
 def poisoned(data: Dataset, shards: Mapping[str, np.ndarray], kind: str, seed: int) -> Dataset:
-    """Returns a copy of the data set with the `shards` of hostile members altered by `kind`.
+    """Returns a copy of the data set in which the attacking nodes' training data is corrupted.
 
     - `wrong-labels`: every label is shifted to the next class.
-    - `one-class`: the shard repeats the images of its largest class.
+    - `one-class`: the node's images are replaced by repeats of those of its largest class.
     - `inverted-images`: pixel values are inverted.
     - `noise-images`: pixels are independent uniform noise.
 
     Args:
-        data: the data set, which is left as it is.
-        shards: positions of the training images of each hostile member; disjoint.
+        data: the data set, which is not modified.
+        shards: the indices of each attacking node's training images; disjoint.
         kind: one of the attacks above.
         seed: the run's seed.
     """

@@ -14,7 +14,7 @@ SUFFIXES = (".png", ".svg", ".pdf")
 
 
 def draw_shards(shards: Sequence[Shard], title: str, path: Path) -> None:
-    """Writes the picture atomically as PNG, SVG or PDF.
+    """Draws each node's class counts as a stacked bar, and saves the chart as PNG, SVG or PDF.
 
     Raises:
         DataError: for another suffix, or if the file cannot be written.

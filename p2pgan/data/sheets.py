@@ -48,14 +48,14 @@ def gif(frames_HW3: Iterable[npt.NDArray[np.uint8]], frame_ms: int) -> bytes:
 
 
 def rearranged(png: bytes, count: int, columns: int, images: int, across: int) -> bytes | None:
-    """Returns a new PNG sheet with the first images of `png`, separated by transparent gaps.
+    """Rearranges the first images of a PNG image grid into a new grid with transparent gaps.
 
     Args:
-        png: a sheet from `png_sheet`.
+        png: an image grid from `png_sheet`.
         count, columns: its number of images, in total and per row.
-        images, across: the new sheet's maximum number of images, in total and per row.
+        images, across: the new grid's maximum number of images, in total and per row.
     Returns:
-        The PNG file, or `None` if `png` is not a valid sheet.
+        The PNG file, or `None` if `png` is not a valid grid.
     """
     if min(count, columns) < 1:
         return None

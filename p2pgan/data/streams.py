@@ -17,7 +17,7 @@ _SIZE_UNKNOWN: Final = 1000
 
 @dataclass(frozen=True)
 class Stream:
-    """The examples of one node. They are read on demand, and never converted or copied."""
+    """A node's share of a user's PyTorch data set or loader, read on demand and never copied."""
 
     source: Any
     """An indexed data set, part of which is held out; or a loader or iterable data set, which is
@@ -31,19 +31,26 @@ class Stream:
 
     @property
     def size(self) -> int:
-        """The number of examples, or a guess."""
+        """The number of examples in the whole source, or 1000 if it has no length."""
         examples = self.source.dataset if isinstance(self.source, DataLoader) else self.source
         return len(examples) if isinstance(examples, Sized) else _SIZE_UNKNOWN
 
     def shared_by(self, nodes: int) -> list["Stream"]:
-        """Returns equal shares, or raises a `DataError` if they cannot be cut."""
+        """Divides the examples evenly into one stream per node.
+
+        Raises `DataError` if several nodes would share a loader or an iterable data set.
+        """
         if nodes > 1 and not self._is_indexed:
             message = f"one loader or iterable data set cannot be shared by {nodes} nodes"
-            raise DataError(message=message, at="data", hint="pass a list with one for each node")
+            raise DataError(message=message, at="data", hint="pass a list of one loader per node")
         return [replace(self, part=(place, nodes)) for place in range(nodes)]
 
     def loader(self, batch: int, *, is_held_out: bool = False) -> Iterable[Any]:
-        """Returns the batches of one pass. They are shuffled by PyTorch's global generator."""
+        """Returns a loader for one epoch of the training examples, or of the held-out examples.
+
+        Training examples are shuffled by PyTorch's global generator. A source that is a loader or
+        an iterable data set is used as it is, and has no held-out part.
+        """
         if not self._is_indexed:
             is_loader = isinstance(self.source, DataLoader)
             return _own_copy(self.source) if is_loader else DataLoader(self.source, batch)
@@ -61,19 +68,21 @@ class Stream:
 
 
 def whole_batches(indices: np.ndarray, batch: int) -> np.ndarray:
-    """Trims indices to whole batches, or repeats them to fill one. A step may rely on the batch
-    size."""
+    """Trims `indices` to a multiple of the batch size, or repeats them if they fill no batch.
+
+    The user's step function can then rely on every batch being full.
+    """
     return np.resize(indices, max(batch, len(indices) // batch * batch))
 
 
 def _own_copy(loader: DataLoader[Any]) -> DataLoader[Any]:
-    """Returns a loader of the same data set that shares no random generator and no workers."""
+    """Copies `loader`, keeping its data set but not sharing its random generator or workers."""
     kept = {id(one): one for one in (loader.dataset, loader.collate_fn, loader.worker_init_fn)}
     return copy.deepcopy(loader, kept | {id(loader._iterator): None})
 
 
 class _Indices(Sequence[int]):
-    """A view of an array that gives a data set Python ints, without building a list of them."""
+    """A sequence view of a NumPy index array that yields Python ints, without building a list."""
 
     def __init__(self, values: np.ndarray) -> None:
         self._values = values

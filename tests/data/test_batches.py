@@ -54,7 +54,7 @@ def test_batches_are_int64_of_the_asked_shape() -> None:
 
 @pytest.mark.parametrize("batch_size", [0, 11])
 def test_a_batch_larger_than_the_shard_is_refused(batch_size: int) -> None:
-    with pytest.raises(DataError, match=f"1 to 10 images.*got `{batch_size}`"):
+    with pytest.raises(DataError, match=f"1 to 10.*got `{batch_size}`"):
         sampler(10, batch_size)
 
 

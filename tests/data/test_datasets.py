@@ -153,7 +153,7 @@ def test_files_that_do_not_fit_are_named(
         load("mnist", data_dir)
     assert expected in str(caught.value)
     assert caught.value.at == str(path)
-    assert "fetches it again" in caught.value.hint
+    assert "fetch it again" in caught.value.hint
 
 
 @given(st.binary(min_size=1, max_size=64))

@@ -179,7 +179,7 @@ def test_sites_may_be_files_of_arrays_and_share_their_classes(scans: Path) -> No
 
 def test_images_beside_the_folders_of_nodes_are_refused(scans: Path) -> None:
     paint(scans.parent / "0.png", 0)
-    with pytest.raises(DataError, match=r"`0\.png` beside them"):
+    with pytest.raises(DataError, match=r"loose image `0\.png`"):
         read_sites(scans.parent, WANTED, store=None, say=lambda line: None)
 
 

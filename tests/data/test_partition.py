@@ -118,7 +118,7 @@ def test_a_vanishing_alpha_still_loses_nothing(spec: str) -> None:
     ("spec", "said"),
     [
         ("idd", "did you mean `iid`"),
-        ("iid:3", "`iid` alone"),
+        ("iid:3", "`iid` without a parameter"),
         ("by-class:0", "K from 1 to 10"),
         ("by-class:11", "K from 1 to 10"),
         ("by-class:two", "got `by-class:two`"),

@@ -261,10 +261,10 @@ def test_a_table_gives_the_classes(scans, head, row, encoding):
     [
         ("file,label,diagnosis\n0.png,a,b", "`diagnosis` and `label`"),
         ("file,age,sex\n0.png,61,f", "site.label_column"),
-        ("file,label\n0.png,a\n0.png,b", "earlier row - at .*line 3"),
+        ("file,label\n0.png,a\n0.png,b", "listed twice.* - at .*line 3"),
         ("file,label\n0.png,a,b", "more cells than the header"),
         ("file,label\n0.png,Covid\n1.png,covid", "`Covid` and `covid`"),
-        ("file,label\nother.png,a", "no column holds the names"),
+        ("file,label\nother.png,a", "no column of the table holds"),
         ("a,b\n0,1\n1,0", "`column 1` and `column 2`"),
     ],
 )

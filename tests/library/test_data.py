@@ -48,7 +48,7 @@ def test_ranges_and_layouts_give_the_same_images_and_name(data):
         ((X - X.mean()) / X.std(), "without normalizing"),
         (X * np.nan, "nan"),
         (X.reshape(12, -1), "got 12 x 90"),
-        (pixels(12, (3, 8, 3)), "but not both"),
+        (pixels(12, (3, 8, 3)), "only one axis"),
         (X[0], "several images"),
         (list(T), "torch.stack"),
         ([X, Y], "images, labels"),

@@ -86,7 +86,7 @@ FILE_NAMES = {
 
 @dataclass(frozen=True)
 class Remote:
-    """A file to fetch."""
+    """A file to download, with its size, its checksum and the mirrors that serve it."""
 
     name: str
     size_bytes: int

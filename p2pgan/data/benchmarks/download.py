@@ -44,7 +44,7 @@ _PLAIN_BYTES_MAX = max(16 + 784 * 60_000, CIFAR_BATCH_BYTES)
 
 @dataclass(frozen=True)
 class DatasetState:
-    """The condition of a data set on disk."""
+    """Whether a data set is present, missing or corrupt on disk, with its location and size."""
 
     name: str
     state: Literal["present", "missing", "corrupt"]
@@ -60,13 +60,13 @@ class DatasetState:
 
 
 def verify(name: str, data_dir: Path) -> DatasetState:
-    """Loads a data set and compares its files with the original checksums.
+    """Loads a data set and compares its files with the published checksums.
 
-    A well-formed file with other contents does not make the data set corrupt, since it may be a
-    subset or a re-encoding. The note mentions it.
+    A well-formed file with a different checksum does not count as corrupt, since it may be a subset
+    or a re-encoding. The result's `note` mentions such files.
 
     Raises:
-        DataError: for an unknown name only.
+        DataError: only if `name` is not a known data set.
     """
     place = str(folder_of(name, data_dir)) if name in FOLDERS else ""
     try:
@@ -92,7 +92,7 @@ def verify(name: str, data_dir: Path) -> DatasetState:
 
 
 def is_original(name: str, stem: str, data_dir: Path) -> bool:
-    """Returns whether a file exists and has exactly the original contents."""
+    """Returns whether the file `stem` of data set `name` exists and has the published checksum."""
     return _is_original_in(folder_of(name, data_dir), name, stem)
 
 
@@ -131,7 +131,7 @@ Opener = Callable[[urllib.request.Request], Response]
 
 
 class _MirrorError(Exception):
-    """One mirror failed; the next one may not."""
+    """A download from one mirror failed, so the next mirror should be tried."""
 
 
 def open_url(request: urllib.request.Request) -> Response:
@@ -147,7 +147,9 @@ def _silent(name: str, received_bytes: int, total_bytes: int) -> None:
 def download(
     name: str, data_dir: Path, *, progress: Progress = _silent, opener: Opener = open_url
 ) -> list[Path]:
-    """Fetches the missing files of a data set and returns all its files; none for `digits`.
+    """Downloads the missing files of a data set, and returns the paths of all its files.
+
+    The list is empty for `digits`, which comes with scikit-learn and needs no download.
 
     Raises:
         DataError: for an unknown name, if no mirror serves a file, or if it cannot be written.
@@ -204,9 +206,10 @@ def fetch(remote: Remote, path: Path, *, progress: Progress, opener: Opener) -> 
 def _fetch_from(
     mirror: str, remote: Remote, part: Path, progress: Progress, opener: Opener
 ) -> None:
-    """Completes the `.part` file from one mirror.
+    """Downloads `remote` from one mirror into the temporary file `part`, resuming if that exists.
 
-    A resumed file with a wrong checksum is downloaded again, since its old part may be damaged.
+    If a resumed download has the wrong checksum, it starts over, since the earlier bytes may be
+    damaged.
     """
     resumed = part.exists()
     _append(mirror, remote, part, progress, opener)
@@ -222,7 +225,7 @@ def _fetch_from(
 
 
 def _append(mirror: str, remote: Remote, part: Path, progress: Progress, opener: Opener) -> None:
-    """Requests the missing bytes and appends them, up to the file's known size."""
+    """Downloads the bytes that the partial file `part` still lacks, and appends them to it."""
     have_bytes = part.stat().st_size if part.exists() else 0
     if have_bytes >= remote.size_bytes:
         return
@@ -312,7 +315,9 @@ def unpack_cifar(archive: Path, folder: Path) -> None:
     except (tarfile.TarError, EOFError, gzip.BadGzipFile, zlib.error) as error:
         raise _bad_archive(archive, f"`{error}`") from None
     if wanted:
-        raise _bad_archive(archive, f"no `{min(wanted)}` of {CIFAR_BATCH_BYTES:,} bytes")
+        raise _bad_archive(
+            archive, f"it has no file `{min(wanted)}` of {CIFAR_BATCH_BYTES:,} bytes"
+        )
 
 
 def _pack(source: IO[bytes] | None, path: Path) -> None:
@@ -324,5 +329,5 @@ def _pack(source: IO[bytes] | None, path: Path) -> None:
 
 
 def _bad_archive(archive: Path, got: str) -> DataError:
-    hint = "remove it and download again"
-    return DataError(expected="the CIFAR-10 archive", got=got, at=str(archive), hint=hint)
+    message = f"the CIFAR-10 archive is damaged: {got}"
+    return DataError(message=message, at=str(archive), hint="delete it and download it again")

@@ -28,20 +28,20 @@ _CIFAR_RECORD_BYTES = 1 + 3 * 32 * 32
 
 def corrupt(path: Path, expected: str, got: str, name: str) -> DataError:
     """Returns the error for a damaged file of the data set `name`."""
-    hint = f"the file is damaged: `p2pgan data download {name}` fetches it again"
+    hint = f"the file is damaged; run `p2pgan data download {name}` to fetch it again"
     return DataError(expected=expected, got=got, at=str(path), hint=hint)
 
 
 def read_plain(path: Path, *, limit_bytes: int, name: str, file: IO[bytes] | None = None) -> bytes:
-    """Reads a file, and unpacks and verifies it if it is gzipped.
+    """Returns the bytes of a file, decompressed if it is gzipped.
 
-    The magic bytes decide, since browsers unpack downloads without renaming them.
+    Gzip is detected by content, since browsers decompress downloads without renaming them.
 
     Args:
         path: the file.
-        limit_bytes: the most it may unpack to; reading stops there.
-        name: the data set, for the error's hint.
-        file: its content, where `path` leads into an archive.
+        limit_bytes: the largest allowed size after decompression.
+        name: the data set's name, for the error's hint.
+        file: the open file to read instead, if `path` is inside an archive.
     Raises:
         DataError: if it cannot be read, is truncated, fails its checksum or is too long.
     """
@@ -188,13 +188,13 @@ def idx_of_csv(plain: bytes, path: Path) -> tuple[bytes, bytes]:
         raise DataError(
             message="the first column should hold the labels, but is all zeros",
             at=str(path),
-            hint="if they are in the last, add a header that calls it `label`",
+            hint="if the labels are in the last column, add a header row that names it `label`",
         )
     return _idx(table[:, 1:].reshape(-1, 28, 28), path), _idx(table[:, 0], path)
 
 
 def _row(cells: list[str], label: int, at: str) -> bytes:
-    """Returns a row as bytes: the label, then the pixels."""
+    """Converts a CSV row to bytes: first the label, taken from column `label`, then the pixels."""
     expected = f"a label and {_MNIST_PIXELS} whole numbers from 0 to 255"
     if len(cells) != 1 + _MNIST_PIXELS:
         raise DataError(expected=expected, got=f"{len(cells)} columns", at=at)

@@ -50,14 +50,15 @@ DEPTH = 3
 
 @dataclass(frozen=True)
 class DatasetFiles:
-    """The files in a folder or an archive."""
+    """Finds and reads the files of MNIST or CIFAR-10 in a folder or an archive."""
 
     place: Path
     archive: Archive | None = None
 
     def find(self, stem: str) -> Path | None:
-        """Returns the file with that name or one of its other spellings; in an archive, at any
-        depth.
+        """Returns the path of the file named `stem` or a variant such as `stem.gz`, or `None`.
+
+        In an archive, all subfolders are searched.
 
         Raises:
             DataError: if an archive has the file in several unrelated folders.
@@ -74,16 +75,17 @@ class DatasetFiles:
                     message=f"the archive holds several data sets: `{first.relative_to(root)}` "
                     f"and `{path.relative_to(root)}`",
                     at=str(root),
-                    hint=f"name one folder in it, such as `{first.parent}`",
+                    hint="give the path of one folder inside the archive, such as "
+                    f"`{first.parent}`",
                 )
         return first
 
     def has(self, name: str) -> bool:
-        """Returns whether any file of a data set is there."""
+        """Returns whether this folder or archive holds any file of the data set `name`."""
         return any(map(self.find, FILE_NAMES[name]))
 
     def read(self, path: Path, limit_bytes: int, name: str) -> bytes:
-        """Reads a path from `find` with `read_plain`."""
+        """Returns the decompressed bytes of a file that `find` returned; see `read_plain`."""
         file = None
         if self.archive is not None:
             inside = path.relative_to(self.archive.path).parts
@@ -116,8 +118,10 @@ def _spellings(stem: str) -> list[str]:
 
 
 def folder_of(name: str, data_dir: Path) -> Path:
-    """Returns the folder or archive that holds `mnist` or `cifar10`; by default the download
-    target."""
+    """Returns the folder or archive in `data_dir` that holds the data set `mnist` or `cifar10`.
+
+    If none is found, it returns the folder to which the data set would be downloaded.
+    """
     usual = data_dir / FOLDERS[name]
     names = (FOLDERS[name], *OTHER_FOLDERS[name])
     folders, level = [usual], [data_dir]
@@ -132,7 +136,10 @@ def folder_of(name: str, data_dir: Path) -> Path:
 
 
 def elsewhere(name: str, data_dir: Path) -> Path | None:
-    """Returns a differently named folder with files in this data set's format."""
+    """Returns any subfolder of `data_dir` with files named like those of the data set, or `None`.
+
+    This finds a data set that was saved under an unexpected folder name.
+    """
     with suppress(OSError):
         folders = (folder for each in sorted(data_dir.iterdir()) for folder in (each, each / "raw"))
         return next((folder for folder in folders if DatasetFiles(folder).has(name)), None)
@@ -148,7 +155,7 @@ def _named(folder: Path, names: tuple[str, ...]) -> list[Path]:
 
 
 def published_in(path: Path) -> tuple[str, Path] | None:
-    """Returns the name and location of MNIST or CIFAR-10 in a folder or archive, or `None`."""
+    """Looks for MNIST or CIFAR-10 in a folder or archive; returns its name and path, or `None`."""
     with files_at(path) as files:
         for name in FOLDERS:
             if files.has(name):
@@ -169,7 +176,7 @@ class MissingDataError(DataError):
 
 @dataclass(frozen=True, eq=False)
 class PublishedPart:
-    """The training or the test images of a named data set."""
+    """The training split or the test split of MNIST or CIFAR-10."""
 
     images: ImagesU8
     """`[M, C, H, W]`."""
@@ -193,7 +200,7 @@ def read_published(name: str, files: DatasetFiles, *, is_test: bool) -> Publishe
 
 
 def note_of(training: PublishedPart, tests: PublishedPart) -> str:
-    """Returns how the files differ from the originals, or an empty string if they do not."""
+    """Describes how the loaded splits differ from the published data set; empty if they do not."""
     parts = [
         f"{len(part.images):,} of {part.published:,} {kind} images"
         for part, kind in ((training, "training"), (tests, "test"))
@@ -241,7 +248,7 @@ def _mnist(files: DatasetFiles, *, is_test: bool) -> PublishedPart:
 
 
 def _cifar10(files: DatasetFiles, stems: tuple[str, ...]) -> PublishedPart:
-    """Reads the batches that exist, in their original order. At least one must exist."""
+    """Reads and concatenates those CIFAR-10 batch files in `stems` that exist (at least one)."""
     paths = [
         (stem, path)
         for stem in stems
@@ -263,7 +270,7 @@ def _cifar10(files: DatasetFiles, stems: tuple[str, ...]) -> PublishedPart:
 
 
 def _unless_original(name: str, stem: str, plain: bytes, path: Path) -> list[str]:
-    """Returns the file's name in a list, or an empty list if it has the original contents."""
+    """Returns `[file name]` if the content `plain` differs from the published file, else `[]`."""
     is_original = hashlib.sha256(plain).hexdigest() == CONTENTS[name][stem]
     return [] if is_original else [path.name.removesuffix(".gz")]
 

@@ -24,7 +24,10 @@ def is_installed() -> bool:
 
 
 def is_mask(read: Callable[[], bytes]) -> bool:
-    """Returns whether a volume has as few shades as a segmentation."""
+    """Returns whether a NIfTI volume has so few gray levels that it must be a segmentation mask.
+
+    `read` returns the bytes of the file.
+    """
     try:
         return all(len(np.unique(frame.values)) <= _MASK_SHADES for frame in slices(read()))
     except (OSError, UnreadableError):  # decoding it reports the damage
@@ -32,7 +35,9 @@ def is_mask(read: Callable[[], bytes]) -> bool:
 
 
 def slices(content: bytes) -> Iterator[DicomFrame]:
-    """Yields the slices that are not blank: axial ones, unless those of another axis are thicker.
+    """Yields the non-blank 2D slices of a NIfTI file, as 8-bit images.
+
+    The volume is cut along the axis with the largest voxel spacing; a tie gives axial slices.
 
     Raises:
         UnreadableError: if the file is damaged, or holds no grayscale volume.
@@ -57,7 +62,10 @@ def slices(content: bytes) -> Iterator[DicomFrame]:
 
 
 def _volume(content: bytes) -> tuple[np.ndarray, list[float], tuple[str, ...]]:
-    """Returns the first volume in RAS orientation, its voxel sizes, and notes for the user."""
+    """Returns the first 3D volume of a NIfTI file, its voxel sizes, and notes for the user.
+
+    The volume's axes are reordered to point right, anterior and superior (RAS).
+    """
     from nibabel import nifti1, nifti2, orientations
 
     kind: Any = nifti2.Nifti2Image if content[4:7] == b"n+2" else nifti1.Nifti1Image

@@ -23,7 +23,7 @@ _IN_MEMORY_BYTES: Final = 1 << 27
 
 
 class Rules(NamedTuple):
-    """How images are read. Most fields are the keys of `site`."""
+    """The settings that control how images are read, mostly from the config section `site`."""
 
     fit: str = "crop"
     keep_masks: bool = False
@@ -42,7 +42,7 @@ RULES: Final[ContextVar[Rules]] = ContextVar("rules", default=Rules())  # noqa: 
 
 
 def threads(count: int | None) -> ThreadPoolExecutor:
-    """Returns a thread pool whose threads inherit the caller's `RULES`."""
+    """Returns a pool of `count` threads that use the caller's image reading settings (`RULES`)."""
     return ThreadPoolExecutor(count, initializer=RULES.set, initargs=(RULES.get(),))
 
 
@@ -58,10 +58,12 @@ def unless_unused(notes: list[str]) -> Iterator[None]:
 
 
 def room_for(shape: tuple[int, ...]) -> ImagesU8:
-    """Returns an empty array. A large one maps a nameless file, so the system can page it out.
+    """Allocates an uninitialized uint8 array for images.
+
+    A large array is memory-mapped to a temporary file, so that the system can page it out.
 
     Raises:
-        DataError: if the memory or the disk has no room for it.
+        DataError: if there is not enough memory or disk space.
     """
     size, folder = math.prod(shape), RULES.get().scratch
     try:
@@ -81,8 +83,8 @@ def room_for(shape: tuple[int, ...]) -> ImagesU8:
         need = f"{shape[0]:,} images need {bytes_text(size)}"
         if isinstance(error, MemoryError) or error.errno == errno.ENOMEM:
             message = f"{need}, which is more memory than this process may address"
-            hint = "raise its limit (`ulimit -v`), or take fewer or smaller images"
+            hint = "raise the memory limit (`ulimit -v`), or use fewer or smaller images"
             raise DataError(message=message, at="the images", hint=hint) from None
-        hint = "make room there, or move the cache with `XDG_CACHE_HOME`"
-        message = f"{need} on the disk: {error.strerror}"
+        hint = "free some disk space, or set `XDG_CACHE_HOME` to a folder on another disk"
+        message = f"{need} of disk space, which cannot be reserved: {error.strerror}"
         raise DataError(message=message, at=str(folder), hint=hint) from None

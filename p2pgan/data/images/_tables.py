@@ -27,11 +27,14 @@ _SUFFIX: Final = re.compile(r"\.(nii\.gz|[a-z][a-z0-9]{1,4})$")
 
 
 class _UnrelatedError(DataError):
-    """A table does not list the images."""
+    """A table (such as a CSV file) that was read for labels names none of the images."""
 
 
 def with_tables(tree: ImageTree, notes: list[str]) -> dict[tuple[str, ...], ImageEntry] | None:
-    """Returns the images that the tree's tables list, by path, with their classes and patients.
+    """Reads each image's class and patient from label tables, such as a `metadata.csv`.
+
+    Returns the listed images by their path, or `None` if no table applies. Messages for the user
+    are appended to `notes`.
 
     Raises:
         DataError: if a table cannot be read, names no image, or is ambiguous.
@@ -57,27 +60,33 @@ def with_tables(tree: ImageTree, notes: list[str]) -> dict[tuple[str, ...], Imag
 
 
 def _chosen(tree: ImageTree) -> Sequence[tuple[tuple[str, ...], bytes]]:
-    """Returns the table of `site.labels`, or else those among the images."""
+    """Returns the path and content of each label table to read.
+
+    That is the file named by the setting `site.labels`, or else the tables in the image folder.
+    """
     if (name := RULES.get().labels) is None:
         folders = [inside[:-1] for inside, _ in tree.tables]
         if twice := [one for one, _ in tree.tables if folders.count(one[:-1]) > 1]:
-            message = f"there are several tables, {names_text('/'.join(one) for one in twice)}"
-            raise DataError(message=message, at=str(tree.root), hint="name one with `--labels`")
+            message = f"found several label tables: {names_text('/'.join(one) for one in twice)}"
+            raise DataError(message=message, at=str(tree.root), hint="choose one with `--labels`")
         return tree.tables
     path = Path(name).expanduser()
     path = (tree.root / path if (tree.root / path).is_file() else path).absolute()
     try:
         return [((str(path),), path.read_bytes())]
     except OSError as error:
-        raise DataError(expected="a table", got=str(error.strerror), at=str(path)) from None
+        raise DataError(message=f"cannot read the labels: {error.strerror}", at=str(path)) from None
 
 
 def _json_rows(text: str, at: str) -> list[Row] | None:
-    """Returns StyleGAN's labels as rows; `None` for another tool's file of that name."""
+    """Converts a StyleGAN `dataset.json` to rows of file name and label.
+
+    Returns `None` if the file seems to come from another tool.
+    """
     try:
         pairs = json.loads(text)["labels"]
         if pairs is None:
-            raise DataError(message="it has no labels, and its folders are not classes", at=at)
+            raise DataError(message="this StyleGAN data set has no class labels", at=at)
         if isinstance(pairs, list):
             rows = [["file", "label"], *([str(name), str(label)] for name, label in pairs)]
             if all(isinstance(label, int | str) for _, label in pairs):
@@ -87,11 +96,14 @@ def _json_rows(text: str, at: str) -> list[Row] | None:
     except (ValueError, TypeError, KeyError):
         pass
     expected = '`{"labels": [["NAME", CLASS], …]}` with one class for each image'
-    raise DataError(expected=expected, got="other content", at=at)
+    raise DataError(expected=expected, got="a file with another structure", at=at)
 
 
 class _Names:
-    """Finds the images that a table's cell names, even with other leading folders or suffixes."""
+    """Matches the file names in a label table to image files.
+
+    A name still matches if its leading folders or its file extension differ.
+    """
 
     def __init__(self, files: Sequence[ImageEntry], site: str) -> None:
         self.site = plain(site).casefold()
@@ -103,8 +115,11 @@ class _Names:
 
     @staticmethod
     def _keys(path: str) -> list[list[str]]:
-        """Returns a path's tails, longest first, as written, without suffix, and without zero
-        padding."""
+        """Returns the lookup keys of a path: `a/b/c`, `b/c` and `c` for the path `a/b/c`.
+
+        There are three such lists: for the path as written, without its file extension, and also
+        without leading zeros in a numeric file name.
+        """
         whole = plain(path).casefold().replace("\\", "/")
         stem = _SUFFIX.sub("", whole)
         forms = [form.split("/") for form in (whole, stem, _number(stem))]
@@ -121,14 +136,17 @@ class _Names:
         return []
 
     def folder_above(self, cell: str) -> str | None:
-        """Returns the folder that a cell names above the image's own path, if it names one."""
+        """Returns the extra folder that precedes an image's path in a table cell, or `None`.
+
+        For the image `cats/1.png`, the cell `clinic/cats/1.png` gives `clinic`.
+        """
         parts, files = plain(cell).casefold().replace("\\", "/").split("/"), self.find(cell)
         above = parts[: -len(files[0].inside)] if files else []
         return above[-1] if above and above[-1] != "." else None
 
 
 def _number(cell: str) -> str:
-    """Undoes what spreadsheets do to whole numbers: `007` and `7.0` are both `7`."""
+    """Normalizes a whole number that a spreadsheet may have reformatted (`007`, `7.0`) to `7`."""
     return re.sub(r"(?<![^/])0*([0-9]+)([.,]0+)?$", r"\1", cell)
 
 
@@ -146,8 +164,10 @@ def _listed(
         label = _column(others, _LABEL, rules.label_column, "site.label_column", at)
         if label is None and others and (names.are_flat or rules.labels):
             if len(others) > 1 and patient is None:
-                message = f"none of the columns {names_text(others.values())} is called `label`"
-                raise DataError(message=message, at=at, hint="name one with `site.label_column`")
+                message = (
+                    f"cannot tell which column holds the classes: {names_text(others.values())}"
+                )
+                raise DataError(message=message, at=at, hint="set `site.label_column` to its name")
             if patient is None:
                 label = min(others)
                 notes.append(
@@ -170,14 +190,15 @@ def _listed(
         kind, who = ("" if _MISSING.fullmatch(one) else one for one in cells)
         kind, who = re.sub(r"^(-?[0-9]+)[.,]0+(E\+00)?$", r"\1", kind), _number(who.casefold())
         if len(files := names.find(cell)) > 1:
-            message = f"`{cell}` matches {names_text(('/'.join(f.stored) for f in files), 3)}"
-            raise DataError(message=message, at=line, hint="write the path with its suffix")
+            some = names_text(("/".join(f.stored) for f in files), 3)
+            message = f"`{cell}` matches several images: {some}"
+            raise DataError(message=message, at=line, hint="give the full path and file extension")
         if not files or above[number] in foreign:
             strangers.append(cell)
             continue
         entry = replace(files[0], label=kind, patient=who)
         if (earlier := entries.setdefault(entry.inside, entry)) != entry:
-            message = f"`{cell}` has another class or patient in an earlier row"
+            message = f"`{cell}` is listed twice, with different classes or patients"
             conflict = DataError(message=message, at=line, hint="keep one row for each image")
             if earlier.patient != who or rules.needs_labels:
                 raise conflict
@@ -214,9 +235,9 @@ def _header(rows: list[Row], width: int, at: str) -> tuple[list[str], list[Row]]
     first = max(rows[:20], key=lambda row: (known(row), len(row.cells)), default=None)
     if first is None or width < 2:
         raise _UnrelatedError(
-            message="the table has fewer than two columns",
+            message="the label table has fewer than two columns",
             at=at,
-            hint="give it a column of files and one of classes",
+            hint="give it one column of file names and one column of classes",
         )
     if not known(first):
         return [f"column {n + 1}" for n in range(width)], rows
@@ -229,31 +250,40 @@ def _header(rows: list[Row], width: int, at: str) -> tuple[list[str], list[Row]]
 
 
 def _file_column(header: list[str], columns: list[list[str]], names: _Names, at: str) -> int:
-    """Returns the column that names the most images, preferring one with a header like `file`."""
+    """Returns the index of the table column that holds the image file names.
+
+    A column with a header such as `file` is preferred; then the one that matches the most images.
+    """
     ranks = []
     for name, cells in zip(header, columns, strict=False):
         count = sum(bool(names.find(cell)) for cell in {*cells})
         ranks.append((bool(count and _FILE.fullmatch(_key(name))), count))
     best = [n for n, rank in enumerate(ranks) if rank == max(ranks)]
     if not max(ranks)[1]:
-        raise _UnrelatedError(message="no column holds the names of these images", at=at)
+        raise _UnrelatedError(message="no column of the table holds the images' file names", at=at)
     meant = ([*map(names.find, columns[n])] for n in best)
     if len(best) > 1 and (first := next(meant)) and any(one != first for one in meant):
-        message = f"several columns name images: {names_text(header[n] for n in best)}"
-        raise DataError(message=message, at=at, hint="call one of these columns `file`")
+        message = f"several columns hold image file names: {names_text(header[n] for n in best)}"
+        raise DataError(message=message, at=at, hint="rename the right column to `file`")
     return best[0]
 
 
 def _column(
     header: dict[int, str], kind: re.Pattern[str], given: str | None, key: str, at: str
 ) -> int | None:
-    """Returns the column that has the `given` name, or else a usual one."""
+    """Returns the index of the table column named `given`.
+
+    If no name is given, it returns the column whose header matches the pattern `kind`, or `None`.
+    `key` is the setting that names the column, for error hints.
+    """
     keys = {n: _key(name) for n, name in header.items()}
     matches = [n for n in keys if (keys[n] == _key(given) if given else kind.fullmatch(keys[n]))]
     if len(matches) > 1:
-        message = f"several columns match: {names_text(header[n] for n in matches)}"
-        raise DataError(message=message, at=at, hint=f"name one with `{key}`")
+        message = (
+            f"cannot tell which of these columns to use: {names_text(header[n] for n in matches)}"
+        )
+        raise DataError(message=message, at=at, hint=f"set `{key}` to the right column's name")
     if given and not matches:
-        message = f"no column `{given}` has values; there are {names_text(header.values(), 20)}"
-        raise DataError(message=message, at=at, hint=f"correct `{key}`")
+        message = f"column `{given}` is missing or empty; found {names_text(header.values(), 20)}"
+        raise DataError(message=message, at=at, hint=f"set `{key}` to one of these columns")
     return matches[0] if matches else None

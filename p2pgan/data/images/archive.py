@@ -56,7 +56,7 @@ def archive_stem(name: str) -> str:
 
 
 def archive_of(path: Path) -> Path | None:
-    """Returns the archive that a path names or leads into, as `scans.zip/train` does."""
+    """Returns the archive file in a path, such as `scans.zip` for `scans.zip/train`, or `None`."""
     return next((p for p in (path, *path.parents) if archive_stem(p.name) and p.is_file()), None)
 
 
@@ -119,8 +119,10 @@ class Archive:
         return _content(self._unpacked, entry)
 
     def _decompressed(self) -> tarfile.TarFile:
-        """Returns an uncompressed temporary copy, since each backward seek restarts
-        decompression."""
+        """Decompresses the tar archive into a temporary file, and opens that copy.
+
+        Random access to a compressed tar file is slow: each backward seek restarts decompression.
+        """
         with ExitStack() as files:
             copy = files.enter_context(tempfile.TemporaryFile())
             self._tar.fileobj.seek(0)
@@ -178,7 +180,7 @@ class Archive:
             raise self._refused(f"the archive unpacks to more than {GROWTH_MAX} times its size")
 
     def _refused(self, message: str) -> DataError:
-        return DataError(message=message, at=str(self.path), hint="unpack it first")
+        return DataError(message=message, at=str(self.path), hint="unpack the archive first")
 
     @contextmanager
     def _reading(self, inside: Inside) -> Iterator[None]:
@@ -186,11 +188,12 @@ class Archive:
             yield
         except _DAMAGED as error:
             reason = str(error).partition("\n")[0].rstrip(":")
+            got = getattr(error, "strerror", None) or f"it is damaged or incomplete ({reason})"
             raise DataError(
-                expected="an archive that can be read",
-                got=getattr(error, "strerror", None) or f"a damaged or incomplete one ({reason})",
+                message=f"cannot read the archive: {got}",
+                got=got,
                 at=str(self.path.joinpath(*inside)),
-                hint="copy it again, or unpack it first",
+                hint="get a fresh copy of the archive, or unpack it first",
             ) from None
 
 

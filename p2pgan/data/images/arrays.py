@@ -39,7 +39,7 @@ _AT_ONCE: Final = 1 << 24
 
 @dataclass(frozen=True, eq=False)
 class ArrayPart:
-    """The images of one split, with their labels and groups."""
+    """The images of one split (training or test), with their labels and patient groups."""
 
     images: ImagesU8
     """`[M, C, H, W]`, C one of `CHANNELS`."""
@@ -55,7 +55,7 @@ class ArrayPart:
 
 @dataclass(frozen=True)
 class _Key:
-    """An array name, parsed into split and kind."""
+    """An array name such as `x_train`, parsed into its split (`train`) and its kind (`x`)."""
 
     part: str
     """`train`, `val`, …, or empty."""
@@ -84,7 +84,7 @@ def read_arrays(path: Path) -> tuple[list[ArrayPart], Counter[str]]:
     if not images or len(set(parts)) < len(parts) or ("" in parts and len(parts) > 1):
         listed = ", ".join(f"`{name}` {_times(array)}" for name, array in arrays.items())
         raise DataError(
-            expected="one array of images, such as `images`, or one for each part, such as "
+            expected="one array of images, such as `images`, or one for each split, such as "
             "`x_train` and `x_test`",
             got=listed or "no arrays",
             at=str(path),
@@ -157,37 +157,39 @@ def arrays_of(path: Path) -> dict[str, npt.NDArray[Any]]:
     ) as error:
         reason = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
         raise DataError(
-            message="cannot read the file as NumPy arrays without pickle: "
+            message="cannot read the file as NumPy arrays (pickled objects are not allowed): "
             f"{reason.splitlines()[0] if reason else type(error).__name__}",
             at=str(path),
         ) from None
 
 
 def channels_first(array: npt.NDArray[Any], at: str) -> npt.NDArray[Any]:
-    """Returns the images as `[M, C, H, W]`."""
+    """Returns an image array with its axes in the order `[images, channels, height, width]`."""
     shape = array.shape
     if array.ndim == 3 and shape[-1] not in CHANNELS:
         return array[:, None]
     if array.ndim == 4 and (shape[1] in CHANNELS) != (shape[3] in CHANNELS):
         return array if shape[1] in CHANNELS else array.transpose(0, 3, 1, 2)
     raise DataError(
-        expected="the shape (images, height, width), and 1, 3 or 4 channels before or after the "
-        "height and width, but not both",
+        expected="images of shape (N, H, W), (N, C, H, W) or (N, H, W, C), where C is 1, 3 or 4 "
+        "and only one axis could be C",
         got=_times(array),
         at=at,
-        hint="`numpy.reshape` gives it that shape",
+        hint="reshape the array before saving it",
     )
 
 
 def ends_of(array: npt.NDArray[Any], at: str) -> tuple[float, float]:
     """Returns the lowest and the highest value."""
     if array.dtype.kind not in "buif" or not array.size:
-        raise DataError(expected="images of numbers", got=f"{_times(array)} {array.dtype}", at=at)
+        raise DataError(
+            expected="numeric pixel values", got=f"{_times(array)} {array.dtype}", at=at
+        )
     return float(array.min()), float(array.max())
 
 
 def as_bytes(array: npt.NDArray[Any], lowest: float, highest: float, at: str) -> ImagesU8:
-    """Rescales values from any common range to `0 … 255`."""
+    """Rescales pixel values to uint8, guessing their scale from the lowest and highest value."""
     offset, white = range_of(lowest, highest, is_float=array.dtype.kind == "f", at=at)
     if array.dtype == np.uint8 and (white == WHITES[0] or APART.get()):
         return np.ascontiguousarray(array)
@@ -204,7 +206,10 @@ def as_bytes(array: npt.NDArray[Any], lowest: float, highest: float, at: str) ->
 
 
 def range_of(lowest: float, highest: float, *, is_float: bool, at: str) -> tuple[float, float]:
-    """Returns the offset to add to the values, and the white level after that."""
+    """Guesses the scale of pixel values from their extremes, and returns `(offset, white)`.
+
+    `(value + offset) / white` then lies between 0 (black) and 1 (white).
+    """
     if is_float and -1 <= lowest < 0 and highest <= 1:
         return 1, 2
     if lowest >= 0 and highest <= 1:
@@ -217,7 +222,7 @@ def range_of(lowest: float, highest: float, *, is_float: bool, at: str) -> tuple
     if lowest >= 0 and 16 <= highest <= 255:
         return 0, 255
     raise DataError(
-        expected="values in 0 … 1, -1 … 1 or 0 … 255, or whole numbers up to 65535",
+        expected="pixel values in 0 … 1, -1 … 1 or 0 … 255, or whole numbers up to 65535",
         got=f"{lowest:g} … {highest:g}",
         at=at,
     )
@@ -230,7 +235,11 @@ def label_names(
     path: Path | str,
     classes: str | None = None,
 ) -> list[str]:
-    """Returns the labels or groups in an array as text; numbers index `classes`, if given."""
+    """Returns the array `arrays[name]` as one string per image, for use as labels or patient ids.
+
+    It must have `count` entries. If `classes` names an array of class names, numeric labels are
+    replaced by those names. `path` is used in errors.
+    """
     array = arrays[name]
     if array.ndim == 2 and array.shape[1] == 1:
         array = array[:, 0]
@@ -256,7 +265,7 @@ def label_names(
     ]
     if min(places, default=0) < 0 or max(places, default=0) >= len(listed):
         raise DataError(
-            expected=f"labels from 0 to {len(listed) - 1}, which index `{classes}`",
+            expected=f"labels from 0 to {len(listed) - 1}, one for each class name in `{classes}`",
             got=f"{min(places)} to {max(places)}",
             at=f"`{name}` in {path}",
         )

@@ -33,7 +33,7 @@ _TAIL: Final = 8 + 32 + len(MAGIC)
 
 
 class PageEntry(msgspec.Struct, frozen=True, array_like=True):
-    """The metadata of a `Page`."""
+    """The cached metadata of one image; a file such as a multi-page TIFF may hold several."""
 
     digest: bytes
     """Digest of the pixels."""
@@ -45,7 +45,7 @@ class PageEntry(msgspec.Struct, frozen=True, array_like=True):
 
 
 class FileEntry(msgspec.Struct, frozen=True, array_like=True):
-    """The metadata of a source file."""
+    """The cached metadata of one image file: its path, its change stamp and its images' entries."""
 
     inside: tuple[str, ...]
     """Its path in the folder."""
@@ -58,7 +58,7 @@ class FileEntry(msgspec.Struct, frozen=True, array_like=True):
 
 @dataclass(frozen=True, eq=False)
 class Cache:
-    """An open cache. `Cache.opened` finds one, `with` closes it."""
+    """A cache file of resized images, open for reading. Use `with Cache.opened(...)`."""
 
     file: IO[bytes] | None
     """`None` for an empty cache."""
@@ -67,8 +67,10 @@ class Cache:
 
     @classmethod
     def opened(cls, path: Path | None, image_bytes: int) -> "Cache":
-        """Opens a cache of images of `image_bytes` each (0: any size); empty if missing or
-        damaged."""
+        """Opens the cache file at `path`. A missing or damaged file gives an empty cache.
+
+        `image_bytes` is the expected size of one image; 0 accepts any size.
+        """
         if path is not None:
             with suppress(OSError, ValueError, msgspec.DecodeError):
                 file = path.open("rb")
@@ -87,12 +89,16 @@ class Cache:
             self.file.close()
 
     def read(self, inside: tuple[str, ...], stamp: tuple[int, int, int]) -> FileEntry | None:
-        """Returns the entry of a file, unless the file has changed."""
+        """Returns the cached entry of the file at the relative path `inside`.
+
+        Returns `None` if the file is not cached, or if its `stamp` (size, modification time and
+        inode) has changed.
+        """
         entry, _ = self.entries.get(inside, (None, 0))
         return entry if entry is not None and entry.stamp == stamp else None
 
     def pixels(self, entry: FileEntry, into: ImagesU8) -> bool:
-        """Reads a file's images into a contiguous array; returns whether their digests match."""
+        """Reads a file's cached images into the array `into`; returns whether they are intact."""
         assert self.file is not None
         try:
             self.file.seek(self.entries[entry.inside][1] * into[0].nbytes)
@@ -117,7 +123,10 @@ def write_cache(path: Path, images: ImagesU8, entries: Sequence[FileEntry]) -> N
 
 
 def forget_withdrawn(folder: Path, files: Mapping[tuple[str, ...], tuple[int, int, int]]) -> None:
-    """Removes the caches in `folder` with an image that is not in `files` (path to stamp)."""
+    """Deletes each cache file in `folder` that holds an image whose source was removed or changed.
+
+    `files` maps the path of each current source file to its size, modification time and inode.
+    """
     for path in sorted(folder.glob(f"*{SUFFIX}")):
         with Cache.opened(path, 0) as cache:
             is_whole = all(
@@ -133,10 +142,12 @@ def private(path: Path) -> IO[bytes]:
 
 
 def private_folder(store: Path, path: Path) -> Path:
-    """Returns the owner-only subfolder of `store` for the images at `path`.
+    """Creates and returns the cache folder for the images at `path`, inside the folder `store`.
+
+    Only its owner can access it.
 
     Raises:
-        DataError: if it cannot be made.
+        DataError: if it cannot be created.
     """
     name = hashlib.sha256(os.fsencode(path.resolve())).hexdigest()[:16]
     try:
@@ -182,22 +193,24 @@ def _entries(file: IO[bytes], image_bytes: int) -> dict[tuple[str, ...], tuple[F
 
 
 def shape_name(shape: tuple[int, int, int]) -> str:
-    """Returns the cache's file name for images of this shape under the current rules."""
+    """Returns the name of the cache file for this image shape and the current crop or pad mode."""
     assert math.prod(shape) > 0
     rules = RULES.get()
     return "x".join(map(str, shape)) + ("" if rules.is_old else f"-{rules.fit}") + SUFFIX
 
 
 def usual_store() -> Path:
-    """Returns the default store, in the user's cache."""
+    """Returns the default folder for cached images, inside the user's cache directory."""
     return user_cache_path("p2pgan", appauthor=False) / "own"
 
 
 def remember(run: Path, node: str, data: str) -> None:
-    """Stores the path of a node's images for resuming; the run directory must not hold it.
+    """Saves `data`, the path of a node's images, so that the run can be resumed without it.
+
+    The path is private, so it goes into the user's cache instead of the run directory `run`.
 
     Raises:
-        DataError: if the path cannot be stored.
+        DataError: if the path cannot be saved.
     """
     note = _note(run, node)
     with suppress(OSError):  # `made_whole` says why

@@ -46,10 +46,12 @@ Flags = npt.NDArray[np.bool_]
 
 
 def white_of(lowest: float, highest: float, *, is_float: bool) -> int:
-    """Returns the white level of an image with this value range.
+    """Returns the pixel value that stands for white in an image with this range of values.
+
+    It is the smallest usual maximum (such as 255, 4095 or 65535) that covers `highest`.
 
     Raises:
-        ValueError: if no level fits.
+        ValueError: if the values are negative or too large.
     """
     whites, slack = (FLOAT_WHITES, OVERSHOOT) if is_float else ((1, *WHITES), 0)
     white = next((white for white in whites if highest <= white * (1 + slack)), 0)
@@ -59,18 +61,19 @@ def white_of(lowest: float, highest: float, *, is_float: bool) -> int:
 
 
 def evened(pixels: ImagesU8, whites: Whites, negatives: Flags, floats: Flags) -> Whites:
-    """Rescales grayscale images of more than 8 bits to a common white level, in place.
+    """Rescales grayscale images of more than 8 bits to a common brightness scale, in place.
 
-    Float images share one level, and integer images another. Floats in 0 … 1 keep their own level,
-    unless they are a few dark images among other floats.
+    An image's white level is the source value that is mapped to 255. Float images get one common
+    level, and integer images another. Floats in 0 … 1 keep their own level, unless they are a few
+    dark images among floats of a larger range.
 
     Args:
-        pixels: `[M, C, H, W]`, each scaled by its own white level.
+        pixels: `[M, C, H, W]`, each image scaled by its own white level.
         whites: the white level of each image; 0 for 8-bit images.
-        negatives: which images have 0 for white.
+        negatives: which images have 0 for white; they are inverted.
         floats: which images were stored as floats.
     Returns:
-        The source value that now maps to 255 in each image; 0 for 8-bit images.
+        The new white level of each image; 0 for 8-bit images.
     """
     common = whites.copy()
     units = floats & (whites == 1)
@@ -85,7 +88,10 @@ def evened(pixels: ImagesU8, whites: Whites, negatives: Flags, floats: Flags) ->
 
 
 def _common(whites: Whites) -> int:
-    """Returns the highest white level, ignoring outliers and blank images."""
+    """Returns the highest of the images' white levels (the pixel values that stand for white).
+
+    Outliers and blank images are ignored.
+    """
     ordered = np.sort(whites[whites > 1])
     if len(ordered) < 4:
         return int(whites.max())
@@ -134,7 +140,7 @@ _NO_PAGE: Final = 0b101
 
 @dataclass(frozen=True, eq=False, slots=True)
 class Page:
-    """One image of a file."""
+    """One decoded image. A file such as a multi-page TIFF or a DICOM series may hold several."""
 
     pixels: ImagesU8
     """`[C, H, W]`."""
@@ -190,7 +196,10 @@ def read_image(path: Path, shape: tuple[int, int, int], content: bytes | None = 
 
 
 def native_shape(path: Path, content: bytes | None = None) -> tuple[int, int, int] | None:
-    """Returns `(C, H, W)` of a file's first image, or `None` if unreadable. Gray RGB has C = 1."""
+    """Returns the original `(C, H, W)` of a file's first image, or `None` if it is unreadable.
+
+    An RGB image that contains only grays counts as having one channel.
+    """
     with (
         suppress(dicom.UnreadableError, dicom.PassedOverError, StopIteration, *_UNREADABLE),
         path.open("rb") if content is None else io.BytesIO(content) as file,
@@ -267,7 +276,11 @@ def _is_transparency(pixels_HW4: ImagesU8) -> bool:
 def _resized(
     image: Image.Image, size: tuple[int, int], aspect: float, black: int
 ) -> tuple[npt.NDArray[Any], tuple[str, ...]]:
-    """Makes the pixels square, then crops or pads. The notes say what changed much."""
+    """Crops or pads an image and resizes it to `size`; returns the pixels and notes for the user.
+
+    The image is first stretched if `aspect`, a pixel's height over its width, is not 1. `black` is
+    the padding value. The notes report stretching and heavy cropping.
+    """
     notes: tuple[str, ...] = ()
     if 0.05 <= aspect <= 20 and abs(aspect - 1) > 0.01 and not RULES.get().is_old:
         sides = image.width * max(1, 1 / aspect), image.height * max(1, aspect)
@@ -333,8 +346,11 @@ def _deep_page(
 
 
 def _is_offset_ct(values: npt.NDArray[Any]) -> bool:
-    """Returns whether the values look like CT plus `_CT_OFFSET`: some air, and 99 % in CT's
-    range."""
+    """Returns whether the pixels look like a CT scan stored as Hounsfield units plus 32768.
+
+    After subtracting that offset, some values must be as low as air, and 99 % must be in the range
+    of CT scans.
+    """
     units = values[values > 0] - _CT_OFFSET
     return bool(units.size and units.min() < -500 and (np.abs(units) < 3100).mean() > 0.99)
 

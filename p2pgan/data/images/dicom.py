@@ -72,12 +72,15 @@ class UnreadableError(Exception):
 
 
 class PassedOverError(Exception):
-    """A file has nothing to train on; the argument is the category it is counted under."""
+    """A file is skipped because it has nothing to train on, such as a DICOM report.
+
+    The argument describes the kind of file, for the summary of skipped files.
+    """
 
 
 @dataclass(frozen=True, eq=False)
 class DicomFrame:
-    """One image of a file."""
+    """One 2D image (a frame or slice) of a DICOM or NIfTI file."""
 
     values: Values
     """`[H, W]` or `[H, W, 3]`: display-ready bytes, or stored gray values of more than 8 bits."""
@@ -98,7 +101,10 @@ def is_installed() -> bool:
 
 
 def is_dicom(head: bytes) -> bool:
-    """Returns whether a file begins with DICOM's preamble or, as old ones do, with an early tag."""
+    """Returns whether `head`, the first bytes of a file, looks like DICOM.
+
+    Old DICOM files have no `DICM` marker, and are recognized by their first tag.
+    """
     is_tag = head[:2] in (b"\x02\0", b"\x08\0") and b"\0" <= head[2:3] <= b"\x16"
     has_type_or_length = head[4:6].isalpha() or (head[4:5] != b"\0" and head[5:8] == bytes(3))
     return head[128:132] == b"DICM" or (is_tag and head[3:4] == b"\0" and has_type_or_length)
@@ -106,7 +112,10 @@ def is_dicom(head: bytes) -> bool:
 
 @contextmanager
 def without_warnings() -> Iterator[None]:
-    """Silences pydicom and Pillow. Warning filters are global, so enter it around all threads."""
+    """Suppresses the warnings of pydicom and Pillow within the `with` block.
+
+    Warning filters are global, so enter it once around a thread pool, not in each thread.
+    """
     with warnings.catch_warnings():
         warnings.filterwarnings("ignore", module="pydicom|PIL")
         yield
@@ -161,8 +170,10 @@ def _check(tags: "Dataset") -> None:
 
 
 def _about(tags: "Dataset") -> dict[str, Any]:
-    """Returns the notes and patient of a file. Raises `PassedOverError` for screenshots and
-    reports."""
+    """Returns a DICOM file's notes for the user and its hashed patient id, as `DicomFrame` fields.
+
+    Raises `PassedOverError` for screenshots and reports, which may show the patient's name.
+    """
     if RULES.get().is_old:
         return {}
     keywords = ("ImageType", "SeriesDescription", "SOPClassUID", "PatientID")
@@ -192,8 +203,10 @@ def _aspect(tags: "Dataset", number: int) -> float:
 
 
 def _looked_up(values: Values, table: "Dataset") -> tuple[Values, int]:
-    """Applies a lookup table, and also returns its white level. Devices often declare wrong
-    bits."""
+    """Applies a DICOM lookup table; returns the mapped values and the value that stands for white.
+
+    Devices often declare a wrong bit depth, so it is checked against the table's entries.
+    """
     count, first, bits = table.LUTDescriptor
     if isinstance(entries := table.LUTData, bytes):
         entries = np.frombuffer(entries, "u1" if len(entries) == (count or 2**16) else "<u2")
@@ -209,7 +222,7 @@ def _frame_count(tags: "Dataset") -> int:
 
 
 def _stored(tags: "Dataset") -> Iterator[Values]:
-    """Yields the frames as stored, with YBR converted to RGB."""
+    """Yields the raw pixel array of each frame of a DICOM file, with YBR color converted to RGB."""
     from pydicom import uid
     from pydicom.pixels import get_decoder, pixel_array
 
@@ -258,8 +271,11 @@ def _frames(tags: "Dataset") -> Iterator[DicomFrame]:
 
 
 def _of_frame(tags: "Dataset", number: int, sequence: str) -> Any:
-    """Returns the data set with a frame's tags: a functional group in enhanced files, else
-    `tags`."""
+    """Returns the DICOM tags that apply to the frame `number`.
+
+    Enhanced multi-frame files keep them in the nested `sequence`, per frame or shared. For other
+    files the result is the top-level `tags`.
+    """
     own = tags.get("PerFrameFunctionalGroupsSequence") or ()
     shared = tags.get("SharedFunctionalGroupsSequence") or ()
     groups = (*own[number : number + 1], *shared)
@@ -267,7 +283,10 @@ def _of_frame(tags: "Dataset", number: int, sequence: str) -> Any:
 
 
 def _rescaled(stored: Values, tags: "Dataset", number: int) -> Values:
-    """Converts to modality units, such as Hounsfield's; returns `stored` itself if unchanged."""
+    """Converts the raw pixels of the frame `number` to physical units, such as Hounsfield units.
+
+    Returns the same array object, `stored`, if the file defines no conversion.
+    """
     from pydicom.pixels import apply_modality_lut
 
     if tables := tags.get("ModalityLUTSequence"):
@@ -280,7 +299,10 @@ def _rescaled(stored: Values, tags: "Dataset", number: int) -> Values:
 
 
 def _windowed(values: Values, tags: "Dataset") -> Values | None:
-    """Applies the first VOI table or window (0 black, 1 white); `None` if there is neither."""
+    """Applies the file's display contrast (its first DICOM window or VOI lookup table).
+
+    In the result, 0 is black and 1 is white. Returns `None` if the file defines neither.
+    """
     from pydicom.pixels import apply_voi
 
     if tables := tags.get("VOILUTSequence"):

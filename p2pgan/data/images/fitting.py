@@ -63,12 +63,12 @@ _FILES_AT_ONCE: Final = 256
 
 
 def silent(line: str) -> None:
-    """Discards the line."""
+    """Does nothing; the default callback for progress messages."""
 
 
 @dataclass(frozen=True, eq=False)
 class FittedImages:
-    """Images of one shape, with their sources."""
+    """Images that were resized to one shape, with the file that each came from."""
 
     pixels: ImagesU8
     """`[M, C, H, W]`."""
@@ -91,7 +91,7 @@ class FittedImages:
 
     @property
     def remarks(self) -> list[str]:
-        """Notes on how pixel values were interpreted, so that a misreading shows."""
+        """Messages that tell the user how pixel values were interpreted, to reveal mistakes."""
         lines = []
         if counts := Counter(filter(None, self.whites)).most_common():
             others = "".join(
@@ -127,7 +127,10 @@ _PROGRESS: Final[ContextVar[Say | None]] = ContextVar("progress", default=None)
 
 @contextmanager
 def reading_progress(say: Say) -> Iterator[None]:
-    """Redirects progress lines, and only those, to `say`."""
+    """Within the `with` block, sends the progress messages of image reading to `say`.
+
+    Warnings and other messages are not redirected.
+    """
     token = _PROGRESS.set(say)
     try:
         yield
@@ -138,9 +141,10 @@ def reading_progress(say: Say) -> Iterator[None]:
 def fitted(
     tree: ImageTree, shape: tuple[int, int, int], cache: Path | None = None, say: Say = silent
 ) -> FittedImages:
-    """Reads a folder's images at `shape`, `(C, H, W)`, through the `cache` file if given.
+    """Decodes the images of a folder and resizes them to `shape`, which is `(C, H, W)`.
 
-    `say` gets progress lines and failures to write the cache.
+    If a `cache` file is given, unchanged images are read from it, and it is updated. `say` is
+    called with progress messages, and with a message if the cache cannot be written.
     """
     rows = _Rows(shape, len(tree.files))
     with Cache.opened(cache, rows.image_bytes) as kept, _decoder(tree.root, shape) as decode:
@@ -237,7 +241,7 @@ class _Rows:
         return self._pixels[: len(self._files)]
 
     def room(self, images: int) -> ImagesU8:
-        """Returns a writable view for the next images."""
+        """Returns a writable view for the next `images` images, enlarging the array if needed."""
         first = len(self._files)
         if first + images > len(self._pixels):
             more = room_for((max(first + images, 2 * first), *self._pixels.shape[1:]))
@@ -257,7 +261,7 @@ class _Rows:
         self.is_new = True
 
     def keep(self, file: ImageEntry, entry: FileEntry) -> None:
-        """Registers a file whose images were written into `room`."""
+        """Appends a file whose pixels were already written into the view that `room` returned."""
         self._files += [file] * len(entry.pages)
         self.entries.append(entry)
 

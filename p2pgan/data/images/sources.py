@@ -39,14 +39,16 @@ _ID: Final = re.compile(
 
 @dataclass(frozen=True)
 class Arrays:
-    """Images that were read all at once."""
+    """Images that are already loaded as arrays, such as those of a NumPy file or of MNIST."""
 
     parts: Sequence[ArrayPart]
     passed_over_text: str = ""
 
 
 def images_at(path: Path) -> ImageTree | Arrays:
-    """Returns the image files at a path, or its arrays.
+    """Returns a listing of the image files at `path`, or loaded arrays if it holds arrays.
+
+    `path` may be a folder, an archive, a NumPy file, or a copy of MNIST or CIFAR-10.
 
     Raises:
         DataError: if it cannot be read.
@@ -63,7 +65,9 @@ def images_at(path: Path) -> ImageTree | Arrays:
 
 
 def _described(tree: ImageTree, agreed: Sequence[str], notes: list[str]) -> ImageTree:
-    """Gives images their classes and patients from tables, or else their classes from subfolders.
+    """Assigns classes and patients to images from label tables, or else classes from subfolders.
+
+    `agreed` holds the run's class names, if it sets any. Warnings are appended to `notes`.
 
     Raises:
         DataError: if the run needs classes, and they are ambiguous.
@@ -82,7 +86,7 @@ def _described(tree: ImageTree, agreed: Sequence[str], notes: list[str]) -> Imag
 
 
 def _of_tables(tree: ImageTree, agreed: Sequence[str]) -> ImageTree:
-    """Returns the images to which a table gives a class."""
+    """Returns `tree` with only the images that got a class from a label table (CSV or JSON)."""
     at, known = f"the table of {tree.root}", [one for one in _parted(tree, agreed) if one.label]
     if len(known) < len(tree.files) and not RULES.get().needs_labels:
         raise DataError(message=f"{len(tree.files) - len(known):,} images have no class", at=at)
@@ -116,13 +120,15 @@ def _published_parts(name: str, place: Path) -> list[ArrayPart]:
 
 
 def labelled(parts: Sequence[ArrayPart], agreed: Sequence[str], at: Path | str) -> list[ArrayPart]:
-    """Gives each class one spelling: that of `agreed`, if there are agreed names.
+    """Normalizes the Unicode form of the labels, and checks them against the run's classes.
+
+    `agreed` holds the run's class names; if it is empty, any label is accepted.
 
     Raises:
-        DataError: for a class that is not agreed, or two that differ only in spelling.
+        DataError: for a label that is not in `agreed`, or two that differ only in spelling.
     """
     if agreed and not all(part.labels for part in parts):
-        raise DataError(message="the run uses classes, but there is no array `labels`", at=str(at))
+        raise DataError(message="the run needs classes, but the data has no `labels`", at=str(at))
     place = f"{at}, where an array `classes` may name the labels" if agreed else str(at)
     spelled = _spelled({label for part in parts for label in part.labels}, agreed, place)
     return [replace(part, labels=[spelled[label] for label in part.labels]) for part in parts]
@@ -133,12 +139,15 @@ def _spelled(labels: set[str], agreed: Sequence[str], at: str) -> dict[str, str]
         return spellings(at, sorted(labels))
     names = {plain(name): name for name in agreed}
     if unknown := sorted(label for label in labels if plain(label) not in names):
-        raise unknown_name(DataError, "an agreed class", unknown[0], agreed, at)
+        raise unknown_name(DataError, "one of the run's classes", unknown[0], agreed, at)
     return {label: names[plain(label)] for label in labels}
 
 
 def kept_folder(store: Path | None, path: Path, say: Say) -> Path | None:
-    """Returns the cache folder for these images; `None`, with a note, if it cannot be made."""
+    """Returns the folder in `store` that caches the images at `path`; `None` without a `store`.
+
+    If the folder cannot be created, it reports that through `say` and returns `None`.
+    """
     try:
         return None if store is None else private_folder(store, path)
     except DataError as error:
@@ -160,7 +169,7 @@ class Survey(NamedTuple):
 
 
 def survey(place: Path | Sequence[ArrayPart]) -> Survey | None:
-    """Surveys the images at a path or in memory. Returns `None` if none is readable."""
+    """Returns the typical shape and the class counts of images, or `None` if none is readable."""
     with suppress(DataError):
         source = images_at(place) if isinstance(place, Path) else Arrays(place)
         labels = Counter[str]()
@@ -182,8 +191,10 @@ def survey(place: Path | Sequence[ArrayPart]) -> Survey | None:
 
 
 def usual_shape(path: Path) -> tuple[int, int, int] | None:
-    """Returns the median `(C, H, W)` at a path, in color if any image is, or `None` if none is
-    readable."""
+    """Returns the median `(C, H, W)` of a sample of the images at `path`; `None` if unreadable.
+
+    C is 3 if any sampled image is in color, and 1 otherwise.
+    """
     return surveyed.shape if (surveyed := survey(path)) else None
 
 

@@ -70,7 +70,7 @@ _SYSTEM: Final = ("__MACOSX", "@eaDir", "#recycle", "$RECYCLE.BIN", "System Volu
 
 @dataclass(frozen=True, slots=True)
 class ImageEntry:
-    """A file that should hold an image."""
+    """An image file that was found in a folder but not decoded yet, with its class and split."""
 
     inside: tuple[str, ...]
     """Its path in the folder: subfolders, then the name."""
@@ -87,13 +87,13 @@ class ImageEntry:
 
     @property
     def stored(self) -> tuple[str, ...]:
-        """`inside` as valid UTF-8, the key in a cache."""
+        """The file's relative path with invalid UTF-8 escaped, which is its key in the cache."""
         return tuple(map(as_text, self.inside))
 
 
 @dataclass(frozen=True)
 class ImageTree:
-    """The images of a folder."""
+    """A listing of the image files in a folder or an archive, including subfolders."""
 
     root: Path
     files: tuple[ImageEntry, ...]
@@ -125,7 +125,7 @@ class ImageTree:
 
 @dataclass
 class _Listing:
-    """Collects files during a walk."""
+    """Collects image files and counts skipped files while a folder tree is traversed."""
 
     files: list[ImageEntry] = field(default_factory=list)
     others: Counter[str] = field(default_factory=Counter)
@@ -134,7 +134,11 @@ class _Listing:
     tables: list[tuple[tuple[str, ...], bytes]] = field(default_factory=list)
 
     def add(self, file: ImageEntry, head: Callable[[], bytes], read: Callable[[], bytes]) -> None:
-        """Lists an image or counts a skipped file. DICOM is detected by content, not by name."""
+        """Adds a file as an image or a label table, or counts it as skipped.
+
+        `head` returns the file's first bytes, and `read` all of them. DICOM is detected by content,
+        not by name.
+        """
         name = file.inside[-1]
         suffix, rules = _suffix(name), RULES.get()
         is_volume = suffix in _nifti.SUFFIXES and not rules.is_old and _nifti.is_installed()
@@ -159,7 +163,11 @@ class _Listing:
             self.others[DICOM] += 1
 
     def tree(self, root: Path, *, is_archive: bool) -> ImageTree:
-        """Returns the listed images, without the previews and icons of a disc's viewer."""
+        """Returns the collected images as an `ImageTree`.
+
+        Ordinary pictures in a DICOM export (a folder with a `DICOMDIR` file) are left out, since
+        they are the previews and icons of its viewer program.
+        """
         scans = [file for file in self.files if _suffix(file.inside[-1]) not in SUFFIXES]
         discs = self.discs if self.others[DICOM] else {d for f in scans for d in self._discs_of(f)}
         files = []
@@ -181,7 +189,10 @@ class _Listing:
 
 
 def _is_mask(file: ImageEntry, read: Callable[[], bytes]) -> bool:
-    """Returns whether a file is a mask by both path and pixels; `with_mask/` may hold faces."""
+    """Returns whether a file is a segmentation mask, judging by both its path and its pixels.
+
+    The path alone is not enough: a folder `with_mask/` may hold photos of faces.
+    """
     rules, key = RULES.get(), (file.inside, file.stamp)
     if rules.is_old or rules.keep_masks or not _MASK.search("/".join(file.inside)):
         return False
@@ -196,10 +207,10 @@ def _is_mask(file: ImageEntry, read: Callable[[], bytes]) -> bool:
 
 
 def images_below(root: Path) -> ImageTree:
-    """Returns the images of a folder and all its subfolders, without classes.
+    """Lists the image files of a folder and all its subfolders, without assigning classes.
 
     Args:
-        root: a folder, an archive, a folder in an archive, or a `DISC`.
+        root: a folder, an archive, a folder in an archive, or a `DICOMDIR` index file.
     Raises:
         DataError: if it or a subfolder cannot be read.
     """
@@ -213,10 +224,10 @@ def images_below(root: Path) -> ImageTree:
     elif root.is_file():
         is_packed = root.suffix.lower() in (".7z", ".rar", ".zst", ".iso")
         raise DataError(
-            expected="a folder of images, a zip or tar archive, or NumPy's arrays",
+            expected="a folder of images, a zip or tar archive, or a NumPy file",
             got="a file of another kind",
             at=str(root),
-            hint="unpack it first" if is_packed else "name its folder",
+            hint="unpack it first" if is_packed else "give the folder that holds the images",
         )
     else:
         raise DataError(message="no such folder", got="no such folder", at=str(root))
@@ -302,8 +313,10 @@ def _content(path: str) -> bytes:
 
 
 def _head(path: str) -> bytes:
-    """Returns the first bytes of a file. An unreadable file is an error only with a DICOM
-    suffix."""
+    """Returns the first bytes of a file, or no bytes if it cannot be read.
+
+    If the file has a DICOM extension, a read error is raised instead.
+    """
     try:
         with open(path, "rb") as file:
             return file.read(HEAD_BYTES)
@@ -314,13 +327,14 @@ def _head(path: str) -> bytes:
 
 
 def classified(tree: ImageTree, agreed: Sequence[str] = ()) -> ImageTree:
-    """Assigns a class and a split to every image.
+    """Assigns a class and a split (training or test) to every image, based on its subfolders.
 
-    With `agreed` class names, the class is the subfolder of such a name at any depth; otherwise the
-    top-level subfolder. Top-level `train` and `val` or `test` are splits that contain the classes.
+    If `agreed` gives the run's class names, the class is the subfolder with such a name, at any
+    depth. Otherwise it is the top-level subfolder. Top-level folders named `train` and `val` or
+    `test` are splits, and the classes are looked for inside them.
 
     Raises:
-        DataError: if the subfolders are ambiguous, or a class has no agreed name.
+        DataError: if the subfolders are ambiguous, or an image is in none of the `agreed` classes.
     """
     files = _parted(tree, agreed)
     if agreed:
@@ -332,7 +346,7 @@ def classified(tree: ImageTree, agreed: Sequence[str] = ()) -> ImageTree:
     beside = [file for file in files if not file.others]
     if tops and beside:
         raise DataError(
-            message="the folder has both images and class subfolders",
+            message="the folder has class subfolders, but also images outside them",
             at=f"{tree.root.joinpath(*beside[0].inside)}, beside `{min(tops)}`",
             hint="move every image into the subfolder of its class",
         )
@@ -355,9 +369,10 @@ def as_text(name: str) -> str:
 
 
 def loose(name: str) -> str:
-    """Returns a name without case, accents, spaces, and inner hyphens or underscores.
+    """Simplifies a name so that different spellings of it compare equal.
 
-    Signs stay: `-1` is not `1`, nor `HER2+` `HER2-`, nor `1-10` `11-0`.
+    It drops case, accents, spaces, underscores, and hyphens within words. Signs and hyphens between
+    digits are kept, so `-1` differs from `1`, `HER2+` from `HER2-`, and `1-10` from `11-0`.
     """
     apart = unicodedata.normalize("NFKD", name).casefold()
     bare = "".join(sign for sign in apart if not "\u0300" <= sign <= "\u036f")
@@ -365,7 +380,11 @@ def loose(name: str) -> str:
 
 
 def _parted(tree: ImageTree, agreed: Sequence[str]) -> list[ImageEntry]:
-    """Returns each file with its split, if the top folders are splits, and its other subfolders."""
+    """Marks each file as a training or test image if the top folders are named like `train`/`test`.
+
+    The file's remaining subfolders are stored in its field `others`. Folders that have one of the
+    class names in `agreed` are never taken as splits.
+    """
     names = set(map(plain, agreed))
     depth = len(list(takewhile(lambda folder: plain(folder) not in names, tree.wrapping)))
     files = [replace(file, others=file.inside[depth:-1]) for file in tree.files]
@@ -378,9 +397,10 @@ def _parted(tree: ImageTree, agreed: Sequence[str]) -> list[ImageEntry]:
     if tops - training - tests:
         beside = min(tops - training - tests) or "images"
         raise DataError(
-            message=f"found `{beside}` beside the splits `{min(training)}` and `{min(tests)}`",
+            message=f"found `{beside}` outside the split folders `{min(training)}` and "
+            f"`{min(tests)}`",
             at=str(tree.root),
-            hint="move that into a split; if all are classes, name them: `classes = [...]`",
+            hint="move it into one of them, or list the folders in `classes` if they are classes",
         )
     return [
         replace(file, is_test=file.others[0] in tests if tests else None, others=file.others[1:])
@@ -389,14 +409,20 @@ def _parted(tree: ImageTree, agreed: Sequence[str]) -> list[ImageEntry]:
 
 
 def _part_names(tops: set[str]) -> dict[str, str]:
-    """Strips the words that all names share: `train_set` beside `test_set` becomes `train`."""
+    """Maps each folder name to its lowercase words, without the words that all the names share.
+
+    For example, `train_set` and `test_set` become `train` and `test`.
+    """
     words = {top: re.findall(r"[^\W\d_]+|\d+", top.lower()) for top in tops}
     common = set.intersection(*map(set, words.values())) if len(tops) > 1 else set()
     return {top: " ".join(word for word in words[top] if word not in common) for top in tops}
 
 
 def _check_one_folder(root: Path, tops: set[str], files: Sequence[ImageEntry]) -> None:
-    """Refuses a single top-level folder with subfolders: either level could be the classes."""
+    """Raises `DataError` if all images are in one top-level folder that has several subfolders.
+
+    It is then unclear whether that folder or its subfolders are the classes.
+    """
     common = _common({file.others for file in files})
     below = {"".join(file.others[len(common) :][:1]) for file in files}
     if len(tops) == 1 and len(below) > 1 and "" not in below:
@@ -404,16 +430,19 @@ def _check_one_folder(root: Path, tops: set[str], files: Sequence[ImageEntry]) -
         some = ", ".join(f"`{name}`" for name in sorted(below, key=natural)[:3])
         more = ", …" if len(below) > 3 else ""
         raise DataError(
-            message=f"cannot tell which folders are classes: the only one, `{folder}`, contains "
-            f"{some}{more}",
+            message=f"cannot tell whether `{folder}` is the only class, or its subfolders "
+            f"({some}{more}) are the classes",
             at=str(root),
-            hint=f"if those are the classes, name the folder `{folder}`; if `{top}` is one, "
-            f'say so: `classes = ["{top}"]`',
+            hint=f"add `{folder}` to the data path to use its subfolders as classes, or set "
+            f'`classes = ["{top}"]`',
         )
 
 
 def spellings(root: Path | str, tops: Sequence[str]) -> dict[str, str]:
-    """Returns the class of each name. Raises `DataError` if two names differ only in spelling."""
+    """Maps each name in `tops` to its Unicode-normalized form, which is used as the class name.
+
+    Raises `DataError` if two names differ only in case, accents or separators.
+    """
     first: dict[str, str] = {}
     for top in tops:
         other = first.setdefault(loose(top) or top, top)
@@ -427,7 +456,7 @@ def spellings(root: Path | str, tops: Sequence[str]) -> dict[str, str]:
 
 
 def _named(root: Path, file: ImageEntry, names: dict[str, str]) -> ImageEntry:
-    """Returns the file with its class, by the agreed name among its subfolders."""
+    """Returns `file` labeled with the one class in `names` that is among its parent folders."""
     labels = [plain(folder) for folder in file.others]
     known = [label for label in labels if label in names]
     if len(set(known)) == 1:
@@ -436,7 +465,8 @@ def _named(root: Path, file: ImageEntry, names: dict[str, str]) -> ImageEntry:
     listed = ", ".join(f"`{name}`" for name in names.values())
     if known:
         raise DataError(
-            message=f"the path names two classes, `{known[0]}` and `{known[1]}`",
+            message=f"the images are inside the folders of two classes, `{known[0]}` and "
+            f"`{known[1]}`",
             at=str(root.joinpath(*file.inside[:-1])),
         )
     if not labels:
@@ -450,7 +480,7 @@ def _named(root: Path, file: ImageEntry, names: dict[str, str]) -> ImageEntry:
     near = meant.get(loose(labels[depth]))
     place = root.joinpath(*file.inside[: len(file.inside) - len(file.others) + depth])
     raise DataError(
-        expected=f"subfolders that are named as the classes, {listed}",
+        expected=f"a subfolder named after one of the run's classes ({listed})",
         got=f"`{labels[depth]}`",
         at=str(place),
         hint=f"did you mean `{near}`? Rename the folder"

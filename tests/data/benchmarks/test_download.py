@@ -310,7 +310,7 @@ def test_damaged_archives_are_one_clear_error(
     }[damage]
     path = tmp_path / "a.tar.gz"
     path.write_bytes(raw)
-    with pytest.raises(DataError, match="expected the CIFAR-10 archive") as caught:
+    with pytest.raises(DataError, match="CIFAR-10 archive is damaged") as caught:
         unpack_cifar(path, tmp_path)
     assert caught.value.at == str(path)
 

@@ -50,7 +50,7 @@ def test_every_usual_range_is_read_as_bytes(tmp_path: Path, images: np.ndarray) 
 
 @pytest.mark.parametrize("values", [RAMP * 3.1, RAMP - 5, RAMP * 70_000, RAMP * np.nan])
 def test_a_range_that_may_be_anything_is_refused(tmp_path: Path, values: np.ndarray) -> None:
-    assert "expected values in 0 … 1" in complaint(write(tmp_path, images=values))
+    assert "pixel values in 0 … 1" in complaint(write(tmp_path, images=values))
 
 
 @pytest.mark.parametrize("channels", [1, 3])

@@ -111,7 +111,7 @@ def test_a_folder_that_links_to_itself_is_read_once(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "hint"), [("x.rar", "unpack it first"), ("x.png", "name its folder")]
+    ("name", "hint"), [("x.rar", "unpack it first"), ("x.png", "give the folder")]
 )
 def test_a_file_is_no_folder(tmp_path: Path, name: str, hint: str) -> None:
     (tmp_path / name).touch()
