@@ -27,7 +27,7 @@ _ANY_PORT = re.compile(r":[*0]$")
 
 
 def check_address(address: object, at: str) -> str:
-    """Returns the address if it can be connected to.
+    """Returns `address` if it is a well-formed address to connect to; no connection is made.
 
     Raises:
         OverlayError: if it is neither `tcp://HOST:PORT` nor `ipc://PATH`.
@@ -38,14 +38,15 @@ def check_address(address: object, at: str) -> str:
         expected=f"an address `tcp://HOST:PORT` (port 1 to {PORT_MAX}) or `ipc://PATH`",
         got=f"`{address}`",
         at=at,
-        hint="such as `tcp://10.0.0.3:5550` or `tcp://[fd00::3]:5550`",
+        hint="write it like `tcp://10.0.0.3:5550` or `tcp://[fd00::3]:5550`",
     )
 
 
 def check_place(address: str, at: str) -> str:
-    """Returns the address if it can be bound: host `*` is any interface, port `*` or 0 any port.
+    """Returns `address` if it is a well-formed address to listen on.
 
-    The port is checked here because ZeroMQ would silently reduce it modulo 65536.
+    The host `*` means any interface, and the port `*` or 0 any free port. The port is checked here
+    because ZeroMQ would silently reduce it modulo 65536.
 
     Raises:
         OverlayError: for any other address.
@@ -53,10 +54,10 @@ def check_place(address: str, at: str) -> str:
     if _is_reachable(_ANY_PORT.sub(f":{PORT_MAX}", _ANY_HOST.sub("tcp://0.0.0.0", address))):
         return address
     raise OverlayError(
-        expected=f"an address to listen at, `tcp://HOST:PORT` (port up to {PORT_MAX})",
+        expected=f"an address to listen on, `tcp://HOST:PORT` (port up to {PORT_MAX})",
         got=f"`{address}`",
         at=at,
-        hint="such as `tcp://0.0.0.0:5550`, or `tcp://127.0.0.1:*` for any free port",
+        hint="write it like `tcp://0.0.0.0:5550`, or `tcp://127.0.0.1:*` for any free port",
     )
 
 
@@ -81,7 +82,7 @@ def with_host(address: str, host: str) -> str:
 
 
 def is_public_key(text: str) -> bool:
-    """Returns whether a text is a valid CURVE key: 32 bytes in Z85."""
+    """Returns whether `text` is a valid ZeroMQ CURVE key: 32 bytes in the Z85 text encoding."""
     if len(text) != KEY_CHARS or not {*text} <= {*_Z85}:
         return False
     digits = [_Z85.index(letter) for letter in text]
@@ -101,7 +102,7 @@ def check_public_key(key: object, at: str) -> str:
     if isinstance(key, str) and is_public_key(key):
         return key
     raise OverlayError(
-        expected=f"a public key, {KEY_CHARS} characters as `p2pgan keys new` prints them",
+        expected=f"a public key of {KEY_CHARS} characters, as printed by `p2pgan keys new`",
         got=f"`{str(key)[:KEY_CHARS]}`",
         at=at,
     )
@@ -122,10 +123,10 @@ def address_at(host: str, at: str) -> str:
 
 
 def numbered_addresses(base: str, nodes: Iterable[str], at: str) -> dict[str, str]:
-    """Gives the nodes consecutive ports, starting at `base`, a `tcp://HOST:PORT`.
+    """Returns an address for each node, with ports counting up from that of `base`.
 
     Raises:
-        OverlayError: if `base` has no port to count from, or the ports run out.
+        OverlayError: if `base` is not `tcp://HOST:PORT`, or a port would exceed 65535.
     """
     nodes = list(nodes)
     tcp = _TCP.fullmatch(base)
@@ -133,8 +134,8 @@ def numbered_addresses(base: str, nodes: Iterable[str], at: str) -> dict[str, st
     last = first + len(nodes) - 1
     if tcp is None or first < 1 or last > PORT_MAX:
         raise OverlayError(
-            expected=f"an address `tcp://HOST:PORT` that leaves {len(nodes)} ports below "
-            f"{PORT_MAX + 1}",
+            expected="an address `tcp://HOST:PORT` with PORT from 1 to "
+            f"{PORT_MAX + 1 - len(nodes)}, since the {len(nodes)} nodes get consecutive ports",
             got=f"`{base}`",
             at=at,
         )

@@ -83,7 +83,10 @@ class OverlayStats:
 
 
 def stats(overlay: Overlay, rng: np.random.Generator) -> OverlayStats:
-    """Returns the statistics of an overlay, connected or not. `rng` drives the rumor trials."""
+    """Returns the graph statistics of an overlay, which may be disconnected.
+
+    `rng` is used to simulate how fast a message spreads by gossip (see `push_rounds`).
+    """
     graph = overlay.graph
     degrees = [degree for _, degree in graph.degree]
     components = nx.number_connected_components(graph)
@@ -118,7 +121,10 @@ def stats(overlay: Overlay, rng: np.random.Generator) -> OverlayStats:
 
 
 def consensus_rounds(gap: float) -> int | None:
-    """Returns the smallest `r` with `(1 - gap)^r <= LEFT`, or `None` if there is none."""
+    """Returns how many averaging rounds shrink the nodes' disagreement to a thousandth.
+
+    `gap` is the spectral gap of the mixing matrix. Returns `None` if it is 0.
+    """
     if gap <= 0:
         return None
     return 1 if gap >= 1 else math.ceil(math.log(LEFT) / math.log1p(-gap))
@@ -185,18 +191,19 @@ def spectral_gap(w_NN: npt.NDArray[np.float64]) -> float:
 
 
 def steady_distance(w_NN: npt.NDArray[np.float64]) -> float:
-    """Returns the steady-state consensus distance, right after mixing, of moving nodes.
+    """Predicts how far the nodes stay from their mean when they keep training between averaging.
 
-    In each round every node takes a step of length 1 in an independent direction, and all mix with
-    the same matrix. The distance is then `sqrt(1/n Σ λ² / (1 - λ²))`, summed over all eigenvalues
-    but the first.
+    In this model every node takes a step of length 1 in an independent direction each round, and
+    then all average with the mixing matrix. Right after averaging, the steady-state distance is
+    `sqrt(1/n Σ λ² / (1 - λ²))`, summed over all eigenvalues but the largest.
 
     Args:
-        w_NN: symmetric, doubly stochastic, shape (N, N).
+        w_NN: the mixing matrix: symmetric, doubly stochastic, shape (N, N).
     Returns:
         The distance in step lengths; infinity if the nodes never agree.
-    Source: Xiao, Boyd and Kim 2007, whose steady-state mean-square deviation is `Σ 1 / (1 - λ²)`:
-    of all nodes together, and after the step instead of before it.
+
+    Source: Xiao, Boyd and Kim 2007. Their formula, `Σ 1 / (1 - λ²)`, is the squared deviation
+    summed over all nodes, and is measured after the step instead of before it.
     """
     values_N = np.linalg.eigvalsh(w_NN)
     squares_N = np.sort(np.where(np.abs(values_N) > 1e-12, np.square(values_N), 0))[:-1]

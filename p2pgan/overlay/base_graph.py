@@ -13,10 +13,11 @@ Rounds = list[list[tuple[int, int, float]]]
 
 
 def base_graph(count: int, k: int) -> Rounds:
-    """Returns the rounds of the Base-(k+1) graph on `count` nodes.
+    """Returns a communication schedule after which `count` nodes all hold their exact mean.
 
-    It takes the shorter of two constructions: one from the base-(k+1) digits of `count`, and one
-    that first splits off the factors of at most k + 1.
+    This is the Base-(k+1) graph of Takezawa et al. 2023, in which a node has at most `k` partners
+    per round. Each round is a list of `(sender, receiver, mixing weight)`. Of the paper's two
+    constructions, the one with fewer rounds is returned.
     """
     nodes, smooth = range(count), math.prod(_factors(count, k))
     rest = count // smooth
@@ -26,7 +27,10 @@ def base_graph(count: int, k: int) -> Rounds:
 
 
 def _factors(count: int, k: int) -> list[int]:
-    """Returns the factors of `count` up to k + 1, largest first; their product may be less."""
+    """Divides all factors from `k + 1` down to 2 out of `count`, and returns them, largest first.
+
+    Prime factors above `k + 1` are left out, so the product may be less than `count`.
+    """
     factors = []
     for factor in range(min(count, k + 1), 1, -1):
         while count % factor == 0:
@@ -36,9 +40,10 @@ def _factors(count: int, k: int) -> list[int]:
 
 
 def _hypercube(nodes: Sequence[int], k: int) -> Rounds:
-    """Returns rounds that each average the nodes whose positions differ in one digit.
+    """Returns rounds that give `nodes` their exact mean by averaging along the axes of a grid.
 
-    The number of nodes must have no prime factor above k + 1.
+    The nodes are arranged in a multidimensional grid with sides of at most `k + 1`, and each round
+    averages along one axis. The number of nodes must have no prime factor above `k + 1`.
     """
     rounds, stride = [], 1
     for factor in _factors(len(nodes), k):
@@ -50,11 +55,12 @@ def _hypercube(nodes: Sequence[int], k: int) -> Rounds:
 
 
 def _by_digits(nodes: Sequence[int], k: int) -> Rounds:
-    """Returns rounds that average any number of nodes, from its digits in base k + 1.
+    """Returns rounds that give any number of nodes their exact mean, with `k` partners at most.
 
-    A digit `a` stands for a group of `a` blocks, whose size is a power of k + 1. Every group first
-    averages within itself. Then, largest first, a group exchanges with all later nodes until each
-    of its blocks has the overall mean, and the blocks average within themselves.
+    The node count is written in base `k + 1`, and each digit `a` gives a group of `a` blocks of
+    nodes, whose size is that digit's power of `k + 1`. Every group first averages within itself.
+    Then, largest first, a group exchanges with all later nodes until each of its blocks has the
+    overall mean, and the blocks average within themselves.
     """
     if math.prod(_factors(len(nodes), k)) == len(nodes):
         return _hypercube(nodes, k)

@@ -121,7 +121,10 @@ def _parser(suffix: str, at: str) -> Callable[[bytes, str], RawGraph]:
 
 
 def _is_of_run(path: Path) -> bool:
-    """Returns whether this is a run's overlay, whose ids must stay spelled as in its logs."""
+    """Returns whether `path` is the `overlay.json` inside a run directory.
+
+    The node ids in that file are not normalized, since they must match the run's logs exactly.
+    """
     beside = (path.with_name(name) for name in ("run.toml", "events.jsonl"))
     return path.name == "overlay.json" and any(map(Path.exists, beside))
 
@@ -147,7 +150,9 @@ def _with_numbers(edge: RawEdge) -> RawEdge:
 
 
 def write(overlay: Overlay, path: str | os.PathLike[str], format: str | None = None) -> None:
-    """Writes an overlay atomically; `format` is a key of `FORMATS`, by default the suffix's.
+    """Writes an overlay to a file, atomically.
+
+    `format` is a key of `FORMATS`. By default it is chosen by the file's extension.
 
     Raises:
         OverlayError: for an unknown format, an attribute or id that the format cannot hold, or a
@@ -171,7 +176,7 @@ def render(overlay: Overlay, format: str) -> bytes:
 
 def _rendered(overlay: Overlay, format: Format) -> bytes:
     if format is FORMATS["gexf"] and "schedule" in overlay.graph.graph:
-        message, hint = "GEXF cannot store the overlay's schedule", "write `.json` instead"
+        message, hint = "GEXF cannot store edges that change each round", "save it as `.json`"
         raise OverlayError(message=message, at=f"overlay `{overlay.name}`", hint=hint)
     return format.render(overlay)
 
@@ -222,7 +227,7 @@ def _format_of(path: Path) -> Format:
     suffix = path.suffix.lower()
     if suffix in _ONLY_READ:
         message = f"`{suffix}` files can be read but not written"
-        raise OverlayError(message=message, at=str(path), hint="write `.json` or `.edges` instead")
+        raise OverlayError(message=message, at=str(path), hint="save it as `.json` or `.edges`")
     if suffix not in known:
         raise unknown_name(OverlayError, "an overlay file suffix", suffix, known, str(path))
     return known[suffix]

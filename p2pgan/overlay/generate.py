@@ -33,7 +33,7 @@ Each edge takes about 1 kB while the graph is built.
 
 @dataclass(frozen=True)
 class FamilySpec:
-    """A family specification, such as `ring` or `grid:3,4`, with the number of nodes."""
+    """A request for a generated graph: a text such as `ring` or `grid:3,4`, and the node count."""
 
     text: str
     nodes: int
@@ -56,9 +56,11 @@ class FamilySpec:
         return OverlayError(expected=expected, got=f"`{got}`", at=self.at, hint=hint)
 
     def check_count(self, parameters: tuple[str, ...]) -> None:
-        """Raises `OverlayError` if there are more values than the family has parameters."""
+        """Raises `OverlayError` if more values follow the colon than there are `parameters`."""
         if len(self.arguments) > len(parameters):
-            form = self.family + (":" + ",".join(parameters) if parameters else " alone")
+            form = self.family + (
+                ":" + ",".join(parameters) if parameters else " without parameters"
+            )
             raise self.error(f"`{form}`" if parameters else form, self.text)
 
     def check_edges(self, edges: float) -> None:
@@ -68,14 +70,14 @@ class FamilySpec:
                 expected=f"at most {EDGES_MAX:,} edges",
                 got=f"about {edges:,.0f}",
                 at=self.at,
-                hint="use fewer nodes, or a sparse family such as `random-regular:8`",
+                hint="use fewer nodes, or a sparser overlay such as `random-regular:8`",
             )
 
     def whole(self, position: int, name: str, *, least: int, most: int) -> int | None:
-        """Returns the value at `position` as an integer in a range, or `None` if it is not given.
+        """Parses the parameter at `position` as an integer; returns `None` if it is not given.
 
         Raises:
-            OverlayError: if the value is not an integer in that range.
+            OverlayError: if it is not an integer from `least` to `most`. The error calls it `name`.
         """
         if position >= len(self.arguments):
             return None
@@ -129,7 +131,7 @@ PAIRWISE_NODES_MAX = 10_000
 
 @dataclass(frozen=True)
 class OverlayFamily:
-    """A family of overlays, as `p2pgan overlay list` shows it."""
+    """A kind of graph that can be generated, such as `ring`, with its parameters and generator."""
 
     name: str
     parameters: tuple[str, ...]
@@ -144,23 +146,24 @@ class OverlayFamily:
 
 
 def families() -> list[OverlayFamily]:
-    """Returns all families, in the order in which they are listed."""
+    """Returns all kinds of graph that can be generated, in the order of `p2pgan overlay list`."""
     return list(_FAMILIES)
 
 
 def names() -> dict[str, OverlayFamily]:
-    """Returns all families by their names and aliases."""
+    """Returns all kinds of graph that can be generated, keyed by name and by alias."""
     return {name: family for family in _FAMILIES for name in (family.name, *family.aliases)}
 
 
 def generate(spec: str, nodes: int, rng: np.random.Generator) -> Overlay:
-    """Draws an overlay with the ids `0` to `nodes - 1`.
+    """Generates the graph that `spec` names, such as `ring`, with node ids `0` to `nodes - 1`.
 
-    The graph's `family` attribute stores the specification with the values that were used. A random
-    family may give a disconnected graph; `Overlay.check_connected` detects that.
+    The graph's `family` attribute stores `spec` with the parameter values that were used. A random
+    graph may be disconnected; `Overlay.check_connected` detects that.
 
     Raises:
-        OverlayError: for an unknown family, or values that are impossible for this node count.
+        OverlayError: for an unknown kind of graph, or values that are impossible for this node
+            count.
     """
     asked = FamilySpec(spec, nodes)
     family = names().get(asked.family)
@@ -219,9 +222,9 @@ def _torus(spec: FamilySpec, rng: np.random.Generator) -> Drawn:
     rows, columns = _sides(spec, least=TORUS_SIDE_MIN) or _squarest(spec.nodes)
     if rows < TORUS_SIDE_MIN:
         raise spec.error(
-            "a number of nodes that is a product of two sides of at least 3",
+            "a node count that is rows x columns, with at least 3 of each",
             f"{spec.nodes} = {rows} x {columns}",
-            f"use {_torus_sizes_near(spec.nodes)} nodes, or `grid`",
+            f"use {_torus_sizes_near(spec.nodes)} nodes, or the overlay `grid`",
         )
     drawn = nx.grid_2d_graph(rows, columns, periodic=True)
     return nx.convert_node_labels_to_integers(drawn), (rows, columns)
@@ -238,9 +241,9 @@ def _sides(spec: FamilySpec, least: int) -> tuple[int, int] | None:
     if sides is not None and math.prod(sides) != spec.nodes:
         rows, columns = sides
         raise spec.error(
-            f"sides whose product is {spec.nodes}",
+            f"ROWS x COLS to equal the number of nodes, {spec.nodes}",
             f"{rows} x {columns} = {rows * columns}",
-            f"ask for {rows * columns} nodes, or leave the sides out",
+            f"use {rows * columns} nodes, or omit ROWS and COLS",
         )
     return sides
 
@@ -269,7 +272,7 @@ def _random_regular(spec: FamilySpec, rng: np.random.Generator) -> Drawn:
         raise spec.error(
             "DEGREE times the number of nodes to be even, as every edge has two ends",
             f"{degree} x {spec.nodes} = {degree * spec.nodes}",
-            f"use a degree of {degree - 1 or 2} or one node more",
+            f"use a degree of {degree - 1 or 2} or add one node",
         )
     spec.check_edges(degree * spec.nodes / 2)
     return nx.random_regular_graph(degree, spec.nodes, seed=_seed(rng)), (degree,)
@@ -294,7 +297,7 @@ def _watts_strogatz(spec: FamilySpec, rng: np.random.Generator) -> Drawn:
         degree = min(SMALL_WORLD_DEGREE, spec.nodes - 1) // 2 * 2
     elif degree % 2:
         raise spec.error(
-            "an even K, half of it on either side of the ring",
+            "an even number of neighbors K, since half are on each side in the ring",
             degree,
             f"use {degree - 1}",
         )
@@ -352,7 +355,11 @@ CANDIDATES = 32
 
 
 def _candidates(spec: FamilySpec, position: int, rng: np.random.Generator) -> Drawn:
-    """Returns the graph from which a random schedule draws its partners, and its degree."""
+    """Returns the regular graph whose edges a random schedule picks from each round, and its
+    degree.
+
+    The degree is read from the parameter of `spec` at `position`.
+    """
     degree = spec.whole(position, "DEGREE", least=min(1, spec.nodes - 1), most=spec.nodes - 1)
     degree = min(CANDIDATES, spec.nodes - 1) if degree is None else degree
     spec.check_edges(degree * spec.nodes / 2)

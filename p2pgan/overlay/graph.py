@@ -104,7 +104,7 @@ def _parts_once(graph: nx.Graph, at: str) -> RawGraph:
 
 
 def assemble(parts: RawGraph, at: str) -> nx.Graph:
-    """Validates the parts and builds a frozen undirected graph with text ids.
+    """Validates a parsed graph and builds a frozen undirected networkx graph with string ids.
 
     A repeated edge, in either direction, must have equal attributes and counts once.
 
@@ -149,7 +149,7 @@ def _add_nodes(graph: nx.Graph, nodes: Iterable[RawNode]) -> None:
 
 
 def _add_edges(graph: nx.Graph, edges: Iterable[RawEdge]) -> dict[tuple[str, str], str]:
-    """Adds the edges, and returns the location of each one by its (source, target) as written."""
+    """Adds the edges to `graph`, and maps each `(source, target)` to its location in the input."""
     arcs: dict[tuple[str, str], str] = {}
     ids = {composed(node): node for node in graph}
     for part in edges:
@@ -186,7 +186,7 @@ def _check_symmetric(arcs: Mapping[tuple[str, str], str], *, is_lenient: bool) -
                 message=f"the directed edge `{source}` -> `{target}` has no reverse, but an "
                 "overlay must be undirected",
                 at=at,
-                hint="`p2pgan overlay convert IN OUT.json --undirected` ignores directions",
+                hint="run `p2pgan overlay convert IN OUT.json --undirected` to drop directions",
             )
 
 
@@ -234,7 +234,7 @@ def _checked_attributes(
             json.dumps({name: value}, allow_nan=False, ensure_ascii=False).encode()
         except (TypeError, ValueError, RecursionError) as error:
             raise OverlayError(
-                expected="attributes of text, finite numbers, true, false or lists of them",
+                expected="attributes that JSON can store (text, finite numbers, Booleans, lists)",
                 got=f"`{name}` = `{str(value)[:80]}` ({error})",
                 at=at,
             ) from None
@@ -401,7 +401,9 @@ class Overlay:
         return Overlay(self.name, graph)
 
     def with_hub(self, hub: str, about: Mapping[str, Any] | None = None) -> "Overlay":
-        """Returns a star of the same nodes around a new node `hub`, with attributes `about`.
+        """Returns a star graph that links every node to a new central node `hub`, and to no other.
+
+        `about` holds the attributes of the new node.
 
         Raises:
             OverlayError: if a node has that id already.

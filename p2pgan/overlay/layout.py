@@ -50,19 +50,30 @@ _SWERVES: Final = (0.0, 0.1, -0.1, 0.2, -0.2, 0.35, -0.35, 0.5, -0.5)
 
 
 def kd_tree(where_N2: Points) -> Any:
-    """Returns a nearest-neighbor index. SciPy is imported late, since circles do not need it."""
+    """Returns a k-d tree of the 2D points, for nearest-neighbor queries.
+
+    SciPy is imported only here, since circular layouts do not need it.
+    """
     from scipy.spatial import KDTree
 
     return KDTree(where_N2)
 
 
 def gap(where_N2: Points) -> float:
-    """Returns the side of the largest non-overlapping squares around the nodes (inf for one)."""
+    """Returns the smallest distance between two node positions, in the maximum norm.
+
+    It is infinite if there is only one node.
+    """
     return float(kd_tree(where_N2).query(where_N2, k=[2], p=np.inf)[0].min())
 
 
 def bends(form: Form, where_N2: Points, ends_E22: Points, center: float = 0.0) -> list[Bend]:
-    """Routes the edges with these end points; a circle's center is `(center, center)`."""
+    """Returns how to draw each edge, given the layout kind, node positions and edge end points.
+
+    An edge gets no points if it is straight, one Bézier control point if it is curved, or the tips
+    of two short lines if it wraps around a torus. A circular layout is centered at `(center,
+    center)`.
+    """
     if not len(ends_E22):
         return []
     if form == "circle":
@@ -76,27 +87,39 @@ def bends(form: Form, where_N2: Points, ends_E22: Points, center: float = 0.0) -
 
 
 def curves(ends_22: Points, bend: Bend) -> list[Points]:
-    """Returns the start, control point and end of each piece of an edge."""
+    """Returns the quadratic Bézier curves that draw one edge, each as start, control point and end.
+
+    `ends_22` holds the edge's two end points, and `bend` is its entry from `bends`.
+    """
     if len(bend) == 2:
         return [np.linspace(end, tip, 3) for end, tip in zip(ends_22, bend, strict=True)]
     return [np.array([ends_22[0], bend[0] if bend else ends_22.mean(axis=0), ends_22[1]])]
 
 
 def along(curve_32: Points, count: int) -> Points:
-    """Returns `count` points on a curve, shape (K, 2), or (E, K, 2) for several curves."""
+    """Samples `count` points on a quadratic Bézier curve, given as start, control point and end.
+
+    The result has shape (count, 2), or (curves, count, 2) for a stack of curves.
+    """
     t_K = np.linspace(0, 1, count)
     return np.column_stack([(1 - t_K) ** 2, 2 * t_K * (1 - t_K), t_K**2]) @ curve_32
 
 
 def _inward(ends_E22: Points) -> Points:
-    """Returns the control points of chords; longer ones bend deeper, so that they nest."""
+    """Returns Bézier control points that bend the edges of a circular layout toward the center.
+
+    Longer edges bend more, so that they nest.
+    """
     length_E = np.linalg.norm(ends_E22[:, 1] - ends_E22[:, 0], axis=1)
     diameter_E = np.linalg.norm(ends_E22, axis=2).sum(axis=1)
     return np.asarray(ends_E22.mean(axis=1) * (1 - PULL * np.sqrt(length_E / diameter_E))[:, None])
 
 
 def _stubs(ends_22: Points, step: float) -> Bend:
-    """Returns the stub tips of a torus's wraparound edge, and no points for any other edge."""
+    """Returns the tips of the two short lines that stand for a wraparound edge of a torus.
+
+    Any other edge gives an empty list. `step` is the distance between adjacent nodes.
+    """
     way_2 = ends_22[1] - ends_22[0]
     if np.abs(way_2).max() < 1.5 * step or np.abs(way_2).min() > 1e-6:
         return []
@@ -105,7 +128,10 @@ def _stubs(ends_22: Points, step: float) -> Bend:
 
 
 def _dodging(where_N2: Points, ends_E22: Points, radius: float) -> list[Bend]:
-    """Returns, for each edge, the flattest of the curves that touch other nodes least."""
+    """Bends edges around the nodes in their way, which are drawn with the given `radius`.
+
+    Returns one Bézier control point for each bent edge, and none for an edge that stays straight.
+    """
     tree = kd_tree(where_N2)
     own_E2 = tree.query(ends_E22)[1]
     start_E2, end_E2 = ends_E22[:, 0], ends_E22[:, 1]
@@ -158,7 +184,10 @@ Hops = npt.NDArray[np.float64]
 
 
 def least_stress(adjacency_NN: "csr_array") -> Places:
-    """Returns a deterministic, centered layout of a connected graph: (N, 2), one unit per hop."""
+    """Returns 2D node positions whose distances approximate the hop counts in a connected graph.
+
+    It uses stress majorization. The result has shape (N, 2), is centered, and is deterministic.
+    """
     from scipy.sparse.csgraph import shortest_path
 
     count = adjacency_NN.shape[0]
@@ -180,11 +209,10 @@ def _spaced(count: int, most: int) -> npt.NDArray[np.intp]:
 
 
 def _start(hops_PN: Hops) -> Places:
-    """Returns an initial layout by pivot MDS (Brandes and Pich 2007).
+    """Returns initial 2D node positions from the hop counts to a few reference nodes (pivots).
 
-    It is the plane in which the distances to the pivots vary most. A small circle is added, because
-    symmetric graphs have nodes at equal distances from all pivots, which nothing else would
-    separate.
+    This is pivot MDS (Brandes and Pich 2007). Each node is then shifted slightly in its own
+    direction, since in symmetric graphs several nodes would otherwise land on the same spot.
     """
     squares_NP = hops_PN.T**2
     centered_NP = squares_NP - squares_NP.mean(axis=0) - squares_NP.mean(axis=1, keepdims=True)
@@ -201,7 +229,10 @@ def _start(hops_PN: Hops) -> Places:
 
 
 def _majorized(hops_KK: Hops, places_K2: Places) -> Places:
-    """Iterates `L_w x' = L_z(x) x`, with the Laplacians of section 2.2 of Gansner et al."""
+    """Moves the 2D positions `places_K2` until their distances approximate the hop counts.
+
+    This is stress majorization (Gansner, Koren and North 2004, section 2.2).
+    """
     from scipy.linalg import cho_factor, cho_solve
 
     count = len(hops_KK)
@@ -223,7 +254,10 @@ def _majorized(hops_KK: Hops, places_K2: Places) -> Places:
 
 
 def _between(hops_KN: Hops, places_K2: Places, places_N2: Places) -> Places:
-    """Places each node independently among the fixed landmarks."""
+    """Positions every node by its hop counts to K landmark nodes, whose positions stay fixed.
+
+    `places_K2` holds the landmarks' positions, and `places_N2` the initial positions of all nodes.
+    """
     near_NK = 1 / np.maximum(hops_KN.T, 1)
     weights_NK = near_NK**2
     weights_NK /= weights_NK.sum(axis=1, keepdims=True)
@@ -239,7 +273,10 @@ def _between(hops_KN: Hops, places_K2: Places, places_N2: Places) -> Places:
 
 
 def _lengths(one_N2: Places, other_K2: Places) -> npt.NDArray[np.float32]:
-    """Returns pairwise distances, never 0; in place and in float32, as they dominate the cost."""
+    """Returns the distances between two sets of 2D points, with a small positive minimum.
+
+    It computes in float32 and in place, because this is the slowest part of the layout.
+    """
     one_N2, other_K2 = one_N2.astype(np.float32), other_K2.astype(np.float32)
     lengths_NK = (-2 * one_N2) @ other_K2.T
     lengths_NK += (one_N2**2).sum(axis=1)[:, None]
@@ -274,7 +311,10 @@ def star_around(nodes: Iterable[str]) -> Overlay:
 
 
 def form_of(overlay: Overlay) -> Form:
-    """Returns the kind of arrangement for an overlay. The hub of a star is its first node."""
+    """Chooses the layout for drawing an overlay: `circle`, `star`, `grid`, `torus` or `free`.
+
+    In a `star` layout, the first node goes in the center.
+    """
     family = overlay.family.partition(":")[0]
     count = len(overlay.nodes)
     if overlay.nodes[0] == COORDINATOR or (family == "star" and count > 2):
@@ -318,14 +358,17 @@ def square_around(where_N2: Positions) -> tuple[Positions, float]:
 
 
 def shape_of_edges(overlay: Overlay) -> Callable[[Positions], list[Positions]]:
-    """Returns a function from an edge's ends to its polylines: a line, a chord or two stubs."""
+    """Returns a function that maps an edge's two end points to the polylines that draw it.
+
+    Depending on the overlay's layout, an edge is a straight line, a curve, or two short lines.
+    """
     form = form_of(overlay)
     where_N2 = positions(overlay) if form == "torus" else np.zeros((0, 2))
     return lambda ends: edge_lines(form, where_N2, ends[np.newaxis])
 
 
 def edge_lines(form: Form, where_N2: Positions, ends_E22: Positions) -> list[Positions]:
-    """Returns the polylines of the edges with these end points."""
+    """Returns the polylines that draw edges, given the layout, node positions and end points."""
     if form == "circle" and len(ends_E22):
         controls_E2 = _inward(ends_E22)
         return list(along(np.stack([ends_E22[:, 0], controls_E2, ends_E22[:, 1]], axis=1), 17))
@@ -336,7 +379,7 @@ def edge_lines(form: Form, where_N2: Positions, ends_E22: Positions) -> list[Pos
 
 
 def _apart(where_N2: Positions) -> Positions:
-    """Pushes crowded nodes apart: stress alone puts those with the same neighbors on one spot."""
+    """Pushes overlapping nodes apart; the layout puts nodes with equal neighbors on one spot."""
     count = len(where_N2)
     least = 0.7 * float(np.ptp(where_N2, axis=0).max()) / np.sqrt(count)
     where_N2 = where_N2 + 0.01 * least * _circle(count)

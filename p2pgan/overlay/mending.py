@@ -54,7 +54,10 @@ def adjacency_now(
 def overlay_now(
     base: Overlay, joined: Sequence[tuple[int, str]], gone: Collection[str], *, mend: bool = True
 ) -> Overlay:
-    """Returns the result of `adjacency_now` as an overlay with the base's node and edge data.
+    """Returns the current overlay, after the nodes in `joined` arrived and those in `gone` left.
+
+    The edges come from `adjacency_now`. Node and edge attributes are copied from `base`, the
+    initial overlay.
 
     Raises:
         OverlayError: if no node is left.
@@ -69,7 +72,10 @@ def overlay_now(
 
 
 def star_now(base: Overlay, hub: str, joined: Sequence[tuple[int, str]]) -> Overlay:
-    """Returns the star `base` with each newcomer in `joined` (rank, id) linked to its hub."""
+    """Returns the star graph `base` with each late joiner linked to the central node `hub`.
+
+    `joined` holds `(arrival order, node id)` pairs.
+    """
     graph = nx.Graph(base.graph)
     for _, node in sorted(joined):
         if is_id(node):

@@ -28,11 +28,10 @@ from p2pgan.user_code import blamed, defined_at
 
 
 def overlay_of_graph(graph: object) -> Overlay:
-    """Builds an overlay from a networkx graph, or a schedule from a list of graphs.
+    """Builds an overlay from a networkx graph, or from a list of graphs with one for each round.
 
-    `graph` may also be a function that returns or yields the graphs.
-
-    The grid node `(0, 1)` becomes `0-1`. Attributes without a JSON form, such as sets, are dropped.
+    `graph` may also be a function that returns or yields the graphs. A tuple node such as `(0, 1)`
+    gets the id `0-1`. Attributes that JSON cannot hold, such as sets, are dropped.
 
     Raises:
         OverlayError: if `graph` is none of these, two nodes get the same id, or the overlay is
@@ -47,7 +46,7 @@ def overlay_of_graph(graph: object) -> Overlay:
         schedule_of(scheduled, 0)
         return scheduled
     if not isinstance(graph, nx.Graph):
-        expected = "a networkx graph, a list of them, a family or a path"
+        expected = "a networkx graph, a list of them, an overlay name such as `ring`, or a path"
         raise OverlayError(expected=expected, got=f"`{type(graph).__name__}`", at="overlay")
     copy = type(graph)()
     copy.graph.update(_plain(graph.graph))
@@ -61,9 +60,10 @@ def overlay_of_graph(graph: object) -> Overlay:
 
 
 def _union(rounds: Sequence[nx.Graph]) -> nx.Graph:
-    """Returns the union of all rounds' graphs, with the rounds as its schedule.
+    """Merges one graph per round into a single graph that has all of their edges.
 
-    An undirected edge becomes one message in each direction, weighted by its `share` attribute.
+    Its `schedule` attribute lists who sends to whom in each round. An undirected edge sends in both
+    directions, and its `share` attribute is the mixing weight.
     """
     union = nx.Graph(name="schedule", **{SCHEDULE: []})
     for graph in rounds:
@@ -79,7 +79,8 @@ def _union(rounds: Sequence[nx.Graph]) -> nx.Graph:
 
 
 def keep(overlay: Overlay) -> str:
-    """Stores an overlay in the user's cache and returns its name for settings.
+    """Saves an overlay in the user's cache, and returns a name `graph:…` that settings can refer
+    to.
 
     Raises:
         OSError, OverlayError: if the file cannot be written.
@@ -95,7 +96,7 @@ def keep(overlay: Overlay) -> str:
 
 
 def file_of(spec: str) -> str:
-    """Returns the path of a graph stored by `keep`, and any other specification unchanged."""
+    """Returns the cache file for an overlay name `graph:…`, and any other `spec` unchanged."""
     if (match := re.fullmatch(r"graph:([\w-]+)", spec)) is None:
         return spec
     return str(user_cache_path("p2pgan", appauthor=False) / "overlays" / f"{match[1]}.json")
@@ -136,7 +137,7 @@ def resolve(
 
 
 def is_family(spec: str) -> bool:
-    """Returns whether a specification names a family rather than a file."""
+    """Returns whether `spec` names a generated graph, such as `ring`, rather than a file."""
     return spec.partition(":")[0].strip() in generate.names()
 
 
@@ -146,7 +147,7 @@ def _found(spec: str, nodes: int | None, rng: np.random.Generator) -> Overlay:
         try:
             return generate.generate(spec, count, rng)
         except OverlayError as error:
-            hint = error.hint or "choose other values or another family with `--overlay`"
+            hint = error.hint or "change the parameters or the kind of graph in `--overlay`"
             raise error.changed(hint=hint) from None
     ready, spec = files.ready(), file_of(spec)
     if spec not in ready and not files.is_overlay_file(spec):

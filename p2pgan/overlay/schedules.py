@@ -114,7 +114,7 @@ def _listed(overlay: Overlay, given: list[Any]) -> Rounds:
                 share = shares[0] if len(shares) == 1 else None
                 if not shares or (isinstance(share, int | float) and 0 < share <= 1):
                     return place[str(sender)], place[str(receiver)], share or EQUAL
-        expected = "`[SENDER, RECEIVER]` with known node ids, plus an optional share in (0, 1]"
+        expected = "`[SENDER, RECEIVER]` with known node ids, and optionally a weight in (0, 1]"
         raise _wrong(overlay, expected, message, round_)
 
     return [[read(message, r) for message in one] for r, one in enumerate(given, 1)]
@@ -131,10 +131,13 @@ def _repeated(overlay: Overlay, rounds: Rounds) -> Schedule:
             taken_N[receiver] += share
             if not overlay.graph.has_edge(*ends) or receiver in table.get(sender, ()):
                 raise _wrong(
-                    overlay, "messages along edges, each at most once a round", ends, round_
+                    overlay,
+                    "a sender and receiver that are neighbors, listed once per round",
+                    ends,
+                    round_,
                 )
             if has_shares and not (share and taken_N[receiver] < 1 + 1e-9):
-                expected = "shares on all messages or on none, summing to at most 1 per receiver"
+                expected = "weights on all messages or none, summing to at most 1 per receiver"
                 raise _wrong(overlay, expected, ends, round_)
             table.setdefault(sender, {})[receiver] = share
         tables.append(table)
@@ -158,9 +161,10 @@ class Consensus(NamedTuple):
 
 
 def consensus(schedule: Schedule, count: int, rng: np.random.Generator) -> Consensus:
-    """Measures a schedule's speed by averaging random vectors with it.
+    """Measures how many rounds a communication schedule needs to bring `count` nodes to agreement.
 
-    For a slow schedule, the result is extrapolated from the second half of the simulated rounds.
+    It simulates the averaging of random vectors. For a slow schedule, the result is extrapolated
+    from the second half of the simulated rounds.
     """
     values_NT = rng.normal(size=(count, 16))
     distances, messages = [float(np.linalg.norm(values_NT - values_NT.mean(0)))], 0

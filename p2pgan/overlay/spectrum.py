@@ -37,11 +37,11 @@ class Gap(NamedTuple):
 
 
 def sparse_gap(w_NN: "csr_array") -> Gap:
-    """Returns the gap of a symmetric, doubly stochastic matrix of a connected graph (N > 1).
+    """Returns the spectral gap of a connected graph's symmetric, doubly stochastic mixing matrix.
 
-    Lanczos iteration needs about `1 / sqrt(gap)` steps. The graphs with the smallest gaps, such as
-    rings and trees, are also cheap to factorize, so for them it runs on the inverse of `I - W`,
-    whose eigenvalues are well separated.
+    The graph must have at least two nodes. Lanczos iteration needs about `1 / sqrt(gap)` steps. The
+    graphs with the smallest gaps, such as rings and trees, are cheap to factorize, so for them it
+    runs on the inverse of `I - W`, whose eigenvalues are well separated.
     """
     count = w_NN.shape[0]
     steps = max(STEPS_BEFORE_FACTORING, LANCZOS_COST_MAX // (w_NN.nnz + 5 * count + 20_000))
@@ -62,13 +62,14 @@ def sparse_gap(w_NN: "csr_array") -> Gap:
 def _largest(
     times: Callable[[Vector], Vector], count: int, steps: int, scale: Callable[[float], float]
 ) -> tuple[float, bool]:
-    """Estimates from below the largest absolute eigenvalue of a symmetric operator.
+    """Estimates the largest absolute eigenvalue of a symmetric operator by Lanczos iteration.
 
-    This is Lanczos iteration on vectors of mean 0. No basis is kept, since losing orthogonality
+    `times` applies the operator to a vector of length `count`. Only vectors of mean 0 are
+    considered, for at most `steps` iterations. No basis is kept, since losing orthogonality
     duplicates eigenvalues but does not move the extreme ones.
 
     Returns:
-        The value, and whether its error is at most `TOLERANCE` times its `scale`.
+        The estimate (a lower bound), and whether its error is at most `TOLERANCE * scale(value)`.
     """
     now_N = np.random.default_rng(0).standard_normal(count)
     now_N -= now_N.mean()
@@ -94,7 +95,10 @@ def _largest(
 
 
 def _ends(alphas: list[float], betas: list[float]) -> list[tuple[float, float]]:
-    """Returns the magnitudes of the smallest and largest Ritz values, each with its residual."""
+    """Returns the magnitude and error bound of the lowest and highest Lanczos eigenvalue estimates.
+
+    `alphas` and `betas` are the diagonal and off-diagonal of the Lanczos tridiagonal matrix.
+    """
     from scipy.linalg import eigh_tridiagonal
 
     ends = []
@@ -107,7 +111,10 @@ def _ends(alphas: list[float], betas: list[float]) -> list[tuple[float, float]]:
 
 
 def _is_thin(w_NN: "csr_array") -> bool:
-    """Returns whether the graph is nearly a tree, or can be ordered into a narrow band."""
+    """Returns whether the sparse matrix is cheap to factorize.
+
+    It is if its graph is nearly a tree, or if it can be reordered into a narrow band.
+    """
     from scipy.sparse.csgraph import reverse_cuthill_mckee
 
     count = w_NN.shape[0]

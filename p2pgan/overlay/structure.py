@@ -69,7 +69,10 @@ def diameter(adjacency_NN: "csr_array") -> tuple[int, bool]:
 
 
 def _farthest(adjacency_NN: "csr_array", sources: npt.NDArray[np.intp]) -> int:
-    """Returns the largest eccentricity of the sources, using one search with a bit for each."""
+    """Returns the largest hop count from any of up to 64 `sources` to any node.
+
+    All breadth-first searches run at once, each in one bit of a 64-bit word.
+    """
     peers_A, starts_N = adjacency_NN.indices.astype(np.intp), adjacency_NN.indptr[:-1]
     seen_N = np.zeros(adjacency_NN.shape[0], np.uint64)
     seen_N[sources] = np.uint64(1) << np.arange(len(sources), dtype=np.uint64)
@@ -104,12 +107,12 @@ def clustering(adjacency_NN: "csr_array") -> float:
 
 
 def push_times(adjacency_NN: "csr_array", rng: np.random.Generator, trials: int) -> list[float]:
-    """Returns each trial's number of rounds until a pushed rumor reaches all nodes.
+    """Simulates push gossip `trials` times; returns the rounds each took to reach all nodes.
 
-    The graph must be connected. Rounds are not simulated, since a star takes `N ln N` of them.
-    Instead, an informed node reaches its neighbors in a random order, with a geometric wait for
-    each new one. With these delays as edge lengths, a node is informed after its distance from the
-    source.
+    In push gossip, every informed node tells one random neighbor per round. The graph must be
+    connected. Simulating single rounds would be slow (a star takes `N ln N`), so the delay until a
+    node first tells each neighbor is drawn directly, and the result is the longest shortest path
+    from the source under those delays.
     """
     from scipy.sparse.csgraph import dijkstra
 

@@ -52,7 +52,7 @@ def test_a_place_may_be_left_open(address: str) -> None:
 
 @pytest.mark.parametrize("address", ["tcp://127.0.0.1:999999", "tcp://*", "tcp://:0", "*:0", "foo"])
 def test_a_place_that_is_none_is_refused(address: str) -> None:
-    with pytest.raises(OverlayError, match=r"listen at.*65535.*--address \(hint: such as"):
+    with pytest.raises(OverlayError, match=r"listen on.*65535.*--address \(hint: write"):
         check_place(address, "--address")
 
 
@@ -68,7 +68,7 @@ def test_numbered_addresses_count_ports_up_in_node_order() -> None:
     "base", ["tcp://host:65535", "tcp://host", "tcp://host:0", "ipc:///tmp/x", "host:5550"]
 )
 def test_numbered_addresses_need_ports_enough(base: str) -> None:
-    with pytest.raises(OverlayError, match=r"2 ports.*65536") as caught:
+    with pytest.raises(OverlayError, match=r"65534.*2 nodes") as caught:
         numbered_addresses(base, ["a", "b"], "--address-base")
     assert base in caught.value.got
     assert caught.value.at == "--address-base"

@@ -166,19 +166,19 @@ def test_the_values_that_were_used_are_kept(spec: str, nodes: int, used: str) ->
         ("random-regular:9", 9, "DEGREE, a whole number from 1 to 8", "`9`"),
         ("random-regular:3", 9, "to be even", "`3 x 9 = 27`"),
         ("erdos-renyi:1.5", 9, "from 0 to 1", "`1.5`"),
-        ("watts-strogatz:3", 9, "an even K", "`3`"),
+        ("watts-strogatz:3", 9, "an even number", "`3`"),
         ("watts-strogatz:10", 9, "K, the neighbors before rewiring, a whole number", "`10`"),
         ("watts-strogatz:4,2", 9, "P, the probability of rewiring", "`2`"),
         ("barabasi-albert:0", 9, "M, the edges", "`0`"),
         ("barabasi-albert:9", 9, "from 1 to 8", "`9`"),
-        ("grid:2,4", 9, "sides whose product is 9", "`2 x 4 = 8`"),
+        ("grid:2,4", 9, "the number of nodes, 9", "`2 x 4 = 8`"),
         ("grid:3", 9, "both sides", "`grid:3`"),
         ("grid:0,9", 9, "ROWS, a whole number from 1", "`0`"),
         ("torus:2,6", 12, "ROWS, a whole number from 3", "`2`"),
-        ("torus", 7, "two sides of at least 3", "`7 = 1 x 7`"),
-        ("torus", 8, "two sides of at least 3", "`8 = 2 x 4`"),
-        ("ring:2", 9, "ring alone", "`ring:2`"),
-        ("complete:", 9, "complete alone", "`complete:`"),
+        ("torus", 7, "at least 3 of each", "`7 = 1 x 7`"),
+        ("torus", 8, "at least 3 of each", "`8 = 2 x 4`"),
+        ("ring:2", 9, "ring without parameters", "`ring:2`"),
+        ("complete:", 9, "complete without parameters", "`complete:`"),
         ("star", 0, "at least 1 node", "`0`"),
     ],
 )
@@ -264,7 +264,7 @@ def test_more_values_than_parameters_are_refused() -> None:
     FamilySpec("grid:1,2", 2).check_count(("ROWS", "COLS"))
     with pytest.raises(OverlayError, match="expected `grid:ROWS,COLS`, got `grid:1,2,3`"):
         FamilySpec("grid:1,2,3", 2).check_count(("ROWS", "COLS"))
-    with pytest.raises(OverlayError, match="expected ring alone, got `ring:3`"):
+    with pytest.raises(OverlayError, match="expected ring without parameters, got `ring:3`"):
         FamilySpec("ring:3", 2).check_count(())
 
 

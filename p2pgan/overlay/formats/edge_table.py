@@ -39,7 +39,10 @@ _HEAD_MAX: Final = 20
 
 
 def split_header(table: Table) -> tuple[list[str], list[Row]]:
-    """Returns the column names (including `ENDS`; empty without a header) and the edge rows.
+    """Separates the header of an edge table from its edge rows, and drops title lines.
+
+    Returns the column names and the edge rows. The two node columns are renamed `source` and
+    `target`. The list of names is empty if there is no header.
 
     Raises:
         OverlayError: if a row could be either a header or an edge, or a column name is repeated.
@@ -78,7 +81,10 @@ def split_header(table: Table) -> tuple[list[str], list[Row]]:
 
 
 def with_commented_header(table: Table, lines: Sequence[str]) -> Table:
-    """Promotes a NumPy-style comment above the first row to a header, if it adds information."""
+    """Uses a comment just above the first row as the table's header, as `numpy.savetxt` writes it.
+
+    This happens only if the comment names columns other than the default `source target weight`.
+    """
     if not table.rows or table.rows[0].line < 2:
         return table
     line, first = table.rows[0]
@@ -92,9 +98,9 @@ def with_commented_header(table: Table, lines: Sequence[str]) -> Table:
 
 
 def _without_index(table: Table) -> list[Row]:
-    """Returns the rows without the index column that pandas and R put first.
+    """Returns the table's rows without the row-number column that pandas and R write first.
 
-    That column's header is empty or missing.
+    That column is recognized by its consecutive numbers and its empty or missing header.
     """
     rows = table.rows
     if len(rows) < 3:
@@ -118,12 +124,15 @@ def _without_index(table: Table) -> list[Row]:
 
 
 def _is_sentence(names: Sequence[str], last: Row) -> bool:
-    """Returns whether the names form a title, such as `Links from Oslo to Rome`."""
+    """Returns whether a seeming header is really a title, such as `Links from Oslo to Rome`.
+
+    `names` are the words of that row, and `last` is the table's last row.
+    """
     return abs(names.index("source") - names.index("target")) > 1 and len(names) > len(last.cells)
 
 
 def is_connected(rows: Sequence[Row]) -> bool:
-    """Returns whether the first two columns form a connected graph."""
+    """Returns whether the rows, read as edges between their first two cells, are connected."""
     graph = nx.Graph()
     graph.add_edges_from(row.cells[:2] for row in rows if len(row.cells) > 1)
     return bool(graph) and bool(nx.is_connected(graph))
@@ -170,7 +179,10 @@ def _is_title(row: Row, last: Row, counts: Counter[str]) -> bool:
 
 
 def _is_header(first: Row, rest: Sequence[Row]) -> bool:
-    """Returns whether the first row is a header: words above numbers, or a known pair of names."""
+    """Returns whether the row `first` is a header rather than an edge.
+
+    It is if it has words where the other rows have numbers, or usual names such as `node1 node2`.
+    """
     if len(first.cells) < 2 or not all(first.cells[:2]) or readings(first.cells[1]):
         return False
     if all(readings(cell) for row in rest for cell in row.cells[:2]):
@@ -184,7 +196,10 @@ def _is_header(first: Row, rest: Sequence[Row]) -> bool:
 
 
 def _is_named_alike(first: Row, rest: Sequence[Row]) -> bool:
-    """Returns whether the row's names differ from others only in a last letter or number."""
+    """Returns whether the node names in `first` follow the same pattern as those in `rest`.
+
+    For example, `node1` matches `node7`: they differ only in a final number or letter.
+    """
     stems = {_stem(cell) for row in rest[:_HEAD_MAX] for cell in row.cells[:2]}
     return all(_stem(cell) in stems for cell in first.cells[:2])
 
@@ -194,7 +209,7 @@ def _stem(name: str) -> tuple[str, bool]:
 
 
 def note_footer(rows: Sequence[Row], table: Table) -> None:
-    """Warns if the last row is disconnected from an otherwise connected graph."""
+    """Warns if the last row shares no node with the other edges, since it may be a footer."""
     if len(rows) < 3:
         return
     *rest, last = rows
@@ -204,7 +219,10 @@ def note_footer(rows: Sequence[Row], table: Table) -> None:
 
 
 def _check_is_edge(rows: Sequence[Row], table: Table) -> None:
-    """Refuses an isolated first row above mostly connected rows."""
+    """Raises `OverlayError` if the first row could be a title or header instead of an edge.
+
+    That is the case if its nodes appear nowhere else, while most other rows share nodes.
+    """
     first, *rest = rows
     counts = Counter(cell for row in rest for cell in row.cells[:2])
     linked = sum(any(counts[cell] > 1 for cell in row.cells[:2]) for row in rest)
@@ -217,7 +235,10 @@ def _check_is_edge(rows: Sequence[Row], table: Table) -> None:
 
 
 def _check_no_sizes(rows: Sequence[Row], table: Table) -> None:
-    """Refuses a first row that may be the node and edge counts of the rest."""
+    """Raises `OverlayError` if the first row could be either an edge or the graph's size.
+
+    Some file formats begin with the number of nodes and the number of edges.
+    """
     first, *rest = rows
     nodes = {cell for row in rest for cell in row.cells[:2]}
     if first.cells == [str(len(nodes)), str(len(rest))] and _may_be_sizes(first, rest):
@@ -230,16 +251,16 @@ def _check_no_sizes(rows: Sequence[Row], table: Table) -> None:
 
 
 def _may_be_sizes(first: Row, rest: Sequence[Row]) -> bool:
-    """Returns whether the first row could hold the node and edge counts.
+    """Returns whether a first row that equals the node and edge counts may really mean them.
 
-    Descending lists such as `3 2`, `2 1`, `1 0` match those counts by chance and are excluded.
+    Descending edge lists such as `3 2`, `2 1`, `1 0` match those counts by chance and are excluded.
     """
     return is_connected(rest) and rest[0].cells[0] != first.cells[1]
 
 
 def _settling(table: Table) -> str:
     header = table.separator.join(ENDS)
-    return f"if it is not an edge, begin it with `#`; if it is, put the header `{header}` above it"
+    return f"comment the line out with `#`, or add the header `{header}` above it if it is an edge"
 
 
 _ARROWS: Final = frozenset({"-", "--", "->", "<->", "\u2013", "\u2192", "\u2194"})
@@ -248,8 +269,8 @@ _NO_ID: Final = re.compile(r"""^[,;"]|[,;]$|^#[A-Z/0]+[!?]?$|^\*[Vv]ertices$| (-
 """Matches names that result from a wrong separator, a failed formula or Pajek's format."""
 
 _LAYOUTS: Final = (
-    "name the columns in a header, such as `source target weight`, and quote names with spaces; "
-    "if each line is a node and its neighbors, begin the file with `# adjacency list`"
+    "add a header such as `source target weight`, and quote names that contain spaces. "
+    "If each line lists a node and its neighbors, begin the file with `# adjacency list` instead"
 )
 
 
@@ -301,12 +322,15 @@ def _without_arrow(row: Row) -> Row:
 
 
 def _is_gap(row: Row) -> bool:
-    """Returns whether a row could be a name, an empty cell and a weight."""
+    """Returns whether a row has three cells and ends in a number, which could be an edge weight.
+
+    An empty cell in such a row may be a missing node rather than a tab used for alignment.
+    """
     return len(row.cells) == 3 and bool(readings(row.cells[2]))
 
 
 def _check_no_neighbors(rows: Sequence[Row], table: Table) -> None:
-    """Refuses a third column of numbers that are as likely neighbors as weights."""
+    """Raises `OverlayError` if the third column could be edge weights or further neighbors."""
     long = [row for row in rows if len(row.cells) > 2]
     if not long or len({row.cells[0] for row in rows}) < len(rows):
         return
@@ -324,7 +348,10 @@ def _check_no_neighbors(rows: Sequence[Row], table: Table) -> None:
 
 
 def _check_no_numbered_names(rows: Sequence[Row], table: Table) -> None:
-    """Refuses rows like `Oslo Ward 1`, `Bern Ward 2`, where `Ward` would become a node."""
+    """Raises `OverlayError` if the last column may be part of a node name instead of a weight.
+
+    The rows `Oslo Ward 1` and `Bern Ward 2` would otherwise give edges to one node `Ward`.
+    """
     if table.separator != " " or len(rows) < 2 or len(rows[0].cells) != 3:
         return
     name = rows[0].cells[1]
@@ -334,7 +361,7 @@ def _check_no_numbered_names(rows: Sequence[Row], table: Table) -> None:
 
 
 def _check_no_lists(rows: Sequence[Row], table: Table) -> None:
-    """Refuses a second cell that lists other nodes, such as `b;c`."""
+    """Raises `OverlayError` if a target cell seems to list several nodes, such as `b;c`."""
     sources = {row.cells[0] for row in rows}
     for row in rows:
         cell = "".join(row.cells[1:2])
@@ -365,7 +392,9 @@ def _edges(
         at, cells = table.place(row), dict(zip(names, row.cells, strict=False))
         source, target = (cells.pop(end, "") for end in ENDS)
         if not source or not target:
-            hint = "use one separator in all lines; begin titles, units and totals with `#`"
+            hint = (
+                "use the same separator in all lines, and begin lines that are not edges with `#`"
+            )
             raise OverlayError(expected="two node ids", got=table.shown(row), at=at, hint=hint)
         attributes = {
             name: _value(name, cell, notation, at)
@@ -384,7 +413,8 @@ def _value(name: str, cell: str, notation: Notation, at: str) -> Any:
     number = notation.number(cell, at, OverlayError)
     if number is None and name in NUMERIC:
         raise OverlayError(
-            expected=f"a number as `{name}`, or attributes such as `{{'latency_ms': 20.0}}`",
+            expected=f"a number in the column `{name}`, or attributes such as "
+            f"`{{'latency_ms': 20.0}}`",
             got=f"`{cell[:80]}`",
             at=at,
             hint=_LAYOUTS,
@@ -414,7 +444,11 @@ def _whole_numbers(places: Mapping[str, str]) -> dict[str, str]:
 
 
 def _check_names(places: Mapping[str, str]) -> None:
-    """Flags likely typos: without a node list, each would silently add a node."""
+    """Rejects malformed node names, and warns about names that look like typos.
+
+    `places` maps each name to its location in the file. An edge list declares no nodes, so a typo
+    would silently add one.
+    """
     spellings: dict[str, str] = {}
     for name, at in places.items():
         if _NO_ID.search(name):

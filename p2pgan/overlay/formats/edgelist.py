@@ -89,7 +89,10 @@ def _named(rows: Sequence[Row]) -> tuple[list[str], list[Row]] | None:
 
 
 def _numbered(rows: Sequence[Row]) -> tuple[list[str], list[Row]] | None:
-    """Returns numbers as names, and the rows, of a bare matrix; `None` if it looks like edges."""
+    """Reads the rows as an adjacency matrix without a header, naming the nodes `0`, `1` and so on.
+
+    Returns the names and the rows, or `None` if the rows do not look like such a matrix.
+    """
     size = len(rows)
     if size < 3 or any(len(row.cells) != size for row in rows):
         return None
@@ -144,7 +147,7 @@ def render(overlay: Overlay) -> bytes:
             raise OverlayError(
                 message=f"an edge list cannot store the node id `{node}`, which has a space or `#`",
                 at=f"overlay `{overlay.name}`",
-                hint="write `.json`, `.graphml` or `.gexf` instead",
+                hint="save it as `.json`, `.graphml` or `.gexf` instead",
             )
     lines = [
         f"# p2pgan graph: {_literal(overlay.graph.graph)}",
@@ -200,7 +203,7 @@ def _literal(attributes: dict[str, Any]) -> str:
 
 @dataclass
 class _Found:
-    """The non-tabular content of an edge list: comments and attribute literals."""
+    """Collects the comments and the `{...}` attribute dictionaries while an edge list is read."""
 
     at: str
     graph: dict[str, Any] = field(default_factory=dict)
@@ -212,7 +215,8 @@ class _Found:
     comments: list[str] = field(default_factory=list)
 
     def take(self, line: str, number: int) -> str:
-        """Consumes the non-tabular part of a line and returns the rest."""
+        """Stores a line's comment or `{...}` attributes, and returns the text that is left to
+        parse."""
         at, words = f"{self.at}: line {number}", line.split(None, 2)
         if len(words) > 1 and all(composed(word) in self.nodes for word in words[:2]):
             self.edges.append(RawEdge(words[0], words[1], _attributes("".join(words[2:]), at), at))
@@ -256,6 +260,8 @@ def _attributes(text: str, at: str) -> dict[str, Any]:
         return {"weight": value}
     if not isinstance(value, dict):
         raise OverlayError(
-            expected="attributes such as `{'latency_ms': 20.0}`", got=f"`{text[:80]}`", at=at
+            expected="a dictionary of attributes such as `{'latency_ms': 20.0}`",
+            got=f"`{text[:80]}`",
+            at=at,
         )
     return value

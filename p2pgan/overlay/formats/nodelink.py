@@ -132,7 +132,11 @@ def _neighbors(document: Tables) -> Tables:
 
 
 def _with_named_ends(document: Tables, name: str) -> Tables:
-    """Converts vis.js's `from` and `to`, and D3's `name` and list indices, to ids."""
+    """Rewrites vis.js and D3 edges so that each has node ids as its `source` and `target`.
+
+    vis.js calls these keys `from` and `to`, and D3 may refer to nodes by `name` or by list index.
+    `name` is the document's key for the edge list.
+    """
     nodes, edges = document["nodes"], document[name]
     if not edges:
         return document
@@ -207,7 +211,11 @@ def parse(data: bytes, at: str) -> RawGraph:
 
 
 def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    """Builds a JSON object, refusing duplicate keys and dropping pandas' `NaN` placeholders."""
+    """Builds a dictionary from the key-value pairs of a JSON object, for `json.loads`.
+
+    A duplicate key raises `ValueError`. `NaN` values, which pandas writes for missing data, are
+    dropped.
+    """
     if len(dict(pairs)) < len(pairs):
         ((key, _),) = Counter(key for key, _ in pairs).most_common(1)
         raise ValueError(f"the key `{key}` appears twice in one object")
@@ -267,7 +275,7 @@ def _key(table: Mapping[str, Any], name: str, at: str) -> Any:
 
 def _table(value: object, at: str) -> Mapping[str, Any]:
     if not isinstance(value, dict):
-        raise OverlayError(expected="an object", got=f"`{json_text(value)}`", at=at)
+        raise OverlayError(expected="a JSON object", got=f"`{json_text(value)}`", at=at)
     return value
 
 

@@ -48,7 +48,7 @@ _TIMES: Final = frozenset({"start", "end", "startopen", "endopen", "timestamp"})
 
 
 class Directions(NamedTuple):
-    """Edge directions as a document declares them."""
+    """What a GraphML or GEXF file says about the direction of its edges."""
 
     mutual: set[tuple[object, object]]
     """The undirected edges of a graph that also has directed ones."""
@@ -57,7 +57,11 @@ class Directions(NamedTuple):
 
 
 def tidy_graphml(root: Element, at: str) -> Directions:
-    """Normalizes GraphML in place (namespace, types, edge kind, groups and missing values)."""
+    """Rewrites a GraphML document in place into the form that networkx can read.
+
+    It unifies namespaces, attribute types and edge directions, flattens node groups, and removes
+    missing values. Returns what the document said about edge directions.
+    """
     own = root.tag.rpartition("}")[0]
     for element in root.iter():
         space, _, name = element.tag.rpartition("}")
@@ -90,7 +94,11 @@ def tidy_graphml(root: Element, at: str) -> Directions:
 
 
 def tidy_gexf(root: Element, at: str) -> Directions:
-    """Normalizes any GEXF version in place to 1.2 (types, edge kind and missing values)."""
+    """Rewrites a GEXF document of any version in place into GEXF 1.2, which networkx can read.
+
+    It unifies attribute types and edge directions, and removes missing values. Returns what the
+    document said about edge directions.
+    """
     for element in root.iter():
         space, _, name = element.tag.rpartition("}")
         element.tag = (_VIZ if space.endswith("viz") else _GEXF) + name.replace("slice", "spell")
@@ -137,7 +145,10 @@ def _set_type(declaration: Element, name: str) -> None:
 
 
 def _flatten(graph: Element) -> None:
-    """Lifts nodes and edges out of groups. A group is a node only if an edge ends at it."""
+    """Moves the nodes and edges of nested GraphML graphs (node groups) to the top level.
+
+    The node that represents a group is kept only if an edge connects to it.
+    """
     nodes, edges = (list(graph.iter(_GRAPHML + name)) for name in ("node", "edge"))
     ends = {edge.get(end) for edge in edges for end in ("source", "target")}
     nodes = [node for node in nodes if node.find("{*}graph") is None or node.get("id") in ends]
@@ -159,7 +170,10 @@ def _unify_edges(
 
 
 def _tidy_times(graph: Element, at: str) -> None:
-    """Keeps the times if every spell and changing value has a start and an end, else drops them."""
+    """Removes all time information from a dynamic GEXF graph if any interval is open-ended.
+
+    It also sets the graph's time format to numbers or dates, whichever the file uses.
+    """
     is_numeric = graph.get("timeformat", "double").lower() in _TYPES
     timed = [element for element in graph.iter() if _TIMES & element.attrib.keys()]
     has_dates = any(
@@ -301,9 +315,10 @@ class _Builder(ET.TreeBuilder):
 
     def doctype(self, name: str, public: str | None, system: str | None) -> None:
         raise OverlayError(
-            message=f"XML with a DOCTYPE or ENTITY declaration is refused: `<!DOCTYPE {name}`",
+            message="for safety, XML with a DOCTYPE or ENTITY declaration is not read: `<!DOCTYPE "
+            f"{name}`",
             at=self._at,
-            hint="save the graph again without a document type",
+            hint="remove the `<!DOCTYPE ...>` declaration from the file",
         )
 
 
@@ -338,7 +353,10 @@ def _by_networkx(read: Any, root: ET.Element, form: str, at: str) -> nx.Graph:
 
 
 def _ids(root: ET.Element, at: str) -> list[RawNode]:
-    """Returns the declared nodes in order; networkx would also add undeclared ends of edges."""
+    """Returns the nodes that the XML document declares, in order.
+
+    The graph from networkx cannot be used for this: it also has nodes that only an edge mentions.
+    """
     graph = root.find("./{*}graph")
     assert graph is not None, "networkx has found one"
     nodes = (element for element in graph.iter() if element.tag.rpartition("}")[2] == "node")
@@ -405,7 +423,10 @@ def _writable(overlay: Overlay, form: str, reserved: frozenset[str]) -> nx.Graph
 
 
 def _timed(name: str, value: object) -> list[tuple[float, ...]]:
-    """Returns spells or timed values as floats, GEXF's only time type; empty for other values."""
+    """Converts a time-dependent attribute to rows of floats for GEXF; empty for other attributes.
+
+    The attribute `spells` has rows `[start, end]`, and any other has rows `[value, start, end]`.
+    """
     width = 2 if name == "spells" else 3
     rows = value if isinstance(value, list | tuple) else ()
     fit = all(isinstance(row, list | tuple) and len(row) == width for row in rows)
@@ -413,7 +434,10 @@ def _timed(name: str, value: object) -> list[tuple[float, ...]]:
 
 
 def _placed(name: str, value: object) -> dict[str, Any] | None:
-    """Returns a `viz` attribute that holds only a position, as floats; `None` for anything else."""
+    """Returns a GEXF `viz` (drawing) attribute with its x, y and z position converted to floats.
+
+    Returns `None` for any other attribute, or if `viz` holds more than a position.
+    """
     position = value.get("position") if isinstance(value, dict) and len(value) == 1 else None
     if name != "viz" or not isinstance(position, dict) or {*position} != {"x", "y", "z"}:
         return None
@@ -438,5 +462,5 @@ def _unwritable(expected: str, name: str, value: object, at: str) -> OverlayErro
         expected=expected,
         got=f"`{name}` = `{json_text(value)}`",
         at=at,
-        hint="write `.json`, or leave the attribute out",
+        hint="save the overlay as `.json`, or remove the attribute",
     )

@@ -41,7 +41,7 @@ def test_edges_as_they_are_written(edges_in, text, edges):
         ("a b\nb c d", "adjacency list"),
         ("a,b\nb c\nc,d", "two node ids"),
         ("a b\nb, c\nc d", "a node id"),
-        ("a,b,1\nTotal,,1", "totals"),
+        ("a,b,1\nTotal,,1", "not edges"),
         ("a b\nTotal 1", "totals"),
         ("a,b\n#REF!,b", "#REF!"),
         ("a,b,1\nb,c,1,5", "at most 3 columns"),

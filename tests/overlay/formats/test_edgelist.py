@@ -90,7 +90,7 @@ def test_what_has_no_place_stands_in_comments() -> None:
         ("a b {'\\d': 1", "attributes such as"),
         ("a b " + "(" * 5000, "attributes such as"),
         ("a b {{}: 1}", "attributes such as"),
-        ("a b {1: 1}", "attributes of text"),
+        ("a b {1: 1}", "attributes that JSON"),
         ("a a", "itself"),
         ("# p2pgan graph: x", "attributes such as"),
         ("# p2pgan node: a {'address': 7}", "an address"),
