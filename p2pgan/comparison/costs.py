@@ -42,7 +42,10 @@ class Cost(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def goal_of(groups: Iterable[Group], curves: Curves) -> float | None:
-    """Returns the median over seeds of the centralized GAN's final FID, or `None` without one."""
+    """Returns the final FID of the centralized baseline, as the median over seeds.
+
+    Returns `None` if `groups` has no centralized run with a FID.
+    """
     last = [
         fids[-1]
         for group in groups
@@ -54,7 +57,10 @@ def goal_of(groups: Iterable[Group], curves: Curves) -> float | None:
 
 
 def costs_of(curves: Sequence[Curve], goal: float) -> list[Cost]:
-    """Returns the runs' costs of reaching `goal` times each of the `FACTORS`."""
+    """Returns the bytes and iterations that the runs needed to reach each target FID.
+
+    The targets are the multiples `FACTORS` of `goal`, the centralized baseline's final FID.
+    """
     return [_cost(curves, factor, factor * goal) for factor in FACTORS]
 
 
@@ -74,7 +80,10 @@ def _first_below(curve: Curve, fid: float) -> Point | None:
 
 
 def costs_text(comparison: GridResults, curves: Curves) -> str:
-    """Returns a Markdown table of all methods' costs; it is empty without a centralized run."""
+    """Returns a Markdown table of the bytes and iterations each method needs to reach a target FID.
+
+    The targets are relative to the centralized baseline, so the text is empty without such a run.
+    """
     rated = list(_rated(comparison, curves))
     if not rated:
         return ""
@@ -101,7 +110,7 @@ def costs_text(comparison: GridResults, curves: Curves) -> str:
 
 
 def costs_document(comparison: GridResults, curves: Curves) -> list[dict[str, Any]]:
-    """Returns the costs of all methods as plain values, for JSON."""
+    """Returns the bytes and iterations each method needs to reach the target FIDs, for JSON."""
     return [
         {
             "method": group.name,
@@ -117,7 +126,10 @@ def costs_document(comparison: GridResults, curves: Curves) -> list[dict[str, An
 def _rated(
     comparison: GridResults, curves: Curves
 ) -> Iterator[tuple[Group, float, Sequence[Cost]]]:
-    """Yields each multi-node group with the centralized GAN's final FID and the group's costs."""
+    """Yields `(runs of one method, centralized FID, costs)` for each method with several nodes.
+
+    The costs are the bytes and iterations needed to come close to that centralized FID.
+    """
     groups = comparison.groups
     for group in groups:
         goal = goal_of((other for other in groups if fits(other.vary, group.vary)), curves)

@@ -68,12 +68,13 @@ Curves = Mapping[str, Sequence[Curve]]
 
 
 def read_curve(log: Log, nodes: int, judged: FinalRecord = "scores") -> Curve:
-    """Reads the curve of one run from its log.
+    """Reads one run's scores and traffic over time from its log.
 
     Args:
         log: the run's log.
         nodes: the number of nodes, by which traffic is divided.
-        judged: the kind of record with the final scores. Only measured nodes have a quality.
+        judged: where the final scores come from: `scores`, the periodic scoring, or `quality`, the
+            more thorough measurement at the end, which may cover only some nodes.
     Raises:
         RecordError: if the log cannot be read.
     """
@@ -134,7 +135,10 @@ def read_curve(log: Log, nodes: int, judged: FinalRecord = "scores") -> Curve:
 
 
 def over_seeds(curves: Iterable[Curve], x: Value, y: Value) -> list[SeedRange]:
-    """Returns the median and range over runs for each round, skipping missing values."""
+    """Combines the curves of several seeds into the median and range of `y` for each round.
+
+    `x` and `y` extract the coordinates from a point. Points where either is `None` are skipped.
+    """
     by_round: dict[int, list[tuple[float, float]]] = defaultdict(list)
     for curve in curves:
         for point in curve.points:
@@ -163,7 +167,11 @@ def megabytes(point: Point) -> float:
 
 
 def after_last_step(curves: Iterable[Curve], x: Value, y: Value) -> SeedRange | None:
-    """Returns the median and range of `y` after the last step, placed where training ended."""
+    """Returns the median and range over runs of `y` after the final consensus step, or `None`.
+
+    In that optional step after training, the nodes agree on one model. The x position is the last
+    one that `x` gives for the curve.
+    """
     pairs = []
     for curve in curves:
         if curve.points and not curve.points[-1].is_trained:

@@ -28,7 +28,7 @@ def decides_runs(key: str) -> bool:
 
 
 class Cell(msgspec.Struct, frozen=True, kw_only=True):
-    """One run of a comparison: its name and its position in the grid."""
+    """One run of a comparison: its name, algorithm, node count, seed and varied settings."""
 
     run: str
     """Name of its directory."""
@@ -47,7 +47,7 @@ class Cell(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):
-    """The content of `compare.toml`."""
+    """The content of `compare.toml`: a comparison's shared settings and the list of its runs."""
 
     vary: tuple[str, ...] = ()
     """Keys of the configuration that differ between cells, beside algorithm, nodes and seed."""
@@ -70,7 +70,7 @@ class ComparisonDirectory:
 
     @property
     def compare_toml(self) -> Path:
-        """The manifest's file."""
+        """The path of `compare.toml`, which lists the comparison's settings and runs."""
         return self.path / "compare.toml"
 
     @property
@@ -80,7 +80,7 @@ class ComparisonDirectory:
 
     @property
     def jobs(self) -> Path:
-        """Folder of the records and logs of jobs."""
+        """The folder with the bookkeeping files and logs of Slurm or local jobs."""
         return self.path / "jobs"
 
     def table(self, suffix: str) -> Path:
@@ -93,20 +93,20 @@ class ComparisonDirectory:
         return self.compare_toml.is_file()
 
     def run(self, cell: Cell) -> RunDirectory:
-        """Returns the run directory of a cell, which need not exist yet."""
+        """Returns the directory of one of the comparison's runs, which need not exist yet."""
         return RunDirectory(self.path / "runs" / cell.run)
 
     def read(self) -> Manifest:
-        """Reads the manifest.
+        """Reads `compare.toml`, which lists the comparison's settings and runs.
 
         Raises:
-            RecordError: if `compare.toml` is missing or is not a manifest.
+            RecordError: if the file is missing or does not describe a comparison.
             ConfigError: if it is not TOML.
         """
         if not self.is_there:
             raise RecordError(
-                expected="a directory of `p2pgan compare`, with a `compare.toml`",
-                got="a folder without it" if self.path.is_dir() else "no such folder",
+                expected="a folder written by `p2pgan compare`, containing `compare.toml`",
+                got="a folder without that file" if self.path.is_dir() else "no such folder",
                 at=str(self.path),
             )
         try:
@@ -121,7 +121,7 @@ class ComparisonDirectory:
         return manifest
 
     def write(self, manifest: Manifest) -> None:
-        """Writes the manifest.
+        """Writes the comparison's settings and list of runs to `compare.toml`.
 
         Raises:
             RecordError: if the file cannot be written.

@@ -36,7 +36,7 @@ VALUE_CHARACTERS_MAX = 60
 
 
 class Grid(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The axes of a comparison."""
+    """The algorithms, node counts, seeds and other settings that a comparison combines."""
 
     algorithms: tuple[str, ...] = ("standalone", "fl-gan", "gossip", "gossip-ind", "centralised")
     """Names of algorithms, and of variants."""
@@ -50,7 +50,7 @@ class Grid(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
 
 
 class Method(NamedTuple):
-    """One of a grid's algorithms or variants."""
+    """An algorithm to compare, or a named variant of one that overrides some settings."""
 
     name: str
     algorithm: Algorithm
@@ -59,23 +59,23 @@ class Method(NamedTuple):
 
 
 class PlannedRun(NamedTuple):
-    """A cell and its configuration."""
+    """One run of a comparison: its identity (`cell`) and its full configuration."""
 
     cell: Cell
     config: RunConfig
 
 
 def plan(base: RunConfig, grid: Grid) -> list[PlannedRun]:
-    """Returns every cell of a grid once, sorted by `in_order`.
+    """Returns one run for each distinct combination of the values in `grid`, in table order.
 
-    Only pooled algorithms get a cell with one node; for others it would repeat the pooled run.
+    Centralized algorithms always get one node, and all other algorithms skip the node count 1.
 
     Args:
-        base: what all cells share; its algorithm, nodes and seed do not count.
-        grid: the axes.
+        base: the settings that all runs share; its algorithm, nodes and seed are ignored.
+        grid: the algorithms, node counts, seeds and other settings to combine.
     Raises:
-        ConfigError: for axes without a value, unknown algorithms or keys, values that do not fit,
-            or a grid without a cell.
+        ConfigError: for an empty list of values, unknown algorithms or settings, invalid values, or
+            if no run results.
     """
     for key, axis in grid.vary.items():
         _check_key(key)
@@ -98,17 +98,17 @@ def plan(base: RunConfig, grid: Grid) -> list[PlannedRun]:
         raise ConfigError(
             message="there is nothing to run: these algorithms need more than one node",
             at="--nodes",
-            hint="raise `--nodes`, or add `centralised` to `--algorithms` for one node",
+            hint="increase `--nodes`, or add `centralised` to `--algorithms` to train on one node",
         )
     ordered = in_order([planned.cell for planned in runs.values()], list(grid.vary))
     return [runs[cell.run] for cell in ordered]
 
 
 def method_of(grid: Grid, name: str) -> Method:
-    """Returns the algorithm or variant of that name.
+    """Looks up `name` among the grid's variants (algorithms with overrides), then the algorithms.
 
     Raises:
-        ConfigError: if there is none, or a variant is invalid.
+        ConfigError: if the name is unknown, or the variant is invalid.
     """
     if name not in grid.variants:
         if grid.variants and name not in ALGORITHMS and not is_own(name):
@@ -117,7 +117,7 @@ def method_of(grid: Grid, name: str) -> Method:
         return Method(name, algorithm(name))
     at, tables = f"variant `{name}`", grid.variants[name]
     if name in ALGORITHMS or "," in name or not name.strip():
-        expected = "a name without commas that no algorithm has"
+        expected = "a variant name that has no commas and is not the name of an algorithm"
         raise ConfigError(expected=expected, got=f"`{name}`", at="variants")
     config_from({key: value for key, value in tables.items() if key != TOTAL_BATCH}, at=at)
     settings = flat(tables)
@@ -130,13 +130,13 @@ def method_of(grid: Grid, name: str) -> Method:
         raise ConfigError(message="the variant has no `algorithm`", at=at)
     if twice := {"nodes", "seed", *grid.vary} & settings.keys():
         raise ConfigError(
-            message=f"a variant cannot set `{min(twice)}`, because the grid varies it", at=at
+            message=f"a variant cannot set `{min(twice)}`, because the comparison varies it", at=at
         )
     return Method(name, algorithm(settings["algorithm"]), settings)
 
 
 def grid_there(manifest: Manifest) -> Grid:
-    """Returns the axes of an existing comparison, with every value that some cell has."""
+    """Reconstructs the algorithms, node counts, seeds and varied settings of a saved comparison."""
     cells = manifest.cells
     vary: dict[str, tuple[Any, ...]] = {}
     for key in manifest.vary:
@@ -153,7 +153,9 @@ def grid_there(manifest: Manifest) -> Grid:
 
 
 def without_a_run(grid: Grid) -> str:
-    """Returns a note if one node is requested but no algorithm runs with one, else an empty string.
+    """Returns a warning if the node count 1 is requested but will be skipped, else an empty string.
+
+    Only centralized algorithms run with one node.
 
     Raises:
         ConfigError: for an unknown algorithm.
@@ -166,12 +168,12 @@ def without_a_run(grid: Grid) -> str:
 
 
 def in_order(cells: Sequence[Cell], vary: Sequence[str]) -> list[Cell]:
-    """Sorts cells for tables: by algorithm, variant, nodes, varied values, and finally seed.
+    """Sorts a comparison's runs by algorithm, variant, nodes, varied settings, and finally seed.
 
     Args:
-        cells: the cells of one grid, in any order.
-        vary: the varied keys. Numbers are sorted; other values keep the order of the cells, and so
-            do variants and users' algorithms.
+        cells: the runs, in any order.
+        vary: the names of the varied settings. Numeric values are sorted. Other values, variants
+            and user-defined algorithms keep their order of first appearance.
     """
     variants = ["", *dict.fromkeys(cell.variant for cell in cells if cell.variant)]
     algorithms = [*ALGORITHMS, *dict.fromkeys(cell.algorithm for cell in cells)]
@@ -186,7 +188,7 @@ def in_order(cells: Sequence[Cell], vary: Sequence[str]) -> list[Cell]:
 
 
 def irrelevant(chosen: Algorithm, config: RunConfig) -> set[str]:
-    """Returns the keys that cannot affect a run of this algorithm."""
+    """Returns the names of the settings that have no effect on the algorithm `chosen`."""
     return chosen.unread(config)
 
 
@@ -198,7 +200,7 @@ def _combinations(vary: Mapping[str, Sequence[Any]]) -> Iterator[dict[str, Any]]
 def _planned(
     base: RunConfig, method: Method, size: tuple[int, int], values: Mapping[str, Any]
 ) -> PlannedRun:
-    """Returns the cell and configuration for one combination of axis values."""
+    """Builds the run for one method, one `size` (node count and seed), and the varied `values`."""
     nodes, seed = size
     chosen = method.algorithm
     own = {**method.settings, "algorithm": chosen.name, "nodes": nodes, "seed": seed}
@@ -206,10 +208,10 @@ def _planned(
         own["batch_size"], left = divmod(total, nodes)
         if left:
             raise ConfigError(
-                expected=f"a number of nodes that divides `{TOTAL_BATCH}`, {total}",
+                expected=f"a number of nodes that divides `{TOTAL_BATCH}` ({total}) evenly",
                 got=str(nodes),
                 at=f"variant `{method.name}`",
-                hint="take other `--nodes`, or another total in a copy of the recipe",
+                hint="change `--nodes`, or copy the recipe file and change the total batch size",
             )
     config = varied(base, {**own, **values})
     spared = irrelevant(chosen, config) & values.keys()
@@ -232,10 +234,12 @@ def _planned(
 
 
 def varied(base: RunConfig, values: Mapping[str, Any]) -> RunConfig:
-    """Returns `base` with some keys changed. Setting one of `PERIODS` clears the other.
+    """Returns the configuration `base` with the settings in `values` changed.
+
+    `exchange_every` and `exchange_epochs` are alternatives, so setting one clears the other.
 
     Raises:
-        ConfigError: for values that do not fit.
+        ConfigError: for invalid values.
     """
     tables = msgspec.to_builtins(base)
     if set(PERIODS) & values.keys():

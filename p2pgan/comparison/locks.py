@@ -27,7 +27,8 @@ def try_lock(file: IO[bytes]) -> bool:
             raise RecordError(
                 message=f"the file system does not support locks: {error.strerror or error}",
                 at=str(file.name),
-                hint="choose another place with `--out`; Lustre needs the mount option `flock`",
+                hint="point `--out` to another file system, or mount Lustre with the option "
+                "`flock`",
             ) from None
         return False
     return True

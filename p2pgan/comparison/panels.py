@@ -91,12 +91,16 @@ class FigureInputs:
 
     @property
     def sizes(self) -> list[int]:
-        """Numbers of nodes that have a panel; one node alone if there are no others."""
+        """The node counts that each get a panel in a figure; 1 is included only if it is the only
+        one."""
         sizes: list[int] = self.comparison.axis("nodes")
         return [nodes for nodes in sizes if nodes > 1] or sizes
 
     def groups(self, nodes: int, combination: Mapping[str, Any]) -> list[Group]:
-        """Returns the groups of one panel."""
+        """Returns the groups of runs to plot for one node count and one choice of varied settings.
+
+        Single-node baselines are included for every node count.
+        """
         return [
             group
             for group in self.comparison.groups
@@ -126,7 +130,7 @@ def look_of(color: str, points: int = 1) -> dict[str, Any]:
 
 
 def series_of(color: str) -> int:
-    """Returns the number of the marker that goes with a color."""
+    """Returns the index of the plot marker that is always used with this color."""
     return _MARKED.index(color) if color in _MARKED else 0
 
 
@@ -137,18 +141,21 @@ def file_name(what: str, combination: Mapping[str, Any]) -> str:
 
 
 def title_of(what: str, combination: Mapping[str, Any]) -> str:
-    """Returns a title with the varied values on a line of their own."""
+    """Returns the title `what`, followed by a line that lists the settings in `combination`."""
     values = ", ".join(f"{key} = {value}" for key, value in combination.items())
     return f"{what}\n{values}" if values else what
 
 
 def caption_of(what: str, combination: Mapping[str, Any]) -> str:
-    """Returns the title and the varied values on one line."""
+    """Returns the title `what` and the settings in `combination` on one line."""
     return title_of(what, combination).replace("\n", "; ")
 
 
 def samples_of(comparison: GridResults, *, at_end: bool) -> str:
-    """Returns the sample count of the interim or final scores as text, or an empty string."""
+    """Returns how many samples the scores were computed on, as text such as `1,000 samples`.
+
+    `at_end` selects the final scores instead of those during training. It is empty if unknown.
+    """
     is_thorough = at_end and comparison.judged == "quality"
     path = "quality.samples" if is_thorough else "scores.fid.samples"
     counts = sorted({row.figures[path] or 0 for row in comparison.rows if path in row.figures})
@@ -176,11 +183,11 @@ def finish_figure(
     """Adds the legend and caption to a figure, and writes its files.
 
     Args:
-        drawn: the comparison.
+        drawn: the comparison's results and the output folder.
         figure: the figure, with all its panels drawn.
-        what: begins the file's name.
-        title: begins the caption.
-        combination: the varied values that the figure shows.
+        what: the first part of the file name.
+        title: the first part of the caption.
+        combination: the values of the varied settings that the figure shows.
         has_key: whether to add a legend; not needed if the panels name the methods.
     Returns:
         The PNG file.
@@ -241,7 +248,7 @@ def finish_panel(
 
 
 def level(axes: "Axes", color: str, point: SeedRange) -> None:
-    """Draws a dashed horizontal line, with the method's marker at both ends."""
+    """Draws a dashed horizontal line at the median of `point`, with markers at both ends."""
     axes.axhline(point.middle, 0.02, 0.98, linestyle="--", linewidth=0.9, **look_of(color))
 
 
@@ -257,7 +264,7 @@ def on_samples(drawn: FigureInputs, *, at_end: bool = False) -> str:
 
 
 def band(drawn: FigureInputs, what: str = "band") -> str:
-    """Returns the caption's explanation of bands or bars, if there are several seeds."""
+    """Returns the caption text that explains error bands or bars; empty with only one seed."""
     several = len(drawn.comparison.axis("seed")) > 1
     return f"; {what}: least to greatest over seeds" if several else ""
 
@@ -271,8 +278,10 @@ def diamonds(axes: "Axes", color: str, seen: Sequence[SeedRange]) -> None:
 
 
 def ends(drawn: FigureInputs, group: Group, x: float) -> list[SeedRange]:
-    """Returns the final FID over seeds at position `x`, as in the tables; empty if no run has
-    one."""
+    """Returns the group's final FID (median and range over seeds) as a point to plot at `x`.
+
+    The list has that one point, or is empty if no run has a final FID.
+    """
     median = group.median(f"{drawn.comparison.judged}.fid.mean")
     if median is None:
         return []

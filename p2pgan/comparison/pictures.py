@@ -71,9 +71,10 @@ STEPS = 4
 
 @styled()
 def frontier(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None:
-    """Draws final FID against bytes sent per node, with a line through the Pareto-optimal methods.
+    """Plots final FID against bytes sent per node, with a line through the Pareto-optimal methods.
 
-    A method that sends nothing is a horizontal line. Returns `None` unless two methods send.
+    A method that sends nothing is drawn as a horizontal line. Returns the PNG file, or `None` if
+    fewer than two methods send data.
     """
     width, height = PANEL_INCHES if len(drawn.colors) <= FEW else (PAGE_INCHES, 4.4)
     figure = new_figure(height * len(drawn.sizes), width)
@@ -94,7 +95,7 @@ def frontier(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None
 
 
 def best(points: Iterable[tuple[float, float]]) -> list[tuple[float, float]]:
-    """Returns the Pareto-optimal points of cost and FID, by cost."""
+    """Returns the Pareto-optimal `(cost, FID)` points, sorted by cost; lower is better for both."""
     left: list[tuple[float, float]] = []
     for cost, fid in sorted(points):
         if not left or fid < left[-1][1]:
@@ -105,7 +106,7 @@ def best(points: Iterable[tuple[float, float]]) -> list[tuple[float, float]]:
 def _panel(
     drawn: FigureInputs, axes: "Axes", nodes: int, combination: Mapping[str, Any]
 ) -> list["Annotation"]:
-    """Draws one panel of the frontier figure, and returns its labels."""
+    """Draws final FID against bytes sent for one node count, and returns the text labels."""
     groups = drawn.groups(nodes, combination)
     names: list[Annotation] = []
     points: dict[str, SeedRange] = {}
@@ -213,7 +214,9 @@ _MS: Score = "ms"
 
 @styled()
 def draw(comparison: GridResults, curves: Curves, folder: Path) -> list[Path]:
-    """Draws all figures that have data and need no saved networks, and returns their PNG files.
+    """Draws the comparison's plots of scores, traffic and consensus, and returns their PNG files.
+
+    Plots without data are skipped. Figures of generated samples are drawn elsewhere.
 
     Raises:
         RecordError: if a file cannot be written.
@@ -234,7 +237,7 @@ def draw(comparison: GridResults, curves: Curves, folder: Path) -> list[Path]:
 
 
 def _scores(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path:
-    """Draws MS and FID against iterations, like figure 4.2 of the thesis."""
+    """Plots FID and MS (an Inception-style score) against training iterations."""
     figure, panels = panels_of(drawn, 2)
     for nodes, (top, bottom) in zip(drawn.sizes, panels, strict=True):
         groups = drawn.groups(nodes, combination)
@@ -248,7 +251,7 @@ def _scores(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path:
 
 
 def _nodes(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path:
-    """Draws each node's final MS and FID, like figure 4.4 of the thesis."""
+    """Draws a box plot per method of the nodes' final FID and MS (an Inception-style score)."""
     figure, panels = panels_of(drawn, 2)
     for nodes, (top, bottom) in zip(drawn.sizes, panels, strict=True):
         groups = drawn.groups(nodes, combination)
@@ -273,9 +276,9 @@ def _nodes(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path:
 
 
 def _scaling(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None:
-    """Draws final FID against the number of nodes, like figure 5.4 of the thesis.
+    """Plots final FID against the number of nodes; `None` with fewer than three node counts.
 
-    It needs at least three numbers of nodes. A one-node run is a horizontal line.
+    A single-node baseline is drawn as a horizontal line.
     """
     sizes = drawn.sizes
     groups = [group for group in drawn.comparison.of(combination) if drawn.of(group)]
@@ -299,9 +302,10 @@ def _scaling(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None
 
 
 def _traffic(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None:
-    """Draws FID against bytes sent, including the last step.
+    """Plots FID against the bytes sent per node, including the final consensus step.
 
-    A method that sends nothing is a horizontal line. A dotted line marks twice the centralized FID.
+    A method that sends nothing is a horizontal line. A dotted line marks twice the FID of the
+    centralized baseline.
     """
     figure, panels = panels_of(drawn, 1)
     places: list[float] = []
@@ -358,7 +362,10 @@ def _consensus(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | No
 
 
 def _forgotten(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None:
-    """Draws the share of classes that discriminators have forgotten, if it was measured."""
+    """Plots the percentage of classes whose real images the discriminators no longer recognize.
+
+    Returns `None` if that was not measured.
+    """
     figure, panels = panels_of(drawn, 1)
     for nodes, (axes,) in zip(drawn.sizes, panels, strict=True):
         groups = drawn.groups(nodes, combination)
@@ -373,7 +380,10 @@ def _forgotten(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | No
 
 
 def _splits(drawn: FigureInputs, rest: Mapping[str, Any]) -> Iterator[Path]:
-    """Draws the partitions in as many figures as needed, with one line style for each."""
+    """Plots the training curves under each data partition (such as `iid`), and yields the files.
+
+    Each partition gets its own line style, so a figure holds at most four.
+    """
     values, most = drawn.comparison.values("partition"), len(STYLES)
     for start in range(0, len(values), most):
         what = f"partitions-{start // most + 1}" if start else "partitions"
@@ -383,7 +393,7 @@ def _splits(drawn: FigureInputs, rest: Mapping[str, Any]) -> Iterator[Path]:
 def _split(
     drawn: FigureInputs, what: str, partitions: Sequence[Any], rest: Mapping[str, Any]
 ) -> Path:
-    """Draws the curves of several partitions together, like figure 4.5 of the thesis."""
+    """Plots the score curves of several data partitions in one figure, each in its own style."""
     figure, panels = panels_of(drawn, 2)
     for nodes, (top, bottom) in zip(drawn.sizes, panels, strict=True):
         groups: list[Group] = []
@@ -405,8 +415,10 @@ def _split(
 
 
 def _varied(drawn: FigureInputs, key: str, rest: Mapping[str, Any]) -> Path | None:
-    """Draws final FID against a key's values. A method that ignores the key is a horizontal
-    line."""
+    """Plots final FID against the values of the setting `key`, with the other settings at `rest`.
+
+    A method that ignores the setting is drawn as a horizontal line.
+    """
     values = drawn.comparison.values(key)
     figure, panels = panels_of(drawn, 1)
     for nodes, (axes,) in zip(drawn.sizes, panels, strict=True):
@@ -444,7 +456,7 @@ def _varied(drawn: FigureInputs, key: str, rest: Mapping[str, Any]) -> Path | No
 def _curve(
     axes: "Axes", drawn: FigureInputs, group: Group, x: Value, y: Value, style: str = "-"
 ) -> None:
-    """Draws training as a line, and the value after the last step as a diamond at its end."""
+    """Plots a metric during training as a line, and after the final consensus step as a diamond."""
     _line(axes, drawn.colors[group.name], over_seeds(drawn.of(group), x, y), style)
     after = after_last_step(drawn.of(group), x, y)
     diamonds(axes, drawn.colors[group.name], [after] if after else [])

@@ -40,28 +40,29 @@ class Watcher(JobWatcher, Protocol):
     """Receives the progress of a comparison."""
 
     def planned(self, todo: Sequence[PlannedRun], finished: int) -> None:
-        """Reports the cells that will be run, and the number that have already finished."""
+        """Called before training, with the runs to train and the number that finished earlier."""
 
     def mixed(self, runs: Sequence[str]) -> None:
         """Reports finished runs that were made by another commit or version."""
 
     def stale(self, runs: Sequence[str]) -> None:
-        """Reports finished runs whose custom model has changed since, under the same name."""
+        """Called with the finished runs whose user-defined model has changed since they were
+        trained."""
 
     def replaced(self, cell: Cell) -> None:
-        """Reports that a cell's unfinished run is being removed."""
+        """Called before the files of an unfinished run are deleted so that it can start over."""
 
     def started(self, planned: PlannedRun) -> None:
-        """Reports that a cell is starting."""
+        """Called when a run starts training."""
 
     def on_round(self, simulation: Simulation) -> None:
-        """Reports that the current cell has finished a round."""
+        """Called after each round of the current run."""
 
     def on_interrupt(self) -> None:
         """Reports a Ctrl-C. The current round will still be finished."""
 
     def ended(self, planned: PlannedRun, summary: Mapping[str, Any]) -> None:
-        """Reports that a cell has finished or was interrupted."""
+        """Called with a run's summary when the run has finished or was interrupted."""
 
 
 def compare(
@@ -72,22 +73,22 @@ def compare(
     watcher: Watcher,
     cluster: Cluster | None = None,
 ) -> bool:
-    """Runs the unfinished cells, and returns whether an interrupt stopped it early.
+    """Trains the unfinished runs of a comparison, and returns whether Ctrl-C stopped it early.
 
-    Cells run by seed, and then by number of nodes, so that a comparison that is stopped early
-    already has something to compare.
+    Runs are ordered by seed, and then by number of nodes, so that a comparison that is stopped
+    early already has something to compare.
 
     Args:
-        base: what all cells share.
-        grid: the axes. A directory with the same base and varied keys is extended.
-        directory: the output directory; new, empty, or holding an earlier comparison.
+        base: the settings that all runs share.
+        grid: the algorithms, node counts, seeds and other settings to combine.
+        directory: the output directory. It may hold an earlier comparison with the same base and
+            varied settings, which is then extended.
         data_dir: folder of the data sets.
         watcher: receives progress reports.
-        cluster: where the cells run as jobs; `None`: in this process.
+        cluster: where to submit the runs as jobs; `None` trains them in this process.
     Raises:
-        RecordError: for a directory of another comparison, naming a key that differs, or one that
-            another process or its jobs work on.
-        P2PGanError: for a cell that cannot be run, before anything is written; or a disk error.
+        RecordError: if the directory holds a comparison with other settings, or is in use.
+        P2PGanError: for a run that cannot be trained, before anything is written; or a disk error.
     """
     resolve = _resolved if cluster is None else _resolved_for_job
     all_planned = [resolve(planned, data_dir) for planned in _planned(base, grid, directory)]
@@ -119,7 +120,11 @@ def compare(
 
 
 def _planned(base: RunConfig, grid: Grid, directory: ComparisonDirectory) -> list[PlannedRun]:
-    """Plans the cells. If MD-GAN runs of version 0.1.0 are stored, new ones get the same k."""
+    """Returns the runs of a comparison, consistent with the runs that `directory` already has.
+
+    If stored MD-GAN runs derived their number of generated batches with the natural logarithm, as
+    version 0.1.0 did, new runs do the same.
+    """
     cells, before = list(plan(base, grid)), _earlier_manifest(directory)
     if before is None or "md.logarithm" in flat(before.base):
         return cells
@@ -139,7 +144,7 @@ def _is_natural(cell: Cell, directory: ComparisonDirectory) -> bool:
 
 
 def _resolved(planned: PlannedRun, data_dir: Path) -> PlannedRun:
-    """Returns the cell with the configuration that its run will have.
+    """Returns the planned run with the automatic settings in its configuration filled in.
 
     Raises:
         P2PGanError: if it cannot be run.
@@ -152,7 +157,10 @@ def _resolved(planned: PlannedRun, data_dir: Path) -> PlannedRun:
 
 
 def _resolved_for_job(planned: PlannedRun, data_dir: Path) -> PlannedRun:
-    """Calls `_resolved` but leaves the device to the job, since a login node has no GPU."""
+    """Fills in a run's automatic settings, except for the device, which the cluster job chooses.
+
+    The submitting machine may have no GPU.
+    """
     on_cpu = _resolved(PlannedRun(planned.cell, replace(planned.config, device="cpu")), data_dir)
     return PlannedRun(planned.cell, replace(on_cpu.config, device=planned.config.device))
 
@@ -160,10 +168,11 @@ def _resolved_for_job(planned: PlannedRun, data_dir: Path) -> PlannedRun:
 def _state(
     base: RunConfig, grid: Grid, all_planned: Sequence[PlannedRun], directory: ComparisonDirectory
 ) -> tuple[Manifest, list[PlannedRun]]:
-    """Returns the manifest to write, and the cells to run.
+    """Returns the new content of `compare.toml`, and the runs that still need training.
 
     Raises:
-        RecordError: for a directory or a run of another comparison, or a place that is taken.
+        RecordError: if the directory or one of its runs has other settings, or a run's path holds
+            unrelated files.
     """
     before = _earlier_manifest(directory)
     cells = [planned.cell for planned in all_planned]
@@ -182,7 +191,7 @@ def _state(
 def _run(
     planned: PlannedRun, directory: ComparisonDirectory, data_dir: Path, watcher: Watcher
 ) -> Finished:
-    """Trains one cell from the start."""
+    """Trains one run of a comparison from scratch, after deleting any unfinished attempt."""
     path = directory.run(planned.cell).path
     _clear(planned.cell, directory, watcher)
     watcher.started(planned)
@@ -201,7 +210,7 @@ def _clear(cell: Cell, directory: ComparisonDirectory, watcher: Watcher) -> None
 
 
 def _earlier_manifest(directory: ComparisonDirectory) -> Manifest | None:
-    """Returns the manifest of an earlier comparison in the directory, or `None`.
+    """Returns the content of the directory's `compare.toml`, or `None` if it is new or empty.
 
     Raises:
         RecordError: if the directory holds something else, or an algorithm is unknown.
@@ -226,7 +235,10 @@ def _earlier_manifest(directory: ComparisonDirectory) -> Manifest | None:
 def _joined(
     before: Manifest | None, base: RunConfig, grid: Grid, cells: Sequence[Cell], at: str
 ) -> Manifest:
-    """Returns a manifest with both the existing and the requested cells."""
+    """Returns the content of `compare.toml` with the runs in `cells` added to those of `before`.
+
+    Raises `RecordError` if the existing comparison has other settings.
+    """
     vary = list(grid.vary)
     if before is None:
         tables = {key: value for key, value in to_tables(base).items() if key not in AXES}
@@ -254,12 +266,13 @@ def _joined(
 
 
 def _is_finished(planned: PlannedRun, directory: ComparisonDirectory, is_known: bool) -> bool:
-    """Returns whether the cell's run exists, has finished, and has the requested settings.
+    """Returns whether the planned run has already been trained to its end in `directory`.
 
-    If `run.toml` is unreadable but `is_known` is set, the settings in `compare.toml` are trusted.
+    `is_known` says that `compare.toml` lists the run. Its settings are then assumed to match if its
+    own `run.toml` is unreadable.
 
     Raises:
-        RecordError: if the run has other settings, naming a key that differs.
+        RecordError: if the stored run has other settings than the planned one.
     """
     there = directory.run(planned.cell)
     at = str(there.run_toml)
@@ -278,7 +291,7 @@ def _is_finished(planned: PlannedRun, directory: ComparisonDirectory, is_known: 
         raise RecordError(
             message=f"cannot read the run's summary: {error.strerror or error}",
             at=str(there.summary),
-            hint="make it readable; it shows whether the run has finished",
+            hint="make the file readable; it is needed to tell whether the run has finished",
         ) from None
     with suppress(RecordError):  # the summary is incomplete
         return there.read_summary().get("interrupted") is False
@@ -300,7 +313,7 @@ def _of_other_code(
 
 
 def _is_stale(planned: PlannedRun, directory: ComparisonDirectory) -> bool:
-    """Returns whether the user's model has changed since the cell's run started."""
+    """Returns whether the user-defined model has changed since this run was started."""
     if is_own(name := planned.config.model or ""):
         with suppress(ConfigError):  # a missing or damaged one says nothing
             about = directory.run(planned.cell).read_run_toml().get(RUN_TABLE, {})
@@ -309,7 +322,10 @@ def _is_stale(planned: PlannedRun, directory: ComparisonDirectory) -> bool:
 
 
 def _check_equal(there: RunConfig, asked: RunConfig, of: Sequence[str], at: str) -> None:
-    """Raises a `RecordError` that names all differing settings, ignoring machine settings."""
+    """Raises `RecordError` if the stored configuration `there` differs from the requested one.
+
+    Only the settings named in `of` are compared, and only if they affect the results.
+    """
     odd = [
         (key, value_of(there, key), value_of(asked, key))
         for key in of
@@ -321,21 +337,24 @@ def _check_equal(there: RunConfig, asked: RunConfig, of: Sequence[str], at: str)
 
 
 def _unlabelled(config: RunConfig, key: str) -> object:
-    """Returns a setting's value without the label of user code, which does not affect results."""
+    """Returns a setting's value, without the user-chosen label if the value names user code.
+
+    The label does not affect results, so it must not count when settings are compared.
+    """
     value = value_of(config, key)
     return identity(value) if isinstance(value, str) else value
 
 
 def _another(message: str, at: str) -> RecordError:
     hint = (
-        "give only `--algorithms`, `--nodes`, `--seeds` or `--vary` to extend it, "
-        "or choose another place with `--out`"
+        "choose a new folder with `--out`; to extend the existing comparison, change only "
+        "`--algorithms`, `--nodes`, `--seeds` or the values of `--vary`"
     )
     return RecordError(message=message, at=at, hint=hint)
 
 
 def _check_ours(cell: Cell, before: Manifest | None, directory: ComparisonDirectory) -> None:
-    """Raises a `RecordError` if a cell's path holds files that this comparison did not create."""
+    """Raises `RecordError` if a run's path holds files that this comparison did not create."""
     path = directory.run(cell).path
     known = {cell.run for cell in before.cells} if before else set()
     is_ours = cell.run in known and path.is_dir() and not path.is_symlink()
@@ -357,7 +376,10 @@ def _aside(path: Path) -> Path:
 
 
 def _remove(path: Path, aside: Path) -> None:
-    """Removes a run, renamed first, so that a remnant is not taken for a user's folder."""
+    """Deletes a run directory, after renaming it to `aside`.
+
+    If the deletion is interrupted, the leftovers are then not mistaken for the user's own files.
+    """
     try:
         path.rename(aside)
         shutil.rmtree(aside)
@@ -368,7 +390,7 @@ def _remove(path: Path, aside: Path) -> None:
 
 
 def _sweep(manifest: Manifest, directory: ComparisonDirectory) -> None:
-    """Finishes removals of runs that an interrupt cut short."""
+    """Deletes the leftovers of run directories whose deletion was interrupted."""
     for cell in manifest.cells:
         aside = _aside(directory.run(cell).path)
         if aside.is_dir() and not aside.is_symlink():
@@ -397,6 +419,6 @@ def _locked(directory: ComparisonDirectory) -> Iterator[None]:
             raise RecordError(
                 message="another comparison is using this directory",
                 at=str(directory),
-                hint="wait for it, or choose another place with `--out`",
+                hint="wait until it ends, or choose another folder with `--out`",
             )
         yield

@@ -170,25 +170,33 @@ class Group(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class GridResults(msgspec.Struct, frozen=True, kw_only=True):
-    """The results of all runs of a grid."""
+    """The results of all runs of a comparison."""
 
     manifest: Manifest
     rows: tuple[Row, ...]
 
     @property
     def judged(self) -> Literal["quality", "scores"]:
-        """The source of final scores: the quality measurement if any run has one."""
+        """Which final scores to report: `quality` if any run has them, otherwise `scores`.
+
+        `quality` is the thorough measurement at the end, and `scores` the periodic one during
+        training.
+        """
         measured = any("quality.fid.mean" in row.figures for row in self.rows)
         return "quality" if measured else "scores"
 
     @property
     def scorer(self) -> str:
-        """The scorer if all runs train a single network rather than a GAN, else empty."""
+        """The name of the scoring method if all runs train a non-GAN network; otherwise empty."""
         scorers = {row.settings.get("scorer") for row in self.rows if row.settings}
         return max(map(str, scorers), default="") if scorers <= {*OF_SINGLE} else ""
 
     def titled(self, text: str) -> str:
-        """Replaces FID and MS in a text with loss and accuracy, if runs train single networks."""
+        """Adapts a heading for non-GAN runs, replacing the scores FID and MS with loss and
+        accuracy.
+
+        The text is unchanged if all runs train GANs.
+        """
         if not any(row.settings.get("scorer") in OF_SINGLE for row in self.rows):
             return text
         titles, also = titles_of(LOSS), "" if self.scorer else "{} or "
@@ -198,18 +206,19 @@ class GridResults(msgspec.Struct, frozen=True, kw_only=True):
         return re.sub(r"^(## )?(loss|accuracy) ", lambda at: at[0].title(), text, flags=re.M)
 
     def column(self, path: str) -> str:
-        """Returns a metric's path as the runs' `summary.json` spells it."""
+        """Returns a metric's dotted name for output; for non-GAN runs, `fid` becomes `loss` and so
+        on."""
         titles = titles_of(self.scorer) if self.scorer else {}
         return ".".join(titles.get(name, name) for name in path.split("."))
 
     @property
     def figures(self) -> list[str]:
-        """The paths of the metrics that at least one run has."""
+        """The dotted names, such as `scores.fid.mean`, of the metrics that at least one run has."""
         return [path for path in TITLES if any(path in row.figures for row in self.rows)]
 
     @property
     def groups(self) -> list[Group]:
-        """Runs by method, nodes and varied values, in the order of the cells."""
+        """The runs, grouped so that those in a group differ only in their seed."""
         groups: dict[tuple[str, int, str], list[Row]] = {}
         for row in self.rows:
             key = row.cell.name, row.cell.nodes, repr(sorted(row.cell.vary.items()))
@@ -238,24 +247,29 @@ class GridResults(msgspec.Struct, frozen=True, kw_only=True):
         return differences
 
     def of(self, combination: Mapping[str, Any]) -> list[Group]:
-        """Returns the groups of a combination of varied values."""
+        """Returns the groups of runs whose varied settings match the values in `combination`."""
         return [group for group in self.groups if fits(group.vary, combination)]
 
     def axis(self, name: Literal["name", "algorithm", "nodes", "seed"]) -> list[Any]:
-        """Returns the values of an axis. Numbers are sorted, and names keep the order of the
-        cells."""
+        """Returns the distinct method names, algorithms, node counts or seeds of the runs.
+
+        Numbers are sorted, and names keep their order of first appearance.
+        """
         values = list(dict.fromkeys(getattr(cell, name) for cell in self.manifest.cells))
         return values if name in ("name", "algorithm") else sorted(values)
 
     def values(self, key: str) -> list[Any]:
-        """Returns the distinct values of a varied key. Numbers are sorted."""
+        """Returns the distinct values of the setting `key` across runs; numbers are sorted."""
         values = [cell.vary[key] for cell in self.manifest.cells if key in cell.vary]
         distinct = list({repr(value): value for value in values}.values())
         numbers = all(isinstance(value, int | float) for value in distinct)
         return sorted(distinct) if numbers else distinct
 
     def combinations(self, *left_out: str) -> list[dict[str, Any]]:
-        """Returns every combination of the varied keys' values; `[{}]` if no key is varied."""
+        """Returns every combination of values of the varied settings, except those in `left_out`.
+
+        The result is `[{}]` if no setting is varied.
+        """
         keys = [key for key in self.manifest.vary if key not in left_out and self.values(key)]
         return [
             dict(zip(keys, values, strict=True))
@@ -264,13 +278,15 @@ class GridResults(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def fits(vary: Mapping[str, Any], combination: Mapping[str, Any]) -> bool:
-    """Returns whether runs belong to a combination; keys that do not matter to them fit any
-    value."""
+    """Returns whether a run's varied settings, `vary`, agree with the values in `combination`.
+
+    A setting that is missing from `vary` does not affect the run, and matches any value.
+    """
     return all(vary[key] == value for key, value in combination.items() if key in vary)
 
 
 def read(directory: ComparisonDirectory) -> GridResults:
-    """Reads the results of all cells of a comparison, including missing ones.
+    """Reads the results of all runs of a comparison; a run without results is marked `missing`.
 
     Raises:
         RecordError: if the directory holds no comparison.

@@ -21,14 +21,14 @@ FOLDER = Path(__file__).parent / "recipes"
 
 
 class _Table(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The table `[recipe]`."""
+    """The `[recipe]` section of a recipe's TOML file: its description and the runs to compare."""
 
     about: str
     grid: Grid = Grid()
 
 
 class Recipe:
-    """A recipe, loaded from its file.
+    """A predefined experiment, loaded from a TOML file: shared settings and the runs to compare.
 
     Raises:
         ConfigError: if the file is not a valid recipe.
@@ -44,7 +44,7 @@ class Recipe:
             raise ConfigError(
                 message=f"the table `[recipe]` is invalid: {error}",
                 at=at,
-                hint="it takes `about` and `grid`",
+                hint="give it a description `about` and, optionally, a table `grid`",
             ) from None
         self.about, self.grid = table.about, table.grid
         self.at = f"recipe {self.name}"
@@ -52,11 +52,11 @@ class Recipe:
 
     @cached_property
     def config(self) -> RunConfig:
-        """The configuration that `simulate` runs if no option overrides it."""
+        """The recipe's base configuration, before any command-line option overrides it."""
         return config_from(self.settings, at=self.at)
 
     def about_it(self) -> dict[str, Any]:
-        """Returns the recipe's name, description and size. `runs` counts the cells of its grid."""
+        """Returns the recipe's name, description, main settings and number of runs."""
         return {
             "name": self.name,
             "about": self.about,

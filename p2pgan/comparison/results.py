@@ -22,7 +22,7 @@ SAMPLES = 12
 
 @dataclass(frozen=True)
 class Results:
-    """The output of `write_results`."""
+    """The tables, file paths and warnings that `write_results` produces for a comparison."""
 
     json: str
     """The content of `table.json`."""
@@ -67,7 +67,7 @@ def write_results(directory: ComparisonDirectory) -> Results:
 
 
 class _Readable:
-    """The curves and saved networks of those completed runs that can be read."""
+    """Loads the metric curves of a comparison's completed runs, and notes damaged runs."""
 
     def __init__(self, comparison: GridResults, directory: ComparisonDirectory) -> None:
         self._directory = directory
@@ -94,7 +94,7 @@ class _Readable:
         self.runs[row.cell.run] = opened, curve
 
     def leave_out(self, row: Row, error: P2PGanError) -> None:
-        """Records why a run is left out. Only the first error of a run is kept."""
+        """Records why a run is left out of the figures. Only a run's first error is kept."""
         what = str(error.changed(hint=""))
         remedy = (
             f"remove {self._directory.run(row.cell)} and run the same command to train it again"
@@ -104,7 +104,10 @@ class _Readable:
 
 
 def _check_whole(curve: Curve, row: Row, at: str) -> None:
-    """Rejects a log that was truncated at a line break, and therefore still parses."""
+    """Raises `RecordError` if the log covers fewer iterations than the run's summary reports.
+
+    This detects a log that was cut off at a line break, and therefore still parses.
+    """
     logged = max((point.iterations for point in curve.points), default=0)
     wanted = row.settings.get("iterations", logged)
     if not curve.points or logged < wanted:
@@ -114,9 +117,9 @@ def _check_whole(curve: Curve, row: Row, at: str) -> None:
 def _draw_samples(
     comparison: GridResults, readable: _Readable, directory: ComparisonDirectory
 ) -> list[Path]:
-    """Draws samples of every method, like figure 4.3 of the thesis, for each number of nodes.
+    """Draws generated images of every method, one figure per node count; returns the PNG files.
 
-    The samples come from the first seed, and from the node with the median final FID.
+    The images come from the first seed, and from the node with the median final FID.
     """
     from p2pgan.comparison.panels import caption_of, file_name, samples_of
     from p2pgan.inspect.pictures import samples_figure
@@ -139,7 +142,7 @@ def _draw_samples(
 
 
 def _samples(row: Row, readable: _Readable) -> list[tuple[str, Any]]:
-    """Returns a run's label and samples; nothing if it is damaged or trains a single network."""
+    """Returns `[(label, generated images)]` for a run, or `[]` if it is damaged or is not a GAN."""
     if row.cell.run not in readable.runs or readable.runs[row.cell.run][0].is_single:
         return []
     run, curve = readable.runs[row.cell.run]

@@ -24,17 +24,23 @@ _Found = Iterator[tuple[tuple[str, ...], Path, RunDirectory | ComparisonDirector
 
 
 def default_path() -> Path:
-    """`runs`, unless that is missing and the working directory is or holds a run."""
+    """Returns the folder in which to look for runs: normally `runs`.
+
+    If that does not exist and the working directory is or holds a run, it returns the working
+    directory.
+    """
     marks = ("compare.toml", "events.jsonl", "nodes/*/events.jsonl", "*/run.toml", "*/compare.toml")
     is_here = not RUNS.is_dir() and any(any(Path().glob(mark)) for mark in marks)
     return Path() if is_here else RUNS
 
 
 def search(root: Path) -> _Found:
-    """Yields each run and comparison below `root`, with the parts of its name and its folder.
+    """Finds the runs and comparisons below `root`, and yields `(name parts, path, directory)`.
+
+    The name parts are the folder names that identify it below `root`.
 
     Raises:
-        RecordError: if the folder holds too many other files.
+        RecordError: if the search meets more than `ENTRIES_MAX` unrelated files and folders.
     """
     passed, seen = count(1), set[Path]()
 
@@ -56,9 +62,9 @@ def search(root: Path) -> _Found:
             for entry in entries:
                 if next(passed) > ENTRIES_MAX:
                     raise RecordError(
-                        message=f"stopped searching for runs after {ENTRIES_MAX:,} other files",
+                        message=f"stopped searching for runs after {ENTRIES_MAX:,} unrelated files",
                         at=str(root),
-                        hint="name the folder that holds the runs",
+                        hint="give the path of the folder that holds the runs",
                     )
                 if entry.is_dir() and not entry.name.startswith("."):
                     yield entry.name

@@ -70,7 +70,10 @@ def to_csv(comparison: GridResults) -> str:
 
 
 def to_document(comparison: GridResults, **more: Any) -> str:
-    """Returns JSON with the grid, each group's runs and medians over seeds, and `more` fields."""
+    """Returns a comparison's settings, per-run metrics and medians over seeds as JSON text.
+
+    `more` holds additional top-level fields.
+    """
     return to_json(
         {
             "base": dict(comparison.manifest.base),
@@ -108,14 +111,17 @@ def _cell(group: Group, comparison: GridResults) -> dict[str, Any]:
 
 
 def to_markdown(comparison: GridResults, costs: str = "") -> str:
-    """Returns the Markdown report: the grid, final FID, `costs`, all metrics, and varied keys."""
+    """Returns a comparison's full report in Markdown: its settings, final FID and all metrics.
+
+    `costs` is a ready Markdown section on communication costs, inserted after the FID tables.
+    """
     return "\n\n".join(part for part in _parts(comparison, costs) if part) + "\n"
 
 
 def overview(comparison: GridResults) -> str:
-    """Returns the first tables of `to_markdown`: final FID by algorithm and number of nodes.
+    """Returns Markdown tables of the final FID by algorithm and number of nodes.
 
-    If such a table would have a single cell, it shows FID by the first varied key instead.
+    With only one algorithm and one node count, it shows FID by the first varied setting instead.
     """
     varied = [key for key in comparison.manifest.vary if len(comparison.values(key)) > 1]
     if not varied or len(comparison.axis("name")) * len(comparison.axis("nodes")) > 1:
@@ -278,7 +284,7 @@ def _full_table(comparison: GridResults) -> str:
 
 
 def _real_images(comparison: GridResults) -> Iterator[str]:
-    """Yields the title of the row for real images, with their count, if runs measured them."""
+    """Yields the label of the table row that scores real images as a baseline, if runs have one."""
     prefix = _prefix_of_real(comparison)
     if f"{prefix}fid" in comparison.figures:
         path = f"{prefix}samples"
@@ -288,7 +294,10 @@ def _real_images(comparison: GridResults) -> Iterator[str]:
 
 
 def _of_real(comparison: GridResults, path: str) -> str:
-    """Formats a score of real images over all runs. Other metrics give an empty string."""
+    """Formats the value that real images get for the metric `path`, as a baseline for the GANs.
+
+    It is the median and range over all runs, or empty if the metric has no such baseline.
+    """
     kind, _, rest = path.partition(".")
     score, _, what = rest.partition(".")
     if kind != comparison.judged or what != "mean":
@@ -309,7 +318,11 @@ def _is_of_end(path: str, prefix: str) -> bool:
 
 
 def _last_step(comparison: GridResults) -> Iterator[str]:
-    """Yields a table of the scores before and after the last step, if any run had one."""
+    """Yields a heading and a table of the scores before and after the final consensus step.
+
+    In that optional step after training, the nodes agree on one model. If no run had it, nothing is
+    yielded.
+    """
     kind = "quality" if "final.after.quality.fid.mean" in comparison.figures else "scores"
     keys = comparison.manifest.vary
     rows = []
@@ -336,7 +349,7 @@ def _last_step(comparison: GridResults) -> Iterator[str]:
 
 
 def _side_by_side(comparison: GridResults, key: str) -> Iterator[str]:
-    """Yields a table for each metric, with methods as rows and a key's values as columns."""
+    """Yields a table per metric, with a row per method and a column per value of `key`."""
     figures = [f"{comparison.judged}.{name}" for name in SIDE_BY_SIDE]
     figures = [path for path in figures if comparison.scorer != LOSS or ".ms." not in path]
     others = [name for name in comparison.manifest.vary if name != key]
@@ -351,8 +364,11 @@ def _side_by_side(comparison: GridResults, key: str) -> Iterator[str]:
 
 
 def _rows_by(comparison: GridResults, key: str, figure: str) -> Iterator[tuple[Group, list[str]]]:
-    """Yields one row for each set of groups that differ only in `key`: its first group and
-    cells."""
+    """Yields table rows that show the metric `figure` for each value of the setting `key`.
+
+    Each row is a pair: a group of runs that represents the row's other settings, and the cell
+    texts.
+    """
     values = comparison.values(key)
     for first in comparison.groups:
         if key not in first.vary:
@@ -375,7 +391,7 @@ def _differ_in(group: Group, other: Group, key: str) -> bool:
 
 
 def varied_texts(vary: Mapping[str, Any], keys: Sequence[str]) -> list[str]:
-    """Formats the value of each key, or "any" if the method ignores the key."""
+    """Formats a run's value for each setting in `keys`, or "any" if its algorithm ignores it."""
     return [_value(vary[key]) if key in vary else "any" for key in keys]
 
 
@@ -402,7 +418,7 @@ def _text(group: Group, figure: str) -> str:
 
 
 def _counted(group: Group, figure: str) -> str:
-    """Returns `_text` plus the number of missing seeds, for tables without a column of runs."""
+    """Formats a metric's median and range over seeds, and counts unfinished or missing runs."""
     parts = [_text(group, figure)]
     for state, words in (("interrupted", "not finished"), ("missing", "not run")):
         count = sum(row.state == state for row in group.rows)

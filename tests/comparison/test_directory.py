@@ -37,7 +37,7 @@ def test_a_run_that_lies_elsewhere_is_refused(tmp_path: Path, name: str) -> None
 
 
 def test_no_comparison(tmp_path: Path) -> None:
-    with pytest.raises(RecordError, match="a folder without it"):
+    with pytest.raises(RecordError, match="a folder without that file"):
         ComparisonDirectory(tmp_path).read()
     with pytest.raises(RecordError, match="no such folder"):
         ComparisonDirectory(tmp_path / "none").read()

@@ -210,7 +210,7 @@ def test_a_variant_that_makes_no_sense_is_refused(variants: Any, told: str) -> N
 
 @pytest.mark.parametrize("name", ["gossip", "a,b", " "])
 def test_a_variant_has_a_name_that_algorithms_can_be_listed_with(name: str) -> None:
-    with pytest.raises(ConfigError, match="a name without commas that no algorithm has"):
+    with pytest.raises(ConfigError, match="a variant name that has no commas"):
         names(algorithms=(name,), variants={name: {"algorithm": "gossip"}})
 
 

@@ -60,5 +60,5 @@ def test_a_missing_folder_and_one_of_other_things_are_refused(tmp_path, monkeypa
     monkeypatch.setattr("p2pgan.comparison.search.ENTRIES_MAX", 2)
     for name in "abc":
         (tmp_path / name).touch()
-    with pytest.raises(RecordError, match="2 other files"):
+    with pytest.raises(RecordError, match="2 unrelated files"):
         Catalog([tmp_path])

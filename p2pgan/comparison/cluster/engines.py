@@ -47,7 +47,7 @@ class SchedulerError(P2PGanError):
 
 
 class Engine(Protocol):
-    """Runs jobs. All methods may raise a `SchedulerError`."""
+    """A backend that runs jobs, on Slurm or locally. Its methods may raise `SchedulerError`."""
 
     poll_s: float
     """The longest pause between two status queries."""
@@ -56,7 +56,7 @@ class Engine(Protocol):
         """Returns how many jobs may be submitted next, while `live` jobs are active."""
 
     def submit(self, submission: Submission, threads: int) -> None:
-        """Starts a submission's jobs with `threads` cores each, and records their id."""
+        """Starts the submission's jobs with `threads` cores each, and saves the job id in it."""
 
     def statuses(self, submission: Submission) -> list[Status]:
         """Returns the status of each job, even if an earlier process submitted it."""
@@ -70,34 +70,36 @@ def engine_of(cluster: Cluster) -> Engine:
 
 
 def check_available(cluster: Cluster) -> None:
-    """Refuses an engine that this machine lacks, and options that it would ignore.
+    """Checks that this machine can run jobs as `cluster` asks, on Slurm or locally.
 
     Raises:
-        ConfigError: if a program or package is missing, or a variable overrides an option.
+        ConfigError: on Windows, if `submitit` or a Slurm program is missing, or if an `SBATCH_*`
+            environment variable would override an option.
     """
     at = f"--cluster {cluster.engine}"
     if sys.platform == "win32":
         raise ConfigError(
-            message="jobs need Linux or macOS", at=at, hint="leave out `--cluster` on Windows"
+            message="cluster jobs need Linux or macOS", at=at, hint="omit `--cluster` on Windows"
         )
     _check_submitit(at)
     for program in ("sbatch", "squeue", "scancel", "srun") if cluster.engine == "slurm" else ():
         if shutil.which(program) is None:
-            hint = "start it on a login node; `--cluster local` needs no Slurm"
+            hint = "run this command on a Slurm login node, or use `--cluster local`"
             raise ConfigError(message=f"Slurm's `{program}` was not found", at=at, hint=hint)
     for key in ("array", "output", *cluster.sbatch) if cluster.engine == "slurm" else ():
         name = f"SBATCH_{VARIABLES.get(key, key.upper().replace('-', '_'))}"
         if (value := os.environ.get(name)) and cluster.sbatch.get(key) not in (value, ""):
             raise ConfigError(
-                message=f"this environment variable would override `{key}` with `{value}`",
+                message=f"this environment variable would override Slurm's option `{key}` with "
+                f"`{value}`",
                 at=name,
-                hint=f"`unset {name}`",
+                hint=f"run `unset {name}`",
             )
 
 
 def _check_submitit(at: str) -> None:
     if find_spec("submitit") is None:
-        hint = "`pip install 'p2pgan[cluster]'`"
+        hint = "run `pip install 'p2pgan[cluster]'`"
         raise ConfigError(message="the package `submitit` is not installed", at=at, hint=hint)
 
 
@@ -137,7 +139,7 @@ class Slurm:
             raise SchedulerError(
                 message=f"Slurm rejected the jobs: {_quoted(str(error))}",
                 at="sbatch",
-                hint="`--sbatch OPTION=VALUE` sets the partition, the account and limits",
+                hint="set the partition, account or limits with `--sbatch OPTION=VALUE`",
             ) from None
         submission.note_id(jobs[0].job_id.partition("_")[0])
 
@@ -178,7 +180,11 @@ def _states(lines: str) -> dict[int, str]:
 
 
 def _ask(*words: str) -> str:
-    """Runs a Slurm command without the user's filter variables, and returns its stdout."""
+    """Runs a Slurm command, and returns its stdout.
+
+    Environment variables such as `SQUEUE_*` are removed, since they could hide jobs from the
+    output.
+    """
     filters = ("SQUEUE_", "SACCT_", "SCANCEL_")
     try:
         done = subprocess.run(
@@ -242,7 +248,10 @@ class Local:
 
 
 def _give_up(submission: Submission) -> bool:
-    """Withdraws a local job unless it is already training, and returns whether it was withdrawn."""
+    """Cancels a local job by deleting its job file, unless its process is currently training.
+
+    Returns `False` if it is training, which shows in the lock that the process holds.
+    """
     with suppress(FileNotFoundError), lock_of(submission.order(0)).open("wb") as file:
         if not try_lock(file):
             return False

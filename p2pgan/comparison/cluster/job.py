@@ -44,7 +44,7 @@ class Code(msgspec.Struct, frozen=True):
 
 
 class Order(msgspec.Struct, frozen=True, kw_only=True):
-    """Everything that a job needs to train one run."""
+    """The content of a job file: the settings, code and paths that a job needs to train one run."""
 
     config: RunConfig
     code: tuple[Code, ...]
@@ -57,21 +57,21 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def threads(self) -> int:
-        """The number of threads. It is fixed, since PyTorch's default differs between machines."""
+        """The job's thread count: 1 unless set, since PyTorch's default varies by machine."""
         return self.config.engine.threads or 1
 
 
 def order_of(planned: PlannedRun, out: Path, data_dir: Path, *, is_local: bool) -> Order:
-    """Returns the order for a cell.
+    """Returns the description of a job that trains the run `planned` into the folder `out`.
 
     Raises:
-        ConfigError: for images or code that only this process has.
+        ConfigError: if the run uses images or code that exist only in this process's memory.
     """
     if held_images(planned.config) is not None:
         raise ConfigError(
             message="jobs cannot read images that exist only in this process's memory",
             at="data",
-            hint='save them, and pass `dataset="folder:PATH"` or `"sites:PATH"`',
+            hint='save them to disk, and pass `dataset="folder:PATH"` or `"sites:PATH"`',
         )
     code = []
     for key, name in own_code(planned.config).items():
@@ -93,18 +93,24 @@ def order_of(planned: PlannedRun, out: Path, data_dir: Path, *, is_local: bool) 
 
 
 def command(order: Path, threads: int) -> list[str]:
-    """Returns a job's command line. The job gets this process's import path."""
+    """Returns the command line that trains the run described in the job file `order`.
+
+    The job gets this process's import path.
+    """
     arguments = [[os.path.abspath(place) for place in sys.path], str(threads), str(order)]
     return [sys.executable, "-P", "-u", "-c", _PROGRAM, json.dumps(arguments)]
 
 
 def lock_of(order: Path) -> Path:
-    """Returns the file that a local job locks."""
+    """Returns the lock file that a local job holds while it runs, given its job file `order`."""
     return order.with_suffix(".lock")
 
 
 def main(path: str) -> int:
-    """Carries out an order; returns the exit status. The last line on stderr says what failed."""
+    """Trains the run described in the job file at `path`, and returns the process's exit status.
+
+    The last line on stderr says whether it finished, was stopped or failed.
+    """
     try:
         is_whole = _train(Path(path))
     except P2PGanError as error:
@@ -133,7 +139,7 @@ def _train(path: Path) -> bool:
         for code in order.code:
             if _digest(code.source) != code.digest:
                 raise ConfigError(
-                    message="the file has changed since the job was submitted", at=code.source
+                    message="this file has changed since the job was submitted", at=code.source
                 )
             admit(code.key, code.source)
         done = simulate(order.config, Path(order.data_dir), Path(order.out), check_wanted)
@@ -146,7 +152,7 @@ def _read(path: Path) -> Order:
         return msgspec.msgpack.decode(path.read_bytes(), type=Order)
     except (OSError, msgspec.DecodeError) as error:
         raise RecordError(
-            message="cannot read the job's order; it may have been canceled: "
+            message="cannot read the job's settings file (the job may have been canceled): "
             f"{getattr(error, 'strerror', None) or error}",
             at=str(path),
         ) from None

@@ -11,14 +11,15 @@ ENGINES: Final[tuple[EngineName, ...]] = ("slurm", "local")
 
 RESERVED: Final = {
     **dict.fromkeys(
-        ("cpus-per-task", "cpus-per-gpu"), "`--set engine.threads=N` gives each job N processors"
+        ("cpus-per-task", "cpus-per-gpu"), "use `--set engine.threads=N` for N cores per job"
     ),
     **dict.fromkeys(
-        ("nodes", "ntasks", "ntasks-per-node", "ntasks-per-gpu"), "a run is one task on one machine"
+        ("nodes", "ntasks", "ntasks-per-node", "ntasks-per-gpu"),
+        "omit it; each run is a single task",
     ),
     **dict.fromkeys(("requeue", "no-requeue"), "repeat the command to train preempted runs"),
-    **dict.fromkeys(("output", "error", "open-mode"), "logs are in the comparison's `jobs/`"),
-    "array": "`--jobs` limits how many run at once",
+    **dict.fromkeys(("output", "error", "open-mode"), "omit it; the logs go to `jobs/`"),
+    "array": "use `--jobs` to limit how many jobs run at once",
     **dict.fromkeys(("job-name", "chdir", "signal", "clusters", "wrap"), ""),
     **dict.fromkeys(("wait", "parsable", "quiet", "test-only"), ""),
 }
@@ -28,7 +29,7 @@ _TIME: Final = re.compile(r"(\d+-)?\d+(:\d+){0,2}|(?i:infinite|unlimited)")
 
 
 class Cluster(NamedTuple):
-    """The engine and limits for a comparison's jobs."""
+    """Where a comparison's jobs run (Slurm or local), how many at once, and `sbatch` options."""
 
     engine: EngineName
     jobs: int | None = None
@@ -43,7 +44,9 @@ class Cluster(NamedTuple):
 
 
 def cluster_from(engine: object, jobs: object, sbatch: object) -> Cluster | None:
-    """Returns the cluster that the options describe, or `None` to train in this process.
+    """Validates the values of `--cluster`, `--jobs` and `--sbatch`, and combines them.
+
+    Returns `None` if `--cluster` is not given, which means training in this process.
 
     Raises:
         ConfigError: for a value that is invalid or would have no effect.
@@ -51,7 +54,7 @@ def cluster_from(engine: object, jobs: object, sbatch: object) -> Cluster | None
     if engine is not None and engine not in ENGINES:
         raise unknown_name(ConfigError, "an engine", str(engine), ENGINES, "--cluster")
     if sbatch is not None and not isinstance(sbatch, Mapping):
-        raise ConfigError(expected="options and their values", got=f"`{sbatch}`", at="--sbatch")
+        raise ConfigError(expected="a dictionary of options", got=f"`{sbatch}`", at="--sbatch")
     if sbatch and engine != "slurm":
         raise ConfigError(message="`--sbatch` needs `--cluster slurm`", at="--sbatch")
     if jobs is not None and (type(jobs) is not int or jobs < 1):
@@ -72,19 +75,22 @@ def cluster_from(engine: object, jobs: object, sbatch: object) -> Cluster | None
 
 
 def _checked(key: str, value: object) -> str:
-    """Returns an option's value as text. Rejects only what could break the script or the jobs."""
+    """Validates one `sbatch` option, and returns its value as text (empty for a flag).
+
+    It rejects only options and values that could break the batch script or the jobs.
+    """
     at = f"--sbatch {key}"
     if not re.fullmatch(r"[a-z][a-z-]+", key):
         expected = "a long option of `sbatch`, such as `partition=gpu`"
         raise ConfigError(expected=expected, got=f"`{key}`", at="--sbatch")
     for name, hint in RESERVED.items():
         if name.startswith(key):  # `sbatch` takes abbreviations
-            raise ConfigError(message=f"`compare` does not let you set `{name}`", at=at, hint=hint)
+            raise ConfigError(message=f"p2pgan reserves Slurm's option `{name}`", at=at, hint=hint)
     text = "" if value is True else str(value)
     is_plain = value is True or (type(value) in (str, int) and text != "")
     if not is_plain or not text.isprintable() or "'" in text:
-        expected = "a number, or one line without `'`"
+        expected = "a number, or one line of text without single quotes"
         raise ConfigError(expected=expected, got=f"`{text}`" if text else "nothing", at=at)
     if key == "time" and not _TIME.fullmatch(text):
-        raise ConfigError(expected="minutes, `H:MM:SS` or `DAYS-H`", got=f"`{text}`", at=at)
+        raise ConfigError(expected="minutes, `H:MM:SS` or `DAYS-HOURS`", got=f"`{text}`", at=at)
     return text

@@ -48,10 +48,10 @@ class JobWatcher(Protocol):
         """Receives a status line about the jobs."""
 
     def job_ended(self, planned: PlannedRun, summary: Mapping[str, Any], run: Path) -> None:
-        """Reports that a cell has finished."""
+        """Called when a job has finished its run, with the run's summary and directory."""
 
     def job_failed(self, failure: Failure) -> None:
-        """Reports that a cell has failed. The next `compare` trains it again."""
+        """Called when a job has failed. The next `p2pgan compare` trains that run again."""
 
 
 @dataclass
@@ -65,16 +65,16 @@ class _Job:
 
 
 class Spread:
-    """Submits and watches the jobs of one `compare`.
+    """Submits the runs of a comparison as Slurm or local jobs, and waits for them.
 
     Args:
         cluster: where the jobs run.
-        planned: all cells of the grid.
-        directory: the comparison's directory; nothing is written before `run`.
+        planned: all runs of the comparison.
+        directory: the comparison's directory; nothing is written until `run` is called.
         data_dir: folder of the data sets.
         watcher: receives progress reports.
     Raises:
-        ConfigError: if the cells cannot run as jobs on this cluster.
+        ConfigError: if the runs cannot be trained as jobs on this cluster.
     """
 
     def __init__(
@@ -99,13 +99,14 @@ class Spread:
         self._is_cancelled = self._is_silent = False
 
     def run(self, todo: Sequence[PlannedRun], clear: Callable[[Cell], None]) -> bool:
-        """Trains the cells as jobs, and returns whether an interrupt canceled some of them.
+        """Trains the runs in `todo` as jobs, and returns whether Ctrl-C canceled some of them.
 
         Args:
-            todo: the cells, in submission order. Live jobs of an earlier `compare` are adopted.
+            todo: the runs, in submission order. If an earlier `p2pgan compare` left an active job
+                for one of them, that job is awaited instead of submitting another.
             clear: removes the files of an unfinished run.
         Raises:
-            P2PGanError: if the engine or the disk fails. Submitted jobs keep running.
+            P2PGanError: if the scheduler or the disk fails. Submitted jobs keep running.
         """
         self._adopt([one.cell.run for one in todo])
         start_s, longest_s = time.monotonic(), self._engines[self._cluster.engine].poll_s
@@ -184,7 +185,11 @@ class Spread:
                 submission.close()
 
     def _settle(self, run: str, status: Status) -> None:
-        """Reports and forgets a job that has ended, unless its summary may still appear."""
+        """Reports the outcome of a job that has ended, and stops tracking it.
+
+        If it completed but its summary file is not visible yet, as can happen on NFS, it is tracked
+        for up to `LATE_S` seconds more.
+        """
         job = self._jobs[run]
         if not self._is_finished(run) and not self._is_cancelled:
             job.completed_s = job.completed_s or time.monotonic()
@@ -222,30 +227,34 @@ class Spread:
 
 
 def pause(seconds: float, is_cut_short: Callable[[], bool]) -> None:
-    """Sleeps in steps, since Python resumes a sleep after a signal."""
+    """Sleeps for `seconds`, but returns early once `is_cut_short()` is true, as after Ctrl-C."""
     end_s = time.monotonic() + seconds
     while not is_cut_short() and time.monotonic() < end_s:
         time.sleep(STEP_S)
 
 
 def check_no_jobs(directory: ComparisonDirectory) -> None:
-    """Refuses to train in a directory whose runs belong to live jobs.
+    """Checks that no job submitted earlier is still queued or training in this directory.
 
     Raises:
-        P2PGanError: if there are some, or their engine cannot be asked.
+        P2PGanError: if there is such a job, or the scheduler cannot be queried.
     """
     for job in _live_jobs(directory, {name: engine_of(Cluster(name)) for name in ENGINES}).values():
         raise RecordError(
             message=f"job {job.submission.job_id(job.index)} is still working in this directory",
             at=str(directory),
-            hint=f"`--cluster {job.submission.record.engine}` waits for them; Ctrl-C then cancels",
+            hint=f"add `--cluster {job.submission.record.engine}` to wait for the job; Ctrl-C then "
+            "cancels it",
         )
 
 
 def _live_jobs(
     directory: ComparisonDirectory, engines: Mapping[EngineName, Engine]
 ) -> dict[str, _Job]:
-    """Returns the live jobs of earlier commands by run, and closes submissions that have none."""
+    """Returns the still active jobs that earlier `p2pgan compare` calls submitted, by run name.
+
+    It also deletes the bookkeeping files of submissions whose jobs have all ended.
+    """
     live = {}
     for submission in open_submissions(directory):
         try:
@@ -255,7 +264,7 @@ def _live_jobs(
             raise RecordError(
                 message=f"cannot check whether earlier jobs have ended: {got}",
                 at=str(submission.file),
-                hint="try again where they were submitted, or delete this file if they are over",
+                hint="retry on the machine that submitted them, or delete this file if they ended",
             ) from None
         for index, status in enumerate(statuses):
             if not status.is_over:
@@ -278,7 +287,7 @@ def _check(cluster: Cluster, planned: Sequence[PlannedRun], directory: Compariso
         raise ConfigError(expected="a path without `%`, `'` or `\\`", got=f"`{place}`", at="--out")
     devices = {one.config.device.partition(":")[0] for one in planned}
     if cluster.engine == "local" and "cuda" in devices:
-        hint = "local jobs use the CPU; leave out `--cluster` for this machine's GPU"
+        hint = "omit `--cluster local` to use this machine's GPU; local jobs use only the CPU"
         raise ConfigError(expected="`cpu` or `auto`", got="`cuda`", at="--device", hint=hint)
     if cluster.asks_for_gpus and devices == {"cpu"}:
         expected = "`cuda` or `auto`, since the jobs ask for GPUs"

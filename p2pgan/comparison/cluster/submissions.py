@@ -35,7 +35,7 @@ class Record(msgspec.Struct, frozen=True):
 
 
 class Status(NamedTuple):
-    """The state of a job, as its engine reports it."""
+    """The state of a job as the scheduler reports it, and whether the job has ended."""
 
     state: str
     """Slurm's name of the state, in lower case."""
@@ -53,7 +53,9 @@ class Submission:
     def create(
         cls, directory: ComparisonDirectory, engine: EngineName, orders: Mapping[str, Order]
     ) -> "Submission":
-        """Writes the record, and the order of each run.
+        """Creates a folder with one job file per run, and a JSON file that lists the runs.
+
+        `orders` maps each run's name to its job description. Nothing is submitted yet.
 
         Raises:
             RecordError: if the files cannot be written.
@@ -72,7 +74,7 @@ class Submission:
 
     @property
     def file(self) -> Path:
-        """The path of the record."""
+        """The path of the JSON file that stores this submission's backend, run names and job id."""
         return self.folder.with_suffix(".json")
 
     def note_id(self, number: str) -> None:
@@ -99,7 +101,7 @@ class Submission:
         return ""
 
     def withdraw(self) -> None:
-        """Deletes the orders: a job that begins after this trains nothing."""
+        """Deletes the job files, so that a job that has not started yet exits without training."""
         for index in range(len(self.record.runs)):
             with suppress(OSError):  # gone, or another user's
                 self.order(index).unlink()
@@ -116,10 +118,12 @@ class Submission:
 
 
 def open_submissions(directory: ComparisonDirectory) -> list[Submission]:
-    """Returns the submissions that have not been closed.
+    """Returns the groups of jobs submitted from this directory that were not cleaned up yet.
+
+    Their jobs may still be active.
 
     Raises:
-        RecordError: for a record that cannot be read.
+        RecordError: if a submission's JSON file cannot be read.
     """
     submissions = []
     for file in sorted(directory.jobs.absolute().glob(f"p2pgan-{'[0-9a-f]' * 12}.json")):
@@ -130,7 +134,7 @@ def open_submissions(directory: ComparisonDirectory) -> list[Submission]:
                 message="cannot read the record of submitted jobs: "
                 f"{getattr(error, 'strerror', None) or error}",
                 at=str(file),
-                hint=f"delete it once no job named `{file.stem}` is left",
+                hint=f"delete the file once all jobs named `{file.stem}` have ended",
             ) from None
         submissions.append(Submission(file.with_suffix(""), record))
     return submissions

@@ -35,7 +35,7 @@ def test_code_that_was_edited_in_the_queue_is_not_trained(order, capsys):
 def test_a_withdrawn_order_is_not_begun(order, capsys):
     order.unlink()
     assert job.main(str(order)) == 1
-    assert "job's order" in capsys.readouterr().err
+    assert "job's settings file" in capsys.readouterr().err
 
 
 def test_a_local_job_stops_when_its_order_is_withdrawn(order, monkeypatch):

@@ -22,7 +22,7 @@ def test_options_are_spelled_as_sbatch_does():
         (("slurm", 0, None), "at least 1"),
         (("slurm", True, None), "at least 1"),
         (("local", None, {"time": 5}), "`--cluster slurm` - at --sbatch"),
-        (("slurm", None, ["time=5"]), "options and their values"),
+        (("slurm", None, ["time=5"]), "a dictionary of options"),
         (("slurm", None, {"time": "4h"}), "H:MM:SS"),
         (("slurm", None, {"time": 1.5}), "a number, or one line"),
         (("slurm", None, {"partition": ""}), "got nothing"),

@@ -85,7 +85,7 @@ def test_the_command_writes_its_tables_and_fails_if_a_job_has(slurm):
     result = CliRunner().invoke(app, words.split())
     assert result.exit_code == 1
     assert "job 7 out of memory with nothing in" in result.stderr
-    assert "the same command trains these runs again" in str(result.exception)
+    assert "repeat the command" in str(result.exception)
     assert "#SBATCH --mem=1M" in slurm.script.with_name("7_submission.sh").read_text()
     assert Path("out/table.md").exists()
 
@@ -177,7 +177,7 @@ def test_a_refusal_of_sbatch_is_told_once_and_leaves_no_jobs(slurm, capsys):
         ({"out": None}, "a folder that all machines share"),
         ({"out": "out%j"}, "a path without"),
         ({"device": "cpu", "sbatch": {"gres": "gpu:1"}}, "the jobs ask for GPUs"),
-        ({"device": "cuda", "cluster": "local"}, "local jobs use the CPU"),
+        ({"device": "cuda", "cluster": "local"}, "local jobs use only the CPU"),
     ],
 )
 @pytest.mark.filterwarnings("ignore::UserWarning")
