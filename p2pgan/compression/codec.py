@@ -42,20 +42,23 @@ it does not affect the output."""
 
 
 class Part(NamedTuple):
-    """Consecutive values of a network that are written in one format."""
+    """A run of consecutive values in a flattened network, all encoded in the same number format."""
 
     values: int
     format: Format
 
     @property
     def at_once(self) -> int:
-        """The number of values encoded at a time: the whole part if factored, else whole blocks."""
+        """The number of values to encode in one call.
+
+        A `Factored` matrix must be encoded whole. Other formats take a fixed chunk size.
+        """
         return self.values if isinstance(self.format, Factored) else VALUES_AT_ONCE
 
 
 @dataclass(frozen=True)
 class Codec:
-    """Encodes exchanged networks as bytes, and decodes them."""
+    """Converts a flattened network (weights, and optionally optimizer state) to bytes and back."""
 
     parts: Sequence[Part]
 
@@ -73,15 +76,16 @@ class Codec:
         """Builds the codec for one network.
 
         Args:
-            name: the format of all values that may be rounded.
-            trained: T, the number of trained values, which come first.
+            name: the number format for weights and Adam's moments.
+            trained: T, the number of trained values, which come first in the flattened network.
             size: P, the number of trained values and buffers. Running statistics are few and are
                 sent exactly, because a variance rounded to 0 would cause a division by 0.
             has_first: whether the receiver needs Adam's first moments, or `None` if no moments are
                 sent. Each moment has the layout of the network.
             matrices: rows and columns of all trained tensors, if second moments are factored.
-            has_movement: whether the movement for gradient tracking follows. It is sent exactly,
-                because rounding errors would accumulate in the corrections.
+            has_movement: whether the recent change of the weights is appended for gradient
+                tracking. It is sent exactly, because rounding errors would accumulate in the
+                corrections.
         """
         parts = [Part(trained, ANY_SIGN[name]), Part(size - trained, Exact())]
         if has_first is not None:
@@ -98,12 +102,12 @@ class Codec:
 
     @cached_property
     def bytes(self) -> int:
-        """B, the encoded size, which does not depend on the values."""
+        """The size of one encoded network in bytes. It is the same whatever the weights are."""
         return sum(part.format.bytes_of(part.values) for part in self.parts)
 
     @cached_property
     def values(self) -> int:
-        """E, the number of values."""
+        """The number of float32 values in one network before encoding, summed over all parts."""
         return sum(part.values for part in self.parts)
 
     @cached_property
@@ -117,7 +121,7 @@ class Codec:
         return all(isinstance(part.format, Exact) for part in self.parts)
 
     def encode(self, values_NE: Tensor) -> Tensor:
-        """Encodes float32 `(N, E)` as uint8 `(N, B)`, on the same device."""
+        """Encodes N networks, one float32 row each, as N rows of bytes on the same device."""
         assert values_NE.shape[1] == self.values, (values_NE.shape, self.values)
         written: list[Tensor] = []
         for part, part_NV in zip(self.parts, self._split(values_NE), strict=True):
@@ -125,7 +129,7 @@ class Codec:
         return torch.cat(written, 1)
 
     def decode(self, coded_NB: Tensor) -> Tensor:
-        """Decodes uint8 `(N, B)` into a new float32 tensor `(N, E)`."""
+        """Decodes N rows of bytes into a new float32 tensor with one network per row."""
         assert coded_NB.shape[1] == self.bytes, (coded_NB.shape, self.bytes)
         read, begin = [], 0
         for part in self.parts:
@@ -146,7 +150,7 @@ class Codec:
         return self.decode(torch.from_numpy(coded_1B.copy()))[0] if self.parts else torch.zeros(0)
 
     def round_(self, values_NE: Tensor) -> None:
-        """Replaces values by what a receiver would decode, piece by piece."""
+        """Simulates lossy transmission in place: encodes and then decodes the values."""
         for part, part_NV in zip(self.parts, self._split(values_NE), strict=True):
             if isinstance(part.format, Exact):
                 continue
@@ -173,12 +177,18 @@ class Codec:
 
 
 class Sender:
-    """Encodes one network of some nodes round after round, with error feedback."""
+    """Encodes the network that each of several nodes sends every round, with error feedback.
+
+    Error feedback means that a node's rounding error is remembered and added to its next message.
+    """
 
     STATE = ("_left_NT",)
 
     def __init__(self, codec: Codec, trained: int = 0) -> None:
-        """Applies feedback to the first `trained` values. It could make moments negative."""
+        """Creates a sender that applies error feedback only to the first `trained` values of a row.
+
+        Those are the trainable weights. Adam's moments get none, since it could make them negative.
+        """
         self.codec = codec
         self._trained = 0 if codec.is_exact else trained
         self._left_NT = torch.empty(0)
@@ -189,7 +199,7 @@ class Sender:
         return self._trained > 0
 
     def encode(self, values_NE: Tensor) -> Tensor:
-        """Encodes all nodes' networks as uint8 `(N, B)`, and updates their residuals."""
+        """Encodes one network per node as a row of bytes, and remembers each rounding error."""
         if not self.has_feedback:
             return self.codec.encode(values_NE)
         wanted_NE = values_NE.clone()
@@ -199,9 +209,10 @@ class Sender:
         return coded_NB
 
     def round_(self, values_NE: Tensor, sending: Collection[int] | None = None) -> None:
-        """Replaces all nodes' networks by what a receiver would decode.
+        """Simulates transmission in place: each node's row becomes what a receiver would decode.
 
-        Only the rows in `sending` (default: all) update their residuals.
+        Only the nodes whose row indices are in `sending` (default: all) update the rounding error
+        that they carry over to their next message.
         """
         if self.codec.is_exact:
             return
@@ -215,7 +226,10 @@ class Sender:
         self._left_NT[silent] = former_KT
 
     def _add_left(self, values_NE: Tensor) -> Tensor:
-        """Adds the residuals and stores the sums in their place; returns the old residuals."""
+        """Adds the last message's rounding errors to `values_NE` in place, and returns them.
+
+        The sums are also saved, so that `_subtract_told` can compute the new rounding errors.
+        """
         head_NT = values_NE[:, : self._trained]
         if not len(self._left_NT):
             self._left_NT = torch.zeros_like(head_NT)
@@ -225,6 +239,9 @@ class Sender:
         return former_NT
 
     def _subtract_told(self, told_NE: Tensor) -> None:
-        """Computes the new residuals, and keeps them finite, since a diverged node may recover."""
+        """Computes the new rounding errors: the intended values minus the decoded ones, `told_NE`.
+
+        NaN and infinite errors are set to 0, because a diverged node may recover.
+        """
         self._left_NT -= told_NE[:, : self._trained]
         self._left_NT.nan_to_num_(0.0, 0.0, 0.0)

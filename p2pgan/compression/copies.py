@@ -30,7 +30,11 @@ UNCONFIRMED_MAX: Final = 3
 
 
 class Decoded(NamedTuple):
-    """A decoded message, with a vector and an error estimate for each of its networks."""
+    """A neighbor's decoded message: the reconstructed flat weights of each network in it.
+
+    `errors` estimates how far each weight may be off due to compression. `id` is the message's
+    hash, and `base` is the id of the earlier message that it was encoded as a difference from.
+    """
 
     id: str
     base: str
@@ -38,22 +42,29 @@ class Decoded(NamedTuple):
     errors: Sequence[Tensor]
 
     def nearest(self, own: Sequence[Tensor]) -> list[Tensor]:
-        """Returns the vectors to mix in: the receiver's own, clamped to the copy ± its error.
+        """Returns the weights to average with: the receiver's `own`, clamped to decoded ± error.
 
-        The copy itself is outdated in values that were not sent, and would undo the receiver's
-        progress there.
+        The decoded weights are not used directly, because those that compression left out are
+        outdated and would undo the receiver's progress.
         """
         parts = zip(own, self.vectors, self.errors, strict=True)
         return [own_P.cpu().clamp(copy - error, copy + error) for own_P, copy, error in parts]
 
 
 class Copies:
-    """Stores a node's copies of one group of networks, for up to `most` neighbors per direction."""
+    """Lets a node exchange weight differences, by remembering what was last sent and received.
+
+    Both ends of a link keep the same copy of the sender's networks, and a message holds only the
+    change from that copy. Copies are kept for at most `most` neighbors in each direction.
+    """
 
     STATE = ("_sent", "_confirmed", "_received")
 
     def __init__(self, codecs: Sequence[tuple[Codec, SparseCodec]], most: int) -> None:
-        """Takes two codecs per network: one for the whole network and one for its changes."""
+        """Takes two codecs per network, one for full weights and one for differences.
+
+        `most` is the maximum number of neighbors for which weights are remembered.
+        """
         self._codecs, self._most = codecs, most
         self._sent: dict[str, dict[str, Sequence[Tensor]]] = {}
         """The copies of sent networks, by neighbor and message id."""
@@ -62,12 +73,16 @@ class Copies:
 
     @property
     def most_bytes(self) -> int:
-        """The upper bound on the size of a message."""
+        """The largest number of bytes that a message from `encode` can take."""
         sizes = (max(whole.bytes, sparse.most_bytes) for whole, sparse in self._codecs)
         return ID_BYTES + sum(WORD_BYTES + size for size in sizes)
 
     def encode(self, peer: str, own: Sequence[Tensor]) -> bytes:
-        """Encodes the next message to a neighbor, as a difference if it has confirmed a copy."""
+        """Encodes this node's networks (`own`) as a message for the neighbor `peer`.
+
+        The message holds only the difference from the last weights that the neighbor acknowledged,
+        or the full weights if it has acknowledged none.
+        """
         has_room = peer in self._sent or len(self._sent) < self._most
         base = self._confirmed.get(peer, FIRST if has_room else ONLY)
         parts = []
@@ -84,7 +99,11 @@ class Copies:
         return data
 
     def answered(self, peer: str, id: str, *, is_kept: bool) -> None:
-        """Handles a neighbor's acknowledgment, which says whether it kept the message's copy."""
+        """Handles a neighbor's acknowledgment of the message `id`.
+
+        If the neighbor stored the decoded weights (`is_kept`), later messages are differences from
+        them. Otherwise the next message holds the full weights.
+        """
         copies = self._sent.get(peer, {})
         if id in copies and is_kept:
             self._confirmed[peer] = id
@@ -94,12 +113,12 @@ class Copies:
             self.begin_anew(peer)
 
     def begin_anew(self, peer: str) -> None:
-        """Drops the copies sent to a neighbor, so that it gets whole networks next."""
+        """Forgets what was sent to a neighbor, so that its next message has the full weights."""
         self._sent.pop(peer, None)
         self._confirmed.pop(peer, None)
 
     def forget(self, peer: str) -> None:
-        """Drops all copies for a neighbor that has left."""
+        """Forgets the weights sent to and received from a neighbor that has left."""
         self.begin_anew(peer)
         self._received.pop(peer, None)
 
@@ -107,13 +126,17 @@ class Copies:
         """Decodes a neighbor's message without changing any state.
 
         Raises:
-            KeyError: if the message's base copy is not stored here.
+            KeyError: if the message is a difference from weights that this node has not stored.
             ValueError: for malformed bytes.
         """
         return self._read(self._received.get(peer, {}), data)
 
     def keep(self, peer: str, message: Decoded) -> bool:
-        """Remembers an accepted message if there is room, and returns whether it did."""
+        """Stores a received message's weights, so that later differences can be applied to them.
+
+        Returns `False`, and drops what was stored for this neighbor, if the sender keeps no copy
+        itself, the limit on neighbors is reached, or the weights are not finite.
+        """
         has_room = peer in self._received or len(self._received) < self._most
         is_finite = all(vector_P.isfinite().all() for vector_P in message.vectors)
         if message.base == ONLY or not has_room or not is_finite:
@@ -137,7 +160,10 @@ class Copies:
 
 
 def _add(copies: dict[str, Sequence[Tensor]], message: Decoded) -> None:
-    """Stores a message's copy, and drops all others except its base and the most recent few."""
+    """Adds a message's decoded weights to `copies`, by message id, and prunes old entries.
+
+    It keeps the entry that the message was a difference from, and the few newest after that.
+    """
     ids = list(copies)
     since = ids[ids.index(message.base) + 1 :] if message.base in copies else ids
     for id in {*ids} - {message.base, *since[1 - UNCONFIRMED_MAX :]}:

@@ -55,13 +55,13 @@ class Format(Protocol):
     """Encodes float32 values as bytes, and decodes them."""
 
     def bytes_of(self, values: int) -> int:
-        """Returns the encoded size B of this many values, a multiple of `WORD_BYTES`."""
+        """Returns the number of bytes that this many values take, a multiple of `WORD_BYTES`."""
 
     def encode(self, values_NV: Tensor) -> Tensor:
-        """Encodes float32 `(N, V)` as uint8 `(N, B)`, on the same device."""
+        """Encodes each row of float32 values as a row of bytes, on the same device."""
 
     def decode(self, coded_NB: Tensor, values: int) -> Tensor:
-        """Decodes uint8 `(N, B)` to float32 `(N, V)`."""
+        """Decodes each row of bytes into a row of `values` float32 numbers."""
 
 
 @dataclass(frozen=True)
@@ -96,8 +96,7 @@ class Absent:
 
 @dataclass(frozen=True)
 class Bfloat16:
-    """Rounds to bfloat16, which has float32's range and 8 significant bits. The error is below 0.8
-    %."""
+    """Rounds to bfloat16 (float32's range, 8 significant bits), with an error below 0.8 %."""
 
     def bytes_of(self, values: int) -> int:
         return _whole_words(2 * values)
@@ -120,9 +119,9 @@ class Bfloat16:
 
 @dataclass(frozen=True)
 class Linear:
-    """Quantizes to 8-bit integers, scaling each block so that its largest magnitude is `LEVELS`.
+    """Quantizes to 8-bit integers, with one scale for each block of `BLOCK_VALUES` values.
 
-    A value is off by less than a step, 0.8 % of the largest of its block.
+    A block's largest magnitude maps to 127, so a value's error is below 0.8 % of that magnitude.
     """
 
     def bytes_of(self, values: int) -> int:
@@ -147,14 +146,15 @@ class Linear:
 
 @dataclass(frozen=True)
 class Logarithmic:
-    """Quantizes non-negative values of very different sizes, such as Adam's second moments.
+    """Quantizes non-negative values, such as Adam's second moments, to 8 bits on a log scale.
 
-    Each block stores its largest value, and one byte per value that says how many eighths of an
-    octave it lies below that. Only 0 decodes as 0, because Adam divides by the root, and a weight
-    whose moment was rounded to 0 would jump. Values more than 31 octaves below the largest decode
-    too large, which is harmless. The bits of a float32 serve as its logarithm (Mitchell 1962), and
-    the error is below 13 %. Rounding is unbiased in the logarithm, so moments that are sent
-    repeatedly settle about 5 % too high.
+    Each block stores its largest value, and one byte per value that says how far below the largest
+    it lies, in steps of about 2^(1/8). The relative error is below 13 %. Values more than 2^31
+    times smaller than the largest decode too large, which is harmless.
+
+    A nonzero value never decodes as 0, because Adam divides by the moment's square root and would
+    take a huge step. The bits of a float32 serve as its logarithm (Mitchell 1962). Rounding is
+    unbiased in the logarithm, so moments that are sent repeatedly settle about 5 % too high.
     """
 
     def bytes_of(self, values: int) -> int:
@@ -210,8 +210,9 @@ class Factored:
 def _dice(bits: Tensor, count: int) -> Tensor:
     """Hashes int32 values to pseudorandom integers in `[0, 2^count)`.
 
-    The hash uses all bits. The lowest bits alone would not do: they are 0 in a mean of rounded
-    numbers, so all such means would round the same way.
+    They are the random numbers for stochastic rounding. The hash uses all input bits, because the
+    lowest bits are 0 in an average of already rounded weights, so all such averages would otherwise
+    round in the same direction.
     """
     return (bits * GOLDEN).bitwise_right_shift_(32 - count).bitwise_and_((1 << count) - 1)
 
@@ -221,13 +222,13 @@ def _whole_words(size: int) -> int:
 
 
 def _filled(coded_NB: Tensor) -> Tensor:
-    """Pads each row with zeros to a whole number of words."""
+    """Pads each row of bytes with zeros to a multiple of 4 bytes."""
     missing = -coded_NB.shape[1] % WORD_BYTES
     return pad(coded_NB, (0, missing)) if missing else coded_NB
 
 
 def _bytes_in_blocks(values: int) -> int:
-    """Returns the encoded size: one word per block and one byte per value."""
+    """Returns the size of 8-bit encoded values: a 4-byte scale per block plus a byte per value."""
     return WORD_BYTES * -(-values // BLOCK_VALUES) + _whole_words(values)
 
 
@@ -239,7 +240,7 @@ def _in_blocks(values_NV: Tensor) -> Tensor:
 
 
 def _joined(heads_NK: Tensor, codes_NKV: Tensor, values: int) -> Tensor:
-    """Concatenates the blocks, each as its header word followed by one byte per value."""
+    """Lays out quantized blocks as bytes: each block's 4-byte scale, then one byte per value."""
     shape = (*heads_NK.shape, WORD_BYTES + BLOCK_VALUES)
     coded = torch.empty(shape, dtype=torch.uint8, device=heads_NK.device)
     coded[..., :WORD_BYTES] = heads_NK[..., None].contiguous().view(torch.uint8)
@@ -248,7 +249,7 @@ def _joined(heads_NK: Tensor, codes_NKV: Tensor, values: int) -> Tensor:
 
 
 def _parted(coded_NB: Tensor, values: int) -> tuple[Tensor, Tensor]:
-    """Splits encoded blocks into header words `(N, K, 4)` and codes `(N, K, BLOCK_VALUES)`."""
+    """Undoes `_joined`: returns each block's 4-byte scale, and its one-byte quantized values."""
     blocks = -(-values // BLOCK_VALUES)
     size = blocks * (WORD_BYTES + BLOCK_VALUES)
     filled = pad(coded_NB, (0, size - coded_NB.shape[1]))

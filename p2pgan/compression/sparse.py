@@ -28,7 +28,7 @@ ESCAPE: Final = 255
 
 
 class Change(NamedTuple):
-    """A decoded change, `(P,)` each."""
+    """A decoded update to a network's flat weights, with an error estimate for each value."""
 
     values_P: Tensor
     error_P: Tensor
@@ -36,18 +36,22 @@ class Change(NamedTuple):
 
 
 def change_of(vector_P: Tensor, base_P: Tensor, trained: int) -> Tensor:
-    """Returns the change from `base_P` to `vector_P`: differences, followed by the new buffers."""
+    """Returns the update that turns the flat weights `base_P` into `vector_P`.
+
+    The first `trained` values are differences. The rest, which are buffers such as batch-norm
+    statistics, are the new values themselves.
+    """
     return torch.cat([vector_P[:trained] - base_P[:trained], vector_P[trained:]])
 
 
 def changed(base_P: Tensor, change_P: Tensor, trained: int) -> Tensor:
-    """Applies a change to `base_P`. This is the inverse of `change_of`."""
+    """Returns the flat weights `base_P` after applying an update made by `change_of`."""
     return torch.cat([base_P[:trained] + change_P[:trained], change_P[trained:]])
 
 
 @dataclass(frozen=True)
 class SparseCodec:
-    """Encodes the changes of one network."""
+    """Compresses updates to a network's weights by top-k sparsification or low-rank factors."""
 
     matrices: tuple[tuple[int, int], ...]
     """Rows and columns of the trained tensors."""
@@ -65,11 +69,11 @@ class SparseCodec:
 
     @property
     def most_bytes(self) -> int:
-        """The upper bound on the size of an encoded change."""
+        """The largest number of bytes that an encoded weight update can take."""
         return WORD_BYTES * (self._floats + 32) + 3 * sum(self._sizes)
 
     def encode(self, change_P: Tensor) -> bytes:
-        """Encodes a change. One that is not finite decodes as NaN."""
+        """Compresses a weight update. If it has a NaN or infinity, the weights decode as NaN."""
         values_P = change_P.detach().cpu().numpy()
         is_finite = bool(np.isfinite(values_P).all())
         steps, errors, integers = [], [], [np.zeros(0, np.int8)]
@@ -84,7 +88,7 @@ class SparseCodec:
         return floats.tobytes() + _entropy_coded(np.concatenate(integers))
 
     def decode(self, data: bytes) -> Change:
-        """Decodes a change. Raises `ValueError` if the data is malformed."""
+        """Decodes a compressed weight update. Raises `ValueError` if the data is malformed."""
         floats, sizes = np.frombuffer(data, "<f4", self._floats), self._sizes
         integers_C = _entropy_decoded(data[floats.nbytes :], sum(sizes))
         pieces = zip(floats, np.split(integers_C, np.cumsum(sizes)[:-1]), strict=False)
@@ -99,7 +103,7 @@ class SparseCodec:
 
     @property
     def _sizes(self) -> list[int]:
-        """The number of values in each piece, which is a tensor or one of its two factors."""
+        """The length of each array to quantize: a weight tensor, or a low-rank factor of one."""
         return [
             size
             for m, n in self.matrices
@@ -125,7 +129,7 @@ class SparseCodec:
         return [_largest(matrix.ravel(), self.share)]
 
     def _rounded(self, piece: np.ndarray) -> tuple[np.float32, np.ndarray]:
-        """Quantizes a piece, and returns the step size and the integer multiples of it."""
+        """Quantizes an array, and returns `(step, integers)` with `piece ≈ step * integers`."""
         step = np.float32(np.abs(piece).max() / (2 ** (self.bits - 1) - 1))
         if step < np.finfo(np.float32).tiny:
             return np.float32(0), np.zeros(piece.shape, np.int8)
@@ -133,8 +137,10 @@ class SparseCodec:
 
 
 def _largest(values: np.ndarray, share: float) -> np.ndarray:
-    """Zeroes all but the fraction `share` of values with the largest magnitude; earlier ties
-    win."""
+    """Keeps the fraction `share` of the values with the largest magnitude, and zeroes the rest.
+
+    Among equal magnitudes, the values with lower indices are kept.
+    """
     count, sizes = max(1, math.ceil(round(share * len(values), 6))), np.abs(values)
     least = np.sort(sizes)[-count]  # faster than a partition where most values are 0
     is_kept = sizes > least
@@ -144,7 +150,10 @@ def _largest(values: np.ndarray, share: float) -> np.ndarray:
 
 
 def _factors(matrix: np.ndarray, rank: int) -> Sequence[np.ndarray]:
-    """Returns the factors `U √S` and `V √S` of a truncated SVD, computed on the smaller side."""
+    """Returns the low-rank factors `U √S` and `V √S` of a matrix's SVD, truncated to `rank`.
+
+    For speed, they are computed from the smaller of the two Gram matrices.
+    """
     if matrix.shape[0] > matrix.shape[1]:
         return _factors(matrix.T, rank)[::-1]
     wide = torch.from_numpy(matrix).double()
@@ -154,7 +163,10 @@ def _factors(matrix: np.ndarray, rank: int) -> Sequence[np.ndarray]:
 
 
 def _product(pieces: Sequence[tuple[np.float32, np.ndarray]], shape: Sequence[int]) -> np.ndarray:
-    """Rebuilds a tensor from its pieces. Integer products are exact, so all machines agree."""
+    """Dequantizes a matrix from one `(step, integers)` pair, or from two low-rank factors.
+
+    The integers are multiplied before scaling. That is exact, so all computers get the same result.
+    """
     integers = [
         piece.reshape(side, -1).astype(np.float32)
         for (_, piece), side in zip(pieces, shape, strict=False)
@@ -165,7 +177,10 @@ def _product(pieces: Sequence[tuple[np.float32, np.ndarray]], shape: Sequence[in
 
 
 def _entropy_coded(integers_C: np.ndarray) -> bytes:
-    """Compresses the nonzero integers and the gaps between them, with a Huffman table for each."""
+    """Compresses a mostly zero int8 array as its nonzero values and the gaps between them.
+
+    Gaps and values are deflated as separate blocks, so that each gets its own Huffman table.
+    """
     places_K = np.flatnonzero(integers_C)
     gaps_K = np.diff(places_K, prepend=-1) - 1
     ends_K = np.cumsum(gaps_K // ESCAPE + 1)
@@ -178,7 +193,10 @@ def _entropy_coded(integers_C: np.ndarray) -> bytes:
 
 
 def _entropy_decoded(data: bytes, size: int) -> np.ndarray:
-    """Decodes `size` integers, and never decompresses more bytes than they can need."""
+    """Decodes the output of `_entropy_coded` into an array of `size` integers.
+
+    The decompressed size is capped, so that a malicious message cannot exhaust memory.
+    """
     coder, length = zlib.decompressobj(-zlib.MAX_WBITS), int.from_bytes(data[:WORD_BYTES], "little")
     try:
         stream = np.frombuffer(coder.decompress(data[WORD_BYTES:], 2 * size + 1), np.uint8)
