@@ -59,7 +59,11 @@ class Distortion:
 
 
 class Augmenter:
-    """Draws augmentations for a block of nodes, and adapts each node's probability from 0."""
+    """Draws random image augmentations for several nodes that train together (ADA).
+
+    Each node has its own augmentation probability, which starts at 0 and rises when its
+    discriminator overfits.
+    """
 
     def __init__(self, nodes: int, device: torch.device) -> None:
         self.probability_N = torch.zeros(nodes, device=device)
@@ -86,7 +90,10 @@ class Augmenter:
         return Distortion(source, BRIGHTNESS * (2 * next(uniforms) - 1) * shifts)
 
     def adapt(self, logits_NB: Tensor) -> None:
-        """Adjusts the probabilities to the logits of a batch of real images."""
+        """Raises a node's augmentation probability if its discriminator overfits, else lowers it.
+
+        It overfits if the mean sign of `logits_NB`, its logits for real images, exceeds `TARGET`.
+        """
         excess_N = logits_NB.nan_to_num().sign().mean(1) - TARGET
         step_N = excess_N.sign() * (logits_NB.shape[1] / RAMP_IMAGES)
         self.probability_N[self._rows] += step_N.to(self.probability_N)
@@ -94,7 +101,11 @@ class Augmenter:
 
 
 def _moved(side: int, uniform_NB: Tensor, moves_NB: Tensor) -> Tensor:
-    """Returns the source index of each pixel along one axis after a shift, `(N, B, side)`."""
+    """Returns the source index of each pixel along one image axis after a random shift.
+
+    `uniform_NB` picks each image's shift, and `moves_NB` says whether the image is shifted at all.
+    Edges are mirrored. The result has the shape `(nodes, batch, side)`.
+    """
     most = round(side * TRANSLATION)
     offset_NB = ((uniform_NB * (2 * most + 1)).long() - most) * moves_NB
     places = torch.arange(side, device=offset_NB.device) + offset_NB.unsqueeze(-1)

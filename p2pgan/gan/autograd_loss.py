@@ -21,7 +21,9 @@ DIVERGED_LOGIT: Final = 1e9
 
 
 def differentiated(own: own_loss.Loss, name: str, place: str) -> Loss:
-    """Returns a user's loss with its derivatives, after testing it on a few logits.
+    """Converts a user's GAN loss to the internal `Loss`, with derivatives from autograd.
+
+    Each function is first tested on a few logits. `place` is the location named in errors.
 
     Raises:
         ConfigError: if a function raises, or is not elementwise, finite and differentiable.
@@ -47,7 +49,7 @@ def differentiated(own: own_loss.Loss, name: str, place: str) -> Loss:
 
 @dataclass(frozen=True)
 class _Term:
-    """One of a user's three loss functions (`real`, `fake` or `generator`), with checks."""
+    """Wraps a user's `real`, `fake` or `generator` loss function, and validates its output."""
 
     function: Callable[[Tensor], Tensor]
     role: str
@@ -65,17 +67,19 @@ class _Term:
         return self._finite(slope.contiguous(), logits, "derivative")
 
     def check(self) -> None:
-        """Raises `ConfigError` unless the function is elementwise, as batching over nodes
-        requires."""
+        """Raises `ConfigError` unless each loss value depends only on its own logit.
+
+        This is required because the logits of several nodes are passed in one tensor.
+        """
         logits = torch.linspace(-2.9, 3.4, 12).view(2, 6, 1)
         for function in (self.value, self.slope):
             together = function(logits).flatten()
             alone = torch.cat([function(one).flatten() for one in logits.view(-1, 1, 1, 1)])
             if not torch.allclose(together, alone, atol=1e-5):
                 raise ConfigError(
-                    message=f"the `{self.role}` loss depends on other logits or on random numbers",
+                    message=f"your `{self.role}` loss function is random or is not elementwise",
                     at=self.place,
-                    hint="compute each loss from its own logit only",
+                    hint="compute each image's loss from that image's logit only",
                 )
 
     def _call(self, logits: Tensor) -> Tensor:
@@ -89,7 +93,7 @@ class _Term:
         wrong = ~made.isfinite() & (logits.abs() < DIVERGED_LOGIT)
         if wrong.any():
             raise ConfigError(
-                expected=f"a finite {what} from `{self.role}`",
+                expected=f"a finite {what} from your `{self.role}` loss function",
                 got=f"`{made[wrong][0]:g}` for the logit `{logits[wrong][0]:g}`",
                 at=self.place,
                 hint="the inputs are logits, not probabilities; write `-log D` as `softplus(-a)`",
@@ -118,14 +122,16 @@ def _penalty(
     penalties_M = _shaped(result, share_NB.flatten(), "penalty", place)
     if not penalties_M.requires_grad:
         raise ConfigError(
-            message="`penalty` returned a constant, which autograd cannot differentiate",
+            message="the loss's `penalty` function returned a tensor that has no gradient",
             at=place,
             hint="pass `create_graph=True` to `torch.autograd.grad`",
         )
     if not penalties_M.isfinite().all() and all(
         logits.abs().max() < DIVERGED_LOGIT for logits in seen
     ):
-        raise ConfigError(message="`penalty` returned NaN or infinity", at=place)
+        raise ConfigError(
+            message="the loss's `penalty` function returned NaN or infinity", at=place
+        )
     return penalties_M.reshape(share_NB.shape).mean(1)
 
 
@@ -134,7 +140,7 @@ def _shaped(made: object, like: Tensor, role: str, place: str) -> Tensor:
         return made.to(like)
     is_mean = isinstance(made, Tensor) and made.numel() < like.numel()
     raise ConfigError(
-        expected=f"a number for each image from `{role}`, a tensor of shape {tuple(like.shape)}",
+        expected=f"your `{role}` function to return one loss per image, shape {tuple(like.shape)}",
         got=f"shape {tuple(made.shape)}"
         if isinstance(made, Tensor)
         else f"`{type(made).__name__}`",

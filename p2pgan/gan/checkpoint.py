@@ -45,7 +45,7 @@ class Rating(msgspec.Struct, frozen=True, kw_only=True):
 
 @dataclass(frozen=True, kw_only=True)
 class Checkpoint:
-    """A node's networks at the end of an iteration; vectors are `(P,)` float32."""
+    """One node's saved networks after some iteration, each as a flat float32 weight vector."""
 
     vectors: Mapping[Net, Tensor]
     run: str
@@ -62,7 +62,7 @@ class Checkpoint:
 
     @property
     def generator(self) -> Tensor:
-        """The generator that is sampled and scored.
+        """The generator weights to sample from and score: the moving average (EMA) if there is one.
 
         Raises:
             CheckpointError: if the checkpoint has no generator, as at an MD-GAN worker.
@@ -81,15 +81,15 @@ def diverged(at: str) -> CheckpointError:
     return CheckpointError(
         message="cannot generate images: the generator has diverged",
         at=at,
-        hint="choose another node with `--node`, or earlier networks with `--checkpoint best`",
+        hint="choose another node with `--node`, or an earlier checkpoint with `--checkpoint best`",
     )
 
 
 class CheckpointHeader(msgspec.Struct, frozen=True, kw_only=True):
-    """A file's header, as JSON in one metadata value.
+    """A checkpoint's metadata, stored as a single JSON string in the safetensors header.
 
-    It is a single value because safetensors writes several in arbitrary order, and equal networks
-    must give equal files.
+    One string is used because safetensors writes several entries in arbitrary order, and equal
+    networks must give byte-identical files.
     """
 
     model: str
@@ -174,7 +174,9 @@ def load(path: Path, model: Model) -> Checkpoint:
             message=f"cannot read the checkpoint: `{error}`", at=str(path)
         ) from None
     if not tensors.keys() & {*NETS}:
-        raise CheckpointError(message="the checkpoint holds no network", at=str(path))
+        raise CheckpointError(
+            message="the checkpoint contains no generator or discriminator weights", at=str(path)
+        )
     for name, tensor in tensors.items():
         _check_vector(path, name, tensor, model)
     if _digest(tensors, state) != about.sha256:
@@ -199,7 +201,7 @@ def load(path: Path, model: Model) -> Checkpoint:
 
 
 def _digest(tensors: Mapping[str, Tensor], state: bytes) -> str:
-    """Returns the SHA-256 of the tensors and the state. `encode` and `load` use the same order."""
+    """Returns the SHA-256 of a checkpoint's tensors, in the given order, and its resume state."""
     digest = hashlib.sha256()
     for tensor in tensors.values():
         digest.update(tensor.numpy().data)
@@ -213,15 +215,15 @@ def _check_model(path: Path, about: CheckpointHeader, model: Model) -> None:
         for saved, named in zip_longest(about.outline, model.outline, fillvalue="nothing more"):
             if saved != named:
                 raise CheckpointError(
-                    message=f"the networks differ from those saved in {path}: the checkpoint has "
+                    message=f"your model differs from the one saved in {path}: the checkpoint has "
                     f"`{one_line(saved)}` where the code has `{named}`",
                     at=model.place,
                     hint="pass the model code that the run was trained with",
                 )
     elif ours != theirs:
         raise CheckpointError(
-            expected=f"a checkpoint of model `{ours[0]}`, layout `{ours[1]}`",
-            got=f"one of `{theirs[0]}`, layout `{theirs[1]}`",
+            message=f"the checkpoint was saved for the model `{theirs[0]}` (architecture hash "
+            f"`{theirs[1]}`), but this run uses `{ours[0]}` (`{ours[1]}`)",
             at=str(path),
             hint="check that `run.toml` names the model that the run was trained with",
         )
@@ -233,8 +235,8 @@ def _check_vector(path: Path, name: str, vector: Tensor, model: Model) -> None:
     size = model.networks["D" if name == "D" else "G"].size
     if vector.shape != (size,) or vector.dtype != torch.float32:
         raise CheckpointError(
-            expected=f"{size} float32 values",
-            got=f"{tuple(vector.shape)} of {vector.dtype}",
+            expected=f"the checkpoint to hold {size} float32 weights for this network",
+            got=f"a {vector.dtype} tensor of shape {tuple(vector.shape)}",
             at=f"{path}: {name}",
         )
 
@@ -246,7 +248,10 @@ def _check_vector(path: Path, name: str, vector: Tensor, model: Model) -> None:
 
 
 class Memory(msgspec.Struct, frozen=True, kw_only=True):
-    """One node's optimizers and random streams; empty for a fresh start."""
+    """What a node needs besides its weights to resume training, such as Adam and RNG states.
+
+    The default values describe a node that has not trained yet.
+    """
 
     moments: Mapping[Net, bytes] = {}
     """Adam's first and second moments of each network, as little-endian float32; 0 if absent."""
@@ -269,14 +274,14 @@ class ResumableSampler(Protocol):
 
     @property
     def position(self) -> str:
-        """The sampler's position, as text that `go_to` accepts."""
+        """How far the sampler has advanced through the data, as text that `go_to` accepts."""
 
     def go_to(self, position: str) -> None:
         """Restores a position. Raises `ValueError` if it is invalid."""
 
 
 def to_bytes(moments: Sequence[Tensor]) -> bytes:
-    """Concatenates moment vectors as little-endian float32 bytes."""
+    """Concatenates Adam's flat moment tensors as little-endian float32 bytes."""
     return torch.cat([part.detach().cpu() for part in moments]).numpy().astype("<f4").tobytes()
 
 

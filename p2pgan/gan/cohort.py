@@ -48,7 +48,7 @@ from p2pgan.types import NETS, Net
 
 @dataclass(frozen=True)
 class Inputs:
-    """The data and random streams that N nodes train on."""
+    """The data sources and random generators that a set of nodes trains with."""
 
     batches: Callable[[Sequence[int], int], Iterator[Batch]]
     """`batches(nodes, count)` yields `count` real batches for the nodes with these indices."""
@@ -68,7 +68,10 @@ class Inputs:
 
 
 class RowViews(NamedTuple):
-    """Views into the rows of N nodes' networks."""
+    """Named views into the matrices that hold the nodes' training state, one row per node.
+
+    A row starts with a network's flat weights. Optional state follows, such as Adam's moments.
+    """
 
     vectors: dict[Net, Tensor]
     """The networks, `(N, P)` each."""
@@ -84,7 +87,7 @@ class RowViews(NamedTuple):
 
     @classmethod
     def of(cls, model: Model, config: TrainConfig, rows: dict[Net, Tensor]) -> "RowViews":
-        """Splits rows in the layout that `Cohort` takes into named views."""
+        """Splits each network's state matrix into named views; see `Cohort.__init__`."""
         sizes = {net: model.networks[net].size for net in NETS}
         vectors = {net: rows[net][:, : sizes[net]] for net in NETS}
         exchanged, scored = dict(rows), vectors["G"]
@@ -106,7 +109,11 @@ def _cut(rows_NE: Tensor, size: int) -> tuple[Tensor, Tensor]:
 
 
 def game_of(config: TrainConfig, generated_share: float = 0.0) -> Game:
-    """Builds the configured GAN objective. For `generated_share`, see `losses.relative`."""
+    """Builds the GAN objective from the training settings.
+
+    `generated_share` is the fraction of generated images among those that the discriminator is
+    trained to call real (see `losses.relative`).
+    """
     return Game(
         relative(loss(config.loss), generated_share),
         config.gradient_penalty,
@@ -128,7 +135,7 @@ def adam_of(config: TrainConfig, model: Model, net: Net) -> Adam:
 
 
 class Trainees(Protocol):
-    """Nodes that can be trained: a cohort, or a pool of processes with a cohort each."""
+    """The interface for training a set of nodes, in one process (`Cohort`) or in a pool of them."""
 
     vectors: dict[Net, Tensor]
     """Their networks, `(N, P)` each."""
@@ -145,30 +152,30 @@ class Trainees(Protocol):
         """Trains the nodes with these indices (default: all) for `iterations` iterations."""
 
     def forget(self, nodes: Collection[int] | None = None, nets: Collection[Net] = NETS) -> None:
-        """Resets Adam for these networks at the nodes with these indices (default: all)."""
+        """Resets the Adam state of the networks `nets` at the given node indices (default: all)."""
 
     def replay(self, nodes: Collection[int]) -> None:
-        """Fills these nodes' stores with images from their own generators."""
+        """Refills these nodes' replay buffers with images from their own generators."""
 
     def pack(self, node: int, round_: int) -> bytes:
-        """Returns the generated images that a node sends in a round."""
+        """Returns the encoded generated images that a node sends to its neighbors in a round."""
 
     def take(self, node: int, images: bytes) -> None:
-        """Puts received images into a node's store."""
+        """Stores generated images that a node has received, to mix them into its real batches."""
 
     def remember(self, node: int) -> Memory:
-        """Returns a node's training state, without its networks."""
+        """Returns what a node needs besides its weights to resume, such as Adam and RNG states."""
 
     def recall(self, node: int, memory: Memory) -> None:
-        """Restores a node's state. Raises `ValueError` if it does not fit the node."""
+        """Restores a node from the result of `remember`. Raises `ValueError` if it does not fit."""
 
 
 class Cohort:
-    """N nodes with their networks, optimizers, data and random streams.
+    """Trains a set of nodes in one process, each with its own networks, optimizers and data.
 
-    `vectors`, `exchanged`, `scored`, `corrections` and `anchors` are views of the rows that it was
-    given (`RowViews`); exchanges change them in place. All other optimizer state is indexed by
-    node and stays where it is.
+    The attributes `vectors`, `exchanged`, `scored`, `corrections` and `anchors` are views into the
+    state matrices passed to the constructor (see `RowViews`), so averaging with neighbors can
+    change them in place. Other optimizer state is never exchanged.
     """
 
     def __init__(
@@ -179,14 +186,15 @@ class Cohort:
         inputs: Inputs,
         machine: Hardware,
     ) -> None:
-        """Creates a cohort that has not trained yet.
+        """Sets up the nodes for training from their initial weights.
 
         Args:
-            model: the pair of networks.
+            model: the architecture of the generator and the discriminator.
             config: losses, steps and optimizer settings.
-            rows: the initial networks, `(N, P)` each, or `(N, 3P)` if Adam's moments (zeros)
-                follow. Then come 2P zeros with `train.tracking`, a copy of the networks with
-                `train.proximal`, and a copy of the generators with `train.ema`. Used in place.
+            rows: for each network, a matrix with one row per node, which is updated in place. A row
+                holds the P initial weights, then 2P zeros if Adam's moments are exchanged, 2P zeros
+                with `train.tracking`, a copy of the weights with `train.proximal`, and (generator
+                only) another copy with `train.ema`.
             inputs: the nodes' real images and latents, conditional if the configuration is.
             machine: the hardware that training may use.
         """
@@ -233,7 +241,7 @@ class Cohort:
             block.augmenter = Augmenter(len(nodes), self.scored.device)
 
     def train(self, iterations: int, nodes: Collection[int] | None = None) -> Losses:
-        """Trains the nodes. An iteration is `L` discriminator steps and one generator step.
+        """Trains the nodes. An iteration is the discriminator's steps plus one generator step.
 
         After an exception, including `KeyboardInterrupt`, nodes may be at different iterations.
 
@@ -253,7 +261,7 @@ class Cohort:
             )
 
     def forget(self, nodes: Collection[int] | None = None, nets: Collection[Net] = NETS) -> None:
-        """Resets Adam of these networks at some nodes (default: all)."""
+        """Resets the Adam state of the networks `nets` at the given node indices (default: all)."""
         forgetful = range(len(self.scored)) if nodes is None else frozenset(nodes)
         with torch.inference_mode():
             for of_block, block in self.blocks.items():
@@ -261,25 +269,28 @@ class Cohort:
                 block.forget(places, nets)
 
     def replay(self, nodes: Collection[int]) -> None:
-        """Fills these nodes' stores from their current generators, for generative replay."""
+        """Refills these nodes' replay buffers with images from their current generators."""
         assert self._inputs.stores is not None, "nothing is replayed"
         with products_in(self._precision), calls_on(self._threads), torch.inference_mode():
             for node in nodes:
                 self._inputs.stores.replay(node, self.vectors["G"][node])
 
     def pack(self, node: int, round_: int) -> bytes:
-        """Returns the images that a node sends in a round; new ones come from `scored`."""
+        """Returns the encoded generated images that a node sends to its neighbors in a round.
+
+        New images come from the generator's moving average (EMA), if there is one.
+        """
         assert self._inputs.stores is not None, "no images are sent"
         with products_in(self._precision), calls_on(self._threads), torch.inference_mode():
             return self._inputs.stores.pack(node, self.scored[node], round_)
 
     def take(self, node: int, images: bytes) -> None:
-        """Stores received images, which from now on replace some of the node's real ones."""
+        """Stores generated images sent to a node. They replace part of its later real batches."""
         assert self._inputs.stores is not None, "no images are sent"
         self._inputs.stores.take(node, images)
 
     def remember(self, node: int) -> Memory:
-        """Returns a copy of a node's training state, without its networks."""
+        """Returns what a node needs besides its weights to resume, such as Adam and RNG states."""
         inputs, moments, clocks = self._inputs, dict[Net, bytes](), dict[Net, StepCounts]()
         for net, player, place in self._players(node):
             parts, clocks[net] = player.remembered(place)
@@ -296,12 +307,12 @@ class Cohort:
         )
 
     def state(self, node: int) -> bytes:
-        """Serializes a node's whole state, for a simulation that resumes all nodes together."""
+        """Serializes a node's weights and all its training state, for a simulation's snapshot."""
         in_step = [net for net, player, _ in self._players(node) if player.is_in_step]
         return packed([self.remember(node), in_step, self._beside_memory(node)])
 
     def restore(self, node: int, state: bytes) -> None:
-        """Restores a node from the result of `state`. Call it for all nodes in order."""
+        """Restores a node from the result of `Cohort.state`. Call it for all nodes in order."""
         memory, in_step, rest = unpacked(state, self.scored.device)
         self.recall(node, msgspec.convert(memory, Memory), in_step)
         restored(self._beside_memory(node), rest)
@@ -310,7 +321,10 @@ class Cohort:
         return [*(self._rows[net][node] for net in NETS), *self._inputs.private[node : node + 1]]
 
     def recall(self, node: int, memory: Memory, in_step: Collection[Net] = ()) -> None:
-        """Restores a node's state. The networks in `in_step` share their block's step counter.
+        """Restores a node's optimizer, RNG and data-loading state from the result of `remember`.
+
+        `in_step` names the networks whose Adam step counter was shared with the other nodes of the
+        same batched computation. Sharing it again keeps the results bit-identical.
 
         Raises:
             ValueError: if the state belongs to a node with different networks or streams.
@@ -337,14 +351,18 @@ class Cohort:
         self._augmented(node).fill_(memory.augmented)
 
     def _augmented(self, node: int) -> Tensor:
-        """Returns a view of a node's augmentation probability."""
+        """Returns a node's probability of augmenting an image, as a writable scalar tensor."""
         for nodes, block in self.blocks.items():
             if node in nodes and block.augmenter is not None:
                 return block.augmenter.probability_N[node - nodes.start]
         return torch.zeros(())
 
     def _players(self, node: int) -> list[tuple[Net, Player, int]]:
-        """Returns the player of each of a node's networks, with the node's row in its block."""
+        """Returns `(name, Player, row)` for a node's generator and for its discriminator.
+
+        A `Player` holds one network and its optimizer for several nodes; `row` is this node's index
+        in it.
+        """
         for nodes, block in self.blocks.items():
             if node in nodes:
                 place = node - nodes.start
@@ -354,7 +372,7 @@ class Cohort:
     def _train_some(
         self, block: Block, nodes: range, trained: Collection[int], iterations: int
     ) -> Losses:
-        """Trains those of a block's nodes that are in `trained`."""
+        """Trains the nodes of one batched group that are in `trained`; others get NaN losses."""
         places = [place for place, node in enumerate(nodes) if node in trained]
         losses = Losses.missing(len(nodes))
         if places:

@@ -64,7 +64,7 @@ class Conv(Layer):
         return self.apply(tensors, x, training=True), _pullback(pull, pull_weight)
 
     def squared_lengths(self, tensors: Sequence[Tensor], x: Tensor, gradient: Tensor) -> Tensor:
-        """Returns each sample's squared gradient norm, using one product with the input patches."""
+        """Returns the squared norm of each sample's parameter gradient, for DP-SGD clipping."""
         patches = functional.unfold(
             x.flatten(0, 1), self.kernel, padding=self.padding, stride=self.stride
         )
@@ -78,8 +78,10 @@ class Conv(Layer):
 
     @property
     def _turned(self) -> "Deconv | None":
-        """The equivalent transposed convolution with flipped weights, if the output has few
-        channels."""
+        """A faster transposed convolution with the same result, or `None` if there is none.
+
+        It applies to stride-1 layers with few output channels, and takes the weights from `_turn`.
+        """
         if self.stride > 1 or self.outputs > min(THIN, self.inputs) or self.padding >= self.kernel:
             return None
         return Deconv(self.inputs, self.outputs, self.kernel, 1, self.kernel - 1 - self.padding)
@@ -132,17 +134,18 @@ class Deconv(Layer):
 
 @dataclass(frozen=True)
 class Products:
-    """Computes the three products that a convolution and its gradients need.
+    """Computes a convolution, its transpose and its weight gradient, for N nodes at once.
 
-    Images are `(N, B, C, H, W)`, features `(N, B, F, h, w)` and weights `(N, F, C, K, K)`. Autograd
-    can differentiate `features` and `image` to any order.
+    "Image" means the convolution's input `(N, B, C, H, W)`, and "features" its output `(N, B, F, h,
+    w)`. Weights are `(N, F, C, K, K)`. Autograd can differentiate the methods `features` and
+    `image` to any order.
     """
 
     stride: int
     padding: int
 
     def features(self, image: Tensor, weight: Tensor, *bias: Tensor) -> Tensor:
-        """Returns the convolved image, plus a bias `(N, F)` if one is given."""
+        """Convolves each node's images with its own weights, and adds its bias if one is given."""
 
         def convolve(
             image: Tensor, weight: Tensor, bias: Tensor | None = None, *, groups: int
@@ -169,7 +172,11 @@ class Products:
         return _per_node(transpose, [features], [weight])
 
     def weight(self, image: Tensor, features: Tensor, like: Tensor) -> Tensor:
-        """Returns the gradient of `(features(image, weight) * features).sum()` for the weight."""
+        """Returns a convolution's weight gradient, given its input and its output's gradient.
+
+        `image` is the input, `features` is the output's gradient, and `like` has the weight's
+        shape.
+        """
 
         def differentiate(image: Tensor, features: Tensor, like: Tensor, *, groups: int) -> Tensor:
             where = ([self.stride] * 2, [self.padding] * 2, [1, 1], False, [0, 0], groups)
@@ -183,7 +190,7 @@ class Products:
         return _per_node(differentiate, [image, features], [like], to_weight=True).contiguous()
 
     def _thin_image(self, features: Tensor, weight: Tensor, size: Sequence[int]) -> Tensor:
-        """Computes `image` with one matrix product, and sums the overlapping patches."""
+        """Computes a transposed convolution by matmul and `fold`, faster for few channels."""
         patches = torch.matmul(weight.flatten(2).mT.unsqueeze(1), features.flatten(3))
         height, width = size
         image = functional.fold(
@@ -203,11 +210,12 @@ def _per_node(
     *,
     to_weight: bool = False,
 ) -> Tensor:
-    """Applies `product` to each node's tensors. The result is an image, or a weight if `to_weight`.
+    """Runs the convolution function `product` for every node, each with its own weights.
 
-    On the CPU it loops over nodes, because oneDNN's grouped convolutions can take four times
-    longer. On a GPU the overhead of so many calls would dominate, so nodes become channel groups of
-    one call (not measured).
+    The result is shaped like a batch of images, or like the weights if `to_weight` is set. On the
+    CPU it loops over nodes, because oneDNN's grouped convolutions can take four times longer. On a
+    GPU it makes one grouped convolution with a group per node, to save call overhead (the gain was
+    not measured).
     """
     n = len(images[0])
     if not _is_grouped(images[0].device):
@@ -224,7 +232,7 @@ def _per_node(
 
 
 def _channels_last(tensor: Tensor) -> Tensor:
-    """Converts to the memory layout of oneDNN, which would otherwise copy in every call.
+    """Converts a 4-D tensor to channels-last, which PyTorch's CPU convolutions use without a copy.
 
     Elementwise layers keep the layout, so a network converts only once.
     """
@@ -238,7 +246,10 @@ def _is_grouped(device: torch.device) -> bool:
 def _pullback(
     pull: Callable[[Tensor], Tensor], pull_weight: Callable[[Tensor], Tensor]
 ) -> Pullback:
-    """Builds the pullback of a layer with a weight and a bias."""
+    """Builds the backward function of a convolution layer with a weight and a bias.
+
+    `pull` maps the output's gradient to the input's, and `pull_weight` maps it to the weight's.
+    """
 
     def pullback(
         gradient: Tensor, *, inputs: bool, parameters: bool
@@ -252,12 +263,18 @@ def _pullback(
 
 
 def _turn(weight: Tensor) -> Tensor:
-    """Rotates each kernel by 180 degrees and swaps inputs with outputs. It is its own inverse."""
+    """Converts convolution weights to those of the equivalent transposed convolution, or back.
+
+    It rotates each kernel by 180 degrees, and swaps the input and output channels.
+    """
     return weight.transpose(1, 2).flip(3, 4).contiguous()
 
 
 def _turn_weight(pullback: Pullback) -> Pullback:
-    """Wraps the pullback of a layer that used `_turn(weight)`, to turn the gradient back."""
+    """Adapts the backward function of a layer that ran with `_turn(weight)`.
+
+    The new function returns the gradient for the original `weight`.
+    """
 
     def turned(
         gradient: Tensor, *, inputs: bool, parameters: bool

@@ -86,7 +86,7 @@ class PlainGenerator:
 
     @property
     def module(self) -> nn.Module:
-        """Maps latents `(B, latent)`, and with classes labels `(B,)`, to images `(B, C, H, W)`."""
+        """The module that maps latents (and class labels, if conditional) to images."""
         return Conditional(self.layers, self.classes).eval() if self.classes else self.layers
 
     @property
@@ -96,10 +96,10 @@ class PlainGenerator:
 
     @property
     def native(self) -> nn.Module:
-        """The user's module with its original inputs and outputs.
+        """The user's own module, without p2pgan's wrapper that reshapes its inputs and outputs.
 
-        It falls back to `module` for built-in layers, or if the user's module takes no class label
-        but the generator is conditional.
+        It is `self.module` instead for a built-in model, or if the generator was trained
+        conditionally but the user's module has no label argument.
         """
         own = self.own
         labels = own.form.labels if isinstance(own, GeneratorAdapter) else 0
@@ -120,7 +120,10 @@ class PlainGenerator:
 
     @property
     def text(self) -> str:
-        """Python source that rebuilds `module` as `generator` from the weights file next to it."""
+        """The source of a standalone `.py` file that rebuilds the generator.
+
+        The code loads the weights from the `.safetensors` file of the same name.
+        """
         parts = {"torch": "", "names": "nn", "definition": "", "code": self.code, "made": "layers"}
         if self.classes:
             parts["torch"], parts["names"] = "import torch\n", "Tensor, nn"
@@ -181,7 +184,10 @@ def plain_generator(model: Model, vector_P: Tensor, *, conditional: bool) -> Pla
 
 
 def plain_discriminator(model: Model, vector_P: Tensor) -> nn.Module:
-    """Returns one node's discriminator as a module; for a user's model, a copy of their module."""
+    """Returns a PyTorch module for the discriminator with the flat weights `vector_P`.
+
+    If the user supplied the model, it is a copy of their own module.
+    """
     network = model.discriminator
     if isinstance(network, ModuleNetwork):
         return network.with_weights(vector_P).get_submodule("module")
@@ -203,7 +209,7 @@ class _Applied(nn.Module):
 
 
 class TorchLayer(NamedTuple):
-    """Describes the PyTorch layer `nn.KIND(*arguments)`."""
+    """A recipe for one PyTorch layer: the name of its class in `torch.nn`, and its arguments."""
 
     kind: str
     arguments: tuple[float | tuple[int, ...], ...] = ()
@@ -270,7 +276,7 @@ def _translated(layer: Layer, *, is_image: bool) -> TorchLayer:
 
 
 def with_weights(network: Network, parts: Sequence[TorchLayer], vector_P: Tensor) -> nn.Sequential:
-    """Builds the layers in `parts` with the weights of a vector, in evaluation mode."""
+    """Builds an `nn.Sequential` from `parts` in eval mode, with the flat weights `vector_P`."""
     views = network.views(vector_P.detach().cpu().unsqueeze(0))
     layers = nn.Sequential(*(part.build() for part in parts)).eval().requires_grad_(False)
     for (layer, places), module in zip(network.placed, layers, strict=True):
@@ -311,8 +317,8 @@ def encode(generator: PlainGenerator, ending: str, about: str) -> dict[str, byte
 
     Args:
         generator: the generator to export.
-        ending: one of `KINDS`.
-        about: the JSON description, which is stored both in the file and as a separate file.
+        ending: the file extension that selects the format, a key of `KINDS`.
+        about: JSON metadata, which is embedded in the export and also returned as a `.json` file.
     Raises:
         ConfigError: if a package is missing.
     """
@@ -324,7 +330,11 @@ def encode(generator: PlainGenerator, ending: str, about: str) -> dict[str, byte
 
 
 def endings(ending: str, *, is_own: bool = False) -> tuple[str, ...]:
-    """Returns the extensions of the files that `encode` makes. A user's module gets no `.py`."""
+    """Returns the extensions of all files written for an export in the format `ending`.
+
+    A safetensors export includes a `.py` file that rebuilds the network, unless the network is the
+    user's own module (`is_own`).
+    """
     return (ending, ".json", ".py") if ending == TENSORS and not is_own else (ending, ".json")
 
 

@@ -40,14 +40,14 @@ the last one restores the settings that the first one found."""
 
 @contextmanager
 def products_in(precision: Precision) -> Iterator[None]:
-    """Sets PyTorch's TF32 switches for CUDA devices, and restores them on exit.
+    """Temporarily turns TF32 on or off for CUDA matrix products and convolutions.
 
-    The switches are global to the process. PyTorch has an old and a new API for them, and reading
-    the old one fails once the new one has been used. So this function uses the old API, and changes
+    The setting is global to the process. PyTorch has an old and a new API for it, and reading the
+    old one fails once the new one has been used. This function uses the old API, and changes
     nothing in a program that uses the new one.
 
     Raises:
-        ConfigError: if the GPU runs out of memory meanwhile.
+        ConfigError: if the GPU runs out of memory inside the `with` block.
     """
     before = None
     if torch.cuda.is_initialized():  # type: ignore[no-untyped-call]
@@ -82,14 +82,17 @@ def has_bfloat16(device: torch.device) -> bool:
 
 
 def arithmetic(precision: str, device: torch.device) -> AbstractContextManager[object]:
-    """Returns the context in which products and convolutions follow `train.precision`."""
+    """Returns a bfloat16 autocast context if `precision` asks for it and the device supports it.
+
+    Otherwise it returns a context that does nothing.
+    """
     if precision == "bfloat16" and has_bfloat16(device):
         return torch.autocast(device.type, torch.bfloat16, cache_enabled=False)
     return nullcontext()
 
 
 def cores(limits: Path = Path("/sys/fs/cgroup")) -> int:
-    """Returns the cores that PyTorch would use, or fewer if a container's quota allows no more."""
+    """Returns how many CPU cores to use: PyTorch's thread count, capped by any cgroup quota."""
     for names in (["cpu.max"], ["cpu/cpu.cfs_quota_us", "cpu/cpu.cfs_period_us"]):
         with suppress(OSError, ValueError):  # there is no such file, or it says `max`
             quota, period = map(int, " ".join((limits / n).read_text() for n in names).split())
@@ -107,10 +110,10 @@ def _has_kernels(model: Model) -> bool:
 
 
 def keep_freed_memory(model: Model) -> None:
-    """Lets the process keep up to 256 MiB that it has freed, if a model has convolutions.
+    """Tells glibc's `malloc` to keep up to 256 MiB of freed memory, for convolutional models.
 
-    glibc hands their activations back to the kernel after every step, and the next step pays a
-    page fault for each 4 KiB of them.
+    Otherwise it returns the activations' memory to the OS after every step, and the next step is
+    slowed down by page faults.
     """
     if _has_kernels(model) and platform.libc_ver()[0] == "glibc":
         libc = ctypes.CDLL(None)
@@ -134,7 +137,7 @@ SHARED_WORK_MIN = 50_000_000
 
 @dataclass(frozen=True)
 class Hardware:
-    """The hardware that a cohort may use."""
+    """The threads, device type and precision with which one process may train its nodes."""
 
     threads: int = 1
     block_nodes: int | None = None
@@ -148,12 +151,12 @@ class Hardware:
 
 
 def node_bytes(model: Model) -> int:
-    """Returns the bytes that a node's weights and moments take during training."""
+    """Returns the memory in bytes that one node's weights and Adam moments take in training."""
     return BYTES_PER_PARAMETER * sum(network.size for network in model.networks.values())
 
 
 def blocks(model: Model, nodes: int, machine: Hardware) -> tuple[range, ...]:
-    """Splits the node indices into consecutive blocks of nearly equal size."""
+    """Splits the node indices into near-equal ranges, each trained as one batched computation."""
     if model.sites or model.step:
         most = 1
     elif machine.block_nodes is not None:
@@ -166,7 +169,7 @@ def blocks(model: Model, nodes: int, machine: Hardware) -> tuple[range, ...]:
 
 
 def workers(model: Model, nodes: int, machine: Hardware) -> int:
-    """Returns the number of single-threaded processes worth starting for this many nodes."""
+    """Returns how many single-threaded worker processes should share the training of the nodes."""
     # Modules need autograd, which fails in a forked process if the machine has a GPU.
     if machine.is_gpu or ((model.outline or model.sites) and torch.accelerator.device_count()):
         return 1

@@ -28,7 +28,7 @@ LOGIT = Curve(torch.clone, torch.ones_like)
 
 
 class Opinion(NamedTuple):
-    """One discriminator's feedback on a batch."""
+    """One discriminator's feedback on a batch of generated images: a gradient for each image."""
 
     gradient: Tensor
     """The gradient of the mean loss or mean logit with respect to the images, `(B, C, H, W)`."""
@@ -42,7 +42,7 @@ generator's loss. It returns the joint loss's derivative for each logit, `(J, ..
 
 
 def rule_of(config: JudgesConfig) -> JudgingRule:
-    """Returns the configured rule for combining discriminators."""
+    """Returns the configured function that merges several discriminators' logits into one loss."""
     rules: dict[str, JudgingRule] = {
         "mean": mean,
         "odds": odds,
@@ -53,12 +53,19 @@ def rule_of(config: JudgesConfig) -> JudgingRule:
 
 
 def mean(logits: Tensor, weights: Tensor, loss: Curve) -> Tensor:
-    """Differentiates the weighted mean of the losses, as in MD-GAN (thesis, section 5.2.2)."""
+    """Returns the gradient, for each logit, of the weighted mean of all discriminators' losses.
+
+    This is MD-GAN's rule (thesis, section 5.2.2). The first axis of `logits` runs over the
+    discriminators, and `weights` says how much each one counts.
+    """
     return weights / _total(logits, weights) * loss.slope(logits)
 
 
 def odds(logits: Tensor, weights: Tensor, loss: Curve) -> Tensor:
-    """Differentiates the loss of a joint `D` whose odds `D / (1 - D)` are the weighted mean odds.
+    """Returns the generator loss's gradient for each logit, if discriminators' odds are averaged.
+
+    The discriminators are merged into one, whose odds `D / (1 - D)` are the mean of their odds,
+    weighted by `weights`.
 
     An optimal discriminator has the odds `p / q`, the densities of real and generated images. If
     all have learned from the same generated images, their mean odds, weighted by data size, are
@@ -70,7 +77,9 @@ def odds(logits: Tensor, weights: Tensor, loss: Curve) -> Tensor:
 
 
 def forgiver_first(logits: Tensor, weights: Tensor, loss: Curve) -> Tensor:
-    """Differentiates the loss of the discriminator that rates each image as most real.
+    """Returns the generator loss's gradient for each logit, using only each image's highest logit.
+
+    So each image is judged by the discriminator that finds it most real.
 
     Discriminators with weight 0 are ignored. Source: Yonetani et al. 2019 (arXiv 1905.09684),
     forgiver-first update.
@@ -80,7 +89,10 @@ def forgiver_first(logits: Tensor, weights: Tensor, loss: Curve) -> Tensor:
 
 
 def forgiving(logits: Tensor, weights: Tensor, loss: Curve, *, sharpness: float) -> Tensor:
-    """Differentiates the loss of the joint `D = Σ_j s_j D_j`, with `s` the softmax of `λ D_j`.
+    """Returns the generator loss's gradient for each logit, favoring lenient discriminators.
+
+    The discriminators' probabilities `D_j` are merged into `D = Σ_j s_j D_j`, where `s` is the
+    softmax of `λ D_j`.
 
     Source: Yonetani et al. 2019 (arXiv 1905.09684), forgiver-first aggregation. There λ is learned;
     here it is given, and weights multiply the exponentials.
@@ -101,7 +113,11 @@ def forgiving(logits: Tensor, weights: Tensor, loss: Curve, *, sharpness: float)
 def together(
     opinions: Sequence[Opinion], weights_J: Tensor, rule: JudgingRule, loss: Curve
 ) -> Tensor:
-    """Returns the gradient of a batch's joint loss with respect to its images, `(B, C, H, W)`."""
+    """Merges several discriminators' feedback into one gradient for a batch of generated images.
+
+    `rule` decides how much each discriminator counts for each image, from the logits and the
+    discriminators' relative importance `weights_J`. The result is `(B, C, H, W)`.
+    """
     logits_JB = torch.stack([one.logits_B for one in opinions if one.logits_B is not None])
     shares_JB = rule(logits_JB, weights_J[:, None], loss)
     total = torch.zeros_like(opinions[0].gradient)
@@ -135,7 +151,11 @@ class Reminder:
         self._vector_1P = vector_1P.clone()
 
     def gradient(self, images: Tensor, z_KBZ: Tensor) -> Tensor:
-        """Returns the penalty's gradient for `images` `(K, B, C, H, W)`, generated from `z_KBZ`."""
+        """Returns the gradient of the penalty with respect to `images`, in the same shape.
+
+        The penalty is the weighted mean squared difference between `images` and what the frozen
+        generator makes from the same latents, `z_KBZ`.
+        """
         views = self._network.views(self._vector_1P)
         # Run each batch separately, because batch norm uses the statistics of one batch.
         before = [
@@ -156,7 +176,10 @@ class Reminder:
 
 
 class Turns(NamedTuple):
-    """Assigns each node's images to discriminators for one iteration."""
+    """Says which nodes' discriminators rate each node's generated images in one iteration.
+
+    An iteration has several turns. In each turn, every discriminator rates one node's batch.
+    """
 
     judges_TN: Tensor
     """For each turn and node, the node whose discriminator it asks. Each turn is a permutation, and
@@ -166,7 +189,7 @@ class Turns(NamedTuple):
 
 
 class Asking(NamedTuple):
-    """The settings by which the nodes of a block ask each other for feedback."""
+    """The settings for training each node's generator against other nodes' discriminators too."""
 
     turns: Callable[[], Turns]
     """Draws the turns of the next iteration."""
@@ -177,7 +200,10 @@ class Asking(NamedTuple):
 
 
 class AskingBlock(Block):
-    """Trains nodes that ask each other for feedback. It must hold all nodes of the run."""
+    """Trains nodes whose generators also get gradients from their neighbors' discriminators.
+
+    All nodes of the run must be in this one batched group.
+    """
 
     def __init__(
         self, asking: Asking, game: Game, generator: Player, discriminator: Player
@@ -186,11 +212,11 @@ class AskingBlock(Block):
         self._asking = asking
 
     def iterate(self, feed: Feed) -> tuple[list[DiscriminatorStep], Logits]:
-        """Runs one iteration: feedback, `L` discriminator steps, and a generator step.
+        """Runs one iteration: rates generated images, then updates discriminators and generators.
 
-        Feedback comes first, so one message carries the images and no node waits for a step. Each
-        discriminator step sees as many generated images as real ones, taken equally from the
-        batches that the discriminator was shown.
+        The images are rated before any update, so that one message per neighbor would suffice and
+        no node waits for another's step. Each discriminator then trains on as many generated images
+        as real ones, taken equally from the batches that it has rated.
         """
         turns, latents = self._asking.turns(), next(feed.latents)
         generated, tape = self.generator(latents.z_NBZ)
@@ -213,8 +239,11 @@ class AskingBlock(Block):
     def _answers(
         self, turns: Turns, askers_TN: Tensor, generated: Tensor, labels_NB: Tensor
     ) -> tuple[Logits, Tensor]:
-        """Returns the logits of each node's own discriminator, and the joint loss's gradient with
-        respect to the images, `(N, B, C, H, W)`."""
+        """Has each node's generated images rated by the discriminators that `turns` assigns to it.
+
+        Returns the logits from the node's own discriminator, and the gradient of the loss over all
+        those discriminators with respect to the images, `(N, B, C, H, W)`.
+        """
         judged, gradients = [], []
         for judges_N, askers_N in zip(turns.judges_TN, askers_TN, strict=True):
             seen, gradient = self.critics.feedback(generated[askers_N], labels_NB[askers_N], LOGIT)

@@ -29,7 +29,7 @@ class Latents:
 
 @dataclass(frozen=True)
 class LatentStreams:
-    """The random streams of one node. Their state advances with each draw."""
+    """One node's random generators: for latents, class labels, and other uniform numbers."""
 
     latents: np.random.Generator
     labels: np.random.Generator
@@ -37,11 +37,10 @@ class LatentStreams:
 
 
 class LatentSource:
-    """Draws latents for N nodes, `z ~ N(0, I)`.
+    """Draws standard normal latent vectors for several nodes, each from its own random generator.
 
-    With classes, the last `classes` of the Z dimensions hold the wanted class as a one-hot code.
-    That keeps the thesis's input of 100 for conditional and unconditional models alike (it does
-    not say how its ACGAN feeds the class).
+    For a conditional model, the last `classes` dimensions of a latent hold the requested class as a
+    one-hot code. So the generator's input has the same size with and without classes.
     """
 
     def __init__(
@@ -53,7 +52,10 @@ class LatentSource:
         device: torch.device | str = "cpu",
         dtype: torch.dtype = torch.float32,
     ) -> None:
-        """`classes` is 0 for unconditional latents. They are drawn in float32 for any `dtype`."""
+        """Takes each node's random generators, and the size of one latent vector (`latent`).
+
+        `classes` is 0 for an unconditional model. Latents are drawn in float32 and cast to `dtype`.
+        """
         self._streams = streams
         self._latent = latent
         self.classes = classes
@@ -68,8 +70,10 @@ class LatentSource:
             yield from self._drawn(nodes, min(at_once, count - start), batch)
 
     def proportions(self, nodes: Sequence[int], batch: int) -> Tensor:
-        """Draws uniform numbers in [0, 1), `(N, B)`, the gradient penalty's interpolation
-        points."""
+        """Draws a uniform number in [0, 1) for each node and image, `(nodes, batch)`.
+
+        The gradient penalty uses them to interpolate between real and generated images.
+        """
         return to_device(self.on_host(nodes, batch), self._device).to(self._dtype)
 
     def on_host(self, nodes: Sequence[int], batch: int) -> Tensor:
@@ -78,13 +82,13 @@ class LatentSource:
         return torch.from_numpy(np.stack(rows))
 
     def streams_of(self, node: int) -> list[np.random.Generator]:
-        """Returns one node's random streams, so that their positions can be saved."""
+        """Returns one node's random generators, so that their states can be saved or restored."""
         streams = self._streams[node]
         return [streams.latents, streams.labels, streams.proportions]
 
     @property
     def generators(self) -> list[np.random.Generator]:
-        """The streams of all nodes."""
+        """The NumPy random generators of all nodes, in one flat list."""
         return [stream for node in range(len(self._streams)) for stream in self.streams_of(node)]
 
     def _drawn(self, nodes: Sequence[int], count: int, batch: int) -> Iterator[Latents]:
@@ -105,7 +109,10 @@ class LatentSource:
 
 
 def ask_for(labels: Tensor, z: Tensor, classes: int) -> None:
-    """Writes one-hot `labels` into the end of latents `(..., Z)`, unless `classes` is 0."""
+    """Overwrites the last `classes` values of each latent in `z` with its one-hot label.
+
+    It does nothing if `classes` is 0.
+    """
     if classes:
         z[..., -classes:] = functional.one_hot(labels, classes)
 
@@ -139,11 +146,11 @@ def images(
 ) -> Tensor:
     """Returns `count` images from one generator: `(K, C, H, W)` float32 in [-1, 1], on the CPU.
 
-    Batch norm uses its running statistics, and nothing of the network changes.
+    Batch norm uses its running statistics, and the network is not modified.
 
     Args:
-        model: the pair that the generator belongs to.
-        vector_P: the generator's vector.
+        model: the architecture that the generator belongs to.
+        vector_P: the generator's flat weights.
         count: K, the number of images.
         rng: draws the latents, and the classes if conditional.
         conditional: whether the generator was trained with classes.
@@ -170,7 +177,11 @@ def image_parts(
 
 
 def unasked(model: Model, z_KZ: Tensor) -> Tensor:
-    """Clears a site model's class codes in place, so that it draws classes by their frequency."""
+    """Zeroes the latents' one-hot class in place, if the model can pick classes itself.
+
+    The `projected-*`, `pixel-*` and `mixture-*` generators then draw each class as often as it
+    occurs in the training data. Latents of other models are returned unchanged.
+    """
     if model.sites and model.classes:
         z_KZ[:, -model.classes :] = 0
     return z_KZ
@@ -179,7 +190,10 @@ def unasked(model: Model, z_KZ: Tensor) -> Tensor:
 def latent_parts(
     latent: int, count: int, rng: np.random.Generator, classes: int, label: int | None
 ) -> Iterator[Tensor]:
-    """Yields `count` latents in chunks `(K, Z)` on the CPU."""
+    """Yields `count` random latent vectors of size `latent`, in batches on the CPU.
+
+    If `classes` is not 0, each ends in a one-hot class: `label`, or a random one if that is `None`.
+    """
     streams = LatentStreams(latents=rng, labels=rng, proportions=rng)
     source = LatentSource([streams], latent, classes=classes)
     for part in _parts(count):

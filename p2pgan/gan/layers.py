@@ -30,10 +30,10 @@ BATCH_NORM_EPSILON = 1e-5
 
 @dataclass(frozen=True)
 class Slot:
-    """A tensor that a layer needs per node.
+    """Describes one parameter or buffer of a layer: its shape, role and initialization.
 
-    Fans are the numbers of inputs and outputs of one unit, for the initial weights (Glorot and
-    Bengio 2010; He et al. 2015). Buffers are kept up to date by the layer, not by the optimizer.
+    `fan_in` and `fan_out` scale the random initial weights (Glorot and Bengio 2010; He et al.
+    2015). Buffers are updated by the layer itself, not by the optimizer.
     """
 
     shape: tuple[int, ...]
@@ -62,15 +62,16 @@ class Pullback(Protocol):
         Args:
             gradient: the gradient of the outputs, `(N, B, ...)`; it may be overwritten.
             inputs: whether the gradient of the inputs is wanted.
-            parameters: whether those of the trained tensors are wanted.
+            parameters: whether the gradients of the layer's parameters are wanted.
         Returns:
-            Gradient of the inputs (`None` unless wanted), and of every trained tensor in slot
-            order (none unless wanted): contiguous, `(N, *slot.shape)`, summed over the batch.
+            The gradient of the inputs (or `None`), and those of the parameters (or none) in the
+                order of `Layer.slots`. The latter are contiguous, per node, and summed over the
+                batch.
         """
 
 
 class Layer(ABC):
-    """One layer of N networks at once.
+    """A layer that runs for N nodes at once, each with its own weights and inputs.
 
     `apply` defines what the layer computes, and autograd can differentiate it to any order.
     Training calls `vjp`, which computes the same and keeps what the gradient needs. Speed-critical
@@ -78,7 +79,7 @@ class Layer(ABC):
     """
 
     def slots(self) -> tuple[Slot, ...]:
-        """Returns the slots of the tensors that `apply` takes, without the node axis."""
+        """Describes each parameter and buffer that `apply` takes, with its shape for one node."""
         return ()
 
     @abstractmethod
@@ -86,7 +87,8 @@ class Layer(ABC):
         """Returns the layer's output.
 
         Args:
-            tensors: one tensor per slot, shape `(N, *slot.shape)`.
+            tensors: the parameters and buffers that `slots` describes, each of shape `(N,
+                *slot.shape)`.
             x: inputs, shape `(N, B, ...)`.
             training: whether to use batch statistics and update the running ones.
         Returns:
@@ -94,7 +96,7 @@ class Layer(ABC):
         """
 
     def vjp(self, tensors: Sequence[Tensor], x: Tensor) -> tuple[Tensor, Pullback]:
-        """Returns the output in training mode and its pullback, like `torch.func.vjp`.
+        """Returns the output in training mode and a backward function, like `torch.func.vjp`.
 
         The arguments are those of `apply`. Only buffers are modified.
         """
@@ -124,15 +126,11 @@ class Layer(ABC):
         return y.detach(), pullback
 
     def squared_lengths(self, tensors: Sequence[Tensor], x: Tensor, gradient: Tensor) -> Tensor:
-        """Returns the squared norm of each sample's gradient for the trained tensors, `(N, B)`.
+        """Returns the squared norm of each sample's parameter gradient, for DP-SGD clipping.
 
-        This default treats every sample as a node, which works for any layer that does not couple
-        samples. Speed-critical layers override it.
-
-        Args:
-            tensors: the same as for `apply`.
-            x: inputs, `(N, B, ...)`.
-            gradient: the gradient of the outputs, `(N, B, ...)`.
+        `tensors` and `x` are as for `apply`, and `gradient` is the gradient of the outputs. The
+        result is `(nodes, batch)`. This default gives each sample its own copy of the weights,
+        which works if samples do not affect each other. Speed-critical layers override it.
         """
         n, batch = x.shape[:2]
         copies = [tensor.repeat_interleave(batch, 0) for tensor in tensors]
@@ -196,18 +194,21 @@ class Linear(Layer):
         return self.apply(tensors, x, training=True), pullback
 
     def squared_lengths(self, tensors: Sequence[Tensor], x: Tensor, gradient: Tensor) -> Tensor:
-        """Returns `(‖x‖² + 1) ‖g‖²`, because a sample's gradient is `x gᵀ` for the weight and `g`
-        for the bias (Goodfellow 2015, section 2)."""
+        """Returns the squared norm of each sample's parameter gradient, for DP-SGD clipping.
+
+        For input `x` and output gradient `g` it is `(‖x‖² + 1) ‖g‖²`, because the weight's gradient
+        is `x gᵀ` and the bias's is `g` (Goodfellow 2015, section 2).
+        """
         return (x.square().sum(-1) + 1) * gradient.square().sum(-1)
 
 
 @dataclass(frozen=True)
 class BatchNorm(Layer):
-    """Batch normalization per node, over the batch and, for images, the pixels.
+    """Batch normalization, with separate statistics for each node.
 
-    The running mean and variance are part of a network's vector: they are averaged, sent and saved
-    with the weights, because a mixed generator with one node's statistics is not the mixed
-    generator. There is no count of batches: the momentum is fixed.
+    The running mean and variance are averaged, sent and saved together with the weights, because
+    one node's statistics would not fit averaged weights. The momentum is fixed, so no batch counter
+    is kept.
     """
 
     channels: int
@@ -254,7 +255,7 @@ class BatchNorm(Layer):
     def _normalise(
         self, tensors: Sequence[Tensor], x: Tensor, *, training: bool
     ) -> tuple[Tensor, Tensor, Tensor]:
-        """Returns the outputs, and the batch's means and inverse deviations, each `(N C,)`."""
+        """Returns the normalized outputs, and the batch's mean and 1/std per node and channel."""
         scale_NC, bias_NC, mean_NC, var_NC = tensors
         # The statistics may be rows of a larger matrix; the kernel wants them contiguous.
         running = [mean_NC.detach().flatten().clone(), var_NC.detach().flatten().clone()]
@@ -303,7 +304,7 @@ class MaxPool(Layer):
 
 @dataclass(frozen=True)
 class Activation(Layer):
-    """An elementwise function whose derivative follows from its output, identified by `name`."""
+    """An elementwise activation, such as ReLU, whose derivative can be computed from its output."""
 
     name: str
     function: Callable[[Tensor], Tensor] = field(compare=False, repr=False)
@@ -354,8 +355,8 @@ def tanh() -> Activation:
 class MinibatchDiscrimination(Layer):
     """Appends each sample's closeness to the rest of its batch, which exposes mode collapse.
 
-    Source: Salimans et al. 2016, section 3.2: `o(x_i)_b = Σ_j exp(-‖M_i,b - M_j,b‖₁)`. Deviation:
-    `j = i` is left out, which only takes away a constant 1.
+    Source: Salimans et al. 2016, section 3.2: `o(x_i)_b = Σ_j exp(-‖M_i,b - M_j,b‖₁)`. Unlike in
+    the paper, the sum omits `j = i`, which only subtracts a constant 1.
     """
 
     inputs: int
@@ -385,7 +386,7 @@ def widened(tensor: Tensor) -> Tensor:
 
 
 def _laid_out_as(model: Tensor, values: Tensor) -> Tensor:
-    """Returns `values` in the memory layout of `model`, since mixed layouts slow kernels down."""
+    """Returns `values` with the same strides as the tensor `model`; mixed layouts are slower."""
     if model.is_contiguous():
         return values.contiguous()
     return values if values.stride() == model.stride() else torch.empty_like(model).copy_(values)
@@ -403,10 +404,11 @@ def _channels_to_nodes(y: Tensor, n: int) -> Tensor:
 
 @dataclass(frozen=True)
 class Residual(Layer):
-    """Computes `x + branch(x)`. The branch has no buffers, and its end layers are trained.
+    """A residual block, `x + branch(x)`.
 
-    Its last layer starts at 0, so that a new block is the identity and depth needs no batch norm
-    (Zhang et al. 2019, Fixup).
+    The branch must have no buffers, and its first and last layers must have parameters. The last
+    layer is initialized to 0, so that a new block is the identity and deep networks need no batch
+    norm (Zhang et al. 2019, Fixup).
     """
 
     branch: tuple[Layer, ...]
@@ -433,14 +435,17 @@ class Residual(Layer):
 def dealt(
     layers: Sequence[Layer], tensors: Sequence[Tensor]
 ) -> Iterator[tuple[Layer, list[Tensor]]]:
-    """Yields each layer with its part of `tensors`. The layers must have no buffers."""
+    """Splits a flat list of parameters among `layers`, and yields each layer with its own.
+
+    The layers must have no buffers.
+    """
     rest = iter(tensors)
     for layer in layers:
         yield layer, [next(rest) for _ in layer.slots()]
 
 
 def around(tape: Sequence[Pullback]) -> Pullback:
-    """Builds the pullback of a residual block from the pullbacks of its branch."""
+    """Builds the backward function of `x + branch(x)` from those of the branch's layers, `tape`."""
 
     def pullback(
         gradient: Tensor, *, inputs: bool, parameters: bool

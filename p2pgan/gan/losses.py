@@ -21,10 +21,10 @@ Critic = Callable[[Tensor], Tensor]
 
 @dataclass(frozen=True)
 class Curve:
-    """A loss of one logit and its derivative, both elementwise.
+    """An elementwise loss function of logits (`value`), together with its derivative (`slope`).
 
-    The derivative is written out because training calls it in every step: recording the loss for
-    autograd takes longer than a small network's own products.
+    The derivative is written by hand, because for a small network autograd's overhead would exceed
+    the cost of the network itself.
     """
 
     value: Callable[[Tensor], Tensor]
@@ -40,10 +40,11 @@ _MINUS_LOGIT = Curve(torch.neg, lambda a: torch.full_like(a, -1))
 
 @dataclass(frozen=True, kw_only=True)
 class Loss:
-    """A GAN loss: the three per-logit losses whose batch means the two networks minimize.
+    """A GAN loss: the discriminator's terms for real and generated images, and the generator's.
 
     `penalty`, if there is one, is added to the discriminator's loss with the configured weight; it
-    takes the critic, real and generated images, and mixing proportions `(N, B)` in [0, 1].
+    takes the discriminator, real and generated images, and interpolation factors `(N, B)` in [0,
+    1].
     """
 
     name: str
@@ -61,7 +62,10 @@ class Loss:
 
 
 def zero_centred_penalty(critic: Critic, real: Tensor, fake: Tensor, share_NB: Tensor) -> Tensor:
-    """Returns `(R1 + R2) / 2`, the mean `‖∂critic/∂x‖²` of real and generated images, `(N,)`.
+    """Returns each node's zero-centered gradient penalty, `(R1 + R2) / 2`.
+
+    R1 and R2 are the mean of `‖∂critic/∂x‖²` over real and over generated images. `share_NB` only
+    gives the result's shape.
 
     Source: Mescheder et al. 2018, eq. 9 and 10. `p2pgan.gan.zero_centred` has a faster version.
     """
@@ -74,7 +78,9 @@ def zero_centred_penalty(critic: Critic, real: Tensor, fake: Tensor, share_NB: T
 
 
 def gradient_penalty(critic: Critic, real: Tensor, fake: Tensor, share_NB: Tensor) -> Tensor:
-    """Returns `mean (‖∂critic/∂x̂‖₂ - 1)²` at points x̂ between real and generated images, `(N,)`.
+    """Returns each node's WGAN-GP penalty, `mean (‖∂critic/∂x̂‖₂ - 1)²`.
+
+    The points are `x̂ = share * real + (1 - share) * fake`.
 
     Source: Gulrajani et al. 2017, eq. 3.
     """
@@ -97,7 +103,7 @@ def relative(game: Loss, share: float) -> Loss:
     robust distribution comparison*), with the generated images as its denominator.
 
     Args:
-        game: the loss.
+        game: the GAN loss to modify.
         share: the fraction `a`, from 0 up to 1. With 0 the loss is unchanged.
     """
     if not share:

@@ -30,7 +30,7 @@ class Fakes:
 
 @dataclass(frozen=True)
 class Criticism:
-    """The discriminators' results of one iteration."""
+    """What MD-GAN's discriminators produce in one iteration: their logits and image gradients."""
 
     steps: Sequence[DiscriminatorStep]
     """The discriminators' training steps."""
@@ -49,15 +49,16 @@ def criticise(
     *,
     logits: bool = False,
 ) -> Criticism:
-    """Runs one iteration of the discriminators: `L` training steps, then the feedback.
+    """Trains MD-GAN's discriminators for one iteration, then computes gradients for the generator.
 
-    All `L` steps see the same two batches (thesis, algorithm 3).
+    All discriminator steps of the iteration use the same real and generated batch (thesis,
+    algorithm 3).
 
     Args:
         critics: the discriminators.
-        real: a batch from each discriminator's worker.
-        learnt: the batches to learn from, `X^(d)`.
-        judged: the batches to judge, `X^(g)`.
+        real: a batch of real images for each discriminator.
+        learnt: the generated images that the discriminators train on.
+        judged: the generated images whose gradients are sent back to the generator.
         proportions: the interpolation points of a gradient penalty.
         logits: whether to return the logits and their gradient instead of the loss's gradient, for
             rules that combine logits first.
@@ -73,7 +74,7 @@ def criticise(
 
 @dataclass(frozen=True)
 class Batches:
-    """K batches of generated images, with what the generator needs to learn from them."""
+    """Batches of generated images, with the records needed to backpropagate through them."""
 
     images: Tensor
     """The images, `(K, B, C, H, W)`."""
@@ -86,15 +87,17 @@ class Batches:
 
 
 class Source:
-    """MD-GAN's generator, which generates batches and learns from the feedback on them."""
+    """MD-GAN's central generator, which makes images and learns from the gradients sent back."""
 
     STATE = ("player", "_staleness")
 
     def __init__(
         self, player: Player, latents: LatentSource, batch: int, staleness: StalenessRule = "none"
     ) -> None:
-        """`player` is one loaded network, and `staleness` the rule that scales down late
-        updates."""
+        """Takes the generator with its optimizer (`player`), on which `load` must have been called.
+
+        `staleness` is the rule that scales down updates whose gradients arrive late.
+        """
         self.player, self.latents, self._batch = player, latents, batch
         self._staleness = Staleness(staleness, player.tensors[: player.network.trained])
 
@@ -106,22 +109,21 @@ class Source:
         return self._made(z_KBZ, labels_KB, self._staleness.reading())
 
     def again(self, batches: Batches, count: int) -> Batches:
-        """Regenerates the first `count` batches with the current generator, keeping `reading`.
+        """Reruns the current generator on the latents of the first `count` of `batches`.
 
-        Gradients must be taken at the current weights, which may have changed since the batches
-        were generated. Keeping the old weights would need a copy per discriminator.
+        Late feedback must be backpropagated through the current weights, because keeping the old
+        ones would need a copy per discriminator. The result keeps the original update counts, so
+        the feedback still counts as stale.
         """
         return self._made(batches.z_KBZ[:count], batches.labels_KB[:count], batches.reading)
 
     def learn(self, batches: Batches, feedback_KBCHW: Tensor) -> None:
-        """Takes an Adam step along `Σ_q e_q ∂x_q / ∂λ` in one backward pass (thesis, 5.2.2).
+        """Backpropagates the discriminators' image gradients, and takes one generator step.
 
-        The thesis also divides by `n b`. Here the feedback already includes `1 / b`, and `combined`
-        applies `1 / n`.
-
-        Args:
-            batches: a result of `generate` or `again` that has not been used for a step yet.
-            feedback_KBCHW: the feedback on each batch, which is overwritten.
+        `batches` is a result of `generate` or `again` that has not been used for a step yet.
+        `feedback_KBCHW` is the loss's gradient for each of its images, and is overwritten. It must
+        already be averaged over images and discriminators, as `combined` returns it (thesis,
+        section 5.2.2).
         """
         pieces = feedback_KBCHW.flatten(0, 1).unsqueeze(0).chunk(len(batches.tapes), 1)
         passes = [
@@ -146,15 +148,18 @@ def combined(
     batches: int,
     merge: Callable[[Tensor], Tensor] | None = None,
 ) -> Tensor:
-    """Sums the feedback per batch and divides by the number of discriminators: `(K, B, C, H, W)`.
+    """Averages the discriminators' image gradients into one tensor `(batches, B, C, H, W)`.
+
+    Gradients for the same generated batch are summed, and all are divided by the total number of
+    discriminators.
 
     Args:
-        feedback_NBCHW: each discriminator's feedback in slot order, so that the sums do not depend
-            on the order of arrival.
+        feedback_NBCHW: each discriminator's gradient, in a fixed order so that rounding does not
+            depend on which arrived first.
         batch_of_N: the index of the batch that each discriminator judged.
         batches: K, the number of batches.
-        merge: an aggregator that replaces the mean of the M vectors `(M, B C H W)` for one batch.
-            Its result counts M times, so the gradient keeps its scale.
+        merge: a function, such as a median, to use instead of the mean of one batch's M flattened
+            gradients. Its result is multiplied by M, to keep the scale of a sum.
     """
     total = feedback_NBCHW[0].new_zeros(batches, *feedback_NBCHW[0].shape)
     if merge is not None:
@@ -169,15 +174,15 @@ def combined(
 
 
 def kept_values(values: int, share: float) -> int:
-    """Returns how many values of a sparse feedback are sent, at least one."""
+    """Returns how many of `values` gradient entries top-k keeps at fraction `share`; at least 1."""
     return max(1, math.ceil(round(share * values, 6)))  # else 0.07 * 100 would give 8
 
 
 def sparse(feedback: Tensor, share: float) -> tuple[Tensor, Tensor]:
-    """Returns the feedback's values of largest magnitude, and their flat positions.
+    """Sparsifies an image gradient: returns its largest entries by magnitude, and their indices.
 
-    Thesis, section 3.2.2, which keeps a share of each weight matrix's gradient; here it is a share
-    of a batch's feedback, since that is what a worker has.
+    `share` is the fraction to keep, and the indices refer to the flattened tensor. The thesis
+    (section 3.2.2) does this to weight gradients, but an MD-GAN worker sends only image gradients.
     """
     flat = feedback.flatten()
     _, positions = flat.abs().topk(kept_values(len(flat), share), sorted=False)
@@ -186,7 +191,7 @@ def sparse(feedback: Tensor, share: float) -> tuple[Tensor, Tensor]:
 
 
 def dense(values: Tensor, positions: Tensor, shape: Sequence[int]) -> Tensor:
-    """Rebuilds a feedback tensor from the result of `sparse`, with 0 for omitted values."""
+    """Rebuilds an image gradient from the result of `sparse`, with 0 for omitted values."""
     flat = values.new_zeros(math.prod(shape))
     flat[positions] = values
     return flat.view(*shape)

@@ -40,11 +40,11 @@ from p2pgan.user_code import Registry, identity, is_own
 
 @dataclass(frozen=True, kw_only=True)
 class Model:
-    """A generator and a discriminator made for each other.
+    """The architectures of a generator and its discriminator, with default training settings.
 
-    The generator maps latents `(N, B, Z)` to images `(N, B, C, H, W)` in [-1, 1]; the
-    discriminator maps images to logits `(N, B, 1 + classes)`: real or generated first, then one
-    per class (used by conditional training only).
+    The generator maps latents `(N, B, Z)` to images `(N, B, C, H, W)` in [-1, 1]; the discriminator
+    maps images to logits `(N, B, 1 + classes)`: the real/fake logit first, then one per class (used
+    by conditional training only).
     """
 
     name: str
@@ -83,7 +83,7 @@ class Model:
         return {"G": self.generator, "D": self.discriminator}
 
     def digest(self) -> str:
-        """Returns a short hash of both networks. Models with equal digests can exchange vectors."""
+        """Returns a hash of both architectures. Nodes can exchange weights if theirs match."""
         return f"{self.generator.digest()}-{self.discriminator.digest()}"
 
     def with_classes(self, classes: int) -> "Model":
@@ -101,12 +101,12 @@ class Model:
             raise ConfigError(
                 message=f"the run has {classes} classes, but the model declares {self.classes}",
                 at=self.place,
-                hint=f"count the classes of all nodes: `p2pgan.Model(G, D, classes={classes})`",
+                hint=f"declare all nodes' classes with `p2pgan.Model(G, D, classes={classes})`",
             )
         if classes >= self.latent:
             raise ConfigError(
-                expected=f"fewer than {self.latent} classes (the size of the model's latent)",
-                got=f"`{classes}`",
+                message=f"the model supports fewer than {self.latent} classes, not {classes}, "
+                f"because the one-hot class must fit in its latent vector of size {self.latent}",
                 at=f"classes, with `{self.name}`",
             )
         *layers, last = self.discriminator.layers
@@ -124,7 +124,7 @@ def _mlp(widths: tuple[int, ...]) -> list[Layer]:
 
 
 def mlp_digits() -> Model:
-    """Builds the default model for the digits; hundreds of nodes train it in a minute."""
+    """Builds the default MLP GAN for the 8x8 `digits` data set."""
     return Model(
         name="mlp-digits",
         latent=32,
@@ -138,7 +138,10 @@ def mlp_digits() -> Model:
 
 
 def mlp_mnist() -> Model:
-    """Builds the MLP of thesis section 5.3.1, with 716,560 and 670,219 parameters."""
+    """Builds the fully connected MNIST GAN from section 5.3.1 of the thesis.
+
+    The generator has 716,560 parameters, and the discriminator 670,219.
+    """
     return Model(
         name="mlp-mnist",
         latent=100,
@@ -166,10 +169,9 @@ def mlp_mnist_small() -> Model:
 
 
 def _small_cnn(name: str, channels: int, side: int) -> Model:
-    """Builds `cnn_mnist_ch4` with a quarter of its filters and without its widest layers.
+    """Builds a small DCGAN-style model, with two convolutions in each network.
 
-    Args:
-        side: pixels in height and width of an image, a multiple of 4.
+    Images have `channels` channels and `side` x `side` pixels, where `side` is a multiple of 4.
     """
     least = side // 4
     features = 64 * least**2
@@ -210,10 +212,11 @@ def cnn_cifar10_small() -> Model:
 
 
 def cnn_mnist_ch4() -> Model:
-    """Builds the GAN of thesis section 4.2.1, which specifies only units and filters.
+    """Builds the convolutional MNIST GAN from chapter 4 of the thesis (section 4.2.1).
 
-    Our choices: kernels of 4x4 with stride 2, except the last convolution, which keeps the image's
-    size (5x5, stride 1); batch norm in the generator only, after all but its last layer.
+    The thesis gives only the layer widths. We chose 4x4 kernels with stride 2, except in the
+    generator's last convolution (5x5, stride 1). Only the generator has batch norm, after all but
+    its last layer.
     """
     generator = Network(
         (
@@ -246,9 +249,12 @@ def cnn_mnist_ch4() -> Model:
 def _chapter5_discriminator(
     channels: int, side: int, outputs: int = 11, strides: tuple[int, ...] = (2, 1, 2, 1, 2, 1)
 ) -> Network:
-    """Builds six 3x3 convolutions, mini-batch discrimination, and a fully connected layer.
+    """Builds the CNN discriminator from chapter 5 of the thesis.
 
-    The thesis leaves strides and the size of the mini-batch discrimination open.
+    It has six 3x3 convolutions, mini-batch discrimination, and a fully connected layer.
+
+    The thesis does not give the strides or the size of the mini-batch discrimination, so we chose
+    them.
     """
     layers: list[Layer] = []
     for filters, stride in zip((16, 32, 64, 128, 256, 512), strides, strict=True):
@@ -261,11 +267,11 @@ def _chapter5_discriminator(
 
 
 def cnn_mnist() -> Model:
-    """Builds the MNIST CNN of thesis section 5.3.1.
+    """Builds the convolutional MNIST GAN from section 5.3.1 of the thesis.
 
-    The generator has 6,272 units, then deconvolutions of 32 and 1 filters of 5x5. We chose strides
-    of 2 and batch norm between deconvolutions. The thesis counts 628,058 parameters, fewer than the
-    fully connected layer alone has with biases and 100 inputs.
+    The generator has a dense layer of 6,272 units, then 5x5 transposed convolutions with 32 and 1
+    filters. We chose strides of 2, and batch norm between them. The thesis reports 628,058
+    parameters, which we cannot reproduce: the dense layer alone has more.
     """
     generator = Network(
         (
@@ -287,10 +293,11 @@ def cnn_mnist() -> Model:
 
 
 def cnn_cifar10() -> Model:
-    """Builds the CIFAR-10 CNN of thesis section 5.3.1.
+    """Builds the convolutional CIFAR-10 GAN from section 5.3.1 of the thesis.
 
-    The generator has 6,144 units, then deconvolutions of 192, 96 and 3 filters of 5x5. Our choices
-    are those of `cnn_mnist`. The thesis counts 628,110 parameters, fewer than these filters have.
+    The generator has a dense layer of 6,144 units, then 5x5 transposed convolutions with 192, 96
+    and 3 filters. We chose strides of 2, and batch norm between them. The thesis reports 628,110
+    parameters, which we cannot reproduce: the convolutions alone have more.
     """
     generator = Network(
         (
@@ -313,14 +320,14 @@ def cnn_cifar10() -> Model:
 
 
 def cnn_celeba() -> Model:
-    """Builds the CNN of thesis section 5.3.2, for unlabeled images of 128x128 pixels.
+    """Builds the GAN for unlabeled 128x128 images (CelebA) from section 5.3.2 of the thesis.
 
-    The generator has 16,384 units, then deconvolutions of 128 and 3 filters of 5x5. The thesis
-    calls it a variant of `cnn_cifar10` and does not mention mini-batch discrimination again; we
-    keep it. Our choices are those of `cnn_cifar10`, except that all discriminator strides but the
-    last are 2, which gives the same number of features. The batch size and the generator's learning
-    rate are the thesis's for MD-GAN. There the discriminators learn with 0.004, and both networks
-    with betas of 0 and 0.9 (`train.learning_rate_d`, `train.beta1`, `train.beta2`).
+    The generator has a dense layer of 16,384 units, then 5x5 transposed convolutions with 128 and 3
+    filters. The discriminator is that of `cnn_cifar10`, with stride 2 in all convolutions but the
+    last, so that it ends with the same number of features.
+
+    The batch size and learning rate are those of the thesis's MD-GAN generator. To match the thesis
+    fully, also set `train.learning_rate_d=0.004`, `train.beta1=0` and `train.beta2=0.9`.
     """
     generator = Network(
         (
@@ -342,14 +349,14 @@ def cnn_celeba() -> Model:
 
 
 def _residual(name: str, channels: int, side: int, widths: tuple[int, ...]) -> Model:
-    """Builds residual networks without normalization, designed for the `relativistic` loss.
+    """Builds a residual GAN without normalization layers, designed for the `relativistic` loss.
 
-    They keep no statistics of a node's images, which neighbors with other data would disturb.
-    After Huang et al. 2024, with strided convolutions in the place of resampling. The finest stage
-    has no block: it would cost as much as all others.
+    Batch norm is avoided because its statistics would be averaged between nodes with different
+    data. The design follows Huang et al. 2024, with strided convolutions instead of resampling. The
+    highest resolution has no residual block, which would cost as much as all the others.
 
     Args:
-        widths: filters of each stage, from the coarsest; each doubles the side.
+        widths: the channels of each stage, lowest resolution first. Each doubles the resolution.
     """
 
     def block(width: int) -> Residual:
@@ -376,10 +383,11 @@ def _residual(name: str, channels: int, side: int, widths: tuple[int, ...]) -> M
 
 
 def single(network: Network, inputs: Any, objective: Objective, **more: Any) -> Model:
-    """Wraps a single network as a model, in the generator's place and with a dummy discriminator.
+    """Wraps one non-GAN network, such as a classifier, as a `Model`.
 
-    The network is thus exchanged, scored and saved like a generator. `image_shape` holds the shape
-    `inputs`, with any number of axes. A `learning_rate` of 0 selects the optimizer's default.
+    The network is stored as the generator, next to a dummy discriminator, so that it is exchanged,
+    scored and saved like a generator. `inputs` is the shape of one example, and `more` holds
+    further fields of `Model`. A `learning_rate` of 0 selects the optimizer's default.
     """
     return Model(
         latent=1,
@@ -393,8 +401,10 @@ def single(network: Network, inputs: Any, objective: Objective, **more: Any) -> 
 
 
 def _classifier(name: str, side: int, widths: tuple[int, ...], filters: int = 0) -> Model:
-    """Builds a classifier of thesis chapter 3: fully connected layers with ReLU, preceded by two
-    pooled convolutions if `filters` is not 0."""
+    """Builds an MLP classifier with layers of these `widths`, for gray `side` x `side` images.
+
+    If `filters` is not 0, two convolutions with max pooling come first (thesis, chapter 3).
+    """
     layers: list[Layer] = []
     for channels in (1, filters) if filters else ():
         layers += [Conv(channels, filters, 3, 1, 1), relu(), MaxPool()]
@@ -417,7 +427,10 @@ _MIXTURE: Final = re.compile(rf"{MIXTURE}([1-9][0-9]{{0,2}})(-gray)?-x([1-9][0-9
 
 
 def is_mixture(name: str | None) -> bool:
-    """Returns whether `name` names a mixture model: `mixture-SIDE[-gray]-xSITES`."""
+    """Returns whether `name` is that of a Gaussian-mixture model, such as `mixture-28-gray-x4`.
+
+    The numbers are the image's side in pixels, and the number of data owners that it has room for.
+    """
     match = _MIXTURE.fullmatch(name or "")
     return match is not None and 4 <= int(match[1]) <= 256 and int(match[3]) <= MIXTURE_SITES_MAX
 
@@ -437,7 +450,10 @@ def _module_network(
 
 @cache
 def _mixture_model(name: str, classes: int = 0) -> Model:
-    """Builds the default model for differential privacy, described in `p2pgan.gan.mixture`."""
+    """Builds the default model for differential privacy, a Gaussian mixture for each class.
+
+    It is fitted to noisy statistics instead of being trained; see `p2pgan.gan.mixture`.
+    """
     match, kind = _MIXTURE.fullmatch(name), optional.mixture.MixtureGenerator
     assert match is not None
     channels, side = 1 if match[2] else 3, int(match[1])
@@ -456,21 +472,27 @@ def _mixture_model(name: str, classes: int = 0) -> Model:
 
 
 def is_site_model(name: str | None) -> bool:
-    """Returns whether `name` names a site model, whose image side may be 8 to 256 pixels."""
+    """Returns whether `name` is `projected-SIDE[-gray]` or `pixel-SIDE[-gray]`, SIDE 8 to 256.
+
+    These "site models" condition the generator on the data owner (site) that an image is from.
+    """
     match = _SITE_MODEL.fullmatch(name or "")
     return match is not None and 8 <= int(match[2]) <= 256
 
 
 def fitting_site_model(shapes: Collection[tuple[int, ...]], side: int | None = None) -> str:
-    """Names the site model that keeps the color of images `(C, H, W)` and up to 128 pixels a
-    side."""
+    """Returns the name of the `projected-*` model that suits images of these `(C, H, W)` shapes.
+
+    It is gray unless an image has color. Its resolution is `side` if given, and otherwise the
+    shorter side of the largest image, up to 128.
+    """
     side = side or min(128, max(min(shape[1:]) for shape in shapes))
     return f"{PROJECTED}{side}{'' if any(shape[0] >= 3 for shape in shapes) else '-gray'}"
 
 
 @cache
 def _site_model(name: str, classes: int = 0) -> Model:
-    """Builds the default model for a user's own images, described in `p2pgan.gan.sites`."""
+    """Builds a `projected-*` or `pixel-*` model from its name; see `p2pgan.gan.sites`."""
     match = _SITE_MODEL.fullmatch(name)
     assert match is not None
     channels, side, is_projected = 1 if match[3] else 3, int(match[2]), match[1] == PROJECTED
@@ -543,9 +565,10 @@ USUAL_MODEL = {
 
 
 def fitting_model(shapes: Collection[tuple[int, ...]]) -> str:
-    """Names the smallest model that keeps the color and resolution of images `(C, H, W)`.
+    """Returns the name of the smallest built-in model that suits images of these shapes.
 
-    If none is large enough, it names the largest one that keeps their color.
+    Shapes are `(C, H, W)`. The model has color if any image has, and at least the resolution of the
+    largest image's shorter side, up to 128 pixels.
     """
     is_color = any(channels >= 3 for channels, _, _ in shapes)
     side = min(128, max((min(height, width) for _, height, width in shapes), default=128))
@@ -573,9 +596,11 @@ def model(name: str) -> Model:
 
 
 def as_stored(name: str, stored: str | None) -> str:
-    """Returns the name of the interpretation of a user's code that matches a stored run's model.
+    """Returns the model name to use for a user's model `name` when reopening a saved run.
 
-    If none matches, it returns `name`.
+    The same user code can be converted to a model in several ways, such as with or without its
+    frozen weights. This picks the variant that matches `stored`, the model name in the saved run,
+    or returns `name` if none does.
     """
     others = OWN_MODELS[name].others if name in OWN_MODELS and stored else ()
     for other in others if identity(name) != identity(stored or "") else ():
@@ -586,13 +611,19 @@ def as_stored(name: str, stored: str | None) -> str:
 
 
 def is_single(name: str | None) -> bool:
-    """Returns whether `name` names a known single network, as opposed to a GAN."""
+    """Returns whether `name` is a known non-GAN model, such as a classifier."""
     is_known = name is not None and (name in CLASSIFIERS or name in OWN_MODELS)
     return is_known and model(name or "").objective is not None
 
 
 def task_of(name: str | None) -> Literal["gan", "sites", "mixture", "single", "own", "autograd"]:
-    """Returns the kind of training step that a model takes."""
+    """Returns which training procedure the model with this name uses.
+
+    `gan` is the standard GAN step, `sites` that of the `projected-*` and `pixel-*` models, and
+    `mixture` a fit to noisy statistics. `single` trains one non-GAN network, `own` calls a user's
+    `Task.step`, and `autograd` trains a user's GAN whose discriminator takes labels or returns
+    several logits.
+    """
     if is_mixture(name):
         return "mixture"
     if name and name in OWN_MODELS and (step := OWN_MODELS[name].step):

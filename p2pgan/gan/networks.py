@@ -22,38 +22,38 @@ Init = Literal["he", "glorot"]
 
 @dataclass(frozen=True)
 class Network:
-    """Layers with the layout of their tensors in one float32 vector of `size` values.
+    """A network's layers, and the layout of their tensors in one flat float32 vector.
 
-    `vector` below is always `(N, P)`, one row per node; tensors are views into it.
+    It holds no weights. Methods take them as a matrix with one such vector per node, or as views
+    into that matrix.
     """
 
     layers: tuple[Layer, ...]
 
     @cached_property
     def slots(self) -> tuple[Slot, ...]:
-        """All slots in vector order: parameters first, then buffers."""
+        """The shape and role of every tensor, in storage order: parameters first, then buffers."""
         slots = [slot for layer in self.layers for slot in layer.slots()]
         return tuple(sorted(slots, key=lambda slot: slot.is_buffer))
 
     @cached_property
     def trained(self) -> int:
-        """Number of trained tensors; they come first among the slots."""
+        """The number of trainable tensors. They come before the buffers in `slots`."""
         return sum(not slot.is_buffer for slot in self.slots)
 
     @cached_property
     def parameters(self) -> int:
-        """The number of trained values per node. They come first in the vector."""
+        """The number of trainable scalars in one network. They precede the buffers' values."""
         return sum(slot.size for slot in self.slots if not slot.is_buffer)
 
     @cached_property
     def size(self) -> int:
-        """P: values per node, buffers included."""
+        """The length of one network's flat vector: all parameter and buffer values."""
         return sum(slot.size for slot in self.slots)
 
     @property
     def matrices(self) -> Sequence[tuple[int, int]]:
-        """The shape of each trained tensor as a matrix (first axis by all others), in vector
-        order."""
+        """The `(rows, columns)` of each trainable tensor, with all axes but the first flattened."""
         slots = self.slots[: self.trained]
         return [(slot.shape[0], slot.size // slot.shape[0]) for slot in slots]
 
@@ -63,11 +63,11 @@ class Network:
         return 2 if any(slot.role == "running_var" for slot in self.slots) else 1
 
     def digest(self) -> str:
-        """Returns a short hash of the layers. Networks with equal digests can exchange vectors."""
+        """Returns a short hash of the architecture. Nodes can exchange weights if theirs match."""
         return hashlib.blake2b(repr(self.layers).encode(), digest_size=8).hexdigest()
 
     def views(self, vector_NP: Tensor) -> list[Tensor]:
-        """Returns one view `(N, *slot.shape)` of the vectors per slot, in vector order."""
+        """Splits flat weights `(nodes, size)` into one view `(nodes, *shape)` for each tensor."""
         assert vector_NP.shape[1] == self.size, (vector_NP.shape, self.size)
         pieces = torch.split(vector_NP, [slot.size for slot in self.slots], dim=1)
         return [piece.view(-1, *slot.shape) for piece, slot in zip(pieces, self.slots, strict=True)]
@@ -76,7 +76,7 @@ class Network:
         """Applies all layers in order.
 
         Args:
-            views: as `views` returns them.
+            views: the weights, as returned by the method `views`.
             x: inputs, shape `(N, B, ...)`.
             training: see `Layer.apply`; updates the buffers in place when true.
         """
@@ -86,7 +86,7 @@ class Network:
 
     @cached_property
     def placed(self) -> tuple[tuple[Layer, tuple[int, ...]], ...]:
-        """Every layer with the positions of its slots in `slots`."""
+        """Each layer, with the indices of its tensors in the list that `views` returns."""
         order = [
             (slot.is_buffer, number, place)
             for number, layer in enumerate(self.layers)
@@ -109,12 +109,12 @@ class Network:
         return any(layer.is_random for layer in self.layers)
 
     def initial_vector(self, rng: np.random.Generator, init: Init) -> Tensor:
-        """Returns a randomly initialized vector `(P,)` for one node.
+        """Returns random initial weights for one node, as a flat vector.
 
         Weights: `he` is normal with standard deviation `gain / sqrt(fan_in)`, the gain being that
-        of the leaky ReLU (He et al. 2015, eq. 15); `glorot` is uniform in
-        `±sqrt(6 / (fan_in + fan_out))` (Glorot and Bengio 2010, eq. 16). Biases and running means
-        are 0; scales and running variances are 1.
+        of the leaky ReLU (He et al. 2015, eq. 15); `glorot` is uniform in `±sqrt(6 / (fan_in +
+        fan_out))` (Glorot and Bengio 2010, eq. 16). Biases and running means are 0; scales and
+        running variances are 1.
         """
         pieces = [_initial(slot, rng, init).ravel() for slot in self.slots]
         return torch.from_numpy(np.concatenate(pieces).astype(np.float32))

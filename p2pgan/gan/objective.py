@@ -15,7 +15,7 @@ from p2pgan.user_code import blamed
 
 @dataclass(frozen=True, kw_only=True)
 class Objective:
-    """The loss of a single network."""
+    """The loss function and output shape of a non-GAN network, such as a classifier."""
 
     outputs: tuple[int, ...]
     """Shape of the output for one example."""
@@ -35,7 +35,7 @@ class Objective:
             loss: object = self.function(outputs.clone(), targets.clone())
         if not isinstance(loss, Tensor):
             got = f"`{type(loss).__name__}`"
-            raise ConfigError(expected="a tensor from `loss`", got=got, at=self.place)
+            raise ConfigError(expected="your `loss` to return a tensor", got=got, at=self.place)
         return loss.mean()
 
     def gradient(self, outputs_NBO: Tensor, targets_NB: Tensor) -> tuple[Tensor, Tensor]:

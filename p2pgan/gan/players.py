@@ -30,7 +30,7 @@ from p2pgan.gan.networks import Network
 
 @dataclass(frozen=True)
 class Adam:
-    """Adam's settings, and its step."""
+    """Adam's hyperparameters and update rule. The caller keeps the optimizer's state."""
 
     learning_rate: float
     beta1: float
@@ -76,7 +76,7 @@ class Adam:
 
 
 class Sgd(Adam):
-    """Plain stochastic gradient descent. The moments stay 0."""
+    """Plain stochastic gradient descent with the interface of `Adam`. It ignores the moments."""
 
     def step(
         self,
@@ -102,7 +102,7 @@ StalenessRule = Literal["none", "delay", "parameter"]
 
 @dataclass(frozen=True)
 class UpdateCounts:
-    """A network's update counts at the time when a batch was generated."""
+    """A snapshot of how often a network has been updated, to measure a gradient's staleness."""
 
     updates: int
     touched: tuple[Tensor, ...]
@@ -115,7 +115,7 @@ class Staleness:
     STATE = ("_updates", "_touched")
 
     def __init__(self, rule: StalenessRule, tensors: Sequence[Tensor]) -> None:
-        """`tensors` are the network's trained tensors, in vector order."""
+        """Takes the rule for scaling down stale steps, and the network's trainable tensors."""
         self._rule: StalenessRule = rule
         self._updates = 0
         counted = tensors if rule == "parameter" else ()
@@ -123,7 +123,10 @@ class Staleness:
         self._since = self.reading()
 
     def reading(self) -> UpdateCounts:
-        """Returns a snapshot of the counts, to be kept with the batches generated now."""
+        """Returns a snapshot of the update counts.
+
+        Take it when generating a batch, and pass it to `begin` when that batch's gradient arrives.
+        """
         return UpdateCounts(self._updates, tuple(counts.clone() for counts in self._touched))
 
     def begin(self, since: UpdateCounts) -> None:
@@ -141,7 +144,7 @@ class Staleness:
         """Takes an optimizer step on some tensors, and scales it down by their staleness.
 
         Args:
-            positions: the tensors' indices in vector order.
+            positions: the tensors' indices among the network's trainable tensors.
             tensors: the tensors that the step changes.
             gradients: their gradients. A parameter with gradient 0 does not count as changed.
             take: a callback that takes the full step.
@@ -167,7 +170,7 @@ Tape = Sequence[Pullback]
 
 @dataclass
 class Placed:
-    """One layer of a block's nodes, with its tensors and their positions in the vector."""
+    """One layer with its weights and Adam moments, for a group of nodes that train together."""
 
     layer: Layer
     positions: list[int]
@@ -182,7 +185,7 @@ class Placed:
 
 @dataclass
 class StepCounts:
-    """Step counts of one node, or of several that have always trained together."""
+    """Counts Adam steps and moving-average updates, for one node or several in lockstep."""
 
     STATE = ("steps", "followed")
 
@@ -193,7 +196,10 @@ class StepCounts:
 
 
 class Player:
-    """One network of a block's nodes, with its optimizer."""
+    """Trains one network (the generator or the discriminator) of several nodes at once.
+
+    It holds their optimizer state. Call `load` before training, and `store` afterward.
+    """
 
     STATE = ("_moments", "_clocks")
 
@@ -207,19 +213,19 @@ class Player:
         is_corrected: bool = False,
         proximal: float = 0.0,
     ) -> None:
-        """Creates a player for nodes that have not trained yet.
+        """Sets up the optimizer state for nodes that have not trained yet.
 
         Args:
             network: the nodes' architecture.
-            rows_NE: the nodes' vectors `(N, P)`, or `(N, 3P)` if Adam's first and second moments
-                follow in the same layout. Then come 2P values if `is_corrected` (movements, which
-                are not touched here, and corrections), P anchors with `proximal`, and P running
-                means with `ema`. Only `store` and `forget` change the rows, and training itself if
-                there is one node.
+            rows_NE: one row per node, which `store` updates in place. A row holds the P weights,
+                then Adam's two moments (2P) if they are exchanged, the gradient-tracking state (2P)
+                if `is_corrected`, the weights to pull toward (P) if `proximal`, and the moving
+                average (P) if `ema`. With one node, training writes to the row directly.
             adam: the optimizer's settings.
-            ema: the decay of the running mean that `follow` updates; 0 for none.
+            ema: the decay of the weights' moving average that `follow` updates; 0 for none.
             is_corrected: whether `correct` adds gradient-tracking corrections.
-            proximal: the fraction of the distance to the anchor that `correct` removes.
+            proximal: how far `correct` pulls the weights back to those of the last exchange, 0 to
+                1.
         """
         self.network = network
         self._adam, self._ema = adam, ema
@@ -247,7 +253,10 @@ class Player:
         ]
 
     def load(self, places: Sequence[int] | None = None) -> None:
-        """Lays out the rows `places` (ascending; default: all) for training."""
+        """Gathers the nodes' weights and optimizer state into contiguous tensors for training.
+
+        `places` holds the ascending row indices of the nodes to train; the default is all nodes.
+        """
         self._choose(range(len(self._clocks)) if places is None else places)
         self.tensors = self._taken(self._views)
         self._mean = self._taken(self._means)
@@ -260,7 +269,7 @@ class Player:
             placed.moments = ([first[i] for i in trained], [second[i] for i in trained])
 
     def store(self) -> None:
-        """Copies the trained tensors back into their rows, and frees them."""
+        """Undoes `load`: writes the training tensors back into the nodes' rows, and frees them."""
         self._give_back(self._views, self.tensors)
         self._give_back(self._means, self._mean)
         for views, tensors in zip(self._moments, self._loaded, strict=True):
@@ -271,7 +280,10 @@ class Player:
             placed.tensors, placed.moments = [], ([], [])
 
     def _choose(self, places: Sequence[int]) -> None:
-        """Selects the rows to train. Once a subset is trained, each node gets its own counter."""
+        """Selects the nodes to train, by row index.
+
+        If only some are selected, the nodes stop sharing one Adam step counter.
+        """
         self._chosen: Tensor | None = None
         if len(places) < len(self._clocks):
             self._chosen = torch.tensor(places, device=self._clocks[0].steps.device)
@@ -280,7 +292,7 @@ class Player:
         self._running = running[:1] if running[0] is running[-1] else running
 
     def _part_clocks(self) -> None:
-        """Gives every node its own step counter."""
+        """Replaces the Adam step counter that all nodes share with a copy for each node."""
         if self._clocks[0] is self._clocks[-1]:
             self._clocks = [StepCounts(c.steps.clone(), c.followed) for c in self._clocks]
 
@@ -312,7 +324,7 @@ class Player:
             torch._foreach_lerp_(trained, self._anchor, self._proximal)
 
     def follow(self) -> None:
-        """Updates the running mean of the weights, if there is one.
+        """Updates the exponential moving average (EMA) of the weights, if it is enabled.
 
         Trained values follow `m <- e m + (1 - e) w` (Yazıcı et al. 2019, exponential moving
         average). Running statistics are already means, and are copied. Step `t` uses the decay
@@ -345,15 +357,15 @@ class Player:
             clock.steps.fill_(count)
 
     def resume(self, steps: int) -> None:
-        """Sets the step counts of Adam and of the running mean, to resume training."""
+        """Sets the counts of Adam steps and moving-average updates, to resume training."""
         self.steps = steps
         for clock in self._clocks:
             clock.followed = steps
 
     def remembered(self, place: int) -> tuple[list[Tensor], StepCounts]:
-        """Returns copies of one node's two moments, `(P,)` each, and of its step counts.
+        """Returns copies of the flat Adam moments and the step counts of the node in row `place`.
 
-        It must not be called while the player is loaded.
+        Do not call it between `load` and `store`.
         """
         clock = self._clocks[place]
         moments = [part[place].clone() for part in self._travelling] or [
@@ -363,16 +375,19 @@ class Player:
 
     @property
     def is_in_step(self) -> bool:
-        """Whether all nodes share one step counter. Adam rounds differently if they do not."""
+        """Whether all nodes share one Adam step counter.
+
+        It matters for exact resuming, because separate counters change floating-point rounding.
+        """
         return self._clocks[0] is self._clocks[-1]
 
     def recall(
         self, place: int, moments: Sequence[Tensor], clock: StepCounts, *, is_in_step: bool = False
     ) -> None:
-        """Restores one node's moments and step counts from the result of `remembered`.
+        """Restores the Adam moments and step counts of the node in row `place`; see `remembered`.
 
-        With `is_in_step`, the node shares its counter with earlier nodes that have the same
-        counts.
+        Set `is_in_step` if all nodes shared one step counter when they were saved, so that they
+        share it again.
         """
         if is_in_step and self.is_in_step and (place == 0 or self._clocks[0] == clock):
             self._clocks = [clock] * len(self._clocks)
@@ -387,7 +402,7 @@ class Player:
                 view[place].copy_(value[0])
 
     def _vector(self, trained: Sequence[Tensor]) -> Tensor:
-        """Packs one value per trained parameter into a vector `(P,)`, with 0 for the buffers."""
+        """Flattens one tensor per parameter into a network-sized vector; buffers get 0."""
         vector_P = torch.zeros(self.network.size, device=trained[0].device)
         views = self.network.views(vector_P[None])
         for view, value in zip(views, trained, strict=False):
@@ -395,7 +410,10 @@ class Player:
         return vector_P
 
     def forget(self, places: Sequence[int] | None = None) -> None:
-        """Resets Adam for the rows `places` (default: all). The player must not be loaded."""
+        """Resets the Adam state of the nodes in the rows `places` (default: all).
+
+        Do not call it between `load` and `store`.
+        """
         chosen = range(len(self._clocks)) if places is None else places
         if len(chosen) < len(self._clocks):
             self._part_clocks()
@@ -407,7 +425,9 @@ class Player:
             self._clocks[place].steps.zero_()
 
     def __call__(self, x: Tensor, inputs: list[Tensor] | None = None) -> tuple[Tensor, Tape]:
-        """Runs each node's network on its inputs `(N, B, ...)`, and returns outputs and tape.
+        """Runs each node's network on its inputs, of shape `(nodes, batch, ...)`.
+
+        Returns the outputs and a tape: each layer's backward function, for `pull` or `descend`.
 
         Args:
             x: the inputs of the first layer.
@@ -423,10 +443,11 @@ class Player:
         return widened(x), tape
 
     def lengths(self, tape: Tape, inputs: Sequence[Tensor], gradient: Tensor) -> Tensor:
-        """Returns the norm of each sample's gradient over all trained tensors, `(N, B)`.
+        """Returns the norm of each sample's parameter gradient, `(nodes, batch)`, for DP-SGD.
 
         Args:
-            tape: the tape of a network that does not couple samples. It can be used again.
+            tape: the backward functions from `__call__`, which stay usable afterward. Samples must
+                not affect each other, as they do with batch norm.
             inputs: every layer's inputs, as collected by `__call__`.
             gradient: the gradient of the outputs, `(N, B, ...)`.
         """
@@ -460,8 +481,9 @@ class Player:
         """Backpropagates and takes one optimizer step for every node, from the last layer down.
 
         Args:
-            passes: the tapes of forward passes with their output gradients, which are summed.
-            extra: an additional gradient for every trained tensor, in vector order.
+            passes: for each forward pass, its backward functions and the gradient of its output.
+                The parameter gradients of all passes are summed.
+            extra: a gradient to add for each trainable tensor, such as that of a penalty.
             staleness: scales down the step if the gradients are stale.
         """
         for clock in self._running:

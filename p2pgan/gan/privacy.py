@@ -42,7 +42,7 @@ NOISE_MAX: Final = 1e4
 
 
 class Spending(msgspec.Struct, frozen=True, kw_only=True):
-    """A number of DP steps with the same noise multiplier and sampling rate."""
+    """A run of DP-SGD steps with the same noise multiplier and sampling rate, for accounting."""
 
     noise: float
     """The noise multiplier σ: the noise's standard deviation divided by the clipping norm."""
@@ -52,7 +52,9 @@ class Spending(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def epsilon(spent: Iterable[Spending], delta: float) -> float:
-    """Returns the total ε of these steps, or infinity if a step had no noise.
+    """Returns the total privacy cost ε, at this `delta`, of the DP-SGD steps in `spent`.
+
+    It is infinite if a step had no noise.
 
     Raises:
         ConfigError: if Opacus is not installed.
@@ -89,7 +91,9 @@ def _exact(mu: float, delta: float) -> float:
 
 
 def noise_for(target: float, delta: float, rate: float, steps: int) -> float:
-    """Returns the smallest σ, within 1 %, for which `steps` steps cost at most ε = `target`.
+    """Returns the smallest noise multiplier (within 1 %) that keeps DP-SGD within ε = `target`.
+
+    `rate` is the probability that an example is in a batch, and `steps` the number of steps.
 
     Raises:
         ConfigError: if no amount of noise is enough, or Opacus is not installed.
@@ -103,7 +107,7 @@ def noise_for(target: float, delta: float, rate: float, steps: int) -> float:
         low, high = high, 2 * high
         if high > NOISE_MAX:
             raise ConfigError(
-                message=f"no amount of noise keeps {steps} steps within ε = {target:g}",
+                message=f"the privacy budget ε = {target:g} is too small for {steps} steps",
                 at="privacy.epsilon",
                 hint="raise `privacy.epsilon`, lower `--iterations`, or give the nodes more images",
             )
@@ -115,7 +119,7 @@ def noise_for(target: float, delta: float, rate: float, steps: int) -> float:
 
 @lru_cache(maxsize=1024)
 def _of_a_step(noise: float, rate: float) -> tuple[float, ...]:
-    """Returns one step's Rényi divergence for each order."""
+    """Returns the Rényi-DP cost of one DP-SGD step, for each order in `ORDERS`."""
     divergences = _opacus().compute_rdp(q=rate, noise_multiplier=noise, steps=1, orders=ORDERS)
     return tuple(map(float, divergences))
 
@@ -190,11 +194,13 @@ class PrivacyTerms:
     """The expected batch size. Sums are divided by it, because the actual size is private."""
 
     def part(self, rows: slice) -> "PrivacyTerms":
-        """Returns the terms for a slice of the nodes."""
+        """Returns these DP-SGD settings restricted to the nodes in the slice `rows`."""
         return replace(self, present_NB=self.present_NB[rows], streams=self.streams[rows])
 
     def shares(self, lengths_NB: Tensor) -> Tensor:
-        """Returns the factor that clips and averages each image's gradient, `(N, B)`.
+        """Returns the factor by which DP-SGD multiplies each image's gradient, `(nodes, images)`.
+
+        It clips the gradient's norm to `clip` and divides by the batch size. Padding gets 0.
 
         Args:
             lengths_NB: the gradient norms of the real images, followed by the generated ones.
@@ -204,7 +210,7 @@ class PrivacyTerms:
         return shares_NB.div_(self.batch)
 
     def noise_of(self, network: Network) -> list[Tensor]:
-        """Draws the noise for the gradient of every trained tensor, in vector order."""
+        """Draws the Gaussian noise that DP-SGD adds to the gradient of each trainable tensor."""
         values_NP = np.empty((len(self.streams), network.size), np.float32)
         for stream, row_P in zip(self.streams, values_NP, strict=True):
             if isinstance(stream, SecretStream):

@@ -26,15 +26,17 @@ Shares = Mapping[int | None, int]
 
 
 def even_shares(count: int, among: int, first: int = 0) -> list[int]:
-    """Splits `count` into `among` near-equal parts, giving the remainder to those from `first`
-    on."""
+    """Splits the number `count` into `among` integers that differ by at most 1.
+
+    The larger ones start at index `first` and wrap around.
+    """
     each, more = divmod(count, among)
     return [each + ((place - first) % among < more) for place in range(among)]
 
 
 @dataclass(frozen=True, eq=False)
 class Sampler:
-    """Samples equally many images from each of its generators, as float32 in [-1, 1]."""
+    """Generates float32 images in [-1, 1] from trained generators, equally many from each."""
 
     model: Model
     generators: Mapping[str, Tensor]
@@ -50,16 +52,18 @@ class Sampler:
     """The name of the latents' random stream. If it is empty, each node uses its own."""
 
     def images(self, count: int, label: int | None = None) -> Floats:
-        """Returns `count` images `(K, C, H, W)`, grouped by node; random classes without
-        `label`."""
+        """Returns `count` images `(count, C, H, W)`, ordered by the node whose generator made them.
+
+        All have the class `label`, or random classes if it is `None`.
+        """
         return np.concatenate([part for _, part in self._parts(count, label)])
 
     def finite_images(self, count: int, label: int | None = None) -> Floats:
-        """Returns `images`, but raises a `CheckpointError` if a generator has diverged."""
+        """Like `images`, but raises `CheckpointError` if a generator produces NaN or infinity."""
         return np.concatenate([_finite(part, node) for node, part in self._parts(count, label)])
 
     def labelled(self, shares: Shares) -> Iterator[tuple[int | None, Floats]]:
-        """Yields the requested images of each class with their label, a few hundred at a time.
+        """Yields `(label, images)` chunks; `shares` maps each class label to the number wanted.
 
         Raises:
             CheckpointError: if a generator has diverged.
@@ -76,7 +80,7 @@ class Sampler:
         """Yields `latents * frames` frames `(K, C, H, W)` of a looping latent interpolation.
 
         The path from latent `a` to `b` is `a cos t + b sin t`, so every point is standard normal. A
-        straight line would pass through shorter latents than any seen in training.
+        straight line would pass through latents of smaller norm than any seen in training.
 
         Args:
             count: K, the images per frame. Each has its own path, generator and class.
@@ -135,7 +139,11 @@ def _finite(images: Floats, node: str) -> Floats:
 
 
 def unknown_classes(model: Model, vector_P: Tensor) -> list[int]:
-    """Returns the classes that a site model or a mixture has no images of."""
+    """Returns the labels of the classes that a generator cannot make, for lack of training images.
+
+    Only the `projected-*`, `pixel-*` and `mixture-*` models record class counts in their flat
+    weights `vector_P`. For other models the list is empty.
+    """
     if not (model.sites and model.classes):
         return []
     sizes_KSJ, slots = vector_P[model.generator.parameters :].view(model.sites), model.sites[1]

@@ -19,13 +19,16 @@ TENSOR: Final = 2
 
 
 def packed(value: object) -> bytes:
-    """Encodes values, arrays, tensors, streams, samplers and objects with `STATE` as
-    MessagePack."""
+    """Serializes nested data as MessagePack, including arrays, tensors and random generators.
+
+    Of an object with a `STATE` attribute, only the attributes listed in it are saved. Of a batch
+    sampler, only its position is saved.
+    """
     return msgspec.msgpack.encode(_plain(value))
 
 
 def unpacked(data: bytes, device: torch.device) -> Any:
-    """Decodes the output of `packed` for `restored`, and puts its tensors on `device`."""
+    """Decodes the bytes from `packed` into plain data, with its tensors on `device`."""
 
     def array(code: int, content: memoryview) -> np.ndarray | Tensor:
         dtype, shape, raw = msgspec.msgpack.decode(content, type=tuple[str, list[int], bytes])
@@ -36,8 +39,11 @@ def unpacked(data: bytes, device: torch.device) -> Any:
 
 
 def restored(value: Any, saved: Any) -> Any:
-    """Restores `value` from `saved` and returns it, in place if possible so that views stay
-    valid."""
+    """Loads the state `saved` (from `unpacked`) into the object `value`, and returns the result.
+
+    Tensors, containers and objects are updated in place where possible, so that views of them stay
+    valid. Otherwise `saved` itself is returned.
+    """
     if hasattr(value, "STATE"):
         for name in value.STATE:
             before = getattr(value, name)
@@ -62,7 +68,10 @@ def restored(value: Any, saved: Any) -> Any:
 
 
 def _entry(saved: dict[str, Any], name: str, value: Any) -> Any:
-    """Returns an attribute's saved value, even if an older snapshot uses a former name."""
+    """Looks up the attribute `name` in a snapshot, allowing for renames since older versions.
+
+    `value` is the attribute's current value.
+    """
     if name in saved:
         return saved[name]
     if value is None:  # the snapshot's version lacks this setting

@@ -21,7 +21,7 @@ from p2pgan.gan.training_step import Block, DiscriminatorStep, Feed, Game, Logit
 
 @dataclass(frozen=True)
 class Losses:
-    """Mean losses of the iterations of one call, per node, float32 `(N,)`."""
+    """Each node's mean discriminator loss (`d`) and generator loss (`g`) over some iterations."""
 
     d: np.ndarray
     g: np.ndarray
@@ -43,18 +43,20 @@ class Losses:
 
 
 class Task(Protocol):
-    """A way to train the networks of a model."""
+    """The interface of a training procedure, such as that of a GAN or of a classifier."""
 
     def train(self, block: Block, feed: Feed, nodes: Sequence[int], iterations: int) -> Losses:
-        """Trains the loaded nodes of a block; `nodes` are their indices in the cohort.
+        """Trains a group of nodes for `iterations` iterations, and returns their mean losses.
 
-        It is called in inference mode, and draws random numbers from `feed` alone.
+        `block` holds their networks, ready for training, and `nodes` their indices among this
+        process's nodes. It is called in inference mode, and must take all data and random numbers
+        from `feed`.
         """
 
 
 @dataclass(frozen=True)
 class GanTask:
-    """Trains a GAN with the explicit gradients of its layers."""
+    """Trains a GAN with the layers' own backward functions, which avoid autograd's overhead."""
 
     game: Game
 
@@ -69,7 +71,7 @@ class GanTask:
 
 @dataclass(frozen=True)
 class SingleTask:
-    """Trains a single network, which is stored as the model's generator."""
+    """Trains one non-GAN network, such as a classifier, which `Model` stores as its generator."""
 
     objective: Objective
     input_shape: tuple[int, ...]
@@ -84,10 +86,11 @@ class SingleTask:
 
 
 def mean_losses(game: Game, steps: Sequence[DiscriminatorStep], judged: Sequence[Logits]) -> Losses:
-    """Returns each node's mean discriminator and generator loss over the given steps.
+    """Returns each node's mean discriminator and generator loss, from recorded logits.
 
-    All steps are evaluated at once, because doing it per step costs as much as a layer. Private
-    images yield no loss, so the discriminator's loss then covers only generated images.
+    `steps` holds those of the discriminator steps, and `judged` those of the generator steps. They
+    are evaluated all at once for speed. With differential privacy, the discriminator's loss covers
+    only generated images, since a loss on real ones would leak information.
     """
     curves, conditional = game.loss, game.conditional
     d_KN = _stacked([step.fake for step in steps]).value(curves.fake, conditional=conditional)

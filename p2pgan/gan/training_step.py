@@ -44,7 +44,7 @@ class Batch:
 
 @dataclass(frozen=True)
 class Feed:
-    """The inputs that a block trains on, drawn from each node's own data and random streams."""
+    """Iterators over the real batches, latents and uniform random numbers that nodes train with."""
 
     real: Iterator[Batch]
     latents: Iterator[Latents]
@@ -64,9 +64,9 @@ class Logits:
     labels_NB: Tensor
 
     def value(self, curve: Curve, *, conditional: bool) -> Tensor:
-        """Returns the loss `(N,)`: the mean of `curve`, plus the class term if conditional.
+        """Returns each node's batch mean of the loss `curve`, plus a class loss if `conditional`.
 
-        The class term is ACGAN's cross-entropy (Odena et al. 2017, eq. 3).
+        The class loss is ACGAN's cross-entropy (Odena et al. 2017, eq. 3).
         """
         value_N = curve.value(self.logits[..., 0]).mean(-1)
         if conditional:
@@ -75,7 +75,7 @@ class Logits:
         return value_N
 
     def gradient(self, curve: Curve, *, conditional: bool) -> Tensor:
-        """Returns the gradient of `value` with respect to the logits, `(N, B, O)`."""
+        """Returns the gradient of the batch's mean loss with respect to the logits."""
         return self.slopes(curve, conditional=conditional).div_(self.logits.shape[-2])
 
     def slopes(self, curve: Curve, *, conditional: bool) -> Tensor:
@@ -117,7 +117,7 @@ class Game:
 
 
 class Critics:
-    """Trains the discriminators of a block, and computes their feedback for a generator."""
+    """Trains several nodes' discriminators at once, and computes image gradients for generators."""
 
     def __init__(self, game: Game, player: Player) -> None:
         self.game, self.player = game, player
@@ -194,16 +194,16 @@ class Critics:
         asked: Curve | None = None,
         real: Tensor | None = None,
     ) -> tuple[Logits, Tensor]:
-        """Returns the logits, and the gradient of the generator's loss for the images in `fake`.
+        """Returns the logits of `fake`, and the generator loss's gradient with respect to `fake`.
 
-        The gradient is that of the batch's mean loss, so it includes `1 / B`. These are the vectors
-        `e_q = ∂B̃ / ∂x_q` of thesis section 5.2.2.
+        The gradient is that of the batch's mean loss, so it is already divided by the batch size.
+        It is what an MD-GAN worker sends back (thesis, section 5.2.2).
 
         Args:
             fake: generated images `(N, B, C, H, W)`.
             labels_NB: their requested classes.
             asked: a loss to use instead of the generator's.
-            real: the real images that a paired loss compares them with.
+            real: the real images that a relativistic loss compares `fake` with.
         """
         y, tape = self.player(fake)
         y = self._project(y, labels_NB)
@@ -216,13 +216,17 @@ class Critics:
         return judged, self.player.pull(tape, self._spread(gradient, labels_NB))
 
     def _project(self, y_NBO: Tensor, labels_NB: Tensor) -> Tensor:
-        """Returns the outputs that the losses take: with projection, one logit `(N, B, 1)`."""
+        """For a projection discriminator, adds each image's class output to its first output.
+
+        The result is then one logit per image. Other discriminators' outputs are returned
+        unchanged.
+        """
         if not self.game.projection:
             return y_NBO
         return y_NBO[..., :1] + y_NBO[..., 1:].gather(-1, labels_NB.unsqueeze(-1))
 
     def _spread(self, gradient: Tensor, labels_NB: Tensor) -> Tensor:
-        """Backpropagates a gradient through `_project`."""
+        """Backpropagates a gradient through `_project`, to the discriminator's raw outputs."""
         if not self.game.projection:
             return gradient
         outputs = self.player.network.layers[-1].slots()[-1].size  # the size of the last bias
@@ -239,9 +243,10 @@ class Critics:
     def _penalty(
         self, real: Tensor, fake: Tensor, proportions: Iterator[Tensor]
     ) -> tuple[Sequence[Tensor] | None, Tensor | None]:
-        """Returns the penalty's gradients in vector order, and its value `(N,)`.
+        """Returns the gradient penalty's gradient for each parameter, and its value for each node.
 
-        It uses autograd, because the penalty itself contains a gradient.
+        Both are `None` if the loss has no penalty. It uses autograd, because the penalty itself
+        contains a gradient.
         """
         penalty, network = self.game.loss.penalty, self.player.network
         if penalty is None:
@@ -263,12 +268,15 @@ class Critics:
 
 
 def _less(logits: Tensor, partners: Tensor) -> Tensor:
-    """Subtracts the partner's first logit from the first logit of outputs `(N, B, O)`."""
+    """Subtracts the real/fake logit of each paired image in `partners`, for a relativistic loss.
+
+    The real/fake logit is the first output. Class logits are left unchanged.
+    """
     return torch.cat([logits[..., :1] - partners[..., :1], logits[..., 1:]], -1)
 
 
 class Block:
-    """A group of a cohort's nodes that train together in one batched computation."""
+    """A group of nodes whose networks are trained together in one batched computation."""
 
     def __init__(self, game: Game, generator: Player, discriminator: Player) -> None:
         self._game = game
@@ -277,7 +285,10 @@ class Block:
 
     @contextmanager
     def loaded(self, places: Sequence[int] | None = None) -> Iterator[None]:
-        """Lays out the rows `places` (default: all) for training, and copies them back on exit."""
+        """Prepares both networks for training, and writes the trained weights back on exit.
+
+        `places` holds the indices, within this group, of the nodes to train; the default is all.
+        """
         players = (self.generator, self.critics.player)
         for player in players:
             player.load(places)
@@ -290,13 +301,18 @@ class Block:
                 player.store()
 
     def forget(self, places: Sequence[int] | None = None, nets: Collection[Net] = NETS) -> None:
-        """Resets Adam for the rows `places` (default: all). Do not call it within `loaded`."""
+        """Resets the Adam state of the networks `nets` for the nodes at indices `places`.
+
+        The default is all nodes. Do not call it inside a `with block.loaded()` statement.
+        """
         for net, player in (("G", self.generator), ("D", self.critics.player)):
             if net in nets:
                 player.forget(places)
 
     def iterate(self, feed: Feed) -> tuple[list[DiscriminatorStep], Logits]:
-        """Runs one iteration: `L` discriminator steps and a generator step.
+        """Runs one iteration: the configured number of discriminator steps, then a generator step.
+
+        Returns the logits of those steps, from which the losses can be computed.
 
         Both networks are always in training mode, so the generator's batch-norm statistics are also
         updated in discriminator steps. Call it in inference mode, because gradients are computed
@@ -312,7 +328,7 @@ class Block:
         return steps, self._generator_step(feed, real.images)
 
     def learn(self, objective: Objective, inputs: Tensor, targets: Tensor) -> Tensor:
-        """Takes one training step of a single network, and returns its loss `(N,)`."""
+        """Takes one optimizer step of a non-GAN network, and returns each node's loss."""
         outputs, tape = self.generator(inputs)
         loss_N, gradient = objective.gradient(outputs, targets)
         self.generator.descend([(tape, gradient)])

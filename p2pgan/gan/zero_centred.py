@@ -28,7 +28,10 @@ def is_piecewise_linear(layers: Sequence[Layer]) -> bool:
 
 
 class Trace:
-    """Records a forward pass, through which gradients can be sent backward and then forward."""
+    """Runs a discriminator forward, and records what its R1/R2 gradient penalty needs.
+
+    `y` is the output, and `tape` holds each layer's backward function.
+    """
 
     def __init__(self, layers: Sequence[Layer], tensors: Sequence[Tensor], x: Tensor) -> None:
         self._layers = list(dealt(layers, tensors))
@@ -45,7 +48,11 @@ class Trace:
         self.y: Tensor = x
 
     def penalty(self, weight: float) -> tuple[list[Tensor], Tensor]:
-        """Returns the gradients and the value `(N,)` of `weight / 2` times the batch's `Σ ‖g‖²`."""
+        """Returns the R1/R2 penalty's gradient for each parameter, and its value for each node.
+
+        The penalty is `weight / 2 * Σ ‖g‖²` over the batch, where `g` is the gradient of an image's
+        logit with respect to the image.
+        """
         first_NBO = torch.zeros_like(self.y)
         first_NBO[..., 0] = 1
         slope, gradients = self._down(first_NBO), list[Tensor]()

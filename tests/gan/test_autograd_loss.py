@@ -26,7 +26,7 @@ def test_slopes_are_those_written_out(name):
     ("real", "said"),
     [
         (lambda a: a.mean(), "do not average"),
-        (lambda a: a - a.mean(), "its own logit"),
+        (lambda a: a - a.mean(), "not elementwise"),
         (lambda a: -a.log(), "not probabilities"),
         (lambda a: a.detach(), "autograd can differentiate"),
         (lambda a: 1.0, "got `float`"),
@@ -49,7 +49,7 @@ def test_an_overflow_is_told_unless_the_networks_have_diverged():
 @pytest.mark.parametrize(
     ("spoil", "said"),
     [
-        (torch.mean, "for each image"),
+        (torch.mean, "one loss per image"),
         (torch.detach, "create_graph"),
         (torch.log, "NaN or infinity"),
     ],

@@ -164,7 +164,7 @@ def test_rubbish_is_noticed(path: Path) -> None:
 
 def test_a_checkpoint_of_another_model_names_both(path: Path) -> None:
     save(path, some_checkpoint(), DIGITS)
-    with pytest.raises(CheckpointError, match=r"of model `mlp-mnist`, .*got one of `mlp-digits`"):
+    with pytest.raises(CheckpointError, match=r"model `mlp-digits` .*run uses `mlp-mnist`"):
         load(path, model("mlp-mnist"))
 
 
@@ -198,11 +198,11 @@ SIZES = {"G": DIGITS.generator.size, "D": DIGITS.discriminator.size}
     ("sizes", "metadata", "message"),
     [
         (SIZES, None, "cannot read"),
-        (SIZES, metadata_of(layout="other"), "got one of `mlp-digits`, layout `other`"),
+        (SIZES, metadata_of(layout="other"), "architecture hash `other`"),
         (SIZES, metadata_of(iterations="many"), "cannot read"),
-        (SIZES | {"G": 3}, GOOD, r"28992 float32 values, got \(3,\)"),
-        (SIZES | {"G_ema": 3}, GOOD, r"28992 float32 values, got \(3,\)"),
-        ({"other": 3}, GOOD, "no network"),
+        (SIZES | {"G": 3}, GOOD, r"28992 float32 weights .* shape \(3,\)"),
+        (SIZES | {"G_ema": 3}, GOOD, r"28992 float32 weights .* shape \(3,\)"),
+        ({"other": 3}, GOOD, "no generator or discriminator"),
     ],
     ids=[
         "no-metadata",
@@ -225,7 +225,7 @@ def test_other_number_types_are_refused(path: Path) -> None:
     path.parent.mkdir(parents=True)
     tensors = {net: torch.zeros(SIZES[net], dtype=torch.float64) for net in NETS}
     safetensors.torch.save_file({str(n): t for n, t in tensors.items()}, path, GOOD)
-    with pytest.raises(CheckpointError, match=r"float32 values, got .* of torch\.float64"):
+    with pytest.raises(CheckpointError, match=r"float32 weights .* got a torch\.float64"):
         load(path, DIGITS)
 
 

@@ -14,7 +14,10 @@ from torch import Tensor, nn
 
 
 class MixtureGenerator(nn.Module):
-    """Generates images of all sites, in proportion to each site's number of images."""
+    """Samples images from Gaussian mixtures that the data owners (sites) have each fitted.
+
+    A site's components are chosen in proportion to its number of training images.
+    """
 
     # An export holds the source of this class, so it may use nothing but `math` and PyTorch.
     CHOOSERS, NOISE, KNOTS = 4, 28, 32
@@ -41,7 +44,7 @@ class MixtureGenerator(nn.Module):
 
     @staticmethod
     def rows_of(classes: int, slots: int) -> int:
-        """Returns the maximum number of components per site."""
+        """Returns how many Gaussian components each site may store, if there are `slots` sites."""
         return max(16, classes, 160 // slots)
 
     def forward(self, latents: Tensor) -> Tensor:
@@ -69,7 +72,10 @@ class MixtureGenerator(nn.Module):
         return levels * (2 / (self.KNOTS - 1)) - 1
 
     def drawn(self, mean: Tensor, factors: Tensor, noise: Tensor) -> Tensor:
-        """Returns the images `(B, C, H, W)` before the tone curve is applied."""
+        """Samples `mean + noise @ factors` in DCT space, and converts it to images `(B, C, H, W)`.
+
+        The final mapping of pixel intensities is not applied yet.
+        """
         moved = (noise[:, None] @ torch.unflatten(factors, 1, (self.NOISE, -1)))[:, 0]
         images: list[Tensor] = []
         for values, count in ((mean, self.fine), (moved, self.coarse)):
@@ -78,7 +84,7 @@ class MixtureGenerator(nn.Module):
         return (images[0] + images[1]) * (self.side * math.sqrt(self.channels))
 
     def waves(self, count: int, device: torch.device) -> Tensor:
-        """Returns the first `count` rows of the orthonormal cosine transform."""
+        """Returns the `count` lowest-frequency basis vectors of the orthonormal DCT, as rows."""
         places = torch.arange(self.side, device=device)
         waves = torch.cos(math.pi / self.side * (places + 0.5) * places[:count, None])
         return waves * ((2 - (places[:count, None] == 0).float()) / self.side).sqrt()

@@ -40,7 +40,7 @@ _WIDER: Final = 2.0
 
 @dataclass
 class _Sums:
-    """Computes noisy sums over one class's weighted images, and tracks the remaining budget."""
+    """Computes differentially private sums over one class's images, and tracks the budget left."""
 
     weights_M: Floats
     sigma: float
@@ -48,15 +48,17 @@ class _Sums:
     left: float = 1.0
 
     def noisy(self, exact: Floats, reach: float, share: float) -> tuple[Floats, float]:
-        """Adds noise to sums of sensitivity `reach`, and returns them with its standard
-        deviation."""
+        """Adds Gaussian noise to the sums `exact`, and returns them with the noise's deviation.
+
+        `reach` is their L2 sensitivity, and `share` is the fraction of the privacy budget to spend.
+        """
         self.left -= share
         assert self.left >= 0, "the shares of the budget add up to more than 1"
         deviation = self.sigma * reach / math.sqrt(share)
         return exact + deviation * self.noise.standard_normal(exact.shape), deviation
 
     def radius(self, x_MD: Floats, quantile: float) -> float:
-        """Returns a private estimate of the given quantile of the rows' norms."""
+        """Returns a differentially private estimate of a quantile of the norms of `x_MD`'s rows."""
         bins_M = np.searchsorted(_RADII[:-1], np.linalg.norm(x_MD, axis=1))
         counts, deviation = self.noisy(
             np.bincount(bins_M, self.weights_M, len(_RADII)).astype(float), 1, _RADIUS
@@ -65,13 +67,20 @@ class _Sums:
         return float(_RADII[np.searchsorted(below, quantile * below[-1])]) if below[-1] else 0.6
 
     def total(self, x_MD: Floats, radius: float, share: float) -> tuple[Floats, float]:
-        """Returns the noisy sum of the clipped rows, and the noise's standard deviation."""
+        """Returns the private sum of the rows, each clipped to norm `radius`, and the noise's std.
+
+        It spends the fraction `share` of the privacy budget.
+        """
         return self.noisy(self.weights_M @ _clipped(x_MD, radius), radius, share)
 
     def means(
         self, x_MD: Floats, in_MJ: Floats, radius: float, share: float
     ) -> tuple[Floats, Floats]:
-        """Returns the mean and the count of each cluster; the count is 0 if noise explains it."""
+        """Returns a differentially private mean and size for each cluster of the rows `x_MD`.
+
+        `in_MJ` is each row's one-hot cluster, `radius` the clipping norm, and `share` the fraction
+        of the privacy budget to spend. A size too small to tell from noise is returned as 0.
+        """
         unit = 0.35 * radius
         rows_MD = np.c_[_clipped(x_MD, radius), np.full(len(x_MD), unit)]
         sums, deviation = self.noisy(
@@ -83,7 +92,12 @@ class _Sums:
     def covariances(
         self, x_MD: Floats, in_MJ: Floats, counts_J: Floats, radius: float, share: float
     ) -> Iterator[tuple[Floats, Floats, float]]:
-        """Yields each cluster's variances in descending order, their axes, and the noise floor."""
+        """Yields a differentially private covariance for each cluster of the centered rows `x_MD`.
+
+        Each is given as its eigenvalues in descending order, its eigenvectors, and the eigenvalue
+        that noise alone could reach. The arguments are as for `means`; `counts_J` holds the cluster
+        sizes.
+        """
         x_MD = _clipped(x_MD, radius)
         exact = np.stack([(x_MD.T * (own_M * self.weights_M)) @ x_MD for own_M in in_MJ.T])
         sums, deviation = self.noisy(exact, radius**2, share)
@@ -119,7 +133,12 @@ def released(
     sigma: float,
     noise: NoiseSource,
 ) -> torch.Tensor:
-    """Returns a site's part of the table, without the classes whose count may be noise."""
+    """Fits a differentially private Gaussian mixture to one site's images, class by class.
+
+    Returns the components as the flat rows that this site adds to the generator `shape`. Classes
+    whose noisy count is too small to tell from 0 are left out, except the largest. `weights_M` says
+    how much each image counts, and `sigma` is the noise multiplier.
+    """
     classes = shape.parts[0]
     sums = [_Sums(weights_M[labels_M == label], sigma, noise) for label in range(classes)]
     counts = np.array([one.noisy(one.weights_M.sum()[None], 1, _COUNT)[0][0] for one in sums])
@@ -141,7 +160,11 @@ def released(
 def _components(
     shape: MixtureGenerator, images: ImagesU8, sums: _Sums, count: float, clusters: int
 ) -> Iterator[tuple[float, Floats, Floats]]:
-    """Yields the size, the mean and the factors of each cluster of one class."""
+    """Privately fits up to `clusters` Gaussians to the DCT coefficients of one class's images.
+
+    Yields each Gaussian's number of images, mean, and low-rank covariance factors. `count` is the
+    class's noisy number of images.
+    """
     waves, channels = shape.waves(shape.fine, torch.device("cpu")).numpy(), shape.channels
     parts = (
         waves @ to_float(part) @ waves.T for part in np.split(images, range(256, len(images), 256))
@@ -189,7 +212,10 @@ def _components(
 def _clusters(
     x_MR: Floats, variances_R: Floats, radius: float, sums: _Sums, count: int
 ) -> Iterator[tuple[float, Floats, Floats]]:
-    """Runs private k-means in a class's principal axes; yields each size, center and factors."""
+    """Runs differentially private k-means with `count` clusters on PCA coordinates `x_MR`.
+
+    Yields each cluster's size, center, and a square root of its covariance.
+    """
     is_used_R = np.arange(len(variances_R)) < _CLUSTER_AXES
     centres_JR = sums.noise.standard_normal((count, len(is_used_R))) * np.sqrt(variances_R) * 0.6
     centres_JR *= is_used_R
@@ -219,7 +245,11 @@ def _clusters(
 def _knots(
     shape: MixtureGenerator, images: ImagesU8, sums: _Sums, rows: list[tuple[float, Floats, Floats]]
 ) -> Floats:
-    """Returns the tone curve that matches a class's Gaussians to the gray levels of its images."""
+    """Fits the curve that maps sampled pixel values to one class's real intensities.
+
+    It matches the samples of the Gaussians in `rows` to a private histogram of `images`. The result
+    holds the sampled value that maps to each of `KNOTS` evenly spaced gray levels.
+    """
     bins = (np.arange(256) * (shape.KNOTS - 1) / 255).round().astype(np.uint8)
     shares = [np.bincount(bins[one].ravel(), minlength=shape.KNOTS) / one.size for one in images]
     counts, deviation = sums.total(np.reshape(shares, (-1, shape.KNOTS)), 1, _GREYS)

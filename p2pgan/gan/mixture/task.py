@@ -12,7 +12,11 @@ from p2pgan.gan.training_step import Block, Feed
 
 @dataclass(frozen=True)
 class MixtureTask:
-    """Writes each node's noisy statistics (its release) into its slot of the generator's table."""
+    """Stands in for training: copies each node's privately fitted Gaussians into its generator.
+
+    `releases` holds each node's Gaussians, and `slots` the section of the generator's table of
+    components that each node owns.
+    """
 
     slots: Sequence[int]
     releases: list[Tensor]

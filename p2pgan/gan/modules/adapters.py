@@ -24,7 +24,7 @@ HOOKS: Final = "_p2pgan_hooks"
 
 @dataclass(frozen=True, kw_only=True)
 class GeneratorForm:
-    """Describes a generator's inputs and outputs. Shapes are those of one sample."""
+    """Describes the inputs and outputs of a user's generator. Shapes omit the batch axis."""
 
     latent_shape: tuple[int, ...]
     labels: int
@@ -73,7 +73,7 @@ class Adapter(nn.Module):
             self.unused = nn.Parameter(torch.ones(1))  # the vector needs a trained value
 
     def hook(self) -> None:
-        """Registers the user's gradient hooks on the current tensors, since copying drops them."""
+        """Re-registers the user's gradient hooks on the module's parameters; copying drops them."""
         for name, hooks in self.hooks.items():
             tensor = attrgetter(name)(self.module)
             for hook in hooks if tensor.requires_grad and not tensor._backward_hooks else ():
@@ -81,7 +81,10 @@ class Adapter(nn.Module):
 
 
 class GeneratorAdapter(Adapter):
-    """Wraps a user's generator. The requested class is a one-hot code at the end of a latent."""
+    """Wraps a user's generator so that it maps flat latents to images in [-1, 1].
+
+    If it takes labels, they are read from a one-hot code at the end of each latent.
+    """
 
     def __init__(self, module: nn.Module, form: GeneratorForm) -> None:
         super().__init__(module)
@@ -106,8 +109,8 @@ class GeneratorAdapter(Adapter):
 class DiscriminatorAdapter(Adapter):
     """Wraps a user's discriminator so that it returns logits.
 
-    A final sigmoid is skipped instead of inverted, because in float32 it saturates at a logit of
-    17.
+    If the module ends in a sigmoid, that call is skipped. Inverting its result would not work,
+    because in float32 it rounds to 1 for logits above about 17.
     """
 
     def __init__(self, module: nn.Module, form: DiscriminatorForm) -> None:
@@ -125,7 +128,10 @@ class DiscriminatorAdapter(Adapter):
         return parts[0] if len(parts) == 1 else torch.cat(parts, 1)
 
     def logits(self, images: Tensor, labels: Tensor) -> list[Tensor]:
-        """Returns the logits `(B, patches)` of each scale."""
+        """Returns one logit tensor `(batch, patches)` per output of a patch or multi-scale model.
+
+        A discriminator with a single logit per image gives one tensor with one patch.
+        """
         form = self.form
         if form.is_one_hot:
             labels = nn.functional.one_hot(labels, form.labels).to(images)
@@ -152,8 +158,8 @@ class DiscriminatorAdapter(Adapter):
 def heads(made: Any) -> list[Any]:
     """Returns a module's output or outputs as a flat list.
 
-    A list of lists is taken for a multi-scale output, and only each scale's last entry, the logits,
-    is kept.
+    A list of lists is assumed to come from a multi-scale discriminator, with features first and
+    logits last for each scale. Only the logits are kept.
     """
     parts = [*made.values()] if isinstance(made, Mapping) else made
     if not isinstance(parts, tuple | list):
@@ -168,7 +174,10 @@ def _shaped(batch: Tensor, shape: tuple[int, ...]) -> Tensor:
 
 
 class Sigmoids(TorchFunctionMode):
-    """Records the result of each sigmoid call, and makes the calls in `skipped` the identity."""
+    """A context that records the result of every sigmoid call, and can bypass some of them.
+
+    `skipped` holds the indices, in call order, of the calls that return their input unchanged.
+    """
 
     def __init__(self, skipped: int | tuple[int, ...] | None = None) -> None:
         super().__init__()

@@ -60,7 +60,10 @@ def _gradients(part: nn.Module) -> dict[str, Any]:
 
 
 def saved(value: Any, depth: int = 0) -> tuple[str, Any]:
-    """Returns the kind of a value, and its state as plain values and arrays."""
+    """Converts any attribute value to `(type tag, serializable state)`, for `restored`.
+
+    Unsupported values get the tag "other" and are not saved.
+    """
     if isinstance(value, Tensor):
         is_half = value.dtype == torch.bfloat16  # NumPy has no such type
         return "tensor", (value.view(torch.int16) if is_half else value, is_half, value.is_cpu)
@@ -94,7 +97,11 @@ def _is_users(kind: type) -> bool:
 
 
 def restored(value: Any, pair: Any, device: torch.device) -> Any:
-    """Returns a value as it was saved. Objects are changed in place."""
+    """Rebuilds a value from `pair`, the `(type tag, state)` that `saved` returned.
+
+    `value` is the attribute's current value. Parameters, random generators and other stateful
+    objects are updated in place and returned.
+    """
     kind, state = pair
     if kind == "plain":
         return state

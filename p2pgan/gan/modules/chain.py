@@ -30,7 +30,7 @@ class Chain:
     """Each layer, with the indices of its weight and bias among the module's tensors, if any."""
 
     def vjp(self, tensors: Sequence[Tensor], x: Tensor) -> tuple[Tensor, Pullback]:
-        """Returns the output and its pullback, like `Layer.vjp`."""
+        """Returns the output and a function that backpropagates through all the layers."""
         tape = []
         for layer, places in self.links:
             own = (tensors[places[0]], tensors[places[1]][:, None]) if places else ()
@@ -55,8 +55,10 @@ class Chain:
 
 
 def chain_of(adapter: nn.Module, x: Tensor) -> Chain | None:
-    """Traces an adapter's module on a batch, and returns its chain; `None` if it is no plain
-    MLP."""
+    """Converts a user's wrapped module to equivalent, faster built-in layers by tracing it on `x`.
+
+    Returns `None` unless the module is a plain MLP.
+    """
     entries = entries_of(adapter)
     _, *parts = adapter.modules()
     if any(entry.slot.is_buffer for entry in entries) or not all(map(_is_straight, parts)):
@@ -69,7 +71,7 @@ def chain_of(adapter: nn.Module, x: Tensor) -> Chain | None:
 
 
 def _is_straight(part: nn.Module) -> bool:
-    """Returns whether a single trace captures everything that a module can do.
+    """Returns whether a module always runs the same operations, so that tracing it once is safe.
 
     That holds if it has no hooks, and a user's `forward` does not branch, store anything or call
     custom functions.
@@ -98,8 +100,11 @@ def _is_foreign_module(value: object) -> bool:
 
 
 class _Links(TorchFunctionMode):
-    """Traces a batch through PyTorch calls, as long as each is a built-in layer on the last
-    result."""
+    """A context that translates the PyTorch calls applied to `x` into built-in layers.
+
+    It gives up, setting `last` to `None`, at a call that has no built-in equivalent or whose input
+    is not the previous call's output.
+    """
 
     def __init__(self, tensors: Sequence[Tensor], x: Tensor) -> None:
         super().__init__()

@@ -77,7 +77,10 @@ def _with_empty_cells(function: FunctionType) -> FunctionType:
 
 
 class _Stepper:
-    """Replaces the `step` wrapper with which a learning-rate scheduler watches its optimizer."""
+    """Stands in for the wrapper that an LR scheduler puts around `optimizer.step`.
+
+    The original wrapper would keep stepping the original optimizer after a deep copy.
+    """
 
     _wrapped_by_lr_sched = True
 

@@ -23,7 +23,10 @@ from p2pgan.user_code import blamed
 
 
 class Bound:
-    """A copy of a network's module that computes with the tensors of the loaded node."""
+    """A PyTorch module whose parameters share memory with one node's weights in a `Player`.
+
+    It lets autograd code train that node with the `Player`'s optimizer.
+    """
 
     def __init__(self, player: Player) -> None:
         (layer,) = player.network.layers
@@ -46,7 +49,7 @@ class Bound:
                 own.data.copy_(row[0])
 
     def write_back(self) -> None:
-        """Copies the buffers into the node's vector, since some do not share its memory."""
+        """Copies the module's buffers back into the node's weights; some are not shared."""
         own = tensors_of(self.module, self._entries)
         for entry, tensor, row in zip(self._entries, own, self._player.tensors, strict=True):
             if entry.slot.is_buffer:
@@ -55,7 +58,10 @@ class Bound:
 
 @dataclass(frozen=True)
 class ModuleGame:
-    """Trains a discriminator that takes labels or has several logits, one node to a block."""
+    """Trains a user's GAN with autograd, one node at a time.
+
+    It is used if the discriminator takes labels or returns several logits per image.
+    """
 
     game: Game
 

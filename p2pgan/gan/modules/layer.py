@@ -35,7 +35,10 @@ SEED_VALUES: Final = 256
 
 @dataclass(frozen=True, kw_only=True)
 class ModuleTraits:
-    """Describes a module's behavior in training. The defaults are always safe, and slowest."""
+    """What is known about a module's behavior, which decides how it can be batched.
+
+    The defaults assume the worst, so they are always correct but slowest.
+    """
 
     is_random: bool = True
     """Whether it draws random numbers, as dropout does."""
@@ -69,7 +72,7 @@ class ModuleLayer(Layer):
 
     @cached_property
     def trained(self) -> int:
-        """Number of trained tensors, which come first."""
+        """The number of trainable tensors. They come before the buffers in `entries`."""
         return sum(not slot.is_buffer for slot in self.slots())
 
     @property
@@ -114,7 +117,10 @@ class ModuleLayer(Layer):
     def _vjp(
         self, tensors: Sequence[Tensor], x: Tensor, *, batched: bool = False
     ) -> tuple[Tensor, Pullback]:
-        """Computes `vjp` for one node without a node axis, or for all nodes if `batched`."""
+        """Runs the module under autograd, and returns its output and a backward function.
+
+        The tensors belong to one node, or have a leading node axis if `batched` is set.
+        """
         with torch.inference_mode(False), torch.enable_grad():
             x, *tensors = map(recordable, (x, *tensors))
             trained = [tensor.requires_grad_() for tensor in tensors[: self.trained]]
@@ -150,7 +156,7 @@ class ModuleLayer(Layer):
         return y
 
     def _call(self, pattern: nn.Module, x: Tensor, *tensors: Tensor) -> tuple[Tensor, ...]:
-        """Returns one node's outputs and new buffers.
+        """Runs the module `pattern` with one node's `tensors`; returns its output and new buffers.
 
         The module gets copies of inputs and buffers, because it may overwrite them.
         """
@@ -163,10 +169,10 @@ class ModuleLayer(Layer):
         return y, *(state[entry.names[0]] for entry in self.entries[self.trained :])
 
     def seed(self, tensors: Sequence[Tensor], x: Tensor) -> int:
-        """Returns the random seed for one pass, hashed from a sample of inputs and weights.
+        """Returns the seed for one forward pass (for dropout, say), hashed from inputs and weights.
 
-        Both differ between passes and nodes, and follow from the run's seed. So runs are
-        reproducible and resume exactly, without a random stream to save.
+        These differ between passes and nodes, but are determined by the run's seed. So runs are
+        reproducible and resume exactly, without any RNG state to save.
         """
         seed = 0
         for tensor in (x, tensors[0], tensors[self.trained - 1]):
@@ -176,9 +182,10 @@ class ModuleLayer(Layer):
         return seed
 
     def _pattern(self, device: torch.device, training: bool) -> nn.Module:
-        """Returns a cached copy of the module whose tensors are empty.
+        """Returns a cached copy of the module with empty weights, for use with `functional_call`.
 
-        Code that bypasses a node's tensors then fails instead of using the initial weights.
+        If the module reaches a weight that was not substituted, it then fails instead of silently
+        using the initial value.
         """
         if (device, training) not in self._patterns:
             with torch.inference_mode(False):
@@ -197,7 +204,8 @@ def _vmapped(call: Callable[..., Sequence[Tensor]], *inputs: Tensor) -> list[Ten
     """Computes `torch.func.vmap(call, randomness="different")(*inputs)` with less overhead.
 
     It skips the handling of nested arguments, which takes a quarter of a small network's time. If
-    PyTorch lacks these private functions, the trial run fails and nodes are looped over instead.
+    PyTorch lacks these private functions, the test run at setup fails, and training loops over the
+    nodes instead.
     """
     functorch, nodes = torch._C._functorch, len(inputs[0])
     level = functorch._vmap_increment_nesting(nodes, "different")
@@ -209,7 +217,7 @@ def _vmapped(call: Callable[..., Sequence[Tensor]], *inputs: Tensor) -> list[Ten
 
 
 def recordable(tensor: Tensor) -> Tensor:
-    """Returns an alias of an inference-mode tensor that autograd accepts as a leaf."""
+    """Returns a tensor that shares memory with an inference-mode one, but can require gradients."""
     place = (tensor.storage_offset(), tensor.shape, tensor.stride())
     return tensor.new_empty(0).set_(tensor.untyped_storage(), *place)
 
@@ -219,7 +227,10 @@ def _stacked(tensors: Sequence[Tensor]) -> Tensor:
 
 
 def _apart(gradients: Sequence[Tensor]) -> list[Tensor]:
-    """Makes gradients contiguous and unaliased; autograd gives both terms of a sum one tensor."""
+    """Returns the gradients as contiguous tensors that share no memory with each other.
+
+    Autograd may return the same tensor for two parameters, such as both terms of a sum.
+    """
     by_storage: dict[int, Tensor] = {}
     for gradient in map(Tensor.contiguous, gradients):
         own = gradient.clone() if gradient.untyped_storage().data_ptr() in by_storage else gradient

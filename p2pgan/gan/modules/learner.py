@@ -59,7 +59,7 @@ class Learner:
         for name, is_right, expected in (
             ("module", isinstance(self.module, nn.Module), "an `nn.Module`"),
             ("loss", is_loss, "a function of outputs and targets, such as `nn.MSELoss()`"),
-            ("input_shape", shape is None or are_sizes(shape), "a tuple of sizes"),
+            ("input_shape", shape is None or are_sizes(shape), "a tuple of positive integers"),
             ("accuracy", self.accuracy in (None, True, False), "`True` or `False`"),
             ("batch_size", are_sizes([self.batch_size]), "a whole number above 0"),
             ("learning_rate", is_rate, "a number above 0"),
@@ -92,12 +92,15 @@ def input_shape(learner: Learner, place: str) -> Shape:
     raise ConfigError(
         message="cannot infer the shape of the module's input",
         at=place,
-        hint="state it, as in `p2pgan.Learner(module, input_shape=(24, 3))`",
+        hint="give the shape of one example, as in `p2pgan.Learner(module, input_shape=(24, 3))`",
     )
 
 
 class LearnerAdapter(Adapter):
-    """Wraps a learner's module, and joins multiple outputs into one row that `Outputs` splits."""
+    """Wraps a user's non-GAN module so that it returns a single tensor.
+
+    Several outputs are flattened and concatenated per example; `Outputs` splits them again.
+    """
 
     def __init__(self, module: nn.Module, original: nn.Module | None = None) -> None:
         super().__init__(module)
@@ -114,7 +117,10 @@ class LearnerAdapter(Adapter):
 
 @dataclass(frozen=True)
 class Outputs:
-    """Splits joined output rows back into the module's tuple of outputs, and calls the loss."""
+    """Wraps the loss of a module with several outputs, which `LearnerAdapter` has concatenated.
+
+    It splits them back into a tuple of tensors with the given `shapes`, and calls `loss` on that.
+    """
 
     loss: Callable[[Any, Tensor], Tensor]
     shapes: tuple[Shape, ...]

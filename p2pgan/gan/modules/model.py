@@ -49,9 +49,13 @@ class Model:
             ("generator", isinstance(self.generator, nn.Module), "an `nn.Module`"),
             ("discriminator", isinstance(self.discriminator, nn.Module), "an `nn.Module`"),
             ("range", self.range is None or _is_range(self.range), "two numbers, the lower first"),
-            ("latent", is_latent, "a size or a shape"),
+            ("latent", is_latent, "a positive integer, or a tuple of them"),
             ("image_shape", is_image, "(channels, height, width), with 1 or 3 channels"),
-            ("classes", self.classes == 0 or are_sizes([self.classes]), "the number of classes"),
+            (
+                "classes",
+                self.classes == 0 or are_sizes([self.classes]),
+                "a whole number of classes",
+            ),
             ("batch_size", are_sizes([self.batch_size]), "a whole number above 0"),
             (
                 "learning_rate",

@@ -16,7 +16,7 @@ from p2pgan.gan.networks import Init, Network
 
 @dataclass(frozen=True)
 class ModuleNetwork(Network):
-    """A network whose one layer is a module: a user's, or that of a site model."""
+    """A `Network` that wraps a whole PyTorch module as its only layer."""
 
     layers: tuple[ModuleLayer]
     outline: tuple[str, ...]
@@ -36,7 +36,7 @@ class ModuleNetwork(Network):
         module = self.made(int(rng.integers(2**63)))
         if entries_of(module) != layer.entries:
             raise ConfigError(
-                message="the model function returned modules of different shapes on a later call",
+                message="your model function built a different architecture on a later call",
                 at=layer.place,
                 hint="build the same architecture on every call",
             )

@@ -28,7 +28,10 @@ WITHOUT_EFFECT: Final = frozenset(
 
 
 def outline(adapter: Adapter, x: Tensor, *, training: bool = False) -> list[str]:
-    """Traces an adapter's module on a batch, and returns the lines of its outline."""
+    """Describes a user's wrapped module as lines of text, one per operation and per tensor.
+
+    The operations are traced on the batch `x`. The lines are used to compare architectures.
+    """
     tried, steps = copied(adapter).train(training), _Steps()
     layers = {
         part: f"{name} {_layer(part)}".strip()

@@ -46,11 +46,11 @@ _FROZEN: Final = "frozen weights"
 
 
 def register(code: Brought, text_of: Callable[[object], str] = repr) -> str:
-    """Registers a user's networks, and returns the name by which `models.model` finds them.
+    """Validates a user's model and registers it, and returns its name for `models.model`.
 
-    `text_of` describes the loss of a single network and the methods of a task, which are a part of
-    the name. A module that fails on the usual trial inputs is tried on positive ones, and at its
-    batch size.
+    `text_of` turns a loss function or a `Task` method into text, which is hashed into the name. The
+    modules are test-run on random inputs. If they raise an exception, the test is repeated with
+    non-negative inputs, and with the model's own batch size.
     """
     with torch.inference_mode(False), torch.enable_grad(), seeded(0):
         value = _called(code)
@@ -67,7 +67,7 @@ def register(code: Brought, text_of: Callable[[object], str] = repr) -> str:
 
 @dataclass(frozen=True)
 class _Reading:
-    """One interpretation of a user's code as a model."""
+    """One way to convert a user's code into a model: the code and the conversion options."""
 
     code: Brought
     text_of: Callable[[object], str]
@@ -101,7 +101,7 @@ class _Reading:
 
 
 def _task_of(code: Brought, text_of: Callable[[object], str]) -> models.Model:
-    """Builds the model for a `Task`, or for a function that returns one."""
+    """Builds the internal model from a user's `Task`, or from a function that returns one."""
     with blamed("a task that can be copied", code.place, "do not keep files or locks in it"):
         first: Task = copy_of(_called(code)).cpu()
 
@@ -124,7 +124,7 @@ def _of_any_shape(code: Brought) -> models.Model:
     ):
         judged = heads(model.discriminator(samples))[0]
     if labels or trial.is_bounded(judged):
-        message = "with `images=False`, the GAN must take no labels and must return raw logits"
+        message = "`images=False` needs a GAN without labels whose discriminator returns raw logits"
         raise ConfigError(message=message, at=code.place, hint=trial.OWN_STEP)
 
     def gan(seed: int) -> Task:
@@ -145,11 +145,11 @@ class _AnyGenerator(Adapter):
 def _single_of(
     code: Brought, text_of: Callable[[object], str], *, sends_frozen: bool
 ) -> models.Model:
-    """Builds the model for a `Learner`, or for a function that returns one."""
+    """Builds the internal model from a user's `Learner`, or from a function that returns one."""
     learner, place = _called(code), code.place
     if not any(parameter.requires_grad for parameter in learner.module.parameters()):
         message = "the module has no trainable parameters"
-        raise ConfigError(message=message, at=place, hint="call its `requires_grad_()`")
+        raise ConfigError(message=message, at=place, hint="unfreeze it with `requires_grad_()`")
     shape, function = input_shape(learner, place), learner.loss
     if isinstance(function, nn.Module) and any(one.requires_grad for one in function.parameters()):
         line = f"the parameters of the loss at {place} are not trained; {trial.OWN_STEP}"
@@ -172,12 +172,13 @@ def _single_of(
     is_batch = isinstance(y, Tensor) and y.shape[:1] == (trial.batch(),)
     if not is_batch or (classifies(learner) and (y.dim() != 2 or y.shape[1] < 2)):
         raise ConfigError(
-            expected="a logit for each input and class" if is_batch else "an output for each input",
+            expected="the module to return "
+            + ("logits of shape (batch, classes)" if is_batch else "one output per input"),
             got=f"shape {tuple(y.shape)} for {len(x)} inputs"
             if isinstance(y, Tensor)
             else f"`{type(y).__name__}`",
             at=place,
-            hint="a regressor needs its loss, such as `loss=nn.MSELoss()`" if is_batch else "",
+            hint="for regression, pass a loss such as `loss=nn.MSELoss()`" if is_batch else "",
         )
     if isinstance(several, tuple | list):
         if function is None:
@@ -215,10 +216,13 @@ def _single_of(
 
 
 def pair_of(code: Brought, *, sends_frozen: bool = False) -> models.Model:
-    """Builds the model for two modules, a `Model`, or a function that returns either.
+    """Builds the internal model from a user's generator and discriminator.
+
+    `code` holds the two modules, a `p2pgan.Model`, or a function that returns either. With
+    `sends_frozen`, frozen weights are always exchanged and saved along with the trained ones.
 
     Raises:
-        ConfigError: naming file and line, if they cannot be trained.
+        ConfigError: if the modules cannot be trained. It names the user's file and line.
     """
     with torch.inference_mode(False), torch.enable_grad(), seeded(0):
         model = _made(code)
@@ -226,7 +230,7 @@ def pair_of(code: Brought, *, sends_frozen: bool = False) -> models.Model:
         form_g, form_d = trial.forms(_copy(model, code.place), code.place)
         latent = math.prod(form_g.latent_shape) + form_g.labels
         if model.classes >= latent:
-            expected = f"fewer than {latent} classes (the size of the generator's latent)"
+            expected = f"fewer than {latent} classes, since the one-hot class must fit the latent"
             raise ConfigError(expected=expected, got=f"`{model.classes}`", at=code.place)
         shapes: dict[Net, trial.Shape] = {"G": (latent,), "D": form_g.image_shape}
         # The user may later modify modules that were passed as objects, so use our copies.
@@ -279,11 +283,11 @@ def pair_of(code: Brought, *, sends_frozen: bool = False) -> models.Model:
 
 
 def _check_frozen(model: Model, place: str) -> None:
-    """Raises for a fully frozen generator, and warns of a fully frozen discriminator.
+    """Raises if all generator parameters are frozen, and warns if all discriminator ones are.
 
-    `Run.generator` and many training loops leave a whole module frozen.
+    This is an easy mistake, since `Run.generator` and many training loops leave a module frozen.
     """
-    hint = "call its `requires_grad_()`"
+    hint = "call `requires_grad_()` on it"
     if {p.requires_grad for p in model.generator.parameters()} == {False}:
         message = "cannot train the generator: its parameters are all frozen"
         raise ConfigError(message=message, at=place, hint=hint)
@@ -296,7 +300,7 @@ def _is_function(value: object) -> bool:
 
 
 def _called(code: Brought) -> Any:
-    """Returns the user's object, or its result if it is a function."""
+    """Returns the user's model object, calling it first if it is a factory function."""
     value: Any = code.value
     if not _is_function(value):
         return value
@@ -312,10 +316,10 @@ def _made(code: Brought) -> Model:
     parts = list(value) if isinstance(value, tuple | list) else [value]
     if len(parts) != 2 or not all(isinstance(part, nn.Module) for part in parts):
         raise ConfigError(
-            expected="a generator and a discriminator, two `nn.Module`s, or a `p2pgan.Model`",
+            expected="a generator and a discriminator (two `nn.Module`s), or a `p2pgan.Model`",
             got=", ".join(f"`{type(part).__name__}`" for part in parts) or "nothing",
             at=code.place,
-            hint="write `return Generator(), Discriminator()`, or use `p2pgan.Learner` or `Task`",
+            hint="return both modules; if your model is not a GAN, use `p2pgan.Learner` or `Task`",
         )
     return _copy(Model(*parts), code.place)
 
@@ -337,7 +341,8 @@ def _copy(model: Model, place: str) -> Model:
 def _for_training(module: nn.Module) -> nn.Module:
     """Returns a float32 copy on the CPU, unwrapped from `torch.compile` or `DataParallel`.
 
-    Submodules in evaluation mode within a training module stay in that mode.
+    The copy is in training mode, except for submodules that the user had put in evaluation mode
+    while the module itself was training.
     """
     module = getattr(module, "_orig_mod", module)
     if isinstance(module, nn.DataParallel | nn.parallel.DistributedDataParallel):
@@ -357,7 +362,11 @@ def _for_training(module: nn.Module) -> nn.Module:
 
 
 def _filled(adapter: Adapter, shape: trial.Shape, *, sends_frozen: bool) -> Adapter:
-    """Initializes lazy layers with one pass, and may exclude frozen weights from the vector."""
+    """Finishes setting up a wrapped module whose inputs have this shape, and returns it.
+
+    It initializes lazy layers with one forward pass. Unless `sends_frozen` is set, it also marks
+    large frozen weights as constants that are neither exchanged nor saved.
+    """
     x = trial.noise(trial.batch(), *shape)
     with torch.no_grad():
         if any(map(nn.parameter.is_lazy, (*adapter.parameters(), *adapter.buffers()))):

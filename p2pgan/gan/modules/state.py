@@ -41,7 +41,7 @@ if hasattr(os, "register_at_fork"):
 
 @dataclass(frozen=True)
 class Entry:
-    """Describes a module's parameter or buffer, and converts it to and from a node's vector."""
+    """Describes a module's parameter or buffer, and how it is stored in a node's flat weights."""
 
     names: tuple[str, ...]
     """The tensor's names in the module. A tied tensor has several."""
@@ -56,20 +56,21 @@ class Entry:
 
     @property
     def is_transposed(self) -> bool:
-        """Whether the tensor is a trained matrix, which is stored as `(inputs, outputs)`.
+        """Whether the tensor is a trainable matrix, stored transposed as `(inputs, outputs)`.
 
-        Built-in layers do the same: batched products are faster, and gradients need no copy.
+        That matches the built-in layers, makes batched matmuls faster, and avoids copying
+        gradients.
         """
         return len(self.shape) == 2 and self.role == "weight"
 
     def for_vector(self, tensor: Tensor) -> Tensor:
-        """Converts the module's tensor to the layout of a node's vector."""
+        """Converts a module's tensor to its stored form: float32, weight matrices transposed."""
         return (
             (tensor.mT if self.is_transposed else tensor).detach().float().reshape(self.slot.shape)
         )
 
     def for_module(self, values: Tensor) -> Tensor:
-        """Converts values from a node's vector to the module's shape, dtype and memory format."""
+        """Undoes `for_vector`: gives stored values the module's shape, dtype and memory format."""
         if self.is_transposed:
             return values.mT
         if not self.shape:
@@ -82,10 +83,10 @@ class Entry:
 
 
 def entries_of(module: nn.Module) -> tuple[Entry, ...]:
-    """Returns a module's tensors in vector order: trained ones, then frozen ones and buffers.
+    """Lists the module's tensors that make up a node's flat weights, trainable ones first.
 
-    It leaves out masks with infinities, which other nodes would reject, and the batch counter of a
-    batch norm that does not use it.
+    It omits frozen weights marked by `fix_frozen`, constant tensors with infinities (such as
+    attention masks, which peers would reject), and unused batch-norm counters.
     """
     names_of: dict[Tensor, list[str]] = {}
     for prefix, part in module.named_modules():
@@ -109,9 +110,11 @@ def _is_left_out(owner: nn.Module, tensor: Tensor) -> bool:
 
 
 def fix_frozen(module: nn.Module, run: Callable[[nn.Module], object]) -> str:
-    """Leaves the frozen parameters out of the vector, if they are many and `run` changes none.
+    """Marks a module's frozen parameters as constants that are neither exchanged nor saved.
 
-    Returns their digest, which nodes must have in common; empty if they stay in the vector.
+    It does so only if they hold at least `_CONSTANTS_MIN` values, and the forward pass `run` does
+    not modify them. Returns a hash of their values, which must match between nodes, or "" if
+    nothing was marked.
     """
     frozen = {name: one for name, one in module.named_parameters() if not one.requires_grad}
     if sum(map(Tensor.numel, frozen.values())) < _CONSTANTS_MIN:
@@ -141,13 +144,13 @@ def _is_channels_last(tensor: Tensor) -> bool:
 
 
 def tensors_of(module: nn.Module, entries: Sequence[Entry]) -> list[Tensor]:
-    """Returns the module's tensor for each entry."""
+    """Returns the module's parameters and buffers that `entries` describe, in the same order."""
     places = (entry.names[0].rpartition(".") for entry in entries)
     return [getattr(module.get_submodule(owner), name) for owner, _, name in places]
 
 
 def values_of(module: nn.Module, entries: Sequence[Entry]) -> list[Tensor]:
-    """Returns the module's tensor for each entry, in the layout of a node's vector."""
+    """Like `tensors_of`, but converts each tensor to the form stored in a node's flat weights."""
     return list(map(Entry.for_vector, entries, tensors_of(module, entries)))
 
 
@@ -189,7 +192,10 @@ ROUNDING: Final = 1e-5
 
 
 def renewed(module: nn.Module, entries: Sequence[Entry], values: Sequence[Tensor]) -> list[Tensor]:
-    """Returns a node's values with averaged spectral-norm vectors repaired by a power iteration."""
+    """Returns a module's tensors `values`, with spectral norm's `u` and `v` vectors repaired.
+
+    Averaging between nodes makes these unit vectors too short. One power iteration restores them.
+    """
     result = list(values)
     places = {name: place for place, entry in enumerate(entries) for name in entry.names}
     for names, axis in _norms(module):
@@ -204,8 +210,11 @@ def renewed(module: nn.Module, entries: Sequence[Entry], values: Sequence[Tensor
 
 
 def _norms(module: nn.Module) -> Iterator[tuple[list[str], int]]:
-    """Yields the names of W, u and v, and W's axis for u, for both spectral-norm APIs of
-    PyTorch."""
+    """Finds a module's spectrally normalized weights, under both of PyTorch's APIs.
+
+    For each it yields the names of the weight and its `u` and `v` vectors, and the weight's output
+    axis.
+    """
     for name, part in module.named_modules():
         if isinstance(part, _SpectralNorm) and name.endswith(".0"):
             yield [f"{name.removesuffix('.0')}.original", f"{name}._u", f"{name}._v"], part.dim

@@ -33,7 +33,11 @@ _WATCHED: Final = 32
 
 @contextmanager
 def own_randomness(device: torch.device) -> Iterator[Any]:
-    """Yields a function that seeds the global random generators, and restores them on exit."""
+    """Lets a `with` block reseed the global RNGs of PyTorch, NumPy and Python temporarily.
+
+    It yields a function that seeds them all from a hash of its arguments. Their previous states are
+    restored on exit.
+    """
     before = random.getstate(), np.random.get_state()  # noqa: NPY002 - transforms draw from it
     with seeded(0) as generator, seeded(0, device) as on_device:
 
@@ -69,10 +73,9 @@ def in_range(task: Task, images: Tensor) -> Tensor:
 
 
 class _Node:
-    """Holds one node's task and its position in its data.
+    """Holds one node's copy of the user's `Task`, and its position in its data loader.
 
-    Each step is seeded by its number, so resuming needs no state of the global random
-    generators.
+    Each step is seeded by its number, so resuming needs no state of the global random generators.
     """
 
     def __init__(self, task: Task, name: tuple[int, str], loader: Iterable[Any] | None) -> None:
@@ -101,7 +104,8 @@ class _Node:
                 self._taken += 1
                 return batch
             if not self._taken:
-                raise ConfigError(message=f"the data of `{self.name[1]}` yields no batch", at=place)
+                message = f"the data loader of node `{self.name[1]}` yields no batches"
+                raise ConfigError(message=message, at=place)
             self._batches, self._passes, self._taken = None, self._passes + 1, 0
             self._pass_began = saved(self._generators)
 
@@ -116,12 +120,12 @@ class _Node:
 
 
 class OwnStep:
-    """Trains a cohort by calling the `step` of a user's `Task`.
+    """Trains each node by calling `step` on its own copy of a user's `Task`.
 
     Args:
         loaders: each node's batches; `None` uses the run's images and labels.
-        every: the iterations of a round.
-        total: the iterations of the run.
+        every: the number of iterations between two weight exchanges.
+        total: the number of iterations in the whole run.
     """
 
     def __init__(
@@ -152,7 +156,9 @@ class OwnStep:
         real = [] if node.loader is not None else feed.real
         metrics = self._steps(node, rows, iterations, iter(real))
         if not (metrics or layer.is_image or has(node.task, "evaluate")):
-            message = "`step` returns no loss, and there is no `evaluate` to score the task by"
+            message = (
+                "cannot score your `Task`: its `step` returns no loss and it has no `evaluate`"
+            )
             raise ConfigError(message=message, at=layer.place, hint="return the loss from `step`")
         self._watched += iterations * (index == 0)
         if self._idle and self._watched >= self._watched_max:
@@ -215,12 +221,15 @@ class OwnStep:
         self._idle.clear()
 
     def remember(self, node: int) -> bytes:
-        """Serializes a node's local tensors, its optimizers and its position in its data."""
+        """Serializes the task state that a node does not exchange, for a checkpoint.
+
+        That includes its local tensors, its optimizers and its position in its data.
+        """
         shared = {name for one in self._layer.entries for name in one.names}
         return packed(self._nodes[node].state(shared))
 
     def recall(self, node: int, state: bytes) -> None:
-        """Restores a node's state; only tensors and plain values are read."""
+        """Restores a node's task from the result of `remember`, without unpickling any code."""
         with (
             torch.inference_mode(False),
             blamed("a saved state that fits the task", self._layer.place),

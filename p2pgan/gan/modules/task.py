@@ -49,18 +49,23 @@ class Task(nn.Module):
         raise NotImplementedError
 
     def sample(self, count: int) -> Tensor:
-        """Returns new examples, made by the shared networks alone. It is optional."""
+        """Returns `count` generated examples. It is optional, and must not use `local` networks."""
         raise NotImplementedError
 
     def evaluate(self, batch: Any) -> Metrics:
-        """Returns metrics of the shared networks on a held-out batch. It is optional.
+        """Optionally, returns metrics on a held-out batch, without using networks named in `local`.
 
-        Unless the task makes images, `loss` or else the first metric ranks it; lower is better.
+        If the task does not generate images, the metric named `loss` (or else the first one) is its
+        main score, and lower is better.
         """
         raise NotImplementedError
 
     def on_round(self, number: int, metrics: dict[str, float]) -> None:
-        """Runs before each exchange, and gets the round's mean of each metric from `step`."""
+        """Optional hook that runs at the end of each round, before nodes exchange weights.
+
+        `number` counts rounds from 1, and `metrics` holds the round's mean of each value that
+        `step` returned.
+        """
 
 
 def has(task: Task, method: str) -> bool:

@@ -38,7 +38,7 @@ def shared_entries(task: Task) -> tuple[Entry, ...]:
 
 
 def put(task: Task, entries: Sequence[Entry], values: Sequence[Tensor]) -> None:
-    """Writes the values of a vector into a task's own tensors, which its optimizers refer to."""
+    """Copies weights into a task's tensors in place, so that its optimizers still refer to them."""
     with torch.no_grad():
         for entry, own, new in zip(entries, tensors_of(task, entries), values, strict=True):
             own.copy_(entry.for_module(new))
@@ -54,7 +54,10 @@ def numbers_of(metrics: Any, place: str) -> dict[str, float]:
 
 
 class Samples(Adapter):
-    """Wraps a task as a generator. Latents only set the count; the task draws its own noise."""
+    """Wraps a user's `Task` as a generator module that calls the task's `sample`.
+
+    Only the number of latents is used, since the task draws its own noise.
+    """
 
     def __init__(self, task: Task, *, is_image: bool) -> None:
         super().__init__(task)
@@ -74,7 +77,10 @@ class Samples(Adapter):
 
 @dataclass(frozen=True, eq=False, repr=False)
 class TaskLayer(Layer):
-    """A layer whose tensors are a task's shared ones, and whose output is the task's samples."""
+    """Presents a user's `Task` as a layer, whose weights are the tensors that nodes exchange.
+
+    Applying the layer calls the task's `sample`.
+    """
 
     task: Task
     """The task in its initial state. It is copied, and never changed."""
@@ -89,7 +95,7 @@ class TaskLayer(Layer):
         return tuple(entry.slot for entry in self.entries)
 
     def loaded(self, values: Sequence[Tensor]) -> Task:
-        """Returns a copy in evaluation mode, with these shared tensors."""
+        """Returns a copy of the task in evaluation mode, with `values` as its exchanged tensors."""
         with torch.inference_mode(False):
             task = copy_of(self.task).to(values[0].device)
             put(task, self.entries, renewed(task, self.entries, [one.clone() for one in values]))
@@ -113,7 +119,7 @@ class TaskLayer(Layer):
 
 @dataclass(frozen=True)
 class TaskNetwork(Network):
-    """A network whose one layer is a task."""
+    """A `Network` that wraps a user's `Task`, so that its weights can be exchanged and saved."""
 
     layers: tuple[TaskLayer]
     outline: tuple[str, ...]
@@ -127,36 +133,40 @@ class TaskNetwork(Network):
         del init
         task, entries = self.made(int(rng.integers(2**63))), self.layers[0].entries
         if shared_entries(task) != entries:
-            message = "the task function must return the same tensor shapes on every call"
+            message = "your function must build a `Task` with the same architecture on every call"
             raise ConfigError(message=message, at=self.layers[0].place)
         return torch.cat([values.flatten() for values in values_of(task, entries)])
 
     def task_of(self, vector_P: Tensor) -> Task:
-        """Returns a copy of the task with a node's shared tensors, on the CPU."""
+        """Returns a CPU copy of the user's `Task`, loaded with a node's flat weights `vector_P`."""
         return self.layers[0].loaded(
             [view[0] for view in self.views(vector_P.detach().cpu()[None])]
         )
 
     def with_weights(self, vector_P: Tensor) -> nn.Module:
-        """Returns the task with a node's shared tensors, wrapped as a generator."""
+        """Returns a module that calls the task's `sample` with the flat weights `vector_P`."""
         samples = Samples(self.task_of(vector_P), is_image=self.layers[0].is_image)
         return samples.eval().requires_grad_(False)
 
 
 def model_of(made: Callable[[int], Task], label: str, place: str, code: str) -> models.Model:
-    """Builds the model for a task. `code` is a text that identifies the task's methods.
+    """Validates a user's `Task`, and builds the internal model for it.
+
+    `made(seed)` builds the task, `label` names it, and `place` is its location for errors. `code`
+    is text that identifies its methods, and is hashed into the model's name.
 
     Raises:
-        ConfigError: if it has no step or nothing to share, or its samples need a local network.
+        ConfigError: if the task has no `step`, an invalid `local`, no trainable parameter to
+            exchange, a tensor of an unsupported dtype, or a `sample` that fails.
     """
     task = made(0)
     entries, own = shared_entries(task), {name.split(".")[0] for name in task.state_dict()}
     reasons = {
-        "a task needs a method `step(self, batch)`": not has(task, "step"),
-        f"`local` must be a tuple of attributes with tensors, among {sorted(own)}": type(task.local)
+        "your `Task` must define a method `step(self, batch)`": not has(task, "step"),
+        f"`Task.local` must be a tuple of attribute names from {sorted(own)}": type(task.local)
         not in (tuple, list)
         or not own >= {*task.local},
-        "a task needs a trainable parameter outside `local`": all(
+        "your `Task` has nothing to exchange: it needs a trainable parameter outside `local`": all(
             e.slot.is_buffer for e in entries
         ),
         "a shared tensor must be float32 or integer; for lower precision use `torch.autocast`": any(
@@ -192,9 +202,10 @@ def model_of(made: Callable[[int], Task], label: str, place: str, code: str) -> 
 
 
 def _sample_shape(task: Task, place: str) -> tuple[int, ...]:
-    """Returns the shape of one sample, and warns if `sample` depends on a local network.
+    """Returns the shape of one example from `task.sample`.
 
-    Sampling uses only the shared tensors, so a local network would be untrained.
+    It warns if `sample` uses a network named in `task.local`. Only exchanged weights are loaded for
+    sampling, so that network would be untrained.
     """
     tried, shaken = copy_of(task).eval(), copy_of(task).eval()
     with (

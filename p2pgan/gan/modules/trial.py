@@ -48,25 +48,27 @@ Shape = tuple[int, ...]
 TRIAL: Final[ContextVar[tuple[int, float]]] = ContextVar("trial", default=(BATCH, -1.0))
 """The batch size and the lowest input value of the trials. Others are tried if these fail."""
 
-OWN_STEP: Final = "for other designs, write your own training step as a `p2pgan.Task`"
+OWN_STEP: Final = "for other kinds of model, write your own training step as a `p2pgan.Task`"
 _LABELS_HINT: Final = (
     f"if the second argument is a label, use `p2pgan.Model(G, D, classes=10)`; {OWN_STEP}"
 )
 
 
 def batch() -> int:
-    """Returns the batch size of the current trial."""
+    """Returns the batch size with which a user's modules are currently being test-run."""
     return TRIAL.get()[0]
 
 
 def noise(*shape: int) -> Tensor:
-    """Returns deterministic pseudorandom inputs for a trial."""
+    """Returns reproducible uniform random inputs of this shape, to test-run a user's module."""
     values = np.random.default_rng(0).uniform(TRIAL.get()[1], 1, shape)
     return torch.from_numpy(values.astype(np.float32))
 
 
 def forms(model: Model, place: str) -> tuple[GeneratorForm, DiscriminatorForm]:
-    """Infers the inputs and outputs of both modules by running them, which changes their buffers.
+    """Infers the input and output formats of a user's generator and discriminator by running them.
+
+    This may change their buffers, such as batch-norm statistics.
 
     Raises:
         ConfigError: if they are not an image generator and discriminator; it names file and line.
@@ -79,7 +81,11 @@ def forms(model: Model, place: str) -> tuple[GeneratorForm, DiscriminatorForm]:
 
 
 def latent_of(model: Model, place: str) -> tuple[Shape, list[Tensor], Tensor]:
-    """Returns a generator's latent shape, its label arguments, and its first output in a trial."""
+    """Test-runs a user's generator to find out which inputs it takes.
+
+    Returns the shape of one latent, the label arguments that worked (none if it takes no labels),
+    and the generated batch.
+    """
     (names, required), at = _arguments(model.generator), _place_of(model.generator, place)
     if required > 1 and not model.classes:
         got = f"`forward({', '.join(names)})`"
@@ -106,7 +112,11 @@ def latent_of(model: Model, place: str) -> tuple[Shape, list[Tensor], Tensor]:
 def _with_labels(
     module: nn.Module, shapes: Sequence[Shape], classes: int
 ) -> tuple[list[Tensor], tuple[Shape, Any, list[Tensor]]]:
-    """Calls `_first_that_runs` with integer, one-hot or no labels; returns labels and result."""
+    """Test-runs a module with integer labels, then with one-hot labels if that fails.
+
+    No labels are passed if `classes` is 0. Returns the label arguments that worked, and the result
+    of `_first_that_runs`.
+    """
     more = [torch.arange(batch()) % classes] if classes else []
     try:
         return more, _first_that_runs(module, shapes, *more)
@@ -123,7 +133,10 @@ def is_bounded(made: Tensor) -> bool:
 
 
 def _generator(model: Model, place: str) -> tuple[GeneratorForm, Shape]:
-    """Infers a generator's form, and returns it with the module's own shape for one image."""
+    """Infers the input and output format of a user's generator.
+
+    It also returns the shape of one image as the module outputs it, which may be flat.
+    """
     shape, more, output = latent_of(model, place)
     own = tuple(output.shape[1:])
     form = GeneratorForm(
@@ -154,9 +167,10 @@ def _latent_shapes(model: Model, labels: int) -> list[Shape]:
 
 
 def _image_shape(made: Shape, said: Sequence[int] | None, at: str) -> tuple[int, int, int]:
-    """Infers `(C, H, W)` from an output shape, which may be flat or lack its single channel.
+    """Infers an image shape `(C, H, W)` from `made`, the shape of one generator output.
 
-    Axes in another order are rejected and never reshaped.
+    The output may be flat, or lack the channel axis if it is gray. `said` is the shape that the
+    user declared, if any. Other layouts, such as channels last, raise a `ConfigError`.
     """
     values = math.prod(made)
     if said is not None:
@@ -170,9 +184,11 @@ def _image_shape(made: Shape, said: Sequence[int] | None, at: str) -> tuple[int,
         if is_laid_out and channels * height * width == values:
             return channels, height, width
     wanted = "(channels, height, width), with 1 or 3 channels" if said is None else tuple(said)
-    hint = "flat images that are not square need `p2pgan.Model(G, D, image_shape=(1, 6, 10))`"
+    hint = "if the images are not square, pass `image_shape=(C, H, W)` to `p2pgan.Model`"
     is_open = said is None and len(made) == 1
-    hint = f"{hint}; " * is_open + "other data need `p2pgan.Model(G, D, images=False)`"
+    hint = (
+        f"{hint}; " * is_open + "for data other than images, use `p2pgan.Model(G, D, images=False)`"
+    )
     raise _error(f"generated images of shape {wanted}", f"shape {made}", at, hint)
 
 
@@ -248,7 +264,11 @@ def _discriminator(
 
 
 def _labels_taken(model: Model, at: str) -> tuple[int, int]:
-    """Returns the number of classes that a discriminator takes, and its required arguments."""
+    """Inspects the signature of a user's discriminator, to see whether it takes class labels.
+
+    Returns the number of classes (0 if it takes no labels), and the number of required arguments of
+    its `forward`.
+    """
     names, required = _arguments(model.discriminator)
     if required > 1 and not model.classes:
         got = f"`forward({', '.join(names)})`"
@@ -263,7 +283,7 @@ def _labels_taken(model: Model, at: str) -> tuple[int, int]:
 def _check_outputs(model: Model, outputs: int, at: str) -> None:
     if outputs != 1 + model.classes:
         wanted = f"1 + {model.classes} outputs" if model.classes else "one output"
-        hint = "return patches as `(B, 1, H, W)`; only outputs for classes need `classes=`"
+        hint = "return patch logits as `(B, 1, H, W)`, or declare class outputs with `classes=`"
         hint = (
             f"{hint}; {OWN_STEP}"
             if outputs > 1
@@ -280,7 +300,9 @@ def _is_logit(part: Tensor) -> bool:
 def _first_that_runs(
     module: nn.Module, shapes: Sequence[Shape], *more: Tensor
 ) -> tuple[Shape, Any, list[Tensor]]:
-    """Returns the first input shape that a module accepts, its outputs, and its sigmoids' results.
+    """Runs a module on random inputs of each shape in turn, until one works.
+
+    Returns that shape, the module's output, and the result of every sigmoid call within it.
 
     Raises:
         Exception: if no shape works, the error of the attempt that ran the most submodules.
@@ -311,7 +333,10 @@ def _arguments(module: nn.Module) -> tuple[list[str], int]:
 
 
 def _last_step(output: Tensor) -> Any:
-    """Returns the autograd node that determines the range of an output."""
+    """Returns the last autograd operation behind `output`, skipping reshapes, means and the like.
+
+    That operation, such as a sigmoid, determines the range of the output's values.
+    """
     step = output.grad_fn
     while step is not None and step.name().startswith(KEEP_RANGE):
         step = step.next_functions[0][0]
@@ -333,7 +358,10 @@ def _spans_unit(module: nn.Module, shape: Shape, *more: Tensor) -> bool:
 
 
 class _Saturated(TorchFunctionMode):
-    """Drives bounded functions to their lower limit for half a batch, and upper for the rest."""
+    """A context that saturates sigmoid, tanh and clamp calls, to reveal a module's output range.
+
+    Their inputs are replaced by -100 for half of the batch, and by 100 for the other half.
+    """
 
     def __torch_function__(
         self,
@@ -366,7 +394,9 @@ def _error(expected: str, got: str, at: str, hint: str = OWN_STEP) -> ConfigErro
 
 
 def tried_layer(module: nn.Module, shape: Shape, place: str) -> ModuleLayer:
-    """Wraps a module as a layer, with the traits that it shows on inputs of this shape.
+    """Wraps a module as a layer, after test runs on inputs of this shape.
+
+    They show whether it is random, whether samples affect each other, and whether `vmap` works.
 
     Raises:
         ConfigError: if the module does not work with a node's tensors substituted for its own.
@@ -378,7 +408,7 @@ def tried_layer(module: nn.Module, shape: Shape, place: str) -> ModuleLayer:
         layer = replace(layer, is_contiguous=True)
         output = layer.apply(_of_two(layer), x, training=True)
     if output.requires_grad:
-        message = "the module uses parameters that are not registered in it"
+        message = "the module's `forward` uses parameters that are not in its `parameters()`"
         hint = "keep layers in attributes or an `nn.ModuleList`, not in a lambda, global or list"
         raise ConfigError(message=message, at=place, hint=hint)
     is_random, is_coupled = _draws_and_couples(layer, x[0])
@@ -395,12 +425,15 @@ def tried_layer(module: nn.Module, shape: Shape, place: str) -> ModuleLayer:
 
 
 def _of_two(layer: ModuleLayer) -> list[Tensor]:
-    """Returns the module's tensors duplicated for two nodes."""
+    """Returns the module's weights stacked twice along a new first axis, as if for two nodes."""
     return [torch.stack([values] * 2) for values in values_of(layer.module, layer.entries)]
 
 
 def _results(layer: ModuleLayer, x: Tensor) -> list[Tensor]:
-    """Runs a forward and backward pass, and returns the resulting tensors and the outputs."""
+    """Runs a forward and backward pass for two nodes, to compare ways of running a module.
+
+    Returns the layer's parameters and buffers after the pass, followed by its output.
+    """
     tensors = _of_two(layer)
     y, pullback = layer.vjp(tensors, x)
     pullback(noise(*y.shape), inputs=True, parameters=True)

@@ -35,7 +35,10 @@ _SCALE: Final = 1.0
 
 
 class DinoFeatures(nn.Module):
-    """Computes the mean token after the first blocks, randomly projected to `FEATURES` values."""
+    """Extracts image features with the first transformer blocks of a pretrained DINOv2.
+
+    The patch tokens are averaged, and randomly projected to `FEATURES` dimensions.
+    """
 
     def __init__(self, path: Path, rng: np.random.Generator) -> None:
         super().__init__()

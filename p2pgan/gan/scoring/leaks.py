@@ -40,7 +40,7 @@ class Estimate(NamedTuple):
 
 
 def thumbnails(images: ImagesU8) -> Tensor:
-    """Returns images in [-1, 1] with sides of at most `_SIDE`."""
+    """Converts uint8 images to floats in [-1, 1], downscaled to at most `_SIDE` pixels per side."""
     size = [min(side, _SIDE) for side in images.shape[2:]]
     parts = np.split(images, range(500, len(images), 500))
     pooled = (
@@ -51,10 +51,10 @@ def thumbnails(images: ImagesU8) -> Tensor:
 
 
 def pixel_distances(images_KCHW: Tensor, among_MCHW: Tensor) -> tuple[Tensor, Tensor]:
-    """Returns each thumbnail's distance to the nearest of the others, and that one's index.
+    """Finds the nearest image in `among_MCHW` for each of `images_KCHW`, allowing flips and shifts.
 
-    Thumbnails may be flipped and shifted to match. For each flip, blurred images select candidates,
-    which are then compared at every shift.
+    Returns the Euclidean distances and the indices. The search is approximate: low-resolution
+    versions select a few candidates, which are then compared at every small shift.
     """
     height, width = images_KCHW.shape[2:]
     shift = min(_SHIFT, min(height, width) // 8)
@@ -105,7 +105,9 @@ class Attack(NamedTuple):
 
     @classmethod
     def of(cls, members_K: Tensor, controls_M: Tensor) -> "Attack":
-        """Evaluates the scores of training and held-out images.
+        """Measures how well an attack's scores separate training images from held-out ones.
+
+        `members_K` holds the scores of training images, and `controls_M` those of held-out images.
 
         The AUC's interval follows Hanley and McNeil (1982).
         """
@@ -122,13 +124,20 @@ class Attack(NamedTuple):
 
     @property
     def succeeds(self) -> bool:
-        """Whether the attack beats chance, with margins for multiple attacks and few controls."""
+        """Whether the attack identifies training images significantly better than chance.
+
+        The thresholds leave a margin, since several attacks are tried and held-out images may be
+        few.
+        """
         alarms = Estimate.of_share(int(FALSE_ALARMS * self.controls), self.controls)
         return self.auc.low > 0.52 or self.hits.low > alarms.high
 
     def outcome(self, planted: "Attack | None") -> Literal["leak", "no leak found", "inconclusive"]:
-        """Returns the verdict. "No leak found" requires that the attack found the `planted`
-        leak."""
+        """Returns "leak" if this attack succeeds, and otherwise whether its failure means anything.
+
+        `planted` is the same attack on a deliberately leaky control. The verdict is "no leak found"
+        if that one succeeds, and "inconclusive" otherwise.
+        """
         if self.succeeds:
             return "leak"
         return "no leak found" if planted is not None and planted.succeeds else "inconclusive"

@@ -25,9 +25,10 @@ def mean_features(scorer: Scorer, images_KCHW: Tensor) -> Tensor:
 
 
 def generator_merit(scorer: Scorer, real_F: Tensor, images_KCHW: Tensor) -> float:
-    """Returns `1 / ‖μ_r - μ_g‖²`, the inverse of FID's first term; 0 for non-finite images.
+    """Returns a cheap quality score for generated images; higher is better.
 
-    `real_F` is μ_r, the mean features of real images.
+    It is `1 / ‖μ_r - μ_g‖²`, the inverse of FID's first term, where μ_r (`real_F`) and μ_g are the
+    mean features of real and generated images. It is 0 if an image is not finite.
     """
     if not images_KCHW.isfinite().all():
         return 0.0
@@ -38,16 +39,18 @@ def generator_merit(scorer: Scorer, real_F: Tensor, images_KCHW: Tensor) -> floa
 def discriminator_merit(
     model: Model, vector_P: Tensor, own_P: Tensor, images: Tensor, *, projection: bool = False
 ) -> float:
-    """Returns the correlation between the logits of a discriminator and the node's own, at least 0.
+    """Rates a received discriminator by how well its logits correlate with the node's own.
+
+    The result is the Pearson correlation, or 0 if that is negative or undefined.
 
     Accuracy on real and generated images would not work, because a discriminator that was trained
     against another generator often does no better than a forged one.
 
     Args:
-        model: the pair that both belong to.
-        vector_P: the discriminator to rate.
-        own_P: the node's own discriminator.
-        images: real and generated ones, `(K, C, H, W)`.
+        model: the architecture of both discriminators.
+        vector_P: the flat weights of the discriminator to rate.
+        own_P: the flat weights of the node's own discriminator.
+        images: real and generated images, `(K, C, H, W)`.
         projection: whether an image has a logit for each class; all of them count.
     """
     views = model.discriminator.views(torch.stack([vector_P, own_P]))

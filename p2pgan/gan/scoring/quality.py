@@ -66,7 +66,11 @@ class Copies:
 
     @classmethod
     def of(cls, generated_K: Tensor, tests_M: Tensor, training: int) -> "Copies":
-        """Counts copies, given each generated and test image's distance to the training images.
+        """Counts the generated images that are suspiciously close to a training image.
+
+        `generated_K` and `tests_M` hold each generated and test image's distance to its nearest
+        training image. The test images set the threshold. `training` is the number of training
+        images.
 
         Test images that are near-duplicates of training images are left out.
         """
@@ -77,10 +81,11 @@ class Copies:
 
     @property
     def are_many(self) -> bool:
-        """Whether there are more copies than chance explains.
+        """Whether more generated images look like copies of training images than chance explains.
 
-        With few test images the threshold may be too high. Honest images exceed a copy rate of
-        `5 / (tests + 1)` with a probability of `exp(-5)`.
+        The limit is the fraction `TOO_MANY`, or `5 / (tests + 1)` if that is higher, because few
+        test images give an unreliable distance threshold. A generator that copies nothing exceeds
+        the latter with a probability of about `exp(-5)`.
         """
         by_chance = min(5 / (self.tests + 1), 0.9)
         return self.near > max(TOO_MANY, by_chance) * self.images
@@ -117,7 +122,10 @@ class Manifold:
 
     @classmethod
     def of(cls, vectors_MF: Tensor) -> "Manifold":
-        """Builds the manifold. With at most `NEIGHBORS` vectors, balls reach the furthest one."""
+        """Builds a ball around each vector that reaches its `NEIGHBORS`-th nearest neighbor.
+
+        If there are too few vectors for that, each ball reaches the farthest one.
+        """
         vectors_MF = vectors_MF.double()
         squares_M = vectors_MF.square().sum(1)
         radii = [
@@ -131,7 +139,7 @@ class Manifold:
         return cls(vectors_MF, squared_radii_M + ROUNDING * squares_M.max())
 
     def share_within(self, vectors_KF: Tensor) -> float:
-        """Returns the fraction of these vectors that lie in at least one ball."""
+        """Returns the fraction of `vectors_KF` that lie inside the estimated support."""
         squares_M = self.centers_MF.square().sum(1)
         # Within the ball of `m`: |v - m|^2 - r_m^2 <= 0. The least of these over `m` decides.
         return sum(
@@ -147,7 +155,10 @@ class Manifold:
 
 
 def precision_recall(real: Manifold, generated_KF: Tensor) -> tuple[float, float]:
-    """Returns precision and recall: the fraction of each set that lies in the other's manifold.
+    """Returns the precision and recall of generated images, measured in feature space.
+
+    Precision is the fraction of generated images within the real images' estimated support
+    (manifold), and recall is the fraction of real images within that of the generated ones.
 
     Args:
         real: the manifold of the real images' features.
@@ -155,15 +166,18 @@ def precision_recall(real: Manifold, generated_KF: Tensor) -> tuple[float, float
             balls.
     Returns:
         Precision and recall in [0, 1].
-    Source: Kynkaanniemi et al. 2019, section 3, equations 1 and 2; deviation: features of a small
-    classifier of the data at hand, in VGG-16's place.
+    Source: Kynkaanniemi et al. 2019, section 3, equations 1 and 2; unlike the paper, we use the
+    features of the run's scorer instead of VGG-16.
     """
     recall = Manifold.of(generated_KF).share_within(real.centers_MF)
     return real.share_within(generated_KF), recall
 
 
 def _less_own_square(vectors_KF: Tensor, others_MF: Tensor, squares_M: Tensor) -> Tensor:
-    """Returns `squares_m - 2 v m`, `(K, M)`: squared distances without the term `‖v‖²`."""
+    """Returns `squares_M - 2 v·m` for every row `v` of `vectors_KF` and `m` of `others_MF`.
+
+    If `squares_M` holds `‖m‖²`, this is the squared distance `‖v - m‖²` minus `‖v‖²`.
+    """
     return torch.addmm(squares_M, vectors_KF, others_MF.mT, alpha=-2.0)
 
 
@@ -272,7 +286,7 @@ class Quality:
         return cls(**figures, **counts, histogram=tuple(numbers[len(_FIGURES) :]))  # type: ignore[arg-type]
 
     def numbers(self) -> list[float]:
-        """Returns all fields as `FIGURES + C` numbers, to be sent between processes."""
+        """Flattens all fields into a list of numbers, histogram last, to send between processes."""
         return [*(getattr(self, name) for name in _FIGURES), *self.histogram]
 
 
@@ -296,7 +310,7 @@ class Yardstick:
     """The fraction of training images in each class, float64."""
 
     def quality(self, images_KCHW: Tensor, *, probes_KCHW: Tensor | None = None) -> Quality:
-        """Measures generated images.
+        """Computes FID, precision, recall and the other quality metrics of generated images.
 
         Args:
             images_KCHW: generated images in [-1, 1], float32; at least 2.
@@ -329,9 +343,10 @@ class Yardstick:
         )
 
     def real(self, images_MCHW: Tensor) -> Quality:
-        """Measures training images as a baseline that no generator should beat.
+        """Computes the quality metrics of real training images, as a baseline for generators.
 
-        `nearest` is measured on the test images, because a training image would find itself.
+        The distance to the nearest training image is measured from test images instead, because a
+        training image would find itself.
         """
         return self.quality(images_MCHW, probes_KCHW=self.test_MCHW)
 
@@ -352,7 +367,10 @@ class Yardstick:
         return Manifold.of(self._features_MF[: self._compared])
 
     def _manifold(self, count: int) -> Manifold:
-        """Returns the manifold of `count` test images, to match the number of generated ones."""
+        """Returns the k-nearest-neighbor balls of the first `count` test images' features.
+
+        Precision and recall need equally many real and generated images.
+        """
         return self._whole if count == self._compared else Manifold.of(self._features_MF[:count])
 
     def _histogram(self, probabilities_KC: Tensor) -> Tensor:
@@ -395,11 +413,11 @@ def classes_seen(histogram_C: Tensor) -> float:
 
 
 def class_divergence(histogram_C: Tensor, shares_C: Tensor) -> float:
-    """Returns `KL(histogram || shares)` in nats, which unlike the reverse is finite for lost
-    classes.
+    """Returns the KL divergence, in nats, of the generated class frequencies from the real ones.
 
-    If `c` of `C` equally frequent classes are generated equally often, it is `ln(C / c)`. It is
-    infinite if there are images of a class that the data does not have.
+    It is `KL(histogram_C || shares_C)`, which stays finite if a class is never generated.
+    Generating `c` of `C` equally frequent classes equally often gives `ln(C / c)`. It is infinite
+    if a generated class is absent from the real data.
     """
     has_any = histogram_C != 0  # 0 log 0 is 0, also where the data has none; NaN is not 0
     return float((histogram_C * (histogram_C / shares_C).log())[has_any].sum().clamp(min=0.0))

@@ -51,7 +51,9 @@ class HubFile:
 
 
 def fetched(file: HubFile, scorer: str) -> Path:
-    """Returns the path of a hub file, downloading it if needed. `scorer` is named in errors.
+    """Returns the local path of a Hugging Face Hub file, downloading it if needed.
+
+    `scorer` is the name of the network that needs the file, for error messages.
 
     Raises:
         ConfigError: if the file is in neither the user's folder, nor the cache, nor the hub.
@@ -69,8 +71,8 @@ def fetched(file: HubFile, scorer: str) -> Path:
     except Exception as error:  # noqa: BLE001 - the client passes on those of what it rests on
         command = f"hf download {file.repository} {file.name} --revision {file.revision}"
         raise ConfigError(
-            expected=f"the pretrained weights {file.repository}",
-            got=f"no file {path}" if folder else _reason(error),
+            message=f"cannot get the pretrained weights {file.repository}: "
+            + (f"there is no file {path}" if folder else _reason(error)),
             at=f"`{scorer}`",
             hint=f"run `{command} --local-dir FOLDER/{file.repository}` on a machine with internet "
             f"access, and set `{FOLDER_VARIABLE}=FOLDER` here",
@@ -93,8 +95,12 @@ def _check(path: Path, sha256: str) -> None:
         actual = error.strerror or str(error)
     if actual != sha256:
         raise CheckpointError(
-            expected=f"the SHA-256 `{sha256[:12]}…`",
-            got=f"`{actual[:12]}…`" if len(actual) == len(sha256) else actual,
+            message="the pretrained weights file failed its SHA-256 check: "
+            + (
+                f"`{actual[:12]}…` is not `{sha256[:12]}…`"
+                if len(actual) == len(sha256)
+                else actual
+            ),
             at=str(path),
             hint="the file is damaged; delete it and download it again",
         )
@@ -130,7 +136,9 @@ _EPSILON = 1e-5
 
 
 class ResNetFeatures(nn.Module):
-    """Extracts features with three stages of a ResNet-18. It has no classes, so MS is always 1.
+    """Extracts image features for FID with the first three stages of a pretrained ResNet-18.
+
+    It predicts no classes, so the mode score (MS) is always 1.
 
     Args:
         tensors: the weights, by timm's names.
@@ -164,7 +172,7 @@ class ResNetFeatures(nn.Module):
         return outputs[2::2]
 
     def _scaled(self, images_BCHW: Tensor) -> Tensor:
-        """Upscales images to at least `SIDE`, and normalizes them to three channels."""
+        """Upscales images to at least `SIDE` pixels, and applies ImageNet's RGB normalization."""
         height, width = images_BCHW.shape[2:]
         factor = SIDE / min(height, width)
         if factor > 1:
@@ -220,7 +228,7 @@ def _convolution(tensors: Mapping[str, Tensor], name: str, norm: str, stride: in
 
 
 def read_weights(path: Path) -> dict[str, Tensor]:
-    """Reads the weights that `ResNetFeatures` needs, which are a quarter of the file.
+    """Reads a ResNet-18 safetensors file, without the unused last stage and classifier head.
 
     Raises:
         CheckpointError: if the file is not a valid safetensors file.
@@ -231,5 +239,5 @@ def read_weights(path: Path) -> dict[str, Tensor]:
             return {name: opened.get_tensor(name) for name in names}
     except (OSError, SafetensorError) as error:
         raise CheckpointError(
-            expected="a safetensors file", got=f"`{error}`", at=str(path)
+            message=f"cannot read the pretrained weights: `{error}`", at=str(path)
         ) from None

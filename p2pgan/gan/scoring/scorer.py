@@ -62,7 +62,9 @@ SCALE = 10.0
 
 
 class RandomFeatures(nn.Module):
-    """Extracts features with random He-initialized convolutions. It has one class, so MS is 1.
+    """Extracts image features for FID with untrained, He-initialized convolutions.
+
+    It predicts no classes, so the mode score (MS) is always 1.
 
     Args:
         rng: draws the filters.
@@ -120,7 +122,7 @@ ARCHITECTURES = {
 
 
 class Classifier(nn.Module):
-    """Convolutions, a hidden layer of F units, and one unit per class.
+    """A small CNN classifier, whose last hidden layer provides the features for FID.
 
     Args:
         architecture: the sizes of the layers.
@@ -152,7 +154,7 @@ class Classifier(nn.Module):
 
 
 class Card(msgspec.Struct, frozen=True, kw_only=True):
-    """The metadata of a trained scorer, stored as a JSON file next to its weights."""
+    """The metadata of a classifier used for scoring, stored as a JSON file next to its weights."""
 
     dataset: str
     """The data set that it was trained on."""
@@ -172,7 +174,7 @@ class Card(msgspec.Struct, frozen=True, kw_only=True):
 
 @dataclass(frozen=True, eq=False)
 class Scorer:
-    """A classifier or feature extractor in evaluation mode, with its metadata."""
+    """The network whose features and class probabilities are used to score generated images."""
 
     name: str
     network: nn.Module
@@ -205,9 +207,9 @@ class Scorer:
         if self.image_shape is not None and shape != self.image_shape:
             raise ConfigError(
                 expected=f"images of shape {self.image_shape}",
-                got=f"{shape}",
+                got=f"shape {shape}",
                 at=f"the scorer `{self.name}`",
-                hint="score images with the scorer of their own data set",
+                hint="set `score.scorer` to one that accepts any shape, such as `resnet18`",
             )
 
 
@@ -219,16 +221,16 @@ def scorer_names() -> tuple[str, ...]:
 def load_scorer(
     name: str, device: str | torch.device = "cpu", *, folder: Traversable | None = None
 ) -> Scorer:
-    """Loads a scorer, and verifies its weights.
+    """Loads the network that computes features for FID and other scores, and verifies its weights.
 
     Args:
-        name: a data set with a scorer of its own, `random`, or one whose weights are fetched once:
-            `dinov2`, `resnet18` or `inception`.
+        name: `digits`, `mnist` or `cifar10` for a packaged classifier, `random` for an untrained
+            network, or `dinov2`, `resnet18` or `inception`, which are downloaded on first use.
         device: where it computes.
-        folder: the folder with the weights and cards; by default the package's own.
+        folder: the folder with the weights and their JSON metadata; by default the package's own.
     Raises:
         ConfigError: if the name is unknown, or a needed package or weights file is unavailable.
-        CheckpointError: if the weights or the card are missing, damaged or do not match.
+        CheckpointError: if the weights or their metadata are missing, damaged or do not match.
     """
     if name == INCEPTION:
         return _inception(torch.device(device))
@@ -274,7 +276,7 @@ def _trained(name: str, device: torch.device, place: Traversable) -> Scorer:
 
 
 def read_card(path: Traversable) -> Card:
-    """Reads the card of a scorer.
+    """Reads the JSON metadata file that accompanies a scoring classifier's weights.
 
     Raises:
         CheckpointError: if it cannot be read or lacks a field.
@@ -282,11 +284,9 @@ def read_card(path: Traversable) -> Card:
     try:
         return msgspec.json.decode(path.read_bytes(), type=Card)
     except OSError as error:
-        raise _damaged(
-            path, "a readable metadata file for the scorer", error.strerror or str(error)
-        ) from None
+        raise _damaged(path, f"its metadata is unreadable ({error.strerror or error})") from None
     except msgspec.MsgspecError as error:
-        raise _damaged(path, "valid metadata for the scorer", f"`{error}`") from None
+        raise _damaged(path, f"its metadata is invalid (`{error}`)") from None
 
 
 def stored_state(network: nn.Module) -> dict[str, Tensor]:
@@ -322,13 +322,13 @@ def _fill(network: nn.Module, path: Traversable, card: Card) -> None:
         raw = path.read_bytes()
         sha256 = hashlib.sha256(raw).hexdigest()
         if sha256 != card.sha256:
-            expected = f"the SHA-256 `{card.sha256[:12]}…` from the scorer's metadata"
-            raise _damaged(path, expected, f"`{sha256[:12]}…`")
+            hashes = f"`{sha256[:12]}…` instead of `{card.sha256[:12]}…`"
+            raise _damaged(path, f"its weights file has the SHA-256 {hashes}")
         stored = load_tensors(raw)
     except OSError as error:
-        raise _damaged(path, "readable weights", error.strerror or str(error)) from None
+        raise _damaged(path, f"its weights are unreadable ({error.strerror or error})") from None
     except SafetensorError as error:
-        raise _damaged(path, "a safetensors file", f"`{error}`") from None
+        raise _damaged(path, f"its weights are not a safetensors file (`{error}`)") from None
     wanted = stored_state(network)
     shapes = {name: tuple(tensor.shape) for name, tensor in wanted.items()}
     stored_shapes = {name: tuple(tensor.shape) for name, tensor in stored.items()}
@@ -336,23 +336,21 @@ def _fill(network: nn.Module, path: Traversable, card: Card) -> None:
         names = sorted(shapes.keys() ^ stored_shapes.keys()) or sorted(
             name for name in shapes if shapes[name] != stored_shapes[name]
         )
-        got = f"a missing, extra or misshapen tensor `{names[0]}`"
-        raise _damaged(path, "the weights of this architecture", got)
+        raise _damaged(path, f"the tensor `{names[0]}` is missing, extra or of the wrong shape")
     with torch.no_grad():
         for name, tensor in wanted.items():
             tensor.copy_(stored[name])
 
 
-def _damaged(path: Traversable, expected: str, got: str) -> CheckpointError:
-    return CheckpointError(
-        expected=expected, got=got, at=str(path), hint="reinstall p2pgan, or retrain the scorer"
-    )
+def _damaged(path: Traversable, reason: str) -> CheckpointError:
+    message = f"cannot load the classifier that scores images: {reason}"
+    return CheckpointError(message=message, at=str(path), hint="reinstall p2pgan to restore it")
 
 
 class _Inception(nn.Module):
     """Wraps the Inception network used for published FID values, with their preprocessing.
 
-    It takes bytes, three channels, and resizes to 299 x 299 by itself.
+    It converts images in [-1, 1] to uint8 RGB, which the network then resizes to 299 x 299.
     """
 
     def __init__(self, extractor: nn.Module) -> None:

@@ -32,7 +32,7 @@ DRAWS: Final = 12
 
 
 class Noise(NamedTuple):
-    """The standard deviations of the privacy noise in a mean and a covariance."""
+    """The standard deviations of the differential-privacy noise in FID's mean and covariance."""
 
     mean: float
     """The standard deviation in every value of the mean."""
@@ -77,7 +77,10 @@ def _without(noisy_FF: Tensor, deviation: float) -> Tensor:
 
 
 def _root_trace(covariance_FF: Tensor, root_FF: Tensor) -> float:
-    """Returns `tr((R C R)^(1/2))` for the covariance C and the root R."""
+    """Returns `tr((R C R)^(1/2))`, the cross term of FID.
+
+    C is one covariance (`covariance_FF`), and R is the square root of the other (`root_FF`).
+    """
     product_FF = root_FF @ covariance_FF @ root_FF
     values_F = torch.linalg.eigvalsh((product_FF + product_FF.mT) / 2)
     return float(values_F.clamp(min=0).sqrt().sum())
@@ -111,7 +114,7 @@ class Reference:
 
 @dataclass(frozen=True)
 class Scores:
-    """One generator's scores."""
+    """The FID and mode score of one generator, with any further metrics."""
 
     fid: float
     """Frechet distance to the real data's features; 0 at best, no upper bound."""
@@ -126,7 +129,7 @@ class Scores:
 
 
 def reference(scorer: Scorer, images_KCHW: Tensor, *, batch: int = _BATCH) -> Reference:
-    """Computes the feature statistics of test images in [-1, 1], shared by a run's generators.
+    """Computes the feature mean and covariance of real images in [-1, 1], for use in FID.
 
     Raises:
         ConfigError: for fewer than 2 images, or images of another shape than the scorer's.
@@ -138,7 +141,10 @@ def reference(scorer: Scorer, images_KCHW: Tensor, *, batch: int = _BATCH) -> Re
 def score(
     scorer: Scorer, real: Reference, images_KCHW: Tensor, everybody: Reference | None = None
 ) -> Scores:
-    """Returns MS and FID of images in [-1, 1] against `real`, and FID against `everybody` if given.
+    """Returns the mode score and the FID of generated images in [-1, 1].
+
+    `real` holds the real images' feature statistics. If `everybody`, the statistics pooled over all
+    nodes, is given, a second FID is computed against it.
 
     Raises:
         ConfigError: for fewer than 2 images, or images of another shape than the scorer's.
@@ -155,7 +161,7 @@ def score(
 
 
 def score_nodes(scorer: Scorer, real: Reference, images_NKCHW: Tensor) -> list[Scores]:
-    """Returns MS and FID of each node's images, running the scorer once over all of them.
+    """Returns the mode score and FID of each node's generated images, in one pass of the scorer.
 
     Raises:
         ConfigError: for fewer than 2 images, or images of another shape than the scorer's.
@@ -171,7 +177,7 @@ def score_nodes(scorer: Scorer, real: Reference, images_NKCHW: Tensor) -> list[S
 
 
 def scores_of(real: Reference, probabilities_NKC: Tensor, features_NKF: Tensor) -> list[Scores]:
-    """Returns MS and FID of each node's images, from the scorer's outputs."""
+    """Returns each node's mode score and FID, from its images' class probabilities and features."""
     samples = probabilities_NKC.shape[1]
     _check_samples(samples)
     ms_N = mode_scores(probabilities_NKC)
@@ -198,7 +204,8 @@ def mode_scores(probabilities: Tensor) -> Tensor:
         probabilities: `p(y|x)`, shape `[..., K, C]`, each row summing to 1.
     Returns:
         One score per set, float64, shape `[...]`, in `1 ... C`.
-    Source: Salimans et al. 2016, with a classifier of the data at hand in Inception's place, as
+    Source: Salimans et al. 2016, the Inception score, but with a classifier trained on the same
+    data set, as
     in chapters 4 and 5 of the thesis.
     """
     conditional = probabilities.double()
@@ -214,7 +221,9 @@ def frechet_distance(mean_a: Tensor, cov_a: Tensor, mean_b: Tensor, cov_b: Tenso
 
 
 def frechet_distances(mean_a: Tensor, cov_a: Tensor, mean_b: Tensor, cov_b: Tensor) -> Tensor:
-    """Returns `|m_a - m_b|^2 + tr(A + B - 2 (A B)^(1/2))` for each pair of Gaussians.
+    """Returns the Fréchet distance (FID) for each pair of Gaussians.
+
+    For means `m` and covariances A and B it is `|m_a - m_b|^2 + tr(A + B - 2 (A B)^(1/2))`.
 
     `A B` is similar to the symmetric `B^(1/2) A B^(1/2)`, so the trace of its root is the sum of
     the roots of that matrix's eigenvalues: no complex numbers, and singular covariances (fewer
@@ -224,8 +233,8 @@ def frechet_distances(mean_a: Tensor, cov_a: Tensor, mean_b: Tensor, cov_b: Tens
         mean_a, mean_b: means, shape `[..., F]`, broadcast against each other.
         cov_a, cov_b: covariances, symmetric, positive semidefinite, shape `[..., F, F]`.
     Returns:
-        Distances, float64, shape `[...]`; rounding below 0 is cut off.
-    Source: Heusel et al. 2017, equation of section 3; deviation: the root as said above.
+        Distances, float64, shape `[...]`; negative rounding errors are clamped to 0.
+    Source: Heusel et al. 2017, section 3.
     """
     a, b = cov_a.double(), cov_b.double()
     values, vectors = torch.linalg.eigh(b)

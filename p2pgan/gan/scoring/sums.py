@@ -55,7 +55,10 @@ SENSITIVITY: Final = (COUNT_WEIGHT**2 + 1 + 1) ** 0.5
 
 @dataclass(frozen=True, eq=False)
 class Sums:
-    """Count, sum and sum of outer products of some images' features."""
+    """Additive statistics of image features, from which their mean and covariance follow.
+
+    They are the number of images, the sum of the features, and the sum of their outer products.
+    """
 
     count: float
     """K, the number of images. With noise it is not a whole number."""
@@ -92,8 +95,8 @@ class Sums:
         """
         if self.count < 2:
             raise ConfigError(
-                expected="shared statistics of at least 2 images",
-                got=f"`{self.count:g}`",
+                message="cannot compute an FID over all nodes: it needs at least 2 test images, "
+                f"but the statistics that the nodes shared count {self.count:g}",
                 at="score.shared",
             )
         mean_F = self.sum_F / self.count
@@ -106,10 +109,10 @@ class Sums:
         return Reference(mean_F, covariance_FF, samples=round(self.count), noise=noise)
 
     def encode(self) -> bytes:
-        """Encodes the sums as `(P,)` fixed-point words.
+        """Encodes the statistics as 64-bit fixed-point integers, which secure aggregation can add.
 
         Raises:
-            ConfigError: if the features are too large for that, or not finite.
+            ConfigError: if the features are too large for the fixed-point range, or not finite.
         """
         upper = torch.triu_indices(len(self.sum_F), len(self.sum_F))
         head = torch.tensor([self.count, self.noise_sum, self.noise_products]).double()
@@ -117,8 +120,8 @@ class Sums:
         steps_P = np.rint(values_P / STEP)
         if not np.all(np.abs(steps_P) < LARGEST):  # NaN fails this test too
             raise ConfigError(
-                message="the scorer's feature statistics are too large to share: they reach "
-                f"{np.abs(values_P).max():.3g}, and the limit is {LARGEST * STEP:.0e}",
+                message="cannot share the test images' FID statistics with other nodes: they reach "
+                f"{np.abs(values_P).max():.3g}, but the encoding's limit is {LARGEST * STEP:.0e}",
                 at="sums of test images",
                 hint="choose another `score.scorer`, or set `score.shared=false`",
             )
@@ -126,7 +129,7 @@ class Sums:
 
     @classmethod
     def decode(cls, data: bytes) -> "Sums":
-        """Decodes the output of `encode`, or a total of several outputs modulo 2⁶⁴."""
+        """Decodes the output of `encode`, or the elementwise sum (mod 2⁶⁴) of several outputs."""
         values_P = torch.from_numpy(np.frombuffer(data, "<i8").astype(np.float64) * STEP)
         features = features_of(len(data))
         rows, columns = torch.triu_indices(features, features)
@@ -162,19 +165,22 @@ def noisy(features_KF: Tensor, reach: float, sigma: float, rng: NoiseSource) -> 
 
 
 def bytes_of(features: int) -> int:
-    """Returns the encoded size of the sums for this many features."""
+    """Returns the size in bytes of the result of `Sums.encode`, for this many features."""
     return WORD.itemsize * (HEAD + features + features * (features + 1) // 2)
 
 
 def features_of(size: int) -> int:
-    """Returns the number of features in encoded sums of `size` bytes."""
+    """Returns the number of features, given the size in bytes of a result of `Sums.encode`."""
     features = (math.isqrt(8 * (size // WORD.itemsize - HEAD) + 9) - 3) // 2
     assert bytes_of(features) == size, f"no sums have {size} bytes"
     return features
 
 
 def images_min(features: int) -> int:
-    """Returns the fewest images that a node needs in order to share its sums."""
+    """Returns the fewest images that a node must have to share their feature statistics.
+
+    With fewer, the statistics could reveal whether a given image is among them.
+    """
     return IMAGES_PER_FEATURE * features
 
 
@@ -196,7 +202,7 @@ twenty exceeds it (digits, MNIST, CIFAR-10)."""
 
 
 class SharedReference(NamedTuple):
-    """The combined statistics of all sharing nodes' test images, and the number of those nodes."""
+    """The feature statistics of test images pooled over several nodes, and the number of nodes."""
 
     nodes: int
     real: Reference
@@ -210,12 +216,16 @@ class PrivacyBudget(NamedTuple):
 
 
 def most_nodes(sums_bytes: int) -> int:
-    """Returns the largest number of nodes that can add up sums of this size."""
+    """Returns how many nodes can pool feature statistics, if each sends `sums_bytes` bytes."""
     return min(SUMMANDS_MAX, SUMS_BYTES_MAX // sums_bytes)
 
 
 def everybody(totals: Iterable[tuple[int, bytes]]) -> SharedReference | None:
-    """Adds up (node count, encoded total) pairs of disjoint groups; `None` if there are none."""
+    """Pools the feature statistics of disjoint groups of nodes into one reference for FID.
+
+    Each item of `totals` is a group's number of nodes and its encoded `Sums`. Returns `None` if
+    there are no groups.
+    """
     known = [(nodes, Sums.decode(data)) for nodes, data in totals]
     if not known:
         return None
@@ -231,9 +241,10 @@ def sums_of(
     guard: PrivacyBudget | None = None,
     rng: NoiseSource | None = None,
 ) -> bytes:
-    """Returns the encoded sums for batches of images in [-1, 1].
+    """Computes and encodes the feature statistics (`Sums`) of image batches `parts` in [-1, 1].
 
-    With a privacy budget `guard`, they get noise from the secret `rng`.
+    If `guard` gives an (ε, δ) budget, differential-privacy noise is added. It is drawn from `rng`,
+    which must be secret.
     """
     features_KF = torch.cat([activations(scorer, part)[1] for part in parts])
     if guard is None:
@@ -244,7 +255,10 @@ def sums_of(
 
 
 def reach(scorer: Scorer) -> float:
-    """Estimates a clipping norm that the features of few real images exceed."""
+    """Returns the norm to which features are clipped for differential privacy.
+
+    It is estimated from random-pixel images, so it costs no privacy. Few real images exceed it.
+    """
     shape = scorer.image_shape or (3, 32, 32)
     rng = np.random.default_rng(0)
     pixels = rng.uniform(-1, 1, (NOISE_IMAGES, *shape)).astype(np.float32)

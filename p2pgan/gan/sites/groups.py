@@ -37,7 +37,10 @@ def _thumbnails(images_MCHW: Tensor) -> Tensor:
 
 @dataclass(frozen=True)
 class Groups:
-    """The k-means clusters of each class at one site. Only their sizes leave the site."""
+    """The k-means clusters of one data owner's (site's) images, computed separately per class.
+
+    Only the cluster sizes are shared with other sites.
+    """
 
     centres_KJD: Tensor
     axes_KJDA: Tensor
@@ -54,7 +57,10 @@ class Groups:
         shape_KJ: tuple[int, int],
         rng: np.random.Generator,
     ) -> "Groups":
-        """Clusters the uint8 images whose indices are in `shard`."""
+        """Clusters the uint8 images whose indices are in `shard`, separately for each class.
+
+        `shape_KJ` is the number of classes and the maximum number of clusters per class.
+        """
         values = 256 * images.shape[1]
         centres, sizes = torch.zeros(*shape_KJ, values).double(), torch.zeros(shape_KJ)
         axes = torch.zeros(*shape_KJ, values, _AXES).double()
@@ -77,7 +83,10 @@ class Groups:
         return Groups(*(tensor.to(device) for tensor in vars(self).values()))
 
     def locate(self, images_BCHW: Tensor, labels_B: Tensor) -> tuple[Tensor, Tensor]:
-        """Returns each image's cluster `(B,)` and its standardized coordinates in it `(B, A)`."""
+        """Assigns each image to the nearest cluster of its class.
+
+        Returns the cluster indices, and each image's whitened PCA coordinates within its cluster.
+        """
         offsets_BJD = _thumbnails(images_BCHW)[:, None] - self.centres_KJD[labels_B]
         distances_BJ = offsets_BJD.norm(dim=2).masked_fill(self.sizes_KJ[labels_B] == 0, torch.inf)
         clusters_B = distances_BJ.argmin(1)
@@ -87,7 +96,11 @@ class Groups:
 
 
 def _clusters(x_MD: Tensor, most: int) -> list[Tensor]:
-    """Runs k-means on shuffled rows, and drops clusters that stay too small, one at a time."""
+    """Runs k-means with at most `most` clusters, and returns the rows of `x_MD` in each cluster.
+
+    The rows must be shuffled, since the first ones are the initial centers. Clusters with fewer
+    than `_CLUSTER_MIN` rows are dissolved one at a time, unless only one is left.
+    """
     centres_JD, steps = x_MD[: max(1, min(most, len(x_MD) // _CLUSTER_USUAL))], 0
     while True:
         nearest_M, steps = torch.cdist(x_MD, centres_JD).argmin(1), steps + 1
@@ -103,9 +116,11 @@ def _clusters(x_MD: Tensor, most: int) -> list[Tensor]:
 
 @dataclass(frozen=True)
 class SizeTable:
-    """Reads and writes `SiteGenerator.sizes`, which is stored at the end of a generator's vector.
+    """Reads and writes the table of image counts at the end of a `SiteGenerator`'s flat weights.
 
-    A site writes its own slot before every training, and averaging carries it to all others.
+    The table has a count per class, site (data owner) and image cluster, which sets how often the
+    generator samples that cluster. Each site writes its own section (slot) before it trains, and
+    weight averaging spreads the counts to the other sites.
     """
 
     shape: tuple[int, ...]
@@ -116,7 +131,10 @@ class SizeTable:
 
     @classmethod
     def of(cls, shape: tuple[int, ...], nodes: Iterable[str], *, is_trusting: bool) -> "SizeTable":
-        """Assigns each node the slot of its id's hash, or the next free slot if any is left."""
+        """Assigns each node its own section (slot) of the table of image counts, by hashing its id.
+
+        On a collision the next free slot is used. Nodes share slots only once all are taken.
+        """
         slots, free = dict[str, int](), set(range(shape[1]))
         for node in nodes:
             slots[node] = _hashed(node) % shape[1]
@@ -129,22 +147,22 @@ class SizeTable:
         return self.slots.get(node, _hashed(node) % self.shape[1])
 
     def view(self, vector: Tensor) -> Tensor:
-        """Returns a view of the table `(K, S, J)` in a generator's vector."""
+        """Returns a (class, site, cluster) view of the image counts in a generator's weights."""
         return vector[-int(np.prod(self.shape)) :].view(self.shape)
 
     def write(self, table_KSJ: Tensor, node: str, images_KJ: Tensor) -> None:
-        """Sets the sizes of a node's groups."""
+        """Writes a node's image counts per class and cluster into its section of `table_KSJ`."""
         images_KJ = images_KJ.nan_to_num(0, 0, 0).clamp(min=0)
         unit = _SIZE_UNIT if self.is_trusting else images_KJ.sum().clamp(min=1e-9)
         table_KSJ[:, self.slot(node)] = images_KJ / unit
 
     @contextmanager
     def guarded(self, own_P: Tensor, arrivals: Mapping[str, Tensor]) -> Iterator[None]:
-        """Protects the table during robust mixing: on exit it is the old one plus the senders'
-        slots.
+        """Keeps robust aggregation from corrupting the image counts in the weights `own_P`.
 
-        A median would drop entries that only one site knows, and clipping would slowly let forged
-        ones in.
+        On exit it restores the table, and then updates each sender's own section from the weights
+        that it sent (`arrivals`). Otherwise a median would erase counts that only one site knows,
+        and clipping would slowly let forged counts in.
         """
         table_KSJ = self.view(own_P).clone()
         yield
@@ -153,7 +171,10 @@ class SizeTable:
         self.view(own_P).copy_(table_KSJ)
 
     def only(self, vector_P: Tensor, node: str) -> Tensor:
-        """Returns a copy of a generator that generates only the images of one node's site."""
+        """Returns a copy of a generator's weights that samples only images like `node`'s.
+
+        The image counts of all other nodes are set to 0.
+        """
         own_P, slot = vector_P.clone(), self.slot(node)
         self.view(own_P).zero_()[:, slot] = self.view(vector_P)[:, slot]
         return own_P

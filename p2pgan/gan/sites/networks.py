@@ -18,7 +18,10 @@ from torch.nn import functional
 
 
 class SiteGenerator(nn.Module):
-    """Generates images of all sites, in proportion to each site's number of images."""
+    """A generator conditioned on a group: a cluster of similar images at one data owner (site).
+
+    It picks each group in proportion to its number of training images.
+    """
 
     # An export holds the source of this class, so it may use nothing but `math` and PyTorch.
     CHOOSERS, NOISE, CODE, SLOTS = 4, 64, 64, 256
@@ -48,7 +51,10 @@ class SiteGenerator(nn.Module):
         return self.decode(noise, self.code(self.groups(latents)))
 
     def groups(self, latents: Tensor) -> Tensor:
-        """Returns the group that each latent selects, as a flat index into `sizes`."""
+        """Picks an image cluster for each latent, in proportion to the clusters' sizes.
+
+        The latent's first values serve as the random numbers. Returns flat indices into `sizes`.
+        """
         # An angle is uniform, and stays the same when latents are scaled.
         turns = torch.atan2(latents[:, 0:2], latents[:, 2:4]) / (2 * math.pi) + 0.5
         sizes = self.sizes.flatten(1).clamp(min=0)
@@ -59,14 +65,14 @@ class SiteGenerator(nn.Module):
         return labels * sizes.shape[1] + self.pick(sizes[labels], turns[:, 1])
 
     def pick(self, weights: Tensor, turns: Tensor) -> Tensor:
-        """Maps each uniform number in [0, 1] to an index, with probabilities given by `weights`."""
+        """Samples an index in proportion to `weights` for each uniform number in `turns`."""
         sums = weights.cumsum(1)
         return (sums < turns.clamp(1e-6, 1 - 1e-6)[:, None] * sums[:, -1:]).sum(1)
 
     def code(self, groups: Tensor) -> Tensor:
-        """Returns fixed, nearly orthogonal codes for groups, given as flat indices into `sizes`.
+        """Returns a fixed embedding for each image cluster, given its flat index into `sizes`.
 
-        The codes of one class share a common component.
+        Embeddings are nearly orthogonal, except that those of one class share a common component.
         """
         rates = torch.arange(1, self.CODE + 1, device=groups.device) ** 3 * 7919 % 65521
         keys = torch.stack([groups, 65000 - groups // self.sizes[0].numel()]) + 1
@@ -74,7 +80,7 @@ class SiteGenerator(nn.Module):
         return codes.sum(0) if self.classes else codes[0] * math.sqrt(2)
 
     def decode(self, noise: Tensor, code: Tensor) -> Tensor:
-        """Generates images `(B, C, H, W)` in [-1, 1] from noise and group codes."""
+        """Generates images `(B, C, H, W)` in [-1, 1] from noise and the clusters' embeddings."""
         style = functional.leaky_relu(self.style(torch.cat([noise, code], 1)), 0.2)
         maps = self.first(style).unflatten(1, (self.start, self.start, -1)).permute(0, 3, 1, 2)
         films = self.film(style)[..., None, None].split([2 * width for width in self.widths], 1)
@@ -108,12 +114,15 @@ VIEW: Final = 64
 
 
 def views_of(side: int) -> int:
-    """Returns the discriminator's number of views: the whole image, plus a crop if it is large."""
+    """Returns how many versions of an image with `side` pixels per side the discriminator sees.
+
+    It always sees the whole image resized, and for a large image also a full-resolution crop.
+    """
     return 1 if side <= 1.5 * VIEW else 2
 
 
 class _UnitConv(nn.Module):
-    """A convolution whose filters have length 1, which bounds the slope of a discriminator."""
+    """A convolution with filters scaled to unit norm, to bound the discriminator's gradients."""
 
     def __init__(self, inputs: int, outputs: int, *, halves: bool) -> None:
         super().__init__()
@@ -129,7 +138,11 @@ class _UnitConv(nn.Module):
 
 
 class _Head(nn.Module):
-    """Judges each patch of a feature map, given the code of its group (Miyato and Koyama 2018)."""
+    """A discriminator head that outputs a real/fake logit for each patch of a feature map.
+
+    It is conditioned on the embedding of the image's cluster by projection (Miyato and Koyama
+    2018).
+    """
 
     def __init__(self, widths: Sequence[int]) -> None:
         super().__init__()
@@ -148,7 +161,10 @@ class _Head(nn.Module):
 
 
 class SiteDiscriminator(nn.Module):
-    """Small heads on frozen pretrained features (Sauer et al. 2021), or one head on pixels."""
+    """A discriminator made of small heads on a frozen pretrained network's feature maps.
+
+    This is Projected GAN (Sauer et al. 2021). Without `is_projected`, the heads see raw pixels.
+    """
 
     def __init__(self, channels: int, views: int, *, is_projected: bool) -> None:
         super().__init__()

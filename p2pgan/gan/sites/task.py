@@ -39,7 +39,7 @@ _FEATURE_SCALES: Final = (0.29, 0.39, 0.4)
 
 @dataclass(frozen=True, kw_only=True)
 class SiteTask:
-    """Trains the nodes of a site model, with one node per block."""
+    """Trains the `projected-*` and `pixel-*` models with autograd, one node at a time."""
 
     nodes: Sequence[str]
     groups: Sequence[Groups]
@@ -61,10 +61,11 @@ class SiteTask:
     def rehearse(
         self, teachers: Sequence[nn.Module], iterations: int, batch: int, rng: np.random.Generator
     ) -> None:
-        """Makes the next iterations also distill the generators of sites that are not training.
+        """Prepares distillation targets for the next `iterations` training iterations.
 
-        The same latent must give the same image as in the teacher, which preserves those sites
-        without their data.
+        `teachers` are the generators of data owners (sites) that are not training. The trained
+        generator is pushed to make the same image as a teacher from the same latent, so it does not
+        forget those sites although it lacks their data.
         """
         self.lessons.clear()
         for step in range(iterations if teachers else 0):
@@ -171,7 +172,7 @@ class SiteTask:
         return loss_d, loss_g
 
     def _features(self, views: Sequence[Tensor]) -> list[Tensor]:
-        """Returns the input of each discriminator head."""
+        """Returns the discriminator's inputs: the images' pretrained features, or their pixels."""
         if self.backbone is None:
             return [view.contiguous(memory_format=torch.channels_last) for view in views]
         return [
@@ -188,9 +189,9 @@ def _total(curve: Curve, logits: Sequence[Tensor]) -> Tensor:
 def _augmented(images: Tensor, uniforms: Iterator[Tensor]) -> list[Tensor]:
     """Returns randomly zoomed and shifted views of real and generated images `(2, B, C, H, W)`.
 
-    Both batches get the same transformation. The first view shows nearly the whole image, and a
-    large image gets a second view, a crop at full resolution. Without augmentation the generator
-    finds patterns that fool only the frozen network.
+    Both batches get the same transformation. The first view shows most of the image, resized. Large
+    images get a second view, a crop at full resolution. Without augmentation the generator finds
+    patterns that fool the discriminator's frozen feature network without looking real.
     """
     views, side = [], images.shape[-1]
     for number in range(views_of(side)):
@@ -205,9 +206,10 @@ def _augmented(images: Tensor, uniforms: Iterator[Tensor]) -> list[Tensor]:
 
 
 def _energy_distance(real: Tensor, fake: Tensor, side: int) -> Tensor:
-    """Returns a loss that pulls pooled generated maps toward real ones, and apart from each other.
+    """Returns a loss that pulls generated samples toward real ones, and apart from each other.
 
-    It is the energy distance minus a constant, in units of the mean distance between real maps.
+    The inputs are images or feature maps, which are first pooled to `side` x `side`. The loss is
+    the energy distance up to a constant, divided by the mean distance between real samples.
     """
     x, y = (functional.adaptive_avg_pool2d(maps.float(), side).flatten(1) for maps in (real, fake))
     between, among_real, among_fake = (

@@ -104,9 +104,9 @@ def test_dropout_repeats_and_a_trained_network_trains_on():
     ("make", "told"),
     [
         (lambda: p2pgan.Learner(nn.Linear(3, 1), nn.MSELoss), "a function of outputs"),
-        (lambda: p2pgan.Learner(nn.Linear(64, 1)), "needs its loss"),
+        (lambda: p2pgan.Learner(nn.Linear(64, 1)), "pass a loss"),
         (lambda: p2pgan.Learner(Recurrent(), nn.MSELoss()), "input_shape"),
-        (lambda: p2pgan.Learner(nn.Linear(64, 10), lambda a, b: 1.0), "a tensor from `loss`"),
+        (lambda: p2pgan.Learner(nn.Linear(64, 10), lambda a, b: 1.0), "to return a tensor"),
     ],
 )
 def test_mistakes_are_named(make, told):

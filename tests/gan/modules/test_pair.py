@@ -42,7 +42,7 @@ def make():
         ("D.other = G", "share trainable", 9),
         ("G = net(lambda self, x: x.nothing)", "AttributeError", 11),
         ("G = net(lambda self, x: {})", "got `dict`", 5),
-        ("G = net(lambda self, x, first=G: first(x))", "not registered", 9),
+        ("G = net(lambda self, x, first=G: first(x))", "not in its `parameters", 9),
         (
             (
                 "G = net(lambda self, x: torch.utils.checkpoint.checkpoint("
@@ -53,7 +53,7 @@ def make():
         ),
         ("return Model(G, D, latent=7)", "latents of shape (7,)", 9),
         ("return Model(G, D, classes=3)", "1 + 3 outputs", 9),
-        ("return Model(G, D, latent=-1)", "a size or a shape", 11),
+        ("return Model(G, D, latent=-1)", "a positive integer", 11),
         ("return Model(G, D, image_shape=(8, 8))", "(channels, height, width)", 11),
     ],
 )

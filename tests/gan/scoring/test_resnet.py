@@ -134,7 +134,7 @@ def test_a_folder_of_weights_replaces_the_hub(monkeypatch, tmp_path) -> None:
     file = replace(FILE, sha256=hashlib.sha256(b"weights").hexdigest())
     with pytest.raises(ConfigError) as caught:
         fetched(file, "resnet18")
-    assert str(path) in caught.value.got
+    assert str(path) in caught.value.message
     path.parent.mkdir(parents=True)
     path.write_bytes(b"weights")
     assert fetched(file, "resnet18") == path
@@ -159,7 +159,7 @@ def test_without_a_network_it_says_what_to_do(
     hub(fail)
     with pytest.raises(ConfigError) as caught:
         fetched(FILE, "resnet18")
-    assert caught.value.got.startswith(f"`{reason}")
+    assert f": `{reason}" in caught.value.message
     assert "\n" not in str(caught.value)
     assert f"hf download trial/net a.safetensors --revision {FILE.revision}" in str(caught.value)
 
@@ -180,5 +180,5 @@ def test_only_what_is_needed_of_the_file_is_read(tmp_path: Path) -> None:
     save_file(tensors, path)
     assert resnet.read_weights(path).keys() == tensors.keys() - {"fc.weight"}
     path.write_bytes(b"no tensors")
-    with pytest.raises(CheckpointError, match="a safetensors file"):
+    with pytest.raises(CheckpointError, match="cannot read the pretrained weights"):
         resnet.read_weights(path)

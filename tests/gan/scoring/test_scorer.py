@@ -142,7 +142,7 @@ def test_what_the_classifier_computes_is_what_its_layers_say() -> None:
 
 
 def test_images_of_another_shape_are_refused() -> None:
-    with pytest.raises(ConfigError, match=r"images of shape \(1, 8, 8\), got \(1, 28, 28\)"):
+    with pytest.raises(ConfigError, match=r"images of shape \(1, 8, 8\), got shape \(1, 28, 28\)"):
         load_scorer("digits")(torch.zeros(2, 1, 28, 28))
 
 

@@ -158,7 +158,7 @@ def test_a_checkpoint_of_another_model(copy: Path) -> None:
     run_toml = copy / "run.toml"
     run_toml.write_text(run_toml.read_text().replace("mlp-digits", "mlp-mnist"))
     text = complaint(CheckpointError, Run.open(copy))
-    assert "expected a checkpoint of model `mlp-mnist`" in text
+    assert "this run uses `mlp-mnist`" in text
     assert "checkpoint.safetensors" in text
 
 
