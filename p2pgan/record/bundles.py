@@ -31,15 +31,17 @@ _Member = tuple[str, int, Callable[[], Any]]
 
 
 def is_archive(path: Path) -> bool:
-    """Returns whether the name is that of a zip or tar file."""
+    """Returns whether the file name ends like that of a zip or tar archive."""
     return re.search(r"\.(zip|tgz|tar(\.(gz|bz2|xz))?)$", path.name.lower()) is not None
 
 
 def unpacked(archive: Path) -> Path:
-    """Unpacks an archive and returns its run directory, or its only log if it has none.
+    """Unpacks an archive into a temporary folder and returns the run directory inside it.
+
+    If the archive holds no run directory but exactly one log file, that file is returned.
 
     Raises:
-        RecordError: if it is broken or too large, or holds no run or several.
+        RecordError: if the archive is broken or too large, or does not hold exactly one run.
     """
     folder = _scratch() / archive.name
     try:
@@ -97,10 +99,13 @@ def _unpack(members: Iterable[_Member], folder: Path) -> None:
 
 
 def in_order(log: Path) -> Path:
-    """Returns `log`, or a copy sorted by time if it concatenates the logs of several daemons.
+    """Returns the path of a log file whose records can be read in time order.
+
+    This is `log` itself, unless that file was made by concatenating the logs of several nodes. Then
+    it is a temporary copy, sorted by time.
 
     Raises:
-        RecordError: if it cannot be read, or there is no room for the copy.
+        RecordError: if the log cannot be read, or the copy cannot be written.
     """
     if not _is_joined(log):
         return log
@@ -124,7 +129,11 @@ def in_order(log: Path) -> Path:
 
 
 def _is_joined(log: Path) -> bool:
-    """Returns whether several nodes wrote `run_started`. A simulator writes it without a node."""
+    """Returns whether the file is a concatenation of the logs of several nodes.
+
+    Such a file has `run_started` records from more than one node. In a simulator's log, that record
+    names no node.
+    """
     nodes = set()
     for record in reader.skimmed([log]):
         if not record.node:

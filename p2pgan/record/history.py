@@ -23,7 +23,10 @@ _SERIES_MAX: Final = 100
 
 
 class RunHistory:
-    """Consumes the records of a run in order. Its memory grows with nodes, not with vectors."""
+    """Works out a run's status, scores and overall assessment from its log records.
+
+    Pass the records to `add` in order. Memory use does not grow with the number of messages sent.
+    """
 
     def __init__(self) -> None:
         self.settings: dict[str, Any] = {}
@@ -50,7 +53,7 @@ class RunHistory:
 
     @classmethod
     def of(cls, log: Log) -> "RunHistory":
-        """Reads a whole log. Raises `RecordError` if it is unreadable."""
+        """Returns the history of a whole log. Raises `RecordError` if the log cannot be read."""
         history = cls()
         for record in skimmed(log):
             history.add(record)
@@ -106,20 +109,28 @@ class RunHistory:
 
     @property
     def gone(self) -> set[str]:
-        """Nodes without a stop record that crashed, or were lost after their last record."""
+        """The ids of the nodes that died without logging a stop.
+
+        Either the simulator crashed them, or a peer reported them lost after their own last record.
+        """
         silent = {node for node, wall in self._lost.items() if wall > self.seen.get(node, wall)}
         return {node for node in self.crashed | silent if self.ends.get(node) == ""}
 
     def counted(self) -> dict[str, Scores]:
-        """Returns the scores that enter the mean over nodes, in natural order of node ids.
+        """Returns, by node id, the latest scores that count toward the run's mean score.
 
-        Attackers never count, and a node that died counts with the scores of its checkpoint.
+        Simulated attackers are left out. A node that died is represented by the scores of its last
+        checkpoint. Ids are in natural order (`2` before `10`).
         """
         last = self.latest.without(self.gone)
         return {node: last[node] for node in sorted(last.keys() - self.hostile, key=natural)}
 
     def points(self) -> list[ScorePoint]:
-        """Returns the score curve, without attackers and without scores after a last step."""
+        """Returns the scores over the course of training, aggregated over the nodes.
+
+        It leaves out simulated attackers, and scores taken after the optional phase that follows
+        training and gives all nodes the same networks (the `final` setting).
+        """
         if not self.is_virtual:
             return list(self.curve.points().values())
         is_of_all = self.curve.last().keys() == {COORDINATOR}
@@ -127,8 +138,10 @@ class RunHistory:
         return self.curve.points_at(looks, [*map(Score.of, self.counted().values())])
 
     def standing(self, *, is_live: bool) -> RunStatus:
-        """Returns whether and how the run has ended. `is_live` means that its log may still
-        grow."""
+        """Returns the run's status, such as `running`, `finished` or `stopped`.
+
+        `is_live` says whether records may still be appended to the log.
+        """
         ends = {end for node, end in self.ends.items() if end != "crash"} - {""}
         is_open = not ends or len(self.gone) < sum(not end for end in self.ends.values())
         if not self.seen:
@@ -139,7 +152,10 @@ class RunHistory:
         return "finished" if ends == {"finished"} or 0 < duration_s <= self.stopped_s else "stopped"
 
     def shards(self) -> tuple[list[str], dict[str, Shard]]:
-        """Returns the names of all classes, and each node's shard with counts in their order."""
+        """Returns the names of all image classes, and a description of each node's training data.
+
+        Each node's per-class image counts are rearranged to match the order of the returned names.
+        """
         held = {
             node: (shard, dict(zip(start.class_names or (), shard.classes or (), strict=False)))
             for start in self.starts
@@ -154,8 +170,12 @@ class RunHistory:
         }
 
     def verdict(self, *, is_live: bool = False, real_fid: float | None = None) -> RunVerdict:
-        """Judges the run so far. `real_fid` is used for old logs that lack the FID of real
-        images."""
+        """Assesses how well the run has trained so far, from the trend and level of its FID.
+
+        Args:
+            is_live: whether records may still be appended to the log.
+            real_fid: the FID of real images, as a baseline; used only if the log lacks it.
+        """
         standing, last = self.standing(is_live=is_live), self.counted()
         logged = (start.real_fid for start in self.starts if start.real_fid is not None)
         real_fid = mean_fid(fid for fid in logged if math.isfinite(fid)) or real_fid or None
@@ -200,9 +220,11 @@ class RunHistory:
         return series[: bisect_right(series, (iterations, math.inf))] or series[:1]
 
     def _mean_course(self, nodes: list[str], last: dict[str, Scores]) -> list[float]:
-        """Returns the mean FID at the first score, in each of `STEPS` segments, and at the last.
+        """Returns a short series of FIDs, averaged over `nodes`, that shows the run's trend.
 
-        A segment is a share of each node's own iterations, since nodes may differ in pace.
+        The series has the first score, one mean for each of up to `STEPS` equal parts of the
+        training, and the last score. Nodes differ in speed, so each node's training is divided
+        separately, up to the iteration of its latest scores in `last`.
         """
         steps: defaultdict[int, list[float]] = defaultdict(list)
         for node in nodes:
@@ -213,7 +235,11 @@ class RunHistory:
         return [spread(steps[step]).mean for step in sorted(steps)]
 
     def _ranked(self, nodes: list[str], last: dict[str, Scores]) -> list[Ranked]:
-        """Returns the living nodes, best first, by their scores at the slowest one's iterations."""
+        """Returns those of `nodes` that have not died, with their FIDs, best first.
+
+        To be fair to slow nodes, all are compared at about the iteration that the slowest has
+        reached. `last` holds each node's latest scores.
+        """
         gone = self.gone
         living = [node for node in nodes if node not in gone]
         common = (1 + verdict.NOISE) * min((last[node].iterations for node in living), default=0)
@@ -222,7 +248,10 @@ class RunHistory:
 
 
 def figure_in(tables: object, *keys: str) -> float:
-    """Returns the positive number at `keys` in untrusted nested tables, or 0 if there is none."""
+    """Looks up `tables[keys[0]][keys[1]]...` in nested dictionaries that may be malformed.
+
+    Returns the value if it is a positive number below 2**31, and 0 otherwise.
+    """
     for key in keys:
         tables = tables.get(key) if isinstance(tables, Mapping) else None
     return tables if isinstance(tables, int | float) and 0 < tables <= 2**31 - 1 else 0

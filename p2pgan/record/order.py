@@ -56,7 +56,7 @@ def in_time(record: Record) -> tuple[datetime, str, int]:
 
 @dataclass(eq=False, slots=True)
 class _Log:
-    """One log with its read-ahead buffer."""
+    """One of the logs being merged, with a buffer of records that were read but not yet merged."""
 
     gulps: Gulps
     node: str = ""
@@ -79,7 +79,7 @@ class _Log:
 
     @property
     def until(self) -> datetime:
-        """The time up to which the buffer is complete."""
+        """The timestamp up to which this log's records can be merged without reading further."""
         is_whole = self.is_over and len(self.walls) == len(self.records)
         return _NEVER if is_whole else self.walls[-1]
 
@@ -91,11 +91,14 @@ class _Log:
 
 
 class LogMerger:
-    """Merges several logs, at once or poll by poll.
+    """Merges the logs of several nodes into one stream, ordered by wall-clock time.
+
+    Clocks differ, so a message may seem to arrive before it was sent. The receiver's records are
+    then held back until the sender's `vector_sent` record has been emitted.
 
     Args:
-        is_growing: whether more polls follow. A receipt without its sending then waits one poll,
-            since the sending may have been written after its log was read.
+        is_growing: whether the logs are still being written, so that `merge` will be called again.
+            Held-back records then wait until the next call for the sender's record.
     """
 
     def __init__(self, *, is_growing: bool = False) -> None:
@@ -142,7 +145,10 @@ class LogMerger:
                 return
 
     def _ready(self) -> list[_Log]:
-        """Returns the logs that have records and are not held back, sorted by node."""
+        """Returns the logs that can be merged now, sorted by node id.
+
+        It skips exhausted logs, and those that wait for a record from another node's log.
+        """
         ready = []
         for log in self._logs.values():
             if log.node in self._held:
@@ -159,7 +165,11 @@ class LogMerger:
         return sorted(ready, key=attrgetter("node"))
 
     def _checked(self, batch: list[Record]) -> list[Record]:
-        """Filters a sorted batch, holding back the nodes with early receipts."""
+        """Returns those records of a time-sorted batch that can be emitted now.
+
+        If a node logs receiving a message whose send record has not appeared yet, that record and
+        the node's later ones are held back.
+        """
         if not self._held:
             telling = [record for record in batch if record.kind in _TELLING]
             early = next((record for record in telling if not self._note(record)), None)
@@ -190,8 +200,10 @@ class LogMerger:
         return released
 
     def _note(self, record: Record) -> bool:
-        """Tracks a record that affects the order. Returns `False` for a receipt that is too
-        early."""
+        """Updates the bookkeeping of sent messages, and returns whether `record` can be emitted.
+
+        It cannot if it reports the arrival of a message whose send record is still to come.
+        """
         kind, body = record.kind, cast("Any", record.body)
         if kind == _SENT:
             self._latest[record.node] = body.exchange
@@ -207,7 +219,11 @@ class LogMerger:
         return True
 
     def _is_early(self, receipt: Record) -> bool:
-        """Returns whether the received vector has not been sent yet, but still may be."""
+        """Returns whether a receiver's record must wait for the matching record of the sender.
+
+        It must if the sender's record has not been seen yet and can still appear in the sender's
+        log.
+        """
         body: Any = receipt.body
         process, number = _parts(body.exchange)
         if number < 0 or body.purpose in UNRECORDED or process in self._ended:
@@ -220,7 +236,10 @@ class LogMerger:
         return process != latest or number > latest_number
 
     def _let_go(self, exchanges: list[str]) -> list[Record]:
-        """Releases the records that wait for sendings which will not appear."""
+        """Stops waiting for the send records of the transfers whose ids are in `exchanges`.
+
+        Returns the records that were held back for them and can now be emitted.
+        """
         released = []
         for exchange in exchanges:
             if exchange in self._awaited:
@@ -229,7 +248,7 @@ class LogMerger:
         return released
 
     def _waiting(self, exchange: str) -> Record:
-        """Returns the held-back receipt of an exchange whose sending has not appeared yet."""
+        """Returns the receiver's record that is held back for the transfer with id `exchange`."""
         return self._held[self._awaited[exchange]][0]
 
     def _is_in_vain(self, exchange: str) -> bool:
@@ -237,6 +256,10 @@ class LogMerger:
 
 
 def _parts(exchange: str) -> tuple[str, int]:
-    """Splits an exchange id into boot id and counter. The counter is -1 if it is missing."""
+    """Splits a transfer id such as `25.1f0c99ab.20` into (`25.1f0c99ab`, 20).
+
+    The first part identifies the sending process, and the second counts its transfers. The count is
+    -1 if the id does not end in a number.
+    """
     process, _, number = exchange.rpartition(".")
     return process, int(number) if number.isdecimal() and len(number) < _DIGITS_MAX else -1

@@ -35,7 +35,7 @@ compression method."""
 
 
 def members_of(archive: zipfile.ZipFile) -> list[zipfile.ZipInfo]:
-    """Returns the files of an archive, without those that macOS adds."""
+    """Returns the file entries of a zip archive, without the `__MACOSX/` metadata of macOS."""
     return [
         one
         for one in archive.infolist()
@@ -66,16 +66,24 @@ _OPENERS: Final[dict[bytes, Any]] = {
 
 
 def is_plain(head: bytes) -> bool:
-    """Returns whether a file with this head can be read and appended to without conversion."""
+    """Returns whether a file that begins with the bytes `head` is uncompressed UTF-8 text.
+
+    Only such a log can be read and appended to directly. Bare carriage returns as line ends do not
+    qualify.
+    """
     is_utf8 = unicode_encoding(head) == "utf-8"
     return is_utf8 and not head.startswith(tuple(_OPENERS)) and b"}\r{" not in head
 
 
 def blocks_of(path: Path, size: int) -> Iterator[bytes]:
-    """Yields a file's content as UTF-8, about `size` bytes at a time, closing it between reads.
+    """Yields a file's content, decompressed and as UTF-8, in blocks of about `size`
+    bytes.
+
+    The file is closed between reads. If a compressed file is truncated, the user gets a notice and
+    the readable part is returned.
 
     Raises:
-        OSError: if the file is unreadable or corrupt. A truncated one only causes a note.
+        OSError: if the file is unreadable or corrupt.
     """
     try:
         file: Any = io.BufferedReader(_Reopened(path))
@@ -99,7 +107,10 @@ def blocks_of(path: Path, size: int) -> Iterator[bytes]:
 
 
 class _Reopened(io.RawIOBase):
-    """A file that is open only during each read: there may be thousands of logs."""
+    """A file object that reopens its file for each read and closes it again.
+
+    This lets thousands of logs be read together without running out of file descriptors.
+    """
 
     def __init__(self, path: Path) -> None:
         self._path, self._offset = path, 0
@@ -141,17 +152,19 @@ GZIP: Final = 16 + zlib.MAX_WBITS
 
 
 def old_part(log: Path, number: int) -> Path:
-    """Returns the path of a rotated part before compression."""
+    """Returns the path that `log` gets when it is rotated, such as `events.0001.jsonl`."""
     return log.with_name(f"{log.stem}.{number:04}{log.suffix}")
 
 
 def packed(part: Path) -> Path:
-    """Returns the path of a rotated part after compression."""
+    """Returns the path that a rotated log file gets when it is compressed (`.gz` appended)."""
     return part.with_name(part.name + PACKED)
 
 
 def old_parts(log: Path) -> dict[int, Path]:
-    """Returns a log's rotated parts by number, oldest first, preferring uncompressed copies.
+    """Returns the older files that `log` was rotated into, by rotation number, oldest first.
+
+    If a file exists both compressed and uncompressed, the uncompressed one is returned.
 
     Raises:
         OSError: if the folder exists but cannot be read.
@@ -176,19 +189,22 @@ def old_parts(log: Path) -> dict[int, Path]:
 
 
 def latest_part(log: Path) -> Path:
-    """Returns the current part, or its compressed copy if only that exists."""
+    """Returns `log`, or its compressed copy (such as `events.jsonl.gz`) if only that exists."""
     if log.exists():
         return log
     return next(filter(Path.exists, (log.with_name(log.name + one) for one in SUFFIXES)), log)
 
 
 def is_there(log: Path) -> bool:
-    """Returns whether any part exists; a writer may have died right after a rotation."""
+    """Returns whether the log exists, as a current, compressed or rotated file.
+
+    Only rotated files exist if the writer died right after a rotation.
+    """
     return latest_part(log).exists() or bool(old_parts(log))
 
 
 class LineBlock(NamedTuple):
-    """Consecutive lines of one part."""
+    """Consecutive lines read from one log file, with their position in that file."""
 
     lines: bytes
     path: Path
@@ -199,13 +215,14 @@ class LineBlock(NamedTuple):
 
 
 class Lines:
-    """Reads the complete lines of a log, which may still grow or not exist yet.
+    """Reads the complete lines of a log: first its rotated files, then the current one.
 
-    No file stays open between reads, since there may be thousands of logs. A part that is rotated
-    or compressed meanwhile is found again, and continued at the same offset.
+    The log may still grow, or not exist yet. No file stays open between reads, since there may be
+    thousands of logs. If a file is rotated or compressed between two reads, reading continues at
+    the same offset under its new name.
 
     Args:
-        after: the number of the last rotated part to skip.
+        after: skip the rotated files with numbers up to and including this one.
     """
 
     def __init__(self, log: Path, after: int = 0) -> None:
@@ -249,7 +266,10 @@ class Lines:
             self._done, self._unpacked, self._lines, self.offset = number, None, 0, 0
 
     def _next_part(self) -> tuple[int | None, Path]:
-        """Returns the number and path of the part being read. The current part has no number."""
+        """Returns the rotation number and path of the log file to read from next.
+
+        The number is `None` for the newest file, which has not been rotated yet.
+        """
         later = ((n, path) for n, path in old_parts(self.log).items() if n > self._done)
         return next(later, (None, latest_part(self.log)))
 
@@ -268,7 +288,10 @@ class Lines:
 
 
 def _whole(blocks: Iterator[bytes], told: int = 0) -> Iterator[bytes]:
-    """Yields whole lines after the first `told` bytes, then any complete JSON without a newline."""
+    """Regroups `blocks` of bytes into chunks of complete lines, skipping the first `told` bytes.
+
+    Text after the last newline is yielded only as far as it consists of complete JSON records.
+    """
     rest = bytearray()
     for block in blocks:
         lines, end, begun = block[told:].rpartition(b"\n")

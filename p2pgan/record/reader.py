@@ -42,7 +42,7 @@ _BLANK: Final = b" \t\r\n\x1a"
 
 
 def read(path: Path) -> Iterator[Record]:
-    """Returns the records of one log with all its parts, in the order in which they were written.
+    """Returns the records of one log, including its rotated files, in the order of writing.
 
     A last line that was cut short (the writer was killed, the disk was full) is left out.
 
@@ -54,7 +54,7 @@ def read(path: Path) -> Iterator[Record]:
 
 
 def merged(paths: Iterable[Path]) -> Iterator[Record]:
-    """Returns the records of several logs, in the order of `LogMerger`.
+    """Returns the records of several logs as one stream, ordered by time (see `LogMerger`).
 
     Each node keeps its own order, even if its wall clock was set back during the run.
 
@@ -65,12 +65,16 @@ def merged(paths: Iterable[Path]) -> Iterator[Record]:
 
 
 def skimmed(paths: Iterable[Path]) -> Iterator[Record]:
-    """Returns the records of `merged` faster, by decoding each into a class of `schema.LINES`."""
+    """Returns the same records as `merged`, but decodes them faster.
+
+    Each item is one flat object (see `schema.LINES`) with the same attributes as a `Record`. Its
+    `body` is the object itself, so it does not compare equal to a normally decoded body.
+    """
     return chain.from_iterable(skimmed_gulps(paths))
 
 
 def skimmed_gulps(paths: Iterable[Path]) -> Gulps:
-    """Yields the records of `skimmed` in batches that fit the processor's cache."""
+    """Yields the same records as `skimmed`, in lists small enough to fit the CPU cache."""
     for gulp in _merged(paths, _in_one):
         records = list(gulp)
         for begin in range(0, len(records), GULP):
@@ -78,7 +82,10 @@ def skimmed_gulps(paths: Iterable[Path]) -> Gulps:
 
 
 def skimmed_on(lines: Lines) -> Gulps:
-    """Returns batches of records from the position of `lines` on. A missing log is empty."""
+    """Yields batches of the records that the line reader `lines` has not returned yet.
+
+    It yields nothing if the log does not exist.
+    """
     return _gulps(lines, _in_one)
 
 
@@ -91,7 +98,7 @@ class Follower:
 
     @property
     def offset(self) -> int:
-        """Bytes of complete lines read from the latest part."""
+        """The number of bytes consumed so far from the log file that is being read."""
         return self._lines.offset
 
     def skip(self) -> None:
@@ -109,12 +116,16 @@ class Follower:
         return list(chain.from_iterable(self.gulps()))
 
     def gulps(self) -> Gulps:
-        """Returns the records of `poll` in batches."""
+        """Like `poll`, but yields the new records in batches instead of returning one list."""
         return _gulps(self._lines, _apart, self._run)
 
 
 class _OneRun:
-    """Checks that a log holds one run, in order. Logs that are read together share `names`."""
+    """Checks that the records of a log all belong to one run and are in sequence.
+
+    `names` is the set of run names seen so far. Checkers of logs that are read together share it,
+    so that the user is told if those logs come from different runs.
+    """
 
     def __init__(self, names: set[str]) -> None:
         self._names = names
@@ -122,7 +133,10 @@ class _OneRun:
         self._seq: dict[str, int] = {}
 
     def check(self, records: Iterable[Record], path: Path, first: int) -> None:
-        """Checks `records`, the first of which is on line `first` of `path`."""
+        """Raises `RecordError` if a record belongs to another run or is out of sequence.
+
+        `path` and `first`, the line number of the first record, are used in the error message.
+        """
         latest = self._seq
         for number, record in enumerate(records, first):
             if record.run != self._name:
@@ -132,9 +146,9 @@ class _OneRun:
                 note("two records of a node have the same `seq`, but both are used", str(path))
             elif step < 0 and record.node in latest:
                 raise RecordError(
-                    message=f"records are out of order (`seq` {record.seq} after "
-                    f"{latest[record.node]}): the log holds a second run `{record.run}`, "
-                    "or its parts were joined in the wrong order",
+                    message=f"records are out of order (number {record.seq} follows "
+                    f"{latest[record.node]}): the log holds a second run named `{record.run}`, "
+                    "or log files were concatenated in the wrong order",
                     at=f"{path}: line {number}",
                     hint="split the file before this line",
                 )
@@ -143,9 +157,9 @@ class _OneRun:
     def _check_name(self, name: str, at: str) -> None:
         if self._name is not None and normalize("NFC", name) != normalize("NFC", self._name):
             raise RecordError(
-                message=f"the log holds two runs: `{name}` follows `{self._name}`",
+                message=f"the log holds two runs: first `{self._name}`, then `{name}`",
                 at=at,
-                hint="split the file before this line; `p2pgan logs diff` compares two runs",
+                hint="split the file before this line, so that each run has its own",
             )
         if self._name is None and self._names and name not in self._names:
             note(f"logs of the runs `{min(self._names)}` and `{name}` are read as one", at)
@@ -184,7 +198,11 @@ def _unreadable(path: Path, what: str) -> RecordError:
 
 
 def _decoded(chunk: LineBlock, decode: Decode, run: _OneRun | None) -> Iterable[Record]:
-    """Decodes all lines at once, or line by line if any of them is invalid or unknown."""
+    """Decodes a block of log lines into records, which `run` checks if it is given.
+
+    It tries `decode` on the whole block, and falls back to decoding line by line if a line is
+    invalid or of an unknown kind or version.
+    """
     try:
         records = decode(chunk.lines)
     except (msgspec.DecodeError, UnicodeDecodeError):
@@ -260,7 +278,7 @@ def _refusal(line: bytes, at: str, what: str) -> RecordError:
         schema = SCHEMA
     if not _is_known(schema):
         return RecordError(
-            expected=f"a log of schema {_MAJOR}.x",
+            expected=f"version {_MAJOR}.x of the log format",
             got=f"`{schema}`",
             at=at,
             hint="read it with the version of p2pgan that wrote it",
@@ -271,5 +289,5 @@ def _refusal(line: bytes, at: str, what: str) -> RecordError:
         expected="one JSON record per line",
         got=what if what.startswith("JSON") else what[:1].lower() + what[1:],
         at=f"{at}, {place}" if place else at,
-        hint="`jq -c '[.] | flatten[]' FILE` puts each record on a line" if is_reshaped else "",
+        hint="convert the file with `jq -c '[.] | flatten[]' FILE`" if is_reshaped else "",
     )

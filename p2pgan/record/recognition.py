@@ -17,7 +17,10 @@ Classes = Sequence[float | None]
 
 
 class Recognitions:
-    """Collects the `recognition` records of a log."""
+    """Collects, from a log, how well each node's discriminator recognizes each image class.
+
+    Recognition is how often it rates a real image of the class above a generated image.
+    """
 
     def __init__(self) -> None:
         self._seen: dict[str, dict[int, Classes]] = {}
@@ -37,10 +40,10 @@ class Recognitions:
 
     @property
     def looks(self) -> dict[int, dict[str, Classes]]:
-        """The measurements by iterations, then by node.
+        """The per-class recognition rates as `{iteration: {node id: rates}}`.
 
-        Unsynchronized nodes are measured at different iterations, so each measurement is aligned to
-        the nearest one of the most often measured node.
+        Nodes may be measured at different iterations. The keys are the iterations of the node with
+        the most measurements, and every other measurement is filed under the nearest key.
         """
         nodes = sorted(self._seen, key=natural)
         often = max((self._seen[node] for node in nodes), key=len, default={})
@@ -53,7 +56,7 @@ class Recognitions:
 
     @property
     def last(self) -> dict[str, Classes]:
-        """The latest measurement of each node."""
+        """The most recent per-class recognition rates of each node's discriminator, by node id."""
         return {
             node: self._seen[node][max(self._seen[node])]
             for node in sorted(self._seen, key=natural)
@@ -61,10 +64,11 @@ class Recognitions:
 
 
 def recognition_statistics(rows: Mapping[str, Classes]) -> dict[str, Any] | None:
-    """Returns `recognition` of `summary.json`: `None` without rows, all NaN after a divergence.
+    """Summarizes how well the discriminators recognize each image class, for `summary.json`.
 
-    It holds the mean, minimum and forgotten share over all (node, class) pairs, and the mean of
-    each class.
+    `rows` maps each node id to its recognition rate per class. The result has the mean and the
+    minimum of all rates, the fraction of rates below `FORGOTTEN`, and the mean of each class. It is
+    `None` if `rows` is empty, and all NaN if a node has diverged.
     """
     if not rows:
         return None

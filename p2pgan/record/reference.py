@@ -23,7 +23,7 @@ This page is generated from `p2pgan/record/schema.py` by `python -m p2pgan.recor
 
 
 def records_page() -> str:
-    """Returns `docs/reference/records.md`, with tables of the envelope, kinds and nested types."""
+    """Returns the Markdown text of `docs/reference/records.md`, which describes the log format."""
     classes = {node.name: node for node in _tree().body if isinstance(node, ast.ClassDef)}
     parts = ["## Every record\n\n" + _section(classes, "Envelope")]
     parts += [
@@ -48,7 +48,10 @@ def _section(classes: dict[str, ast.ClassDef], name: str) -> str:
 
 
 def _fields(classes: dict[str, ast.ClassDef], name: str) -> Iterator[tuple[str, str, str]]:
-    """Yields the name, type and description of each field, inherited fields first."""
+    """Yields the name, type and docstring of each field of the class `name`, inherited ones first.
+
+    `classes` maps class names to their syntax trees.
+    """
     node = classes[name]
     for base in node.bases:
         if isinstance(base, ast.Name) and base.id in classes:

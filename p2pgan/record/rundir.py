@@ -85,13 +85,13 @@ class RunDirectory:
                 at=str(path),
                 hint="it is compressed: unpack it first"
                 if is_packed
-                else "`p2pgan runs` lists your runs",
+                else "list your runs with `p2pgan runs`",
             )
         return cls(path)
 
     @property
     def run_toml(self) -> Path:
-        """The resolved configuration."""
+        """The path of the run's complete configuration, with all defaults filled in."""
         return self.path / "run.toml"
 
     @property
@@ -101,17 +101,17 @@ class RunDirectory:
 
     @property
     def overlay_json(self) -> Path:
-        """The overlay at the start."""
+        """The path of the file with the graph of connections between nodes when the run began."""
         return self.path / "overlay.json"
 
     @property
     def events(self) -> Path:
-        """The simulator's log."""
+        """The path of the log that a simulation writes for all of its nodes."""
         return self.path / "events.jsonl"
 
     @property
     def study_status(self) -> Path:
-        """The file with the study's status, as this site last saw it."""
+        """The path of the last known status of the study, if the run spans institutions."""
         return self.path / "study" / "status.json"
 
     @property
@@ -121,12 +121,12 @@ class RunDirectory:
 
     @property
     def state(self) -> Path:
-        """The file from which a lockstep simulation resumes."""
+        """The path of the saved state from which a synchronous (lockstep) simulation resumes."""
         return self.path / "state.zip"
 
     @property
     def start(self) -> Path:
-        """The copy of the networks that the run began with."""
+        """The path of the run's copy of its initial network weights, if the user supplied any."""
         return self.path / "start.safetensors"
 
     @property
@@ -135,7 +135,7 @@ class RunDirectory:
         return self.path / "pictures"
 
     def node_events(self, node: str) -> Path:
-        """Returns the path of a daemon's log."""
+        """Returns the path of the log that `node` writes when it runs as its own process."""
         return self._node(node) / "events.jsonl"
 
     def checkpoint(self, node: str) -> Path:
@@ -148,7 +148,7 @@ class RunDirectory:
         return [log for log in (self.events, *nodes) if is_there(log)]
 
     def read_run_toml(self) -> dict[str, Any]:
-        """Returns the resolved configuration.
+        """Reads `run.toml`, the run's complete configuration, into nested dictionaries.
 
         Raises:
             ConfigError: if the file cannot be read or is not TOML.
@@ -185,11 +185,12 @@ class RunDirectory:
             raise RecordError(
                 message=f"cannot read the run's summary: {error.strerror or error}",
                 at=str(self.summary),
-                hint="a run writes its summary when it ends",
+                hint="the summary is written when the run ends, so let it finish or resume it",
             ) from None
         except msgspec.DecodeError as error:
             raise RecordError(
-                expected="a JSON object", got=str(error), at=str(self.summary)
+                message=f"the run's summary is not a valid JSON object: {error}",
+                at=str(self.summary),
             ) from None
 
     def _node(self, node: str) -> Path:
@@ -202,10 +203,12 @@ Log = RunDirectory | Path
 
 
 def open_log(path: Path) -> Log:
-    """Opens the run directory or single log at `path`, which may be an archive.
+    """Returns a `RunDirectory` or the path of a single log file, depending on what `path` is.
+
+    A zip or tar archive is first unpacked into a temporary folder.
 
     Raises:
-        RecordError: if there is neither.
+        RecordError: if `path` holds neither a run directory nor a readable log.
     """
     if path.is_file() and optional.bundles.is_archive(path):
         path = optional.bundles.unpacked(path)
@@ -213,12 +216,12 @@ def open_log(path: Path) -> Log:
 
 
 def event_files(log: Log) -> list[Path]:
-    """Returns the log files of a run directory, or the single log as a list."""
+    """Returns all log files of `log` if it is a run directory, or `[log]` if it is a file."""
     return log.event_files() if isinstance(log, RunDirectory) else [log]
 
 
 def records_of(log: Log) -> Iterator[Record]:
-    """Returns all records, in the order of `merged`.
+    """Returns all records of a run directory or log file, merged in time order.
 
     Raises:
         RecordError: if there is no log, or it cannot be read.
@@ -227,12 +230,12 @@ def records_of(log: Log) -> Iterator[Record]:
 
 
 def skimmed(log: Log) -> Iterator[Record]:
-    """Returns the records of `records_of` faster, as objects of `schema.LINES`."""
+    """Like `records_of`, but faster: each record is one flat object (see `reader.skimmed`)."""
     return reader.skimmed(_present(log))
 
 
 def skimmed_gulps(log: Log) -> Gulps:
-    """Returns the records of `skimmed` in batches."""
+    """Yields all records of a run directory or log file in batches, decoded the fast way."""
     return reader.skimmed_gulps(_present(log))
 
 
@@ -264,7 +267,7 @@ def check_node_id(node: str, *, at: str) -> None:
         size_bytes = 0
     if not 0 < size_bytes <= _ID_BYTES_MAX or node in {".", ".."} or set(node) & set("/\\\0"):
         raise RecordError(
-            expected=f"a valid folder name of 1 to {_ID_BYTES_MAX} bytes, without `/` and `\\`",
+            expected=f"an id usable as a folder name (1 to {_ID_BYTES_MAX} bytes, no slashes)",
             got=f"`{ascii(node[:40])[1:-1]}`",
             at=at,
             hint="rename the node in the overlay file",

@@ -47,11 +47,14 @@ def _kind_of(class_name: str) -> str:
 class Body(
     msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, tag_field="kind", tag=_kind_of
 ):
-    """Base of all bodies. Defaults are `None` throughout, so leaving them out loses nothing."""
+    """The base class for the kind-specific fields of a log record.
+
+    Optional fields default to `None` and are then left out of the JSON line.
+    """
 
 
 class Shard(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A node's training images, as far as the node discloses them."""
+    """The size and class counts of a node's training data, as far as the node discloses them."""
 
     images: int | None = None
     """Number of images. A private shard gives only the power of two that peers are told, if any."""
@@ -62,7 +65,7 @@ class Shard(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class RunStarted(Body, frozen=True, kw_only=True):
-    """A run began; the first record of its log."""
+    """A run began. This is the first record of a log."""
 
     config: dict[str, Any]
     """The resolved configuration, as in `run.toml`."""
@@ -107,7 +110,8 @@ class NodeStopped(Body, frozen=True, kw_only=True):
 
 
 class NodeDegraded(Body, frozen=True, kw_only=True):
-    """A node's training hangs, or has recovered. The node still answers its peers."""
+    """A node's training has hung, or has resumed after hanging. In both cases the node still
+    responds to messages from its peers."""
 
     is_degraded: bool
     """Whether the training hangs from now on."""
@@ -124,8 +128,9 @@ Way = Literal["direct", "reverse", "relayed", "none"]
 
 
 class LinkChanged(Body, frozen=True, kw_only=True):
-    """The route between two daemons changed, or one direction has none. A link without such a
-    record is direct in both directions."""
+    """The way in which messages travel between this node and a peer has changed: directly, over the
+    other side's connection, through a relay, or not at all. Without such a record, both directions
+    are direct."""
 
     peer: str
     """Id of the peer."""
@@ -158,7 +163,7 @@ class PeerRecovered(Body, frozen=True, kw_only=True):
 
 
 class PeerDegraded(Body, frozen=True, kw_only=True):
-    """A peer still answers but its training hangs, or its training has recovered."""
+    """A peer that still responds to messages reports that its training has hung, or has resumed."""
 
     peer: str
     """Id of the peer."""
@@ -189,7 +194,8 @@ class PeerRefused(Body, frozen=True, kw_only=True):
 
 
 class OverlayChanged(Body, frozen=True, kw_only=True):
-    """The overlay changed. `overlay.json` holds the initial overlay in full."""
+    """The overlay, the graph of which nodes may talk to each other, has changed. The record gives
+    only its new size and spectral gap; the initial graph is in `overlay.json`."""
 
     nodes: int
     """Number of nodes."""
@@ -205,7 +211,7 @@ its own only if it is refused."""
 
 
 class _Vector(Body, frozen=True, kw_only=True):
-    """The fields that all records of a vector share."""
+    """The fields common to all records about a transfer of network weights (a "vector")."""
 
     peer: str
     """Id of the other node: the receiver in the sender's log, the sender in the receiver's."""
@@ -231,21 +237,22 @@ VectorBody = _Vector
 
 
 class VectorSent(_Vector, frozen=True, kw_only=True):
-    """A vector was handed to the network."""
+    """The node began to send a vector (model weights as one flat array) to a peer."""
 
     bytes: int
     """Size of the vector as sent, headers not counted."""
 
 
 class VectorReceived(_Vector, frozen=True, kw_only=True):
-    """A vector arrived whole and was accepted."""
+    """A vector (model weights as one flat array) arrived whole from a peer and was accepted."""
 
     bytes: int
     """Size of the vector as sent, headers not counted."""
 
 
 class VectorMixed(_Vector, frozen=True, kw_only=True):
-    """A received vector was mixed into the node's own networks."""
+    """The node combined a peer's vector (model weights as one flat array) with its own weights,
+    usually by averaging."""
 
     bytes: int | None = None
     """Size of the vector as sent, headers not counted."""
@@ -255,12 +262,14 @@ class VectorMixed(_Vector, frozen=True, kw_only=True):
 
 
 class VectorReturned(_Vector, frozen=True, kw_only=True):
-    """The sender mixed a refused vector back into its own networks, so that `push-sum` loses no
-    mass. `peer` is the node that refused it."""
+    """A peer refused the model weights that this node sent, so this node merged them back into its
+    own. This keeps the total mass of the `push-sum` algorithm constant. `peer` is the node that
+    refused them."""
 
 
 class VectorJudged(_Vector, frozen=True, kw_only=True):
-    """The node voted on a received pair by scoring it on its own shard (`final = "agree"`)."""
+    """The node scored another node's generator and discriminator on its own training images. The
+    score is its vote on which networks all nodes adopt after training (`final = "agree"`)."""
 
     score: float
     """FID against images of the shard; 1e9 for a pair that has diverged."""
@@ -269,7 +278,8 @@ class VectorJudged(_Vector, frozen=True, kw_only=True):
 
 
 class VectorDropped(_Vector, frozen=True, kw_only=True):
-    """A vector was discarded, by its sender during the transfer or by its receiver."""
+    """A vector (model weights as one flat array) was not used: either its sender gave up the
+    transfer, or its receiver discarded it."""
 
     reason: str
     """Why it was not used."""
@@ -290,7 +300,8 @@ class Tally(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Traffic(Body, frozen=True, kw_only=True):
-    """The messages that a node sent and received since its previous `traffic` record or start."""
+    """Counts of the messages that a node sent and received since its previous `traffic` record, or
+    since it started."""
 
     round: int
     """Rounds finished."""
@@ -320,7 +331,8 @@ class RoundFinished(Body, frozen=True, kw_only=True):
 
 
 class UpdateClipped(Body, frozen=True, kw_only=True):
-    """A worker has sent its update with values clipped (`fl.secure_limit`)."""
+    """A worker's model update had values beyond `fl.secure_limit`, the range that secure
+    aggregation can encode. They were clipped before the update was sent."""
 
     round: int
     """Number of the round, from 1."""
@@ -329,8 +341,9 @@ class UpdateClipped(Body, frozen=True, kw_only=True):
 
 
 class SumFailed(Body, frozen=True, kw_only=True):
-    """A round of secure aggregation (`fl.secure`) failed. Either the coordinator has no sum and
-    repeats the round, or a worker quit the round because it was asked to reveal a secret."""
+    """A round of secure aggregation (`fl.secure`) failed. Either the coordinator could not compute
+    the sum of the workers' updates and repeats the round, or a worker left the round because it was
+    asked to reveal a secret that it must keep."""
 
     round: int
     """Number of the round, from 1."""
@@ -339,7 +352,8 @@ class SumFailed(Body, frozen=True, kw_only=True):
 
 
 class Agreed(Body, frozen=True, kw_only=True):
-    """The last step is over, and the node has adopted a pair (`final = "agree"`)."""
+    """The vote after training (`final = "agree"`) is over, and the node has adopted the winning
+    generator and discriminator."""
 
     origin: str
     """Node that has trained the pair."""
@@ -380,7 +394,8 @@ class Scores(Body, frozen=True, kw_only=True):
 
 
 class Evaluated(Scores, frozen=True, kw_only=True):
-    """The node's single network was scored, on `samples` test examples."""
+    """The node's model was evaluated on `samples` test examples. Runs that train one network
+    instead of a GAN write this record in place of `scores`."""
 
     fid: float | None = msgspec.field(default=None, name="loss")
     """The mean loss; lower is better."""
@@ -389,15 +404,16 @@ class Evaluated(Scores, frozen=True, kw_only=True):
 
 
 class StatisticsShared(Body, frozen=True, kw_only=True):
-    """The statistics of several nodes' test images were pooled. Later scores include `fid_all`,
-    which is measured against them."""
+    """Several nodes pooled the feature statistics of their test images. Later `scores` records
+    include `fid_all`, the FID against these pooled statistics."""
 
     nodes: int
     """Number of nodes that contributed statistics."""
 
 
 class Quality(Body, frozen=True, kw_only=True):
-    """The node's generator was measured thoroughly, at the end of the run."""
+    """At the end of the run, the node's generator was evaluated in more detail than during
+    training, including precision, recall and class coverage."""
 
     round: int
     """Rounds finished."""
@@ -431,8 +447,8 @@ class Quality(Body, frozen=True, kw_only=True):
 
 
 class Recognition(Body, frozen=True, kw_only=True):
-    """The node's discriminator was tested on each class, when the generator was scored
-    (`score.discriminators`)."""
+    """The node tested how well its discriminator tells real images of each class from generated
+    ones. With `score.discriminators` on, this happens whenever the generator is scored."""
 
     iterations: int
     """Iterations of the node so far."""
@@ -444,7 +460,8 @@ class Recognition(Body, frozen=True, kw_only=True):
 
 
 class Consensus(Body, frozen=True, kw_only=True):
-    """The distance of the nodes' networks from their mean: `sqrt(1/n Σ ‖x_i - x̄‖²)`."""
+    """How far the nodes' network weights are from their mean, as a root mean square over the nodes:
+    `sqrt(1/n Σ ‖x_i - x̄‖²)`."""
 
     round: int
     """Rounds finished."""
@@ -481,8 +498,8 @@ class CheckpointSaved(Body, frozen=True, kw_only=True):
 
 
 class CheckpointFailed(Body, frozen=True, kw_only=True):
-    """The node could not save a checkpoint. It continues, or retries if the run is over; its
-    previous checkpoint is intact."""
+    """The node could not save a checkpoint; its previous one is intact. The node keeps training or,
+    if training is over, tries to save again."""
 
     reason: str
     """The disk's error message."""
@@ -516,7 +533,7 @@ class FaultInjected(Body, frozen=True, kw_only=True):
 
 
 class Unknown(msgspec.Struct, frozen=True, kw_only=True):
-    """A kind that this version does not know, from a newer minor version of the log."""
+    """A log record of a kind that this version of p2pgan does not know, written by a newer one."""
 
     raw: dict[str, Any]
     """The whole line."""
@@ -563,7 +580,7 @@ AnyBody = (
 
 
 def kind_of(body: type[Body]) -> str:
-    """Returns the `kind` that a class of bodies is written under."""
+    """Returns the `kind` string that the log uses for a record class, such as `node_started`."""
     tag = body.__struct_config__.tag
     assert isinstance(tag, str)
     return tag
@@ -590,12 +607,12 @@ scores, joins and losses are always written."""
 
 
 class Record(Envelope, frozen=True, kw_only=True):
-    """One line of the log, as read."""
+    """One parsed line of the log: the fields that all records share, and a kind-specific `body`."""
 
     body: AnyBody | Unknown
 
     def to_dict(self) -> dict[str, Any]:
-        """Returns the line as plain values, fields that do not apply left out."""
+        """Returns the record as one flat dictionary, without unset optional fields."""
         if isinstance(self.body, Unknown):
             return dict(self.body.raw)
         fields: dict[str, Any] = msgspec.to_builtins(self)
@@ -629,7 +646,7 @@ An object of it works like a `Record` whose `body` is the object itself. It equa
 
 
 def _plain(value: object) -> object:
-    """Converts numpy's float and string types, which subclass Python's."""
+    """Converts a NumPy float or string to the built-in type, so that it can be encoded as JSON."""
     for kind in (float, str):
         if isinstance(value, kind):
             return kind(value)

@@ -29,7 +29,7 @@ KINDS: Final = frozenset(kind_of(body) for body in (*_BODIES, Scores, Evaluated)
 
 
 class LatestScores:
-    """Tracks each node's valid scores across crashes and restarts."""
+    """Tracks each node's latest scores, forgetting those of training that a crash has undone."""
 
     def __init__(self) -> None:
         self.current: dict[str, Scores] = {}
@@ -64,9 +64,10 @@ class LatestScores:
                 self.current.pop(node, None)
 
     def without(self, dead: Collection[str]) -> dict[str, Scores]:
-        """Returns `current` with the scores of `dead` nodes reset to those of their checkpoints.
+        """Returns each node's latest scores, or its checkpoint's scores if it is in `dead`.
 
-        A node that had diverged stays diverged, since a mean of the others would flatter the run.
+        A dead node without such scores is left out. One that had diverged keeps its non-finite
+        scores, since the mean would otherwise look better than the run was.
         """
         valid = {
             node: self._up_to(node, self._saved_iterations.get(node, -1))
@@ -109,8 +110,11 @@ class Spread(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ScorePoint(msgspec.Struct, frozen=True, kw_only=True):
-    """Scores of all nodes that were scored after the same number of iterations, or in virtual time
-    at the same moment."""
+    """One point of a run's score curve: FID and Inception score (`ms`), aggregated over nodes.
+
+    It covers the nodes that were scored at the same iteration or, in a simulation with a virtual
+    clock, at the same moment.
+    """
 
     iterations: int
     """The nodes' iterations; in virtual time, the maximum over nodes."""
@@ -132,7 +136,7 @@ class OfAll(NamedTuple):
 
 
 class Score(msgspec.Struct, frozen=True, gc=False):
-    """The fields of a `scores` record that the curve needs."""
+    """The values of one `scores` log record that are needed to plot scores over time."""
 
     fid: float | None
     ms: float | None
@@ -160,7 +164,7 @@ def spread(values: Sequence[float | None]) -> Spread:
 
 
 class ScoreCurve:
-    """Aggregates the nodes' scores into a curve."""
+    """Groups the nodes' scores by iteration or time, to give their mean and spread over time."""
 
     def __init__(self) -> None:
         self._held: dict[float, dict[str, Score]] = {}
@@ -171,7 +175,7 @@ class ScoreCurve:
         self._last: dict[str, tuple[float, Score]] = {}
 
     def add(self, when: float, node: str, body: Scores) -> None:
-        """Adds a node's scores at `when`, in iterations or virtual seconds."""
+        """Adds a node's scores at `when`, which is an iteration or a simulated time."""
         score = Score.of(body)
         if node not in self._last or when >= self._last[node][0]:
             self._last[node] = when, score
@@ -195,9 +199,12 @@ class ScoreCurve:
         return dict(sorted((self._points | held).items()))
 
     def points_at(self, looks: Collection[float], last: Collection[Score]) -> list[ScorePoint]:
-        """Returns the curve in virtual time, at the moments in `looks` and at the end.
+        """Returns the score curve of a simulation with a virtual clock, as points in time order.
 
-        Nodes finish at different times; their `last` scores form one final point.
+        Args:
+            looks: the simulated times, in seconds, whose points are included.
+            last: each node's final score. Nodes finish at different times, so these scores are
+                combined into one final point.
         """
         points = self.points()
         if not points:
@@ -229,7 +236,9 @@ QUALITY_FIGURES = ("fid", "ms", "precision", "recall", "classes", "class_kl", "n
 def score_statistics(
     scores: Iterable[tuple[float | None, float | None]], samples: int, of_all: Sequence[OfAll] = ()
 ) -> dict[str, dict[str, float]]:
-    """Returns `scores` of `summary.json`: the spread of FID and MS over nodes, or `{}`.
+    """Returns the mean, deviation and range over nodes of FID and of the Inception score (MS).
+
+    This is the `scores` entry of `summary.json`. It is empty if there are no scores.
 
     Args:
         scores: FID and MS of each node; `None` counts as not finite.
@@ -253,7 +262,11 @@ def score_statistics(
 
 
 def quality_statistics(rows: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
-    """Returns `quality` of `summary.json`, without `real`. All rows use equally many images."""
+    """Aggregates the nodes' end-of-run quality metrics for the `quality` entry of `summary.json`.
+
+    `rows` maps each node id to the fields of its `quality` record. All nodes must have been
+    measured on the same number of images. The baseline of real images is not included.
+    """
     first = next(iter(rows.values()))
     shares = [list(row["histogram"]) for row in rows.values()]
     return {
@@ -271,9 +284,9 @@ def quality_statistics(rows: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
 
 
 def mean_fid(fids: Iterable[float | None]) -> float | None:
-    """Returns the mean over nodes, or `None` without any.
+    """Returns the mean of the nodes' FIDs, or `None` if `fids` is empty.
 
-    It is NaN if a node has diverged, since the mean of the rest would flatter the run.
+    The mean is NaN if any FID is missing or not finite, so that a diverged node is not hidden.
     """
     values = list(fids)
     return spread(values).mean if values else None

@@ -57,10 +57,11 @@ COUNTED: Final = tuple(kind for kind in UNRECORDED if COORDINATOR in DIRECTIONS[
 
 
 def counted_in(body: TrafficBody) -> Iterator[tuple[str, bool, Tally]]:
-    """Yields (kind, is_sent, tally) for a node's messages of the kinds in `COUNTED`.
+    """Yields the counts of coordinator-worker messages that have no log records of their own.
 
-    The record names no peer. A worker sends these kinds only to its coordinator, so the workers'
-    records give the traffic on each edge of the star.
+    `body` is one node's `traffic` record. Each item is (message kind, whether sent rather than
+    received, count and size), for the kinds in `COUNTED`. The record names no peer, but for a
+    worker the peer is always the coordinator.
     """
     for is_sent, tallies in ((True, body.sent), (False, body.received)):
         for kind in COUNTED:
@@ -78,7 +79,7 @@ class Prediction(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class TrafficRow(msgspec.Struct, frozen=True, kw_only=True):
-    """One kind of message: as measured, and as predicted where there is a formula."""
+    """The measured traffic of one kind of message, with the predicted traffic if it is known."""
 
     kind: str
     direction: Direction
@@ -97,7 +98,7 @@ class TrafficRow(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def overhead(self) -> float | None:
-        """The header bytes divided by the payload bytes, or `None` without payload or network."""
+        """Header bytes divided by payload bytes; `None` without payload, or in a simulation."""
         if self.bytes is None or not self.payload_bytes:
             return None
         return (self.bytes - self.payload_bytes) / self.payload_bytes
@@ -146,8 +147,10 @@ class MeasuredTraffic:
 
     @property
     def kinds(self) -> dict[str, Tally]:
-        """The messages that all nodes sent, by kind: vectors first, in the order of
-        `DIRECTIONS`."""
+        """The count and size of all sent messages, by message kind.
+
+        Kinds with a payload come first, in the order of `DIRECTIONS`, followed by control messages.
+        """
         total: dict[str, Tally] = {}
         for node in {**self._vectors, **self._told}:
             counts = self._vectors.get(node, {}) | self._told.get(node, {})
@@ -158,7 +161,10 @@ class MeasuredTraffic:
 
     @property
     def counted_bytes(self) -> Counter[str]:
-        """Payload of the kinds in `COUNTED`, by the node that sent it."""
+        """The payload bytes that each node sent in messages without individual log records.
+
+        It covers the coordinator-worker kinds in `COUNTED`, such as image batches and feedback.
+        """
         return +Counter(
             {
                 node: sum(told[kind].payload_bytes for kind in COUNTED if kind in told)
@@ -168,12 +174,12 @@ class MeasuredTraffic:
 
     @property
     def is_networked(self) -> bool:
-        """Whether the traffic crossed a network, which means that the nodes were daemons."""
+        """Whether the messages went through real sockets rather than through a simulator."""
         return any(t.bytes is not None for told in self._told.values() for t in told.values())
 
     @property
     def cut_off(self) -> set[str]:
-        """Nodes restarted after a crash, which lost their unrecorded counts."""
+        """The nodes whose traffic counts are incomplete, because they crashed and restarted."""
         return self._started_again & self._told.keys()
 
     @property
@@ -183,7 +189,7 @@ class MeasuredTraffic:
 
     @property
     def iterations(self) -> int:
-        """The coordinator's iterations if logged, else the maximum over nodes."""
+        """The coordinator's iteration count if it is logged, else the highest of any node."""
         most = max(self._iterations.values(), default=0)
         return self._iterations.get(COORDINATOR, most)
 
@@ -193,7 +199,9 @@ class MeasuredTraffic:
 
 
 def measure(log: Log) -> MeasuredTraffic:
-    """Returns the traffic of a run; a single log covers only its own nodes.
+    """Counts the messages and bytes recorded in a run directory or in a single log file.
+
+    A single file covers only the nodes that wrote to it.
 
     Raises:
         RecordError: if the log cannot be read.
@@ -214,15 +222,15 @@ def count_sent(counts: dict[str, Tally], body: TrafficBody) -> None:
 
 
 def count_vector(counts: dict[str, Tally], sender: str, body: VectorSent) -> None:
-    """Adds a sent vector to `counts`, by kind."""
+    """Adds one transfer of network weights by `sender` to `counts`, keyed by message kind."""
     _count(counts, _kind_of(sender, body), Tally(messages=1, payload_bytes=body.bytes))
 
 
 def directions_of(kinds: Iterable[str]) -> dict[str, Direction]:
-    """Returns the direction of each kind, given all kinds that a run sent.
+    """Maps each message kind that a run sent to its direction, such as "worker to coordinator".
 
-    A run that mixes has no coordinator. Its batches and feedback go between neighbors
-    (`gossip-feedback`).
+    If `kinds` includes `mix` (weights averaged between peers), the run has no coordinator, so all
+    messages with a payload go "node to node".
     """
     directions = {kind: DIRECTIONS.get(kind, "any") for kind in kinds}
     if "mix" in directions:
@@ -231,7 +239,10 @@ def directions_of(kinds: Iterable[str]) -> dict[str, Direction]:
 
 
 def compared(kinds: Mapping[str, Tally], predicted: Mapping[str, Prediction]) -> list[TrafficRow]:
-    """Returns a row for each kind sent or predicted, in the order of `MeasuredTraffic.kinds`."""
+    """Pairs the measured traffic in `kinds` with the `predicted` traffic, one row per message kind.
+
+    Kinds that were predicted but never sent come first, with counts of 0.
+    """
     nothing = Tally(messages=0, payload_bytes=0)
     missing = {kind: nothing for kind in predicted if kind not in kinds}
     directions = directions_of((*missing, *kinds))
@@ -249,7 +260,10 @@ def compared(kinds: Mapping[str, Tally], predicted: Mapping[str, Prediction]) ->
 
 
 def kinds_table(kinds: Mapping[str, Tally]) -> dict[str, dict[str, Any]]:
-    """`traffic.kinds` of `summary.json`; `bytes` is `None` where nothing crossed a network."""
+    """Returns the direction, count and size of each message kind, for `summary.json`.
+
+    `bytes`, the size including headers, is `None` in a simulation.
+    """
     directions = directions_of(kinds)
     return {
         kind: {"direction": directions[kind], **msgspec.structs.asdict(tally)}
@@ -258,7 +272,7 @@ def kinds_table(kinds: Mapping[str, Tally]) -> dict[str, dict[str, Any]]:
 
 
 def vectors_of(kinds: Mapping[str, Tally]) -> Tally:
-    """Returns the total of all kinds with a payload."""
+    """Sums the counts and sizes of all message kinds that carry data, skipping control messages."""
     total = {"": Tally(messages=0, payload_bytes=0, bytes=0)}
     for kind in kinds.keys() & DIRECTIONS.keys():
         _count(total, "", kinds[kind])
@@ -266,7 +280,11 @@ def vectors_of(kinds: Mapping[str, Tally]) -> Tally:
 
 
 def _kind_of(sender: str, body: VectorSent) -> str:
-    """Returns a vector's purpose; records without one come from gossip or FL-GAN rounds."""
+    """Returns the message kind under which a transfer of network weights is counted.
+
+    This is the record's `purpose` if it has one. Otherwise it is `model` from a coordinator,
+    `update` to a coordinator, and `mix` between peers.
+    """
     if body.purpose is not None:
         return body.purpose
     if sender == COORDINATOR:
@@ -275,7 +293,7 @@ def _kind_of(sender: str, body: VectorSent) -> str:
 
 
 def _count(counts: dict[str, Tally], kind: str, tally: Tally) -> None:
-    """Adds a tally to a kind; `bytes` is unknown if any part of it is."""
+    """Adds `tally` to `counts[kind]`. The total `bytes` is `None` if it is `None` in either."""
     before = counts.get(kind)
     if before is None:
         counts[kind] = tally
@@ -291,7 +309,10 @@ def _count(counts: dict[str, Tally], kind: str, tally: Tally) -> None:
 def traffic(
     messages: int, bytes_total: int, nodes: int, kinds: Mapping[str, Tally]
 ) -> dict[str, Any]:
-    """Returns `traffic` of `summary.json`: vectors sent, their bytes, and mean bytes per node."""
+    """Builds the `traffic` entry of `summary.json` from a run's totals of messages and bytes.
+
+    `nodes` is the number of nodes, and `kinds` holds the counts by message kind.
+    """
     return {
         "messages": messages,
         "bytes_total": bytes_total,

@@ -79,7 +79,10 @@ class Ranked(msgspec.Struct, frozen=True):
 
 
 class RunVerdict(msgspec.Struct, frozen=True, kw_only=True):
-    """The verdict that every view shows for a run. Only `RunHistory.verdict` computes it."""
+    """The assessment of a run: its status, its FID trend, and advice if it went badly.
+
+    `RunHistory.verdict` computes it, so that the terminal, report and dashboard all agree.
+    """
 
     standing: RunStatus = "empty"
     trend: Trend = "unknown"
@@ -105,7 +108,11 @@ class RunVerdict(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def trend(fids: Sequence[float], real_fid: float | None = None) -> Trend:
-    """Classifies mean FIDs taken at about even steps, earliest first."""
+    """Classifies a series of FIDs as `learning`, `plateau`, `worse`, `diverged` and so on.
+
+    `fids` are in training order and about evenly spaced. `real_fid` is the FID of real images,
+    which serves as a baseline.
+    """
     if fids and not math.isfinite(fids[-1]):
         return "diverged"
     fids = [fid for fid in fids if math.isfinite(fid)]
@@ -125,13 +132,21 @@ def trend(fids: Sequence[float], real_fid: float | None = None) -> Trend:
 
 
 def trend_text(tendency: Trend, *, is_over: bool, has_sound: bool) -> str:
-    """Returns a trend in words. `has_sound` means that some generator has a finite score."""
+    """Returns the headline for a run's FID trend, such as "It is learning".
+
+    `is_over` selects the wording for a run that has ended. `has_sound` says that some generator
+    still has a finite score, which turns "diverged" into "Partly diverged".
+    """
     is_partly = tendency == "diverged" and has_sound
     return "Partly diverged" if is_partly else VERDICTS[tendency][is_over]
 
 
 def in_steps(curve: Sequence[tuple[int, float]]) -> list[float]:
-    """Reduces (iterations, FID) pairs to the first FID, `STEPS` segment means and the last FID."""
+    """Smooths a curve of (iteration, FID) points into a short list of FIDs.
+
+    The list has the first FID, the mean within each of `STEPS` equal ranges of iterations, and the
+    last FID.
+    """
     if len(curve) < 2:
         return [fid for _, fid in curve]
     (_, first), *between, (total, last) = curve
@@ -142,7 +157,11 @@ def in_steps(curve: Sequence[tuple[int, float]]) -> list[float]:
 
 
 def judged(fids: Sequence[float], real_fid: float | None, *, is_over: bool) -> tuple[Trend, str]:
-    """Returns the trend and its tone. The level counts too: a falling FID may still be far off."""
+    """Returns the trend of a series of FIDs, and its rating: `good`, `warn`, `bad` or empty.
+
+    Unlike `trend`, it marks a run that has ended (`is_over`) as `far` or `failed` if its last FID
+    is many times `real_fid`, the FID of real images, even if the FID was still falling.
+    """
     tendency = trend(fids, real_fid)
     ratio = fids[-1] / real_fid if fids and real_fid else 0
     if is_over and ratio > _FAILED and tendency not in ("diverged", "unknown"):
@@ -155,7 +174,7 @@ def judged(fids: Sequence[float], real_fid: float | None, *, is_over: bool) -> t
 def remedy(
     fids: Sequence[float], settings: Mapping[str, Any], shards: Iterable[Shard], has_attackers: bool
 ) -> str:
-    """Returns what to try for a run whose verdict is not good, by its most likely cause."""
+    """Returns one line of advice for a run that trained badly, based on the most likely cause."""
     tendency, robust = trend(fids), settings.get("robust")
     if has_attackers and isinstance(robust, Mapping) and robust.get("generator") == "mean":
         return "attackers take part: try `gossip` with `--set robust.generator=clipped-gossip`"
@@ -173,7 +192,10 @@ def remedy(
 
 
 def are_uneven(shards: Iterable[Shard]) -> bool:
-    """Returns whether shards differ much in size or class mix. All list classes in one order."""
+    """Returns whether the nodes' training sets differ much in size or in class proportions.
+
+    All `shards` must list their class counts in the same order.
+    """
     shards = list(shards)
     sizes = [shard.images for shard in shards if shard.images and not shard.is_private]
     counts_NC = np.array([shard.classes for shard in shards if shard.classes], dtype=float).clip(0)

@@ -54,8 +54,11 @@ def rewind(log: Path, records: int) -> None:
 
 
 def _end_of(log: Path, records: int) -> tuple[int, int]:
-    """Returns the position after that many records: the last complete part, and the offset in the
-    next."""
+    """Returns the position in a log at which its first `records` records end.
+
+    The position is (number of the last rotated file that lies wholly before it, byte offset in the
+    following file). Raises `RecordError` if the log has fewer records.
+    """
     lines, left = Lines(log), records
     numbers = {path: number for number, path in old_parts(log).items()}
     for chunk in iter(lines.take, None):
@@ -67,13 +70,15 @@ def _end_of(log: Path, records: int) -> tuple[int, int]:
         message=f"cannot resume: the log has only {records - left:,} of the {records:,} "
         "records that the run wrote",
         at=str(log),
-        hint="start a new run from its networks with `--from CHECKPOINT`",
+        hint="start a new run from the saved weights with `--from CHECKPOINT`",
     )
 
 
 @contextmanager
 def exclusive(run: Path) -> Iterator[None]:
-    """Locks a run directory for one simulation, if the system has locks.
+    """Locks a run directory, so that no second simulation can write to it meanwhile.
+
+    It does nothing on systems without file locks.
 
     Raises:
         RecordError: if another simulation holds the lock.
@@ -118,11 +123,11 @@ class Line(msgspec.Struct, frozen=True, gc=False):
 
 
 class WriteBehind:
-    """Writes lines in a thread, so that a stalled disk does not stall the node.
+    """Writes log lines in a background thread, so that a stalled disk does not stall the node.
 
-    Normally all lines are written when `settle` returns. If the disk stalls, one `settle` waits for
-    `PATIENCE_S`, and later ones return at once until the disk has caught up. Meanwhile lines queue
-    in memory, within `WAITING_MAX` and `KEPT_MAX`.
+    `add` queues lines, and `settle` waits until they are written. If the disk stalls, `settle`
+    gives up after `PATIENCE_S`, and later calls return at once until the disk has caught up. Once
+    `WAITING_MAX` lines are queued, unimportant ones are dropped; at `KEPT_MAX`, `add` blocks.
 
     Args:
         append: writes lines, or raises `OSError` or `RecordError`; called in the thread.
@@ -179,7 +184,10 @@ class WriteBehind:
             raise error
 
     def take_dropped(self) -> dict[str, int]:
-        """Returns and resets the counts of dropped lines by kind; empty while the disk stalls."""
+        """Returns how many lines of each record kind were dropped, and resets these counts.
+
+        While the disk is still stalled, it returns nothing and keeps counting.
+        """
         with self._turn:
             if self.is_late or not self._dropped:
                 return {}
@@ -216,7 +224,10 @@ class WriteBehind:
                 self._turn.notify_all()
 
     def _take(self) -> list[Line]:
-        """Marks the previous lines as written, and waits for more. Empty when closing."""
+        """Marks the previous batch of lines as written, then waits for the next and returns it.
+
+        An empty list means that the writer is closing and nothing is left to write.
+        """
         with self._turn:
             self._in_hand = 0
             self._turn.notify_all()
@@ -241,14 +252,14 @@ LAST: Final = 19
 
 
 class LogFile:
-    """Appends lines to one log. Belongs to one thread at a time.
+    """Appends lines to one log file, and rotates it when it gets too large. Not thread-safe.
 
-    An existing log is continued: a truncated last line is removed, and each node's `seq` continues
-        from its last value. The remains of a failed write are removed before the next write, so
-        that the log stays readable.
+    An existing log is continued: a truncated last line is removed, and each node's sequence numbers
+    (`seq`) go on from their last value. A partial line left by a failed write is removed before the
+    next write, so that the log stays readable.
 
     Args:
-        path: the current part. Its folder is created if it is missing.
+        path: the file to append to. Its folder is created if it is missing.
     """
 
     def __init__(self, path: Path) -> None:
@@ -268,10 +279,11 @@ class LogFile:
         self._packer = Packer(path)
 
     def next_seq(self, node: str) -> int:
-        """Allocates the number of a node's next record.
+        """Returns the sequence number (`seq`) for a node's next record, and advances the counter.
 
         Raises:
-            RecordError: if a rotated part must be searched and is corrupt.
+            RecordError: if an older, rotated file must be searched for the node's last number and
+                is corrupt.
         """
         while node not in self._next_seq and self._unseen:
             older = {record.node: record.seq + 1 for record in skimmed([self._unseen.pop()])}
@@ -298,7 +310,7 @@ class LogFile:
         return file
 
     def _retire_converted(self) -> None:
-        """Rotates a log that was compressed or recoded, since it cannot be appended to."""
+        """Rotates the log if it was compressed or re-encoded, which prevents appending to it."""
         latest = latest_part(self._path)
         if not latest.is_file():
             return
@@ -351,7 +363,10 @@ class LogFile:
             self._file.close()
 
     def _begin_part(self, file: io.FileIO) -> None:
-        """Rotates the log. If that fails, the current part continues."""
+        """Renames the log file to its next rotated name and opens a new, empty one.
+
+        If the renaming fails, writing continues in the old file.
+        """
         try:
             self._path.rename(old_part(self._path, max(old_parts(self._path), default=0) + 1))
         except OSError:
@@ -368,7 +383,10 @@ class LogFile:
         self._is_torn = False
 
     def _continue(self, file: io.FileIO) -> None:
-        """Continues an existing log. A torn last line is cut now, or else at the first write."""
+        """Prepares to append to an existing log: reads its sequence numbers and finds its end.
+
+        An incomplete last line is removed now or, if that fails, before the first write.
+        """
         if not self._path.is_file():
             return
         old = old_parts(self._path)
@@ -385,10 +403,10 @@ class LogFile:
 
 
 class Packer:
-    """Compresses the rotated parts of a log in a thread of low priority.
+    """Compresses rotated log files with gzip, in a low-priority background thread.
 
-    A part is removed only when its compressed copy is on disk; readers expect both for a moment.
-    Parts left over at the close are compressed after the next rotation.
+    A file is deleted only after its compressed copy is on disk, so both exist for a moment. Files
+    that are still uncompressed when the thread stops are handled after the next rotation.
     """
 
     def __init__(self, log: Path) -> None:
@@ -441,19 +459,19 @@ _TAG = b'{"kind":""'
 
 
 class RecordWriter:
-    """Appends records to a new or existing log. Belongs to one thread.
+    """Appends records to a new or existing log. Not thread-safe.
 
     A line has reached the operating system when `write` returns, unless `flush_every` batches lines
-    or the disk stalls (see `WriteBehind`). A node killed in that time has sent messages that its
-    log lacks.
+    or the disk stalls (see `WriteBehind`). If the process is killed before then, those records are
+    lost.
 
-    On a full or read-only disk the first failing write raises. Later failures count in `lost`, and
-    the node may keep training. The file is created as soon as there is room.
+    On a full or read-only disk, only the first failing write raises. Later failures are counted in
+    `lost`, so that the node can keep training. The file is created as soon as there is room.
 
     Args:
-        node: the default node of records.
-        time_s: the run's own clock.
-        flush_every: records per write.
+        node: the node id for records that are written without one.
+        time_s: returns the seconds on the run's clock, which is monotonic or simulated.
+        flush_every: how many records to buffer before they are written.
 
     Raises:
         RecordError: if the file is not a log, or cannot be opened though the disk has room.
@@ -487,7 +505,7 @@ class RecordWriter:
 
     @property
     def lost(self) -> int:
-        """Records that could not be written."""
+        """The number of records that could not be written."""
         return self._behind.lost
 
     def part_at(self, part_bytes: int) -> None:
@@ -495,7 +513,10 @@ class RecordWriter:
         self._file.part_bytes = part_bytes
 
     def write(self, body: Body, *, node: str | None = None, clock: int = 0) -> None:
-        """Appends a record at a Lamport `clock`, by default for the writer's own node.
+        """Appends a record with the fields of `body`.
+
+        `node` is the node that the record belongs to, by default the writer's own. `clock` is that
+        node's Lamport clock.
 
         Raises:
             RecordError: in the same cases as `flush`.
@@ -529,7 +550,11 @@ class RecordWriter:
             self._settle(PATIENCE_S)
 
     def mark(self) -> int:
-        """Flushes and syncs, unless the disk stalls. Returns the number of records written."""
+        """Forces the records to disk, and returns how many this writer has written so far.
+
+        If the disk is stalled, it does not wait, and the count includes records that are still
+        queued.
+        """
         self.flush()
         if not self._behind.is_late:
             self._file.sync()
@@ -549,7 +574,10 @@ class RecordWriter:
             self._file.close()
 
     def _settle(self, patience_s: float | None) -> None:
-        """Waits for the disk, and after a stall logs the dropped records."""
+        """Waits up to `patience_s` seconds (`None`: forever) until the queued lines are written.
+
+        If records were dropped while the disk was stalled, it then logs how many.
+        """
         try:
             self._behind.settle(patience_s)
         except OSError as error:

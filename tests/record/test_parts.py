@@ -182,7 +182,7 @@ def test_an_endless_line_is_refused(log, monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("name", "cause"), [(b"other", "`other`.*`trial`"), (b"trial", "a second run")]
+    ("name", "cause"), [(b"other", "`trial`.*`other`"), (b"trial", "a second run")]
 )
 @pytest.mark.parametrize("reader", [read, lambda log: Follower(log).poll()])
 def test_two_runs_in_one_file_are_refused(log, reader, name, cause):

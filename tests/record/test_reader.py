@@ -104,7 +104,7 @@ def test_an_unknown_kind_is_kept_as_it_is(log: Path) -> None:
 def test_an_unknown_major_version_is_refused(log: Path, fields: dict[str, Any]) -> None:
     """Even if it means something else by the same fields."""
     changed(log, schema="2.0", **fields)
-    with pytest.raises(RecordError, match=r"schema 1\.x, got `2\.0` - at .*line 2 \(hint"):
+    with pytest.raises(RecordError, match=r"1\.x .*, got `2\.0` - at .*line 2 \(hint"):
         list(read(log))
 
 
