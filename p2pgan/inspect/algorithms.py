@@ -39,7 +39,7 @@ LOG_TRAITS: Final[Mapping[str, LogTraits]] = {
         LogTraits(unmixed="whose coordinator adds up changes", has_coordinator=True),
     ),
     "md-gan": LogTraits(
-        unmixed="whose discriminators move as they are",
+        unmixed="whose discriminators move between nodes unchanged",
         has_coordinator=True,
         workers_generate=False,
     ),
@@ -47,10 +47,13 @@ LOG_TRAITS: Final[Mapping[str, LogTraits]] = {
 
 
 def traits_of(algorithm: object) -> LogTraits:
-    """Returns the traits for a name from a log, which may be any value."""
+    """Returns how to interpret the log of the named algorithm. Unknown ones count as gossip."""
     return LOG_TRAITS.get(str(algorithm), LogTraits())
 
 
 def as_used(overlay: Overlay, algorithm: object) -> Overlay:
-    """Returns the overlay that an algorithm really uses: always a star if it has a coordinator."""
+    """Returns the graph along which the nodes actually communicate under `algorithm`.
+
+    This is `overlay`, unless the algorithm has a coordinator: then it is a star around that.
+    """
     return star_around(overlay.nodes) if traits_of(algorithm).has_coordinator else overlay

@@ -6,9 +6,10 @@ from p2pgan.record.schema import Record, RunStarted
 
 
 class RecordClock:
-    """Gives the time of records: time of day (UTC), or virtual seconds.
+    """Converts the timestamps of log records to times for display.
 
-    It must see the first record, which says whether time is virtual.
+    Real runs show the time of day (UTC), and simulations with a virtual clock show simulated
+    seconds. Call `see` with the log's first record before anything else.
     """
 
     def __init__(self) -> None:
@@ -28,7 +29,7 @@ class RecordClock:
         return (record.wall - self._first).total_seconds() if self._first else 0.0
 
     def on_first_day(self, of_day: time) -> datetime:
-        """Returns a time of day (UTC), on the day on which the run began."""
+        """Combines a time of day (UTC) with the date on which the run began."""
         assert self._first is not None, "it has seen no record yet"
         return datetime.combine(self._first.astimezone(UTC).date(), of_day, UTC)
 

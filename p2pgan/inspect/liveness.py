@@ -35,7 +35,7 @@ STATUSES: Final[tuple[Status, ...]] = (
 
 
 class Liveness:
-    """Tracks the status of each node."""
+    """Tracks whether each node is up, suspected, dead or stopped, from all nodes' logs."""
 
     def __init__(self) -> None:
         self._own: defaultdict[str, Status] = defaultdict(lambda: "waiting")
@@ -57,7 +57,7 @@ class Liveness:
         return "dead" if is_dead else "suspect"
 
     def own_status(self, node: str) -> Status | None:
-        """Returns the status by the node's own records; `None` without any."""
+        """Returns a node's status without its peers' suspicions; `None` if it never started."""
         return self._own[node] if node in self._speaks else None
 
     def add(self, record: Record) -> Iterable[str]:
@@ -115,7 +115,10 @@ class Liveness:
         return (peer,)
 
     def _write_on(self, node: str) -> None:
-        """Notes that a doubted node lives, and drops the doubts of peers that have ended."""
+        """Notes that a node which peers suspect to be dead has logged a record, and so is alive.
+
+        Suspicions raised by peers that have since stopped or died are forgotten.
+        """
         self._writes_on.add(node)
         doubts = self.doubts[node]
         for by in [by for by in doubts if self._own[by] in ("stopped", "dead")]:

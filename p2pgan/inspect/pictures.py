@@ -69,9 +69,10 @@ _SHEET_MAX = 1024
 
 @styled()
 def score_curves(curves: Mapping[str, Curves], path: Path, title: str = "") -> None:
-    """Writes a PNG of FID, MS and consensus distance against iterations.
+    """Writes a PNG that plots FID, Inception score (MS) and consensus distance against iterations.
 
-    A line is the mean over nodes, the band around it reaches from the least to the greatest.
+    `curves` maps a legend label to each run's curves. A line is the mean over nodes, and the band
+    around it spans their minimum to maximum.
 
     Raises:
         RecordError: if the file cannot be written.
@@ -88,7 +89,10 @@ def score_curves(curves: Mapping[str, Curves], path: Path, title: str = "") -> N
 def draw_curves(
     figure: "Figure | SubFigure", curves: Mapping[str, Curves], title: str, *, has_ms: bool = True
 ) -> None:
-    """Fills a figure with the panels of `score_curves`. MS gets a panel only if `has_ms`."""
+    """Draws the runs' FID, Inception score (if `has_ms`) and consensus distance side by side.
+
+    `curves` maps a legend label to each run's curves.
+    """
     names = _panels(curves.values(), has_ms)
     for name, axes in zip(names, figure.subplots(1, len(names), squeeze=False).flat, strict=True):
         _panel(axes, name, curves.values(), by_time=False)
@@ -103,9 +107,10 @@ def draw_curves(
 def scores_figure(
     curves: Curves, *, has_ms: bool = True, by_time: bool = False, real_fid: float | None = None
 ) -> "Figure":
-    """Returns a figure with one run's curves in a column, against iterations or virtual time.
+    """Returns a figure of one run's FID, Inception score (if `has_ms`) and consensus distance.
 
-    The FID of real images, `real_fid`, is drawn as a dotted line.
+    The x-axis shows iterations, or simulated time if `by_time`. The FID of real images, `real_fid`,
+    is drawn as a dotted line.
     """
     names = _panels([curves], has_ms)
     figure = new_figure(CHART_INCHES * len(names) + 0.3, caption=_caption([curves]))
@@ -167,7 +172,7 @@ def _panel(
 
 
 def _mark_divergence(axes: "Axes", x: float | None) -> dict[str, "Line2D"]:
-    """Marks where the run diverged, which its curve would hide, and returns the legend entry."""
+    """Draws a vertical line at `x`, where training diverged, and returns its legend entry."""
     if x is None:
         return {}
     line = axes.axvline(x, color=INK, linestyle="-.")
@@ -177,7 +182,10 @@ def _mark_divergence(axes: "Axes", x: float | None) -> dict[str, "Line2D"]:
 
 @styled()
 def samples_figure(images_by_label: Mapping[str, npt.NDArray[Any]], caption: str) -> "Figure":
-    """Returns a figure one column wide, with a row of images `[K, C, H, W]` below each label."""
+    """Returns a figure with one labeled row of images per entry, as wide as a column of a paper.
+
+    Each entry has the shape (images, channels, height, width).
+    """
     columns = max(map(len, images_by_label.values()))
     rows = [(label, tiles(images, columns)) for label, images in images_by_label.items()]
     figure = new_figure(sheets_inches(rows, 1), caption=caption)
@@ -187,9 +195,10 @@ def samples_figure(images_by_label: Mapping[str, npt.NDArray[Any]], caption: str
 
 @styled()
 def draw_recognition(recognitions: Recognitions, path: Path, title: str = "") -> None:
-    """Writes a PNG of class recognition over time for the first nodes; dark is forgotten.
+    """Writes a PNG of how well each node's discriminator recognizes each class over time.
 
-    Needs at least one measurement.
+    It has one heat map for each of the first `PICTURED_NODES` nodes, in which dark means that a
+    class was forgotten. `recognitions` must hold at least one measurement.
 
     Raises:
         RecordError: if the file cannot be written.
@@ -201,7 +210,7 @@ def draw_recognition(recognitions: Recognitions, path: Path, title: str = "") ->
 
 @styled()
 def recognition_figure(recognitions: Recognitions) -> "Figure":
-    """Returns the figure of `draw_recognition`."""
+    """Returns heat maps of how well each node's discriminator recognizes each class over time."""
     looks = recognitions.looks
     shown = list(recognitions.last)[:PICTURED_NODES]
     classes = max(len(known) for look in looks.values() for known in look.values())
@@ -234,7 +243,7 @@ def recognition_figure(recognitions: Recognitions) -> "Figure":
 
 
 def sheets_inches(sheets: Sequence[tuple[str, Pixels]], columns: int) -> float:
-    """Returns the height that `draw_sheets` needs."""
+    """Returns the height in inches that the labeled pictures `sheets` need in `columns` columns."""
     shape: float = max(pixels.shape[0] / pixels.shape[1] for _, pixels in sheets)
     return math.ceil(len(sheets) / columns) * (min(shape, 4) * COLUMN_INCHES / columns + 0.15)
 
@@ -242,7 +251,10 @@ def sheets_inches(sheets: Sequence[tuple[str, Pixels]], columns: int) -> float:
 def draw_sheets(
     figure: "Figure | SubFigure", sheets: Sequence[tuple[str, Pixels]], columns: int
 ) -> None:
-    """Fills a figure with labeled pictures. Vector files hold their pixels unchanged."""
+    """Fills a figure with a grid of (label, picture) entries, `columns` wide.
+
+    The pictures are not resampled when the figure is saved as PDF or SVG.
+    """
     axes = figure.add_axes((0, 0, 1, 1))
     step_x, step_y = COLUMN_INCHES / columns, sheets_inches(sheets, columns)
     step_y /= math.ceil(len(sheets) / columns)
@@ -280,7 +292,7 @@ def image_rows(
 
 
 def rows_figure(images_by_label: Mapping[str, npt.NDArray[Any]], title: str) -> "Figure":
-    """Returns the figure of `image_rows`; rows may differ in length."""
+    """Returns a figure with one labeled row of images per entry; rows may differ in length."""
     from matplotlib.figure import Figure
 
     labels, columns = list(images_by_label), max(map(len, images_by_label.values()))
@@ -317,7 +329,10 @@ def image_grid(images_KCHW: npt.NDArray[Any], path: Path) -> None:
 
 
 def file_inside(folder: Path, path: Path) -> Path | None:
-    """Resolves an untrusted path from a log; `None` unless it is a readable file in `folder`."""
+    """Returns the resolved `path` if it is a readable file inside `folder`, and `None` otherwise.
+
+    Use it for paths that come from a log, which cannot be trusted.
+    """
     with suppress(OSError, RuntimeError, ValueError):  # too long, a loop of links, a null byte
         resolved = path.resolve()
         if resolved.is_relative_to(folder.resolve()) and resolved.is_file():
@@ -326,7 +341,10 @@ def file_inside(folder: Path, path: Path) -> Path | None:
 
 
 def smoothed_sheet(file: bytes, count: int, columns: int) -> bytes:
-    """Enlarges a PNG sheet of small samples with `tiles`. Other files are returned unchanged."""
+    """Enlarges a PNG grid of `count` small sample images, `columns` wide, and spaces them apart.
+
+    `file` is returned unchanged if its images are already large, or if it is not such a grid.
+    """
     from matplotlib.image import imread
 
     if not 0 < columns <= count <= _SHEET_MAX:
@@ -354,7 +372,10 @@ def _grid_png(images_KCHW: npt.NDArray[Any], columns: int) -> bytes:
 
 
 def tiles(images_KCHW: npt.NDArray[Any], columns: int) -> Pixels:
-    """Tiles images in [-1, 1] on white, smoothly enlarged by a whole factor; NaN is black."""
+    """Arranges images with values in [-1, 1] in a grid on white, and returns its RGB pixels.
+
+    Small images are enlarged by an integer factor with bicubic interpolation. NaN is drawn black.
+    """
     images = np.nan_to_num(np.asarray(images_KCHW, dtype=np.float64), nan=-1.0)
     count, channels, height, width = images.shape
     assert count >= 1
@@ -376,7 +397,10 @@ def tiles(images_KCHW: npt.NDArray[Any], columns: int) -> Pixels:
 
 
 def _enlargement(side: int, scale: int) -> npt.NDArray[np.float64]:
-    """Returns bicubic interpolation of one side as a matrix `(side * scale, side)` (Keys 1981)."""
+    """Returns the matrix that upsamples one image axis of `side` pixels by the factor `scale`.
+
+    It has the shape `(side * scale, side)` and does bicubic interpolation (Keys 1981).
+    """
     centers = (np.arange(side * scale) + 0.5) / scale - 0.5
     x = np.abs(centers[:, None] - np.arange(side)).clip(max=2)
     weights = np.where(x < 1, (1.5 * x - 2.5) * x**2 + 1, ((2.5 - 0.5 * x) * x - 4) * x + 2)
@@ -390,7 +414,10 @@ def draw_line(
     style: str = "-",
     color: str = "",
 ) -> None:
-    """Draws a line through the finite rows `(x, y)`, with a band if they are `(x, y, min, max)`."""
+    """Plots `points`, which are `(x, y)`, or `(x, y, min, max)` to add a shaded band.
+
+    Points that are not finite are skipped. The index `series` selects the marker and default color.
+    """
     rows = [row for row in np.array(points, dtype=float) if np.isfinite(row).all()]
     if not rows:
         return
@@ -402,7 +429,7 @@ def draw_line(
 
 
 def marks(points: int) -> dict[str, Any]:
-    """Returns the marker style for a chart's only line."""
+    """Returns matplotlib's marker arguments for a chart with one line of `points` data points."""
     return marker(0, points)
 
 
@@ -418,7 +445,7 @@ def key_above(axes: "Axes", lines: Sequence["Line2D"], names: Sequence[str]) -> 
 
 
 def stroke(color: str, style: str = "-", **look: Any) -> "Line2D":
-    """Returns a legend handle."""
+    """Returns a matplotlib line without data, for use as a legend entry."""
     from matplotlib.lines import Line2D
 
     return Line2D([], [], color=color, **{"linestyle": style, **look})
@@ -457,7 +484,7 @@ def finish(
 
 
 def from_zero(sharing: Sequence["Axes"]) -> None:
-    """Scales a shared y-axis from 0 to just above the data."""
+    """Sets the y-axis that the panels in `sharing` share to run from 0 to just above their data."""
     tops = [axes.dataLim.y1 for axes in sharing if axes.lines and math.isfinite(axes.dataLim.y1)]
     sharing[0].set_ylim(0, HEADROOM * max(tops, default=0) or 1)
 

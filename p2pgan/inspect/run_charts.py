@@ -10,7 +10,7 @@ from p2pgan.inspect.summary import ConsensusPoint, Curves, ScorePoint
 
 
 class CurveChart(NamedTuple):
-    """Lines that share a panel."""
+    """The data of one line chart, independent of how it is drawn."""
 
     title: str
     hint: str
@@ -20,7 +20,10 @@ class CurveChart(NamedTuple):
 
 
 def curve_charts(curves: Curves, *, by_time: bool) -> list[CurveChart]:
-    """Returns a chart for each metric and for the consensus, against iterations or virtual time."""
+    """Returns the data of one chart per score, and of one for the distance between nodes' weights.
+
+    The x values are iterations, or simulated seconds if `by_time`.
+    """
 
     def x(point: ScorePoint | ConsensusPoint) -> float | None:
         return point.time_s if by_time else point.iterations
@@ -41,7 +44,10 @@ def curve_charts(curves: Curves, *, by_time: bool) -> list[CurveChart]:
 
 
 def line_of(name: str, rows: Iterable[tuple[float | None, ...]], series: int = 1) -> Line:
-    """Returns a line through those `(x, y)` or `(x, y, low, high)` that are all finite."""
+    """Builds a chart line from `(x, y)` or `(x, y, low, high)` rows, skipping non-finite ones.
+
+    The number `series` selects the line's color.
+    """
     finite = (row for row in rows if all(one is not None and math.isfinite(one) for one in row))
     points = [Point(**dict(zip(("x", "y", "low", "high"), row, strict=False))) for row in finite]  # type: ignore[arg-type]
     return Line(name=name, points=points, series=series)

@@ -27,7 +27,9 @@ def draw_run(
     algorithm: str,
     images: Mapping[str, npt.NDArray[Any]],
 ) -> list[Path]:
-    """Draws the sample `images`, the overlay and the log's curves. Returns the PNG files.
+    """Saves figures of a run's samples, score curves and graph of nodes in its `pictures/` folder.
+
+    `images` holds the generated images by node id. Returns the paths of the PNG files.
 
     Raises:
         RecordError: if a file cannot be written.

@@ -59,7 +59,7 @@ SETTINGS = ("algorithm", "dataset", "partition", "seed")
 
 
 class ConsensusPoint(msgspec.Struct, frozen=True, kw_only=True):
-    """Consensus distance after a round."""
+    """How far the nodes' generators (`g`) and discriminators (`d`) are from their mean."""
 
     round: int
     iterations: int | None
@@ -80,7 +80,7 @@ class Curves(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class NodeSummary(msgspec.Struct, kw_only=True):
-    """A node's progress, last losses and scores, and vector counts."""
+    """A node's progress, latest losses and scores, and counts of weight transfers."""
 
     node: str
     rounds: int = 0
@@ -101,7 +101,7 @@ class NodeSummary(msgspec.Struct, kw_only=True):
 
     @property
     def ending(self) -> str:
-        """The stop reason in words."""
+        """How the node ended, as text for the user, such as `finished` or `died`."""
         return {None: "no end on record", "crash": "died"}.get(self.stopped, self.stopped or "")
 
     @property
@@ -111,7 +111,7 @@ class NodeSummary(msgspec.Struct, kw_only=True):
 
 
 class PeerEvent(msgspec.Struct, frozen=True, kw_only=True):
-    """A peer lost or refused."""
+    """A report by `node` that it lost contact with `peer`, or that their handshake was refused."""
 
     node: str
     peer: str
@@ -119,7 +119,7 @@ class PeerEvent(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class StudySite(msgspec.Struct, frozen=True):
-    """A study's status, as one of its sites last saw it."""
+    """The status of a study (a run across institutions), as one participant last saw it."""
 
     site: str
     fingerprint: str
@@ -190,12 +190,12 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def has_ms(self) -> bool:
-        """Whether the scorer knows classes, which MS needs."""
+        """Whether the run has an Inception score (MS), which needs a classifier for scoring."""
         return "ms" in metrics_of(self.scorer)
 
     @property
     def counted(self) -> list[NodeSummary]:
-        """The nodes whose scores are in `scores`."""
+        """The nodes that count toward the mean scores: all that were scored, except attackers."""
         return [node for node in self.nodes if node.is_scored and node.node not in self.hostile]
 
     def to_dict(self) -> dict[str, Any]:
@@ -212,9 +212,11 @@ class Reader(Protocol):
 
 
 def summarise(log: Log, *others: Reader, vectors: VectorTally | None = None) -> RunSummary:
-    """Summarizes a run or a single log in one pass.
+    """Summarizes a run directory or a single log file, reading the log only once.
 
-    `others` receive every record too. Pass `vectors` to keep the detailed counts.
+    Args:
+        others: further consumers, whose `add` is called with every record.
+        vectors: a counter of weight transfers to fill, if the caller needs it afterward.
 
     Raises:
         RecordError: if the log cannot be read.
@@ -226,7 +228,7 @@ def summarise(log: Log, *others: Reader, vectors: VectorTally | None = None) -> 
 def read_summary(
     log: Log, *others: Reader, vectors: VectorTally | None = None
 ) -> tuple[RunSummary, RunHistory]:
-    """Returns the summary of `summarise`, and the history that it is based on."""
+    """Like `summarise`, but also returns the `RunHistory` that was built from the log."""
     collected = _Collected(vectors or VectorTally())
     for records in filter(None, map(list, skimmed_gulps(log))):
         collected.add(records)
@@ -249,7 +251,7 @@ def read_summary(
 
 
 def result_of(log: Log) -> dict[str, Any]:
-    """Returns `summary.json`, or an empty table where there is none that can be read."""
+    """Returns the content of the run's `summary.json`, or `{}` if it is missing or unreadable."""
     with suppress(P2PGanError):
         if isinstance(log, RunDirectory):
             return log.read_summary()
@@ -257,7 +259,9 @@ def result_of(log: Log) -> dict[str, Any]:
 
 
 def unaccounted(log: Log) -> list[OpenVector]:
-    """Returns the vectors without an outcome, except those lost with a dead process.
+    """Returns the weight transfers whose outcome was never logged, although no process died.
+
+    Any such transfer indicates a bug or an incomplete log.
 
     Raises:
         RecordError: if the log cannot be read.
@@ -266,7 +270,10 @@ def unaccounted(log: Log) -> list[OpenVector]:
 
 
 def gate_warnings(refused: int) -> list[str]:
-    """Returns a warning if the norm gate refused vectors."""
+    """Returns a list with one warning if any received weights were rejected as too large.
+
+    `refused` is the number of transfers that exceeded the limit `gate.norm`.
+    """
     if refused <= 0:
         return []
     count = count_text(refused, "vector")
@@ -274,7 +281,7 @@ def gate_warnings(refused: int) -> list[str]:
 
 
 class _Collected:
-    """Accumulates a summary."""
+    """Accumulates log records, from which it builds a `RunSummary`."""
 
     def __init__(self, vectors: VectorTally) -> None:
         self.config: dict[str, Any] = {}
@@ -450,7 +457,10 @@ class _Collected:
     def _warnings(
         self, nodes: list[NodeSummary], last: Mapping[str, Score], loose: OpenVectors
     ) -> Iterable[str]:
-        """Yields one line per kind of trouble, worst first."""
+        """Yields the summary's warnings, one line per kind of problem, most serious first.
+
+        `last` holds each node's latest score, and `loose` the transfers without a logged outcome.
+        """
         yield from self._warnings_of_vectors(loose)
         yield from self._troubles.warnings()
         yield from self._warnings_of_scores(last)
@@ -475,7 +485,10 @@ class _Collected:
             yield f"not scored since a restart, so not in the mean: {names_text(unscored)}"
 
     def _warnings_of_vectors(self, loose: OpenVectors) -> Iterable[str]:
-        """Yields warnings about vector counts that do not balance."""
+        """Yields warnings about weight transfers that were refused or are not fully logged.
+
+        `loose` lists the transfers without a logged outcome.
+        """
         for vectors, what in (
             (loose.unaccounted, "no outcome was logged, although no node died"),
             (loose.unsent, "missing from the sender's log"),
@@ -497,7 +510,12 @@ class _Collected:
             yield f"{kind} refused {count_text(times, 'time')}: {printable(reason)}"
 
     def _warnings_of_the_last_step(self, nodes: list[NodeSummary]) -> Iterable[str]:
-        """Yields warnings about nodes that missed the last step, took it alone, or disagree."""
+        """Yields warnings on the phase after training that gives all nodes the same
+        networks.
+
+        A node may have missed that phase, found no partner for it, or ended with different
+        networks.
+        """
         absent, alone = [], []
         for node in nodes:
             scores = self._scores_after.get(node.node)

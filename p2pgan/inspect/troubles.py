@@ -41,7 +41,7 @@ _ORDINARY: Final = VECTORS | {kind_of(body) for body in (RoundFinished, Traffic,
 
 
 class NodeTroubles(msgspec.Struct, kw_only=True):
-    """The incidents of one node."""
+    """What went wrong for one node: crashes, restarts, hangs, failed saves and lost contact."""
 
     node: str
     deaths: int = 0
@@ -63,7 +63,10 @@ class NodeTroubles(msgspec.Struct, kw_only=True):
 
 
 class Troubles:
-    """Collects incidents; it needs all records, to know when each node last wrote."""
+    """Collects crashes, restarts, refused handshakes and other problems from a log.
+
+    It must be given every record, because it needs to know when each node last logged anything.
+    """
 
     def __init__(self) -> None:
         self.history = RunHistory()
@@ -120,7 +123,10 @@ class Troubles:
                 self._unwritten[node] += sum(body.kinds.values())
 
     def saw(self, records: Iterable[Record]) -> None:
-        """Updates `seen` from the vector records of a batch."""
+        """Updates when each node was last active, from the weight-transfer records in a batch.
+
+        This is a fast substitute for calling `add` with these very frequent records.
+        """
         self.seen.update({one.node: one.wall for one in records if one.kind in VECTORS})
 
     def _of(self, node: str) -> NodeTroubles:
@@ -128,7 +134,7 @@ class Troubles:
 
     @property
     def gone(self) -> set[str]:
-        """Nodes without a stop record that crashed, or were lost after their last record."""
+        """The ids of the nodes that died without logging a stop, and have not come back."""
         return self.history.gone
 
     def nodes(self) -> list[NodeTroubles]:
@@ -178,7 +184,7 @@ class Troubles:
         yield from self._warnings_of_refusals()
 
     def _warnings_of_refusals(self) -> Iterator[str]:
-        """Yields a line for each reason."""
+        """Yields one warning for each reason for which nodes still refuse a peer's handshake."""
         lasting = {key: by for key, by in self._refused.items() if by}
         for reason in sorted({reason for _, reason in lasting}):
             by = set[str]().union(*(who for (_, why), who in lasting.items() if why == reason))

@@ -28,7 +28,7 @@ DOTS_MAX: Final = 25
 
 
 class Point(msgspec.Struct, frozen=True, kw_only=True):
-    """A value with an optional band."""
+    """A point of a line chart, optionally with the bounds of a shaded band around it."""
 
     x: float
     y: float
@@ -48,9 +48,10 @@ class Line(msgspec.Struct, frozen=True, kw_only=True):
 def line_chart(
     lines: Sequence[Line], *, told: str, x: str, log: bool = False, height: int = 190
 ) -> Markup:
-    """Curves with axes, `height` pixels high; at least one line must have a point.
+    """Returns an SVG line chart, `height` pixels high. At least one line must have a point.
 
-    `x` labels the horizontal axis. The vertical axis starts at 0 unless it is `log`.
+    `told` is the alt text, and `x` labels the horizontal axis. The vertical axis is logarithmic if
+    `log` is set, and starts at 0 otherwise.
     """
     points = [point for line in lines for point in line.points]
     across = axis([0.0, *(point.x for point in points)])
@@ -78,7 +79,10 @@ def _grid(across: Axis, up: Axis, x: str) -> list[Element]:
 
 
 def _strokes(lines: Sequence[Line], across: Axis, up: Axis) -> list[Element]:
-    """Returns the paths of the bands, then those of the lines, so that lines lie on top."""
+    """Returns the SVG paths of a chart's lines and their shaded bands, with the lines on top.
+
+    `across` is the horizontal axis, and `up` the vertical one.
+    """
     bands, strokes = [], []
     for line in lines:
         places = [(across.place(point.x), 1 - up.place(point.y)) for point in line.points]
@@ -117,7 +121,10 @@ BAR_PX: Final = 22
 
 
 def bars(rows: Sequence[tuple[str, int]], *, told: str) -> Markup:
-    """Returns a horizontal bar for each (name, count); at least one count must be positive."""
+    """Returns an SVG bar chart with one horizontal bar for each (name, count) in `rows`.
+
+    At least one count must be positive. `told` is the alt text.
+    """
     most, total = max(count for _, count in rows), sum(count for _, count in rows)
     parts = []
     for number, (name, count) in enumerate(rows):
@@ -155,7 +162,14 @@ def heat_map(
     told: str,
     text: Callable[[float], str],
 ) -> Markup:
-    """Returns a square matrix of `values` by (row, column); `text` formats a cell."""
+    """Returns an SVG heat map of a square matrix whose rows and columns are labeled by `names`.
+
+    Args:
+        values: the cells by (row, column); missing ones stay blank.
+        levels: maps a value to its color.
+        told: the alt text.
+        text: formats a value for display inside its cell.
+    """
     count = len(names)
     cells: defaultdict[int, list[str]] = defaultdict(list)
     for (row, column), value in sorted(values.items()):
@@ -200,7 +214,7 @@ def _names(names: Sequence[str]) -> list[Element]:
 
 
 def shortened(name: str, length_max: int) -> str:
-    """Elides the middle of a long name, since names differ at their ends."""
+    """Shortens a name to `length_max` characters by replacing its middle with an ellipsis."""
     name = printable(name)  # escapes are longer than what they stand for
     if len(name) <= length_max:
         return name
@@ -216,7 +230,10 @@ LINES_MAX: Final = 100
 
 
 def sheet(uri: str, size_px: tuple[int, int], grid: tuple[int, int], told: str) -> Markup:
-    """Returns the image at `uri`, with gaps drawn between its `grid` of (columns, rows)."""
+    """Returns an SVG that shows a grid of sample images with lines between them.
+
+    `uri` is one picture of the whole grid, `grid` its (columns, rows), and `told` the alt text.
+    """
     (width, height), (columns, rows) = size_px, grid
     gaps = ""
     if max(grid) <= LINES_MAX:

@@ -55,7 +55,7 @@ _NAME_LENGTH_MAX: Final = 12
 
 
 class Mark(msgspec.Struct, frozen=True, kw_only=True):
-    """How a node looks."""
+    """The state, color and tooltip with which one node is drawn on the map of nodes."""
 
     state: State
     level: int | None = None
@@ -69,7 +69,13 @@ class Mark(msgspec.Struct, frozen=True, kw_only=True):
 def overlay_map(
     overlay: Overlay, marks: Mapping[str, Mark], vectors: Mapping[tuple[str, str], int], told: str
 ) -> Markup:
-    """Draws every node by its mark; `vectors` counts traffic by (sender, receiver)."""
+    """Returns an SVG drawing of the graph of nodes, with each edge styled by its traffic.
+
+    Args:
+        marks: how to draw each node, by node id.
+        vectors: the number of transfers, by (sender, receiver).
+        told: the alt text.
+    """
     form, where_N2 = form_of(overlay), positions(overlay) * [1, -1]
     if form not in ("circle", "star"):
         where_N2 -= (where_N2.min(axis=0) + where_N2.max(axis=0)) / 2
@@ -102,7 +108,11 @@ def overlay_map(
 
 
 def shape(state: State, level: int | None, radius_px: float) -> Element:
-    """Returns a node's symbol, centered on the origin. The legend uses the same shapes."""
+    """Returns the SVG symbol of a node, centered on the origin.
+
+    `state` selects a circle, square or cross. `level` selects the fill color that stands for the
+    node's score; it is `None` for a node without a score.
+    """
     r = radius_px
     fill = f"level-{level}" if level else "unscored"
     look = {"class_": f"state-{state} {fill}", "stroke_width": min(1.2, r / 6)}
@@ -120,7 +130,10 @@ def shape(state: State, level: int | None, radius_px: float) -> Element:
 def _edge_looks(
     overlay: Overlay, vectors: Mapping[tuple[str, str], int]
 ) -> dict[tuple[int, int], str]:
-    """Returns the CSS classes of the edges to draw, which depend on their traffic."""
+    """Returns the CSS classes of each edge to draw, keyed by the indices of its two nodes.
+
+    The classes show how busy an edge is. `vectors` counts transfers by (sender, receiver).
+    """
     names = overlay.nodes
     carried = {
         (i, j): vectors.get((names[i], names[j]), 0) + vectors.get((names[j], names[i]), 0)
@@ -145,7 +158,15 @@ def _names(
     leaving: Sequence[Sequence[Positions]],
     spared_K2: Positions,
 ) -> Iterator[tuple[str, Element]]:
-    """Yields the name labels that fit on or beside their nodes. Notable nodes are placed first."""
+    """Yields (node id, SVG text) for each label that fits on or beside its node.
+
+    Nodes marked as notable are placed first.
+
+    Args:
+        where_N2: the center of each node.
+        leaving: for each node, the directions in which its edges leave it.
+        spared_K2: further points that no label may cover.
+    """
     middles_K2 = np.vstack([where_N2, spared_K2])
     halves_K2 = np.vstack([np.outer(radii_N, [1.2, 1.2]), np.zeros_like(spared_K2)])
     for index, (node, mark) in sorted(
@@ -172,7 +193,10 @@ def _names(
 
 
 def _sides(leaving: Sequence[Positions]) -> Positions:
-    """Returns the sides of a node, those farthest from its edges first."""
+    """Returns the eight directions in which a node's label could go, best first.
+
+    The best is farthest from `leaving`, the directions of the node's edges.
+    """
     angles_K = np.array([math.atan2(y, x) for x, y in leaving])
     near_8K = np.cos(np.arctan2(_SIDES_82[:, 1], _SIDES_82[:, 0])[:, None] - angles_K)
     near_8 = near_8K.max(axis=1, initial=-1) + 0.04 * np.arange(len(_SIDES_82))

@@ -52,13 +52,13 @@ def drawing(
     height: int | None = None,
     box: tuple[int, int] | None = None,
 ) -> Markup:
-    """Returns a whole drawing, ready for a page.
+    """Wraps SVG elements in an `<svg>` tag and returns it as HTML markup.
 
     Args:
-        kind: its class in `drawing.css`, which gives it its margins.
-        told: the text alternative.
+        kind: its CSS class in `drawing.css`, which sets its margins.
+        told: the alt text.
         parts: the elements of the drawing.
-        height: in pixels; `None`: the class decides.
+        height: in pixels; `None` leaves it to the CSS class.
         box: the width and height of the `viewBox`, for a drawing that scales as a whole.
     """
     svg = element(
@@ -80,30 +80,42 @@ def swatch(*children: Element) -> Markup:
 
 
 def at(x: float, y: float, *children: Element | str, **attributes: object) -> Element:
-    """Returns a group at (`x`, `y`), in shares of the drawing. Its children use pixels."""
+    """Returns an SVG group placed at (`x`, `y`), as fractions of the drawing's width and height.
+
+    Coordinates within the group are in pixels.
+    """
     return element("svg", *children, x=percent(x), y=percent(y), **attributes)
 
 
 def stretched(*children: Element, units: tuple[int, int] = (STRETCHED, STRETCHED)) -> Element:
-    """Returns a box that fills the drawing and has its own units, for curves and cells only."""
+    """Returns a nested `<svg>` whose coordinates, `units` wide and high, stretch over the drawing.
+
+    Use it only for paths and rectangles, since text in it would be distorted.
+    """
     return element(
         "svg", *children, viewBox=f"0 0 {units[0]} {units[1]}", preserveAspectRatio="none"
     )
 
 
 def label(x: float, y: float, text: str, **attributes: object) -> Element:
-    """Returns text at (`x`, `y`), in shares of the drawing. `dx` and `dy` shift it by pixels."""
+    """Returns SVG text placed at (`x`, `y`), as fractions of the drawing's width and height.
+
+    The attributes `dx` and `dy` shift it by pixels.
+    """
     return element("text", text, x=percent(x), y=percent(y), **attributes)
 
 
 def path(points: Iterable[Sequence[float]], *, closed: bool = False) -> str:
-    """Returns the `d` attribute of a line through `points` (shares), in `stretched` units."""
+    """Returns the SVG path data (`d`) of a polyline, for use inside a `stretched` element.
+
+    `points` are (x, y) as fractions of the drawing's width and height.
+    """
     steps = (f"{STRETCHED * x:.0f} {STRETCHED * y:.0f}" for x, y in points)
     return "M" + "L".join(steps) + ("Z" if closed else "")
 
 
 def percent(share: float) -> str:
-    """Formats a share as an SVG percentage, such as `12.5%`."""
+    """Formats a fraction as an SVG percentage: 0.125 gives `12.5%`."""
     return f"{100 * share:.2f}".rstrip("0").rstrip(".") + "%"
 
 
@@ -154,9 +166,10 @@ class Axis(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def axis(values: Iterable[float], *, log: bool = False, from_zero: bool = False) -> Axis:
-    """Returns an axis that spans the finite `values`, or 0 to 1 without any.
+    """Returns an axis that spans `values`, which must be finite, or 0 to 1 if there are none.
 
-    `log` needs positive values; `from_zero` starts a linear axis at 0 and adds headroom.
+    `log` makes it logarithmic and needs positive values. `from_zero` starts a linear axis at 0 and
+    leaves some room above the largest value.
     """
     numbers = list(values) or [0.0, 1.0]
     low, high = min(numbers), max(numbers)
@@ -189,14 +202,17 @@ class Level(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Levels(msgspec.Struct, frozen=True):
-    """Equal-width bins between the least and the greatest value."""
+    """A color scale: divides a range of values into a few bins, each with its own shade."""
 
     levels: tuple[Level, ...]
     """Ascending, and covering every given value."""
 
     @classmethod
     def of(cls, values: Iterable[float]) -> Self:
-        """Bins finite numbers into levels. The bounds of each level are among the given values."""
+        """Builds a color scale by sorting finite `values` into at most `LEVELS` bins.
+
+        Each bin's bounds are the smallest and the largest value that fell into it.
+        """
         numbers = sorted(set(values))
         if not numbers:
             return cls(())
@@ -217,14 +233,15 @@ class Levels(msgspec.Struct, frozen=True):
         )
 
     def __call__(self, value: float) -> int:
-        """Returns the number of the level that contains `value`."""
+        """Returns the number of the shade for `value`, from 1 (palest) to `LEVELS`."""
         return next(
             (level.number for level in self.levels if value <= level.greatest),
             self.levels[-1].number,
         )
 
     def texts(self, text: Callable[[float], str]) -> list[tuple[int, str]]:
-        """Returns the number and value range of each level, for a legend."""
+        """Returns (shade number, value range) per bin, for a legend; `text` formats a
+        value."""
         return [
             (
                 level.number,
@@ -237,5 +254,8 @@ class Levels(msgspec.Struct, frozen=True):
 
 
 def _spread_out(place: int, count: int) -> int:
-    """Returns the level number of bin `place` of `count`, spreading few bins over all levels."""
+    """Returns the shade number for the bin at index `place` out of `count` bins.
+
+    With fewer bins than shades, the chosen shades are as far apart as possible.
+    """
     return 1 + round(place * (LEVELS - 1) / (count - 1)) if count > 1 else LEVELS // 2 + 1

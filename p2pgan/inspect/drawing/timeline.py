@@ -40,7 +40,7 @@ EventKind = Literal["suspected", "lost", "recovered", "refused", "failed"]
 
 
 class Span(msgspec.Struct, frozen=True, kw_only=True):
-    """An outage."""
+    """A period in which a node was absent, frozen or impaired, drawn as a bar on the timeline."""
 
     kind: SpanKind
     from_s: float
@@ -49,7 +49,7 @@ class Span(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Incident(msgspec.Struct, frozen=True, kw_only=True):
-    """An incident at one instant."""
+    """A single event on a node's timeline, such as being reported lost by a peer."""
 
     kind: EventKind
     at_s: float
@@ -57,7 +57,7 @@ class Incident(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Lane(msgspec.Struct, frozen=True, kw_only=True):
-    """The history of one node."""
+    """One node's row in the timeline: when it was running, its outages and its events."""
 
     name: str
     lives: Sequence[tuple[float, float]]
@@ -74,9 +74,10 @@ def timeline(
     x: str = "time",
     count: Callable[[float], float] | None = None,
 ) -> Markup:
-    """Draws one or more lanes from 0 to `end_s`.
+    """Returns an SVG timeline from 0 to `end_s` seconds, with one row for each of `lanes`.
 
-    `x` labels the axis. `count` maps a time to another quantity to show, such as iterations.
+    `told` is the alt text, and `x` labels the axis. If `count` is given, it converts seconds to the
+    quantity that the axis shows instead, such as iterations.
     """
     end_s = max(end_s, 1e-3)  # in case everything happened at one instant
     unit, unit_s = next((u, s) for u, s in UNITS_S.items() if end_s >= 3 * s or u == "s")
@@ -113,7 +114,10 @@ def sign(kind: EventKind) -> Element:
 
 
 def bar(kind: SpanKind, width: str = "16", x: int = -8) -> Element:
-    """Returns an outage that starts `x` pixels from the origin; its height shows its kind."""
+    """Returns the SVG rectangle for an outage, starting `x` pixels from the origin.
+
+    Each `kind` of outage has its own height.
+    """
     height = {"away": 12, "still": 8, "hindered": 4}[kind]
     look = f"outage {kind}"
     return element("rect", x=x, y=-height // 2, width=width, height=height, class_=look)
@@ -135,7 +139,10 @@ def _lane(lane: Lane, y: float, place: Callable[[float], float]) -> Iterator[Ele
 
 
 def _touching(events: Sequence[Incident], place: Callable[[float], float]) -> list[list[Incident]]:
-    """Groups events of one kind whose marks would overlap."""
+    """Groups timeline events of the same kind whose symbols would overlap.
+
+    `place` converts a time in seconds to a fraction of the timeline's width.
+    """
     groups: defaultdict[str, list[list[Incident]]] = defaultdict(list)
     for event in sorted(events, key=lambda event: event.at_s):
         of_kind = groups[event.kind]

@@ -21,9 +21,9 @@ FORMATS: Final[Mapping[str, tuple[Callable[[Log, Path], int], str]]] = {
 
 
 def export(log: Log, format: str, out: Path) -> tuple[int, str]:
-    """Writes a log atomically to `out`, a new path or an empty folder.
+    """Converts a log to `format` and writes it atomically to `out`, a new path or an empty folder.
 
-    Returns the number of items written and their noun.
+    Returns how many items were written and what they are called, such as `(120, "record")`.
 
     Raises:
         RecordError: if `out` exists already, the log cannot be read, or the write fails.

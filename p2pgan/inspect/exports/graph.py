@@ -42,11 +42,12 @@ _PX_PER_INCH = 72
 
 
 def graph_of(log: Log, format: str) -> Overlay:
-    """Returns a run's nodes and edges with their totals, and positions in the style of `format`.
+    """Returns the graph of a run's nodes, annotated with scores, traffic and layout positions.
 
-    Edges are those of the initial overlay (unknown to a single log) and all that carried a vector.
-    In GEXF an edge exists while a vector is in flight on it; unused edges are omitted, since an
-    edge without times would always exist.
+    `format` names the graph file format whose attribute names are used. The edges are those of the
+    run's initial graph, if `log` is a run directory, and all that carried network weights. GEXF
+    graphs are animated: an edge exists only while a transfer is in flight on it, and unused edges
+    are omitted.
 
     Raises:
         RecordError: if the log cannot be read.
@@ -85,7 +86,10 @@ def graph_of(log: Log, format: str) -> Overlay:
 
 
 def _plan(log: Log, run: str, nodes: Iterable[str], pairs: Iterable[Pair]) -> Overlay:
-    """Returns the initial overlay, extended by the nodes and edges in the log."""
+    """Returns the run's initial graph, extended by any `nodes` and edges (`pairs`) that it lacks.
+
+    If the initial graph is not available, a new one named `run` is built from them.
+    """
     start = None
     if isinstance(log, RunDirectory) and log.overlay_json.is_file():
         start = read(log.overlay_json)
@@ -121,7 +125,7 @@ def _places(overlay: Overlay, format: str) -> Iterator[dict[str, Any]]:
 
 
 class _Story:
-    """Collects totals and times of nodes and edges."""
+    """Collects from a log each node's and edge's totals, and the periods in which it was active."""
 
     def __init__(self) -> None:
         self.run = ""
@@ -190,7 +194,11 @@ class _Story:
         return {pair: _edge_totals(edges) for pair, edges in both.items()}
 
     def node_times(self, node: str) -> dict[str, Any]:
-        """Returns the intervals in which a node was up, and in which each of its scores held."""
+        """Returns a node's time-dependent attributes for an animated GEXF graph.
+
+        These are the periods in which it was running, and each score with the period in which it
+        was the latest.
+        """
         spells = _united(self._there.get(node, []))
         if not spells:
             return {}
@@ -207,7 +215,7 @@ class _Story:
         return dict(worded(times, self._scorer))
 
     def ways(self) -> dict[Pair, list[Spell]]:
-        """Returns the intervals in which vectors were in flight between each pair of nodes."""
+        """Returns, for each pair of nodes, the time intervals in which a transfer was in flight."""
         whole = {pair: list(spells) for pair, spells in self._ways.items()}
         for pair, at_s in self._half_ways.values():
             whole.setdefault(pair, []).append((at_s, at_s))
@@ -215,14 +223,17 @@ class _Story:
 
 
 def _edge_totals(edges: list[Edge]) -> dict[str, Any]:
-    """Returns an edge's totals. Graph tools draw `weight` as its thickness."""
+    """Sums the transfer counts and bytes of `edges`, the directions of one undirected edge.
+
+    It adds `weight`, the number of received transfers, which graph tools draw as thickness.
+    """
     names = ("sent", "received", "mixed", "dropped", "bytes_sent")
     totals = {name: sum(getattr(edge, name) for edge in edges) for name in names}
     return {"weight": float(totals["received"])} | totals
 
 
 def _united(spells: Iterable[Spell]) -> list[Spell]:
-    """Merges touching intervals, and gives each a positive length."""
+    """Merges overlapping (start, end) time intervals, and lengthens empty ones to `TICK_S`."""
     united: list[Spell] = []
     for start_s, end_s in sorted(spells):
         if united and start_s <= united[-1][1] + TICK_S:

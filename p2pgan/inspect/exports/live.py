@@ -44,7 +44,7 @@ Say = Callable[[str], None]
 
 
 class Source(NamedTuple):
-    """The log to send."""
+    """The log whose metrics are sent to an experiment tracker."""
 
     log: Log
     folder: Path
@@ -54,7 +54,10 @@ class Source(NamedTuple):
 
 
 class Feed:
-    """Sends one log to one tracker. The tracker's run is opened at the first point."""
+    """Sends the metrics of one log to one experiment tracker, such as MLflow, as the log grows.
+
+    The run is created in the tracker only when there is a first value to send.
+    """
 
     def __init__(self, source: Source, target: Target, say: Say) -> None:
         self._source, self._target, self._say = source, target, say
@@ -66,15 +69,18 @@ class Feed:
 
     @property
     def is_over(self) -> bool:
-        """Whether the records so far show that the run has ended. A simulator may still score
-        stopped nodes, so its summary file decides."""
+        """Whether the run has ended, judging by the records read so far.
+
+        A simulation counts as ended only once it has written `summary.json`, since it may still
+        score nodes after they have stopped.
+        """
         log = self._source.log
         if isinstance(log, RunDirectory) and log.events in self._followers:
             return log.summary.is_file()
         return bool(self._history.ends) and not self._series.living
 
     def look(self) -> None:
-        """Sends the points of all new records.
+        """Reads the records added to the log since the last call, and sends their metrics.
 
         Raises:
             P2PGanError: if the log cannot be read, or the tracker fails.
@@ -83,8 +89,13 @@ class Feed:
         self._send(self._series.over_nodes(is_last=False))
 
     def close(self, *, is_over: bool) -> None:
-        """Sends the remaining points and, if `is_over`, the verdict. Raises the errors of
-        `look`."""
+        """Sends the remaining metrics and closes the run in the tracker.
+
+        If training has ended (`is_over`), it also sends the one-line assessment of the run.
+
+        Raises:
+            P2PGanError: if the log cannot be read, or the tracker fails.
+        """
         self.look()
         self._send(self._series.over_nodes(is_last=is_over))
         if self._tracker is None and self._first is not None:
@@ -102,7 +113,11 @@ class Feed:
         )
 
     def leave(self, end: End = "running") -> None:
-        """Closes the tracker's run, if it is open. Raises `P2PGanError` if the tracker fails."""
+        """Closes the run in the tracker with the status `end`, if it is open.
+
+        Raises:
+            P2PGanError: if the tracker fails.
+        """
         tracker, self._tracker = self._tracker, None
         if tracker is not None:
             with self._client():
@@ -140,7 +155,7 @@ class Feed:
             yield
         except Exception as error:  # clients raise classes of their own and of their libraries
             got = printable(" ".join(f"{type(error).__name__}: {error}".split())[:500])
-            message = f"the tracker failed: {got}"
+            message = f"cannot send the run to the experiment tracker: {got}"
             raise P2PGanError(message=message, at=self._target.name) from error
 
 
@@ -174,7 +189,11 @@ def send(source: Source, targets: Sequence[Target], say: Say, *, follow: bool) -
 
 
 def keep_sending(source: Source, target: Target, say: Say, over: threading.Event) -> None:
-    """Sends until `over` is set. After a failure it retries periodically, and once at the end."""
+    """Sends a growing log's metrics to the tracker `target` until the event `over` is set.
+
+    Failures are reported through `say` instead of being raised. After a failure it retries
+    periodically, and once more at the end.
+    """
     has_failed = False
     while True:
         feed, is_last = Feed(source, target, say), over.is_set()
@@ -196,8 +215,12 @@ def keep_sending(source: Source, target: Target, say: Say, over: threading.Event
 
 
 def serve(name: str, place: str, has_samples: bool) -> None:
-    """Runs the process that feeds one tracker. Each line on stdin names the next run and ends the
-    previous one. An empty line, or the parent's death, ends the last run."""
+    """Runs the child process that forwards metrics to the experiment tracker `name`.
+
+    Each line on stdin is a JSON list (run directory, folder for tracker files, node id) that starts
+    forwarding that run and ends the previous one. An empty line or the end of stdin ends the last
+    run. `place` is the tracker's project or folder, and `has_samples` says whether to send images.
+    """
     signal.signal(signal.SIGTERM, signal.SIG_IGN)  # a scheduler signals all; let the run save first
     if name == "tensorboard":  # its writer would import torch, which takes seconds
         sys.modules.setdefault("torch", None)  # type: ignore[arg-type]

@@ -30,7 +30,7 @@ _PNG: Final = b"\x89PNG\r\n\x1a\n"
 
 
 class MetricPoint(NamedTuple):
-    """One value of one curve."""
+    """One logged value of one metric, in the form in which it is sent to an experiment tracker."""
 
     of: str
     """`nodes/ID`, or a key of `OVER_NODES`."""
@@ -42,7 +42,7 @@ class MetricPoint(NamedTuple):
 
 
 class Series:
-    """Converts records to points."""
+    """Converts log records to metric values for experiment trackers, per node and aggregated."""
 
     def __init__(self, log: Log, *, has_samples: bool = True) -> None:
         self._log, self._has_samples = log, has_samples
@@ -62,7 +62,9 @@ class Series:
         return [node for node in self._reached if status(node) not in ("stopped", "dead")]
 
     def points(self, records: Iterable[Record]) -> Iterator[MetricPoint]:
-        """Yields the per-node points and consensus distances in `records`.
+        """Yields the losses, scores, sample images and consensus distances found in `records`.
+
+        Losses and scores are also kept, so that `over_nodes` can aggregate them later.
 
         Raises:
             RecordError: if a node id is not a valid folder name.
@@ -86,12 +88,14 @@ class Series:
                     yield MetricPoint(_of(record.node), "samples", body.iterations, wall_s, png)
 
     def over_nodes(self, *, is_last: bool) -> Iterator[MetricPoint]:
-        """Yields the aggregates at steps that all living nodes, or their coordinator, have passed.
+        """Yields the mean, minimum and maximum over nodes of each metric, once per iteration.
 
-        A node counts once, with its latest value; one NaN makes all three NaN.
+        An iteration is yielded only after the coordinator, or else every running node, has passed
+        it. Each node contributes its latest value for that iteration, and one NaN makes all three
+        results NaN.
 
         Args:
-            is_last: whether no more records will come, so that no step waits.
+            is_last: whether the log is complete, so that all remaining iterations are yielded.
         """
         leaders = [COORDINATOR] if COORDINATOR in self._reached else self.living
         passed = min((self._reached[node] for node in leaders), default=0)
@@ -122,7 +126,10 @@ class Series:
             yield MetricPoint(_of(node), "consensus/generator", step, wall_s, distance)
 
     def _picture(self, saved: SamplesSaved) -> bytes:
-        """Returns the saved PNG file; empty if it is missing or outside the run."""
+        """Returns the PNG bytes of the sample images that a `samples_saved` record points to.
+
+        The result is empty if the file is missing, is no PNG, or lies outside the run directory.
+        """
         from p2pgan.inspect.pictures import file_inside, smoothed_sheet
 
         if not isinstance(self._log, RunDirectory):
@@ -139,7 +146,7 @@ def _of(node: str) -> str:
 
 
 def _scores(body: Scores) -> dict[str, float | None]:
-    """Returns a record's scores by the names of their curves; NaN stands for a diverged one."""
+    """Returns a record's scores by metric name, such as `score/fid`; NaN if training diverged."""
     values = {name: getattr(body, name) for name in ("fid", "ms", "fid_all", "epsilon")}
     values |= {
         f"own_{re.sub(r'[^A-Za-z0-9_]', '_', k)}": v for k, v in (body.metrics or {}).items()

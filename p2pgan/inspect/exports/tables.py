@@ -27,7 +27,9 @@ Row = Callable[[list[Any]], object]
 
 
 def write_csv(log: Log, folder: Path) -> int:
-    """Creates `folder` with a `KIND.csv` per kind, nested values as JSON; returns the record count.
+    """Creates `folder` with one CSV file per kind of log record, and returns the record count.
+
+    Lists and dictionaries are written as JSON.
 
     Raises:
         RecordError: if the log cannot be read.
@@ -42,7 +44,7 @@ def write_csv(log: Log, folder: Path) -> int:
 
 
 def write_parquet(log: Log, folder: Path) -> int:
-    """Creates `folder` with a `KIND.parquet` per kind; returns the record count.
+    """Creates `folder` with one Parquet file per kind of log record, and returns the record count.
 
     Temporary files take about the size of the log.
 
@@ -80,21 +82,21 @@ def write_parquet(log: Log, folder: Path) -> int:
 
 
 def check_library(module: str, what: str) -> None:
-    """Checks that the optional package of a format is installed.
+    """Checks that `module`, which an export format needs, is installed; `what` names it in errors.
 
     Raises:
         ConfigError: if it is missing.
     """
     if find_spec(module) is None:
         raise ConfigError(
-            message=f"this format needs {what}; it is not installed",
+            message=f"this export format needs a package that is not installed: {what}",
             at="--format",
             hint="run `pip install 'p2pgan[export]'`",
         )
 
 
 def columns(kind: str) -> dict[str, str]:
-    """Returns the columns of a kind's table, with their DuckDB types."""
+    """Returns the column names and DuckDB types of the table for one kind of log record."""
     fields = {
         field.name: field.type
         for struct in (Envelope, KINDS[kind])
@@ -130,7 +132,10 @@ def _column_type(info: types.Type) -> str:
 
 
 def _write(log: Log, folder: Path, suffix: str, table: Callable[[str, IO[str]], Row]) -> int:
-    """Hands each record to the table of its kind; returns their number."""
+    """Writes each log record to the file for its kind in `folder`, and returns the record count.
+
+    `table` is called once per kind with the opened file, and returns a function that writes a row.
+    """
     folder.mkdir()
     count = 0
     rows: dict[str, tuple[Row, list[str]]] = {}

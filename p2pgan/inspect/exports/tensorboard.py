@@ -22,10 +22,10 @@ _CHANNELS: Final = {0: 1, 2: 3, 3: 3, 4: 2, 6: 4}
 
 
 def write_events(log: Log, folder: Path) -> int:
-    """Creates a folder for `tensorboard --logdir`; returns the number of values and pictures.
+    """Exports a log to a new folder for `tensorboard --logdir`, and returns the number of values.
 
-    The consensus distance is in the run `mean`, a node's distance from the mean in its own run. A
-    single log has no pictures.
+    Each node becomes one TensorBoard run, and metrics of all nodes together go into the runs
+    `mean`, `lowest` and `highest`. Sample images are included only if `log` is a run directory.
 
     Raises:
         RecordError: if the log cannot be read.
@@ -39,7 +39,10 @@ def write_events(log: Log, folder: Path) -> int:
 
 
 class EventFiles:
-    """Writes one event file per TensorBoard run. None stays open, since there may be thousands."""
+    """Writes one TensorBoard event file per node, and one per aggregate such as `mean`.
+
+    Files are closed after each write, since there may be thousands.
+    """
 
     PATTERN: Final = "events.out.tfevents.*.p2pgan"
 

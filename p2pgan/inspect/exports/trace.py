@@ -64,7 +64,7 @@ Event = dict[str, Any]
 
 
 def write_trace(log: Log, path: Path) -> int:
-    """Writes the trace as one JSON document and returns its event count.
+    """Writes a log as a Chrome trace (JSON) for Perfetto, and returns the number of trace events.
 
     Raises:
         RecordError: if the log cannot be read.
@@ -81,7 +81,7 @@ def write_trace(log: Log, path: Path) -> int:
 
 
 class _Timeline:
-    """Turns records into events."""
+    """Converts log records to events of the Chrome trace format, with two tracks per node."""
 
     def __init__(self) -> None:
         self._clock = RecordClock()
@@ -97,7 +97,7 @@ class _Timeline:
         self._scorer = ""
 
     def events(self, records: Iterator[Record]) -> Iterator[Event]:
-        """Yields all events, ending with the metadata that names the lanes."""
+        """Yields the trace events for `records`, then metadata events that name the tracks."""
         for record in records:
             self._clock.see(record)
             yield from self._of(record, max(0, round(self._clock.since_s(record) * 1e6)))
@@ -127,7 +127,11 @@ class _Timeline:
                 yield self._moment(record, fields, now_us)
 
     def _moment(self, record: Record, fields: Mapping[str, Any], now_us: int) -> Event:
-        """Returns an instant event; on a peer lane it is placed beside the marks."""
+        """Returns a trace event without duration for a log record.
+
+        A record about a peer goes on the node's communication track, shifted so that it does not
+        overlap the previous event there.
+        """
         lane = self._lane(record.node)
         if "peer" in fields:
             lane += 1
@@ -144,7 +148,7 @@ class _Timeline:
         return self._lanes.setdefault(node, 2 * len(self._lanes) + FIRST_LANE)
 
     def _round(self, node: str, body: RoundFinished, now_us: int) -> Iterator[Event]:
-        """Yields the slices of a round that has just ended: training, then the exchange."""
+        """Yields the spans of a round that ended at `now_us`: training, then communication."""
         exchange_us, train_us = (round((s or 0) * 1e6) for s in (body.exchange_s, body.train_s))
         trained_us = now_us - exchange_us
         progress = {"round": body.round, "iterations": body.iterations}
@@ -156,8 +160,10 @@ class _Timeline:
         self._busy_us[node] = now_us
 
     def _scores(self, node: str, body: Scores | Quality, now_us: int) -> Iterator[Event]:
-        """Yields score counters and a scoring slice. Scoring takes no virtual time, so a virtual
-        run has no such slices."""
+        """Yields trace events for an evaluation: a span for its duration, and score counters.
+
+        Simulations with a virtual clock get no span, since evaluating takes no simulated time.
+        """
         scorer = self._scorer = LOSS if isinstance(body, Evaluated) else self._scorer
         if not self._clock.is_virtual and node in self._busy_us:
             name = "score" if isinstance(body, Scores) else "measure"
@@ -173,7 +179,8 @@ class _Timeline:
     def _slice(
         self, node: str, name: str, span_us: tuple[int, int], args: Mapping[str, Any]
     ) -> Iterator[Event]:
-        """Yields a slice of work, clipped so that it follows the previous one."""
+        """Yields a trace span on a node's work track, trimmed to start after the previous
+        one."""
         lane = self._lane(node)
         start_us, end_us = max(span_us[0], self._free_us.get(lane, 0)), span_us[1]
         if end_us > start_us:
@@ -182,10 +189,11 @@ class _Timeline:
             yield {"ph": "X", "name": name, **span, "args": args}
 
     def _vector(self, record: Record, body: AnyVector, now_us: int) -> Iterator[Event]:
-        """Yields a vector's mark, and the arrow that leads to it from its previous mark.
+        """Yields the trace events for one stage of a weight transfer, such as its send or receipt.
 
-        Simultaneous marks are placed one after another. A mark never precedes the start of its
-        arrow, even if two machines' clocks disagree.
+        These are a short span, and an arrow to it from the transfer's previous stage. Spans are
+        shifted so that they do not overlap and arrows never point back in time, even if the clocks
+        of two machines disagree.
         """
         lane = self._lane(record.node) + 1
         before = None if isinstance(body, VectorSent) else self._ways.pop(body.exchange, None)

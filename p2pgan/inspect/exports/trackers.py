@@ -28,7 +28,7 @@ End = Literal["finished", "stopped", "running"]
 
 
 class Tracked(NamedTuple):
-    """A run as a tracker knows it."""
+    """The id, name and settings under which a run is registered with an experiment tracker."""
 
     id: str
     """Stable for a log, so that sending again resumes the tracker's run."""
@@ -39,16 +39,19 @@ class Tracked(NamedTuple):
 
 
 class Tracker(Protocol):
-    """One run in a tracker."""
+    """The interface for logging one run to an experiment tracker, such as MLflow."""
 
     where: str
     """Tells the user where to find the run."""
 
     def write(self, points: Sequence[MetricPoint]) -> None:
-        """Writes the next points. Every log is sent from its beginning."""
+        """Writes the next metric values.
+
+        A log is always sent from its beginning, so values from an earlier attempt may come again.
+        """
 
     def note(self, verdict: str) -> None:
-        """Records the verdict of a run that has ended."""
+        """Stores `verdict`, the one-line assessment of a run that has ended."""
 
     def close(self, end: End) -> None:
         """Flushes and ends the run."""
@@ -79,7 +82,10 @@ class TensorBoard:
 
 
 class WeightsAndBiases:
-    """Logs to W&B against `iterations`, since W&B's own step cannot go back for a slow node."""
+    """Logs a run to Weights & Biases, with a custom `iterations` metric as the x-axis.
+
+    The built-in step must never decrease, but slow nodes report earlier iterations late.
+    """
 
     STEPS: Final = "p2pgan_last_steps"
     """Summary key for the last step sent of each curve."""
@@ -185,7 +191,10 @@ class MLflow:
 
 
 class _Keys:
-    """Names curves for trackers where all nodes share a run: `score/fid/mean`, `nodes/2/score/fid`.
+    """Gives each metric value its tracker key, and filters out values that were already sent.
+
+    All nodes share one run in the tracker, so keys look like `score/fid/mean` or
+    `nodes/2/score/fid`.
 
     Args:
         last_step: returns the last step that the tracker already has of a key. It is called once
@@ -247,10 +256,10 @@ class Target(NamedTuple):
 
     @classmethod
     def parsed(cls, text: str, at: str) -> Self:
-        """Parses a target.
+        """Parses a tracker given as `NAME[+samples][:PLACE]`; `at` names the option for errors.
 
         Raises:
-            ConfigError: if it is invalid or its client is not installed.
+            ConfigError: if the text is invalid, or the tracker's package is not installed.
         """
         head, _, place = text.partition(":")
         name = head.removesuffix("+samples")
@@ -258,10 +267,10 @@ class Target(NamedTuple):
             raise unknown_name(ConfigError, "a tracker", name, TRACKERS, at)
         if "://" in place:
             raise ConfigError(
-                expected="a local folder, or the name of a project or an experiment",
-                got=f"an address, `{printable(place.partition('://')[0])}://…`",
+                expected="a folder, project or experiment name after the tracker's name",
+                got=f"a URL, `{printable(place.partition('://')[0])}://…`",
                 at=at,
-                hint="set the server with `MLFLOW_TRACKING_URI` or `WANDB_BASE_URL`",
+                hint="put the URL in the variable `MLFLOW_TRACKING_URI` or `WANDB_BASE_URL`",
             )
         _, module, extra = TRACKERS[name]
         if not getattr(find_spec(module), "origin", None):  # a `wandb` log folder has no origin
@@ -278,10 +287,13 @@ class Target(NamedTuple):
 
 
 def targets_of(track: object, at: str) -> list[Target]:
-    """Parses `track`, which is `None`, a string or a list of strings, into distinct targets.
+    """Parses the user's choice of experiment trackers, and removes duplicates.
+
+    `track` is `None`, a string such as `wandb:project`, or a list of such strings. `at` names the
+    option for errors.
 
     Raises:
-        ConfigError: if a target is invalid or its client is not installed.
+        ConfigError: if a string is invalid, or a tracker's package is not installed.
     """
     texts = [] if track is None else track if isinstance(track, list | tuple) else [track]
     targets = [Target.parsed(str(text), at) for text in texts]

@@ -31,14 +31,14 @@ from p2pgan.types import COORDINATOR
 
 
 class NodeSamples(msgspec.Struct, frozen=True, kw_only=True):
-    """A `samples_saved` record with its node."""
+    """A log record about saved sample images, with the id of the node that saved them."""
 
     node: str
     body: SamplesSaved
 
 
 class ReportData:
-    """Collects traffic, incidents, losses and samples."""
+    """Collects a log's traffic, incidents, losses and sample images for the HTML report."""
 
     def __init__(self) -> None:
         self.traffic = MeasuredTraffic()
@@ -97,7 +97,7 @@ _HEAD: Final = struct.Struct(">8s4x4sII")
 
 
 class Picture(msgspec.Struct, frozen=True, kw_only=True):
-    """An image of a page."""
+    """An image to embed in the HTML report: its data URI and its size."""
 
     uri: str
     width_px: int
@@ -113,7 +113,11 @@ class SampleGrid(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def over_time(folder: Path, saved: Sequence[NodeSamples]) -> SampleGrid | None:
-    """Returns a few nodes' samples at a few moments, including the first and last, or `None`."""
+    """Returns a table of saved sample images for a few nodes at a few evenly spaced iterations.
+
+    `folder` is the run directory, and `saved` lists the image files. The first and last iterations
+    are always included. The result is `None` if no image can be read.
+    """
     by_node: defaultdict[str, dict[int, NodeSamples]] = defaultdict(dict)
     for one in saved:
         by_node[one.node][one.body.iterations] = one
@@ -144,8 +148,10 @@ def of_the_end(folder: Path) -> list[Picture]:
 
 
 def picture(folder: Path, inside: str, bytes_max: int) -> Picture | None:
-    """Returns the PNG file at the untrusted path `inside`; `None` if invalid, outside or too
-    large."""
+    """Loads a PNG file for embedding; `inside` is its untrusted path relative to `folder`.
+
+    Returns `None` if the file is no PNG, lies outside `folder`, or is larger than `bytes_max`.
+    """
     try:
         path = file_inside(folder, folder / inside)
         if path is None or path.stat().st_size > bytes_max:

@@ -76,7 +76,10 @@ EVERYONE: Final = "overlay"
 
 
 class Lanes:
-    """Collects incidents from records in time order."""
+    """Collects each node's outages and other incidents for the report's timeline.
+
+    Records must be added in time order.
+    """
 
     def __init__(self) -> None:
         self.end_s = 0.0
@@ -93,7 +96,7 @@ class Lanes:
         """The latest record, as the `Narrator` restates it."""
 
     def add(self, record: Record, at_s: float) -> None:
-        """Consumes a record and its time on the run's common clock."""
+        """Processes the next log record, which was written `at_s` seconds after the run began."""
         self._news = self._narrator.retell(record)
         self.end_s = max(self.end_s, at_s)
         node, body = record.node, record.body
@@ -126,7 +129,7 @@ class Lanes:
                 self._event("failed", node, record, at_s)
 
     def all(self) -> list[Lane]:
-        """Returns a lane for each node with an incident, in natural order."""
+        """Returns a timeline row for each node that had an incident, sorted by node id."""
         spans = {node: list(of_node) for node, of_node in self._spans.items()}
         for (node, what), from_s in self._open.items():
             spans.setdefault(node, []).append(_span(what, from_s, self.end_s))
@@ -144,7 +147,10 @@ class Lanes:
         self._turn(node, body.fault, at_s, begins=not (body.detail or "").startswith("ends"))
 
     def _turn(self, node: str, what: str, at_s: float, *, begins: bool) -> None:
-        """Opens or closes an outage; a repeated start keeps the first time."""
+        """Records that an outage of type `what` begins or ends on `node` at `at_s` seconds.
+
+        If that outage has already begun, its earlier start time is kept.
+        """
         if begins:
             self._open.setdefault((node, what), at_s)
         elif (from_s := self._open.pop((node, what), None)) is not None:
@@ -174,9 +180,11 @@ EXCHANGES: Final = "exchanges"
 def overlay_of(
     log: Log, nodes: Sequence[str], vectors: Mapping[tuple[str, str], int]
 ) -> Overlay | None:
-    """Returns the initial overlay if it has all `nodes`, else one with the pairs in `vectors`.
+    """Returns the graph of nodes to draw in the report.
 
-    `None` without nodes or with invalid ids.
+    This is the run's initial graph if that contains all `nodes` and there is no coordinator.
+    Otherwise a graph is built that has an edge for each (sender, receiver) key of `vectors`. The
+    result is `None` if there are no nodes or their ids are invalid.
     """
     start = _at_the_start(log)
     if start is not None and COORDINATOR not in nodes and set(nodes) <= set(start.nodes):
@@ -234,9 +242,10 @@ Losses = Mapping[int, Mapping[str, tuple[float | None, float | None]]]
 
 
 def charts(curves: Curves, losses: Losses, nodes: int, pace: Pace | None = None) -> list[Chart]:
-    """Returns charts of all recorded curves. A single node gets no consensus chart.
+    """Returns the report's charts of scores, consensus distance and losses.
 
-    With `pace`, each chart is drawn against both time and iterations.
+    `nodes` is the number of nodes; with only one, there is no consensus chart. `pace` converts
+    between iterations and time. If it is given, each chart is drawn against both.
     """
     is_timed = any(point.time_s is not None for point in curves.scores or curves.consensus)
     trained = [
@@ -269,9 +278,10 @@ def on_both_axes(
     is_timed: bool = False,
     log: bool = False,
 ) -> Markup:
-    """Draws a chart against both iterations and time, or only its own x if `pace` is unknown.
+    """Draws a line chart twice, against iterations and against time, for the reader to switch.
 
-    The x values are iterations, or virtual seconds if `is_timed`.
+    The x values of `lines` are iterations, or simulated seconds if `is_timed`. `pace` converts
+    between the two; without it, only one chart is drawn. `log` makes the y-axis logarithmic.
     """
 
     def chart(x: str, turned: Callable[[list[float]], Iterable[float]] = list) -> Markup:
@@ -344,7 +354,11 @@ def nodes_map(
     vectors: VectorTally,
     spokes: Spokes | None = None,
 ) -> ReportFigure | None:
-    """Draws the overlay with each node's state and last FID; `None` for fewer than two nodes."""
+    """Draws the graph of nodes, with each node's state and last FID and each edge's traffic.
+
+    `vectors` counts the transfers of network weights. `spokes` counts the other messages between
+    coordinator and workers, by (sender, receiver). Returns `None` for fewer than two nodes.
+    """
     carried = Counter({(edge.sender, edge.receiver): edge.sent for edge in vectors.edges()})
     carried.update(spokes)
     overlay = overlay_of(log, [node.node for node in summary.nodes], carried)
@@ -393,7 +407,11 @@ def nodes_map(
 
 
 def exchanges_map(vectors: VectorTally, spokes: Spokes | None = None) -> ReportFigure | None:
-    """Draws a heat map of received vectors by sender and receiver; `None` if there are none."""
+    """Draws a heat map of how many transfers each node received from each other node.
+
+    `vectors` counts the transfers of network weights. `spokes` counts the other messages between
+    coordinator and workers, by (sender, receiver). Returns `None` if nothing was received.
+    """
     nodes = vectors.nodes()
     place = {node: number for number, node in enumerate(nodes)}
     arrived = Counter({(edge.sender, edge.receiver): edge.received for edge in vectors.edges()})
@@ -414,7 +432,10 @@ def exchanges_map(vectors: VectorTally, spokes: Spokes | None = None) -> ReportF
 
 
 def staleness_bars(staleness: Counter[int]) -> ReportFigure | None:
-    """Returns a histogram of staleness; `None` if no stale vector was mixed."""
+    """Draws a histogram of how many rounds old the received weights were when they were averaged.
+
+    `staleness` maps each age in rounds to its count. Returns `None` if every age was 0.
+    """
     if not staleness.keys() - {0}:
         return None
     ages = sorted(staleness)
@@ -426,7 +447,10 @@ def staleness_bars(staleness: Counter[int]) -> ReportFigure | None:
 
 
 def time_line(found: Lanes, *, is_virtual: bool, pace: Pace | None = None) -> ReportFigure | None:
-    """Returns the incident timeline; `None` without incidents."""
+    """Draws the timeline of the outages and incidents in `found`; `None` if there were none.
+
+    If `pace` is given, the reader can switch the axis between time and iterations.
+    """
     lanes = found.all()
     if not lanes:
         return None
@@ -459,7 +483,7 @@ def _told(name: str, node: NodeSummary | None, state: State, scorer: str) -> str
 
 
 def _signs(lanes: Sequence[Lane]) -> list[tuple[Markup, str]]:
-    """Returns the legend of the symbols in use."""
+    """Returns a legend entry (symbol, label) for each kind of outage and event in `lanes`."""
     spans = {span.kind for lane in lanes for span in lane.spans}
     events = {event.kind for lane in lanes for event in lane.events}
     return [

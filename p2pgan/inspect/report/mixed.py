@@ -27,7 +27,10 @@ NODES_MAX = 200
 
 
 class MixingSection(msgspec.Struct, frozen=True, kw_only=True):
-    """The report's section on one group of networks that are sent together."""
+    """The part of the HTML report on how averaging spread the nodes' weights among them.
+
+    Generators and discriminators share one section if they are sent together.
+    """
 
     title: str
     facts: list[tuple[str, str]]
@@ -38,9 +41,11 @@ class MixingSection(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def mixed(log: Log, config: Mapping[str, Any], pace: Pace | None = None) -> list[MixingSection]:
-    """Returns a section per group of networks; none for a single log or if no matrix applies.
+    """Returns the report's sections on how averaging spread the nodes' weights among them.
 
-    `config` comes from the log and may be invalid. Without `pace`, charts are by rounds.
+    There are none if `log` is a single file, or if the algorithm does not take weighted means.
+    `config` comes from the log and may be invalid. `pace` converts rounds to iterations and time;
+    without it, charts are drawn against rounds.
     """
     if not isinstance(log, RunDirectory):
         return []
@@ -69,7 +74,7 @@ def mixed(log: Log, config: Mapping[str, Any], pace: Pace | None = None) -> list
 
 
 def _facts(group: Mixing) -> Iterator[tuple[str, str]]:
-    """Yields (label, value) pairs, with node names in backticks."""
+    """Yields (label, value) rows on how well weights spread, such as the spectral gap."""
     yield "spectral gap of a round", number_text(group.gap)
     if group.overlay_gap is not None:
         yield (
@@ -88,7 +93,7 @@ def _facts(group: Mixing) -> Iterator[tuple[str, str]]:
 
 
 def _influence(group: Mixing) -> ReportFigure:
-    """Draws the influence matrix: each row shows whose training (columns) a node holds."""
+    """Draws how much each node's training (column) shaped each node's weights (row)."""
     values = {
         (row, column): round(100 * share, 1)
         for row, shares in enumerate(group.influence_NN.tolist())
@@ -105,7 +110,10 @@ def _influence(group: Mixing) -> ReportFigure:
 
 
 def _distances(group: Mixing, pace: Pace | None) -> Iterator[tuple[str, Markup]]:
-    """Yields charts of the logged distances and of those that mixing alone predicts."""
+    """Yields (title, chart) of the measured and the predicted distance between the nodes' weights.
+
+    The prediction assumes that training moves every node equally far, in a random direction.
+    """
     for net, spread in group.spread.items():
         iterations = (
             pace.rounds if pace and all(x.round in pace.rounds for x in spread.looks) else {}

@@ -12,7 +12,10 @@ from p2pgan.types import COORDINATOR
 
 
 class Pace:
-    """Converts between iterations and time. Add all records, in time order, before converting."""
+    """Converts between a run's iteration counts and its elapsed time, by interpolation.
+
+    Add all log records, in time order, before converting.
+    """
 
     def __init__(self) -> None:
         self.is_virtual = False
@@ -27,7 +30,7 @@ class Pace:
         """(node, time, further iterations) of each advance."""
 
     def add(self, record: Record, at_s: float) -> None:
-        """Consumes a record and its time on the run's common clock."""
+        """Processes the next log record, which was written `at_s` seconds after the run began."""
         body = record.body
         if not isinstance(body, RoundFinished | Scores):
             return
@@ -41,7 +44,7 @@ class Pace:
 
     @property
     def is_known(self) -> bool:
-        """Whether a node has trained."""
+        """Whether any node has logged training progress, without which nothing can be converted."""
         return bool(self._made)
 
     @property
@@ -56,8 +59,11 @@ class Pace:
         return list(map(float, np.interp(iterations, [made for made, _ in reached], means_s)))
 
     def iterations_at(self, at_s: float) -> float:
-        """Returns the coordinator's iterations at a time, or else the mean of the surviving
-        nodes."""
+        """Returns how many iterations were done `at_s` seconds after the run began.
+
+        This is the coordinator's count if there is one, and otherwise the mean of the surviving
+        nodes.
+        """
         return float(np.interp(at_s, *self._course))
 
     @cached_property
@@ -70,6 +76,6 @@ class Pace:
 
 
 def either(by_iterations: Markup, by_time: Markup) -> Markup:
-    """Combines two drawings, of which the reader selects one without any script."""
+    """Returns HTML with both versions of a chart; a CSS-only switch shows one of them."""
     both = Markup('<div class="by-iterations">{}</div><div class="by-time">{}</div>')
     return both.format(by_iterations, by_time)

@@ -57,7 +57,10 @@ class Setting(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def settings(tables: Mapping[str, Any]) -> list[Setting]:
-    """Returns every setting in configuration order. Keys missing from `tables` get defaults."""
+    """Returns a row with the value and default of every setting, for the report's settings table.
+
+    `tables` is the run's configuration as nested dictionaries. Missing keys show their defaults.
+    """
     defaults = flat(msgspec.to_builtins(RunConfig()))
     given = flat({key: value for key, value in tables.items() if key != RUN_TABLE})
     rows = []
@@ -89,7 +92,7 @@ BETTER = {"fid": "lower is better", "ms": "higher is better", "fid_all": "lower 
 
 
 class Tile(msgspec.Struct, frozen=True, kw_only=True):
-    """A headline figure."""
+    """A box at the top of the report that shows one key number, such as the mean FID."""
 
     name: str
     value: str
@@ -100,7 +103,10 @@ class Tile(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def tiles(summary: RunSummary, result: Mapping[str, Any], collected: ReportData) -> list[Tile]:
-    """Returns the headline figures that are known; `result` is `summary.json` or empty."""
+    """Returns the boxes with key numbers for the top of the report: scores, traffic and duration.
+
+    `result` is the content of `summary.json`, or empty if the run has none.
+    """
     headlines = []
     metrics = metrics_of(summary.scorer) | {"fid_all": Metric("fid_all", "FID (all)", "lower")}
     for name, score in summary.scores.items():
@@ -159,9 +165,10 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
     """Renders the HTML report of a run.
 
     Args:
-        log: a run directory, or a single log, which has neither overlay nor pictures.
+        log: a run directory, or a single log file, whose report has no sample images.
         now: the current time. A log with recent records and no end counts as running.
-        meanings: an explanation of each reason for dropping a vector.
+        meanings: maps each logged reason for dropping a weight transfer to its explanation.
+
     Raises:
         RecordError: if the log cannot be read.
         ConfigError: if neither the log nor `run.toml` holds the configuration.

@@ -24,7 +24,7 @@ TITLES: Final[dict[RunStatus, str]] = {
 
 
 class Verdict(msgspec.Struct, frozen=True, kw_only=True):
-    """The report's opening statement."""
+    """The statement at the top of the report on whether the run finished, stopped or still runs."""
 
     standing: RunStatus
     title: str
@@ -33,8 +33,11 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def verdict(summary: RunSummary, last: datetime | None, now: datetime, *, is_over: bool) -> Verdict:
-    """Returns the state of a run whose last record is from `last`. `is_over` means that the run has
-    a summary file."""
+    """Returns the report's statement on whether the run finished, stopped or still runs.
+
+    `last` is the time of the log's last record. `is_over` says that the run has written
+    `summary.json`, and so cannot be running.
+    """
     silent_s = (now - last).total_seconds() if last else 0.0
     standing = summary.verdict.standing
     if standing in ("running", "silent"):
@@ -43,7 +46,7 @@ def verdict(summary: RunSummary, last: datetime | None, now: datetime, *, is_ove
 
 
 class Learning(msgspec.Struct, frozen=True, kw_only=True):
-    """A run's learning trend, as the dashboard's status strip shows it."""
+    """A run's FID trend, with a headline such as "It is learning" and the scores behind it."""
 
     trend: Trend
     title: str
@@ -52,7 +55,7 @@ class Learning(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def learning(summary: RunSummary, real_fid: float | None, standing: RunStatus) -> Learning | None:
-    """Returns the summary's verdict, or `None` without scores. Only `summary` is used."""
+    """Returns the FID trend in `summary`, or `None` without scores. Other arguments are ignored."""
     del real_fid, standing
     judged = summary.verdict
     return (
@@ -67,7 +70,10 @@ def diverged_of(summary: RunSummary) -> tuple[int, int]:
 
 
 def state_of(node: NodeSummary, standing: RunStatus, *, has_log: bool) -> State:
-    """Returns a node's state. `has_log` means that the node wrote records itself."""
+    """Returns whether a node is running, finished, stopped early, dead or without records.
+
+    `standing` is the status of the whole run. `has_log` says that the node wrote records itself.
+    """
     if not has_log:
         return "unheard"
     if node.stopped is None:

@@ -58,7 +58,10 @@ class Difference(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class _Rounds:
-    """Each node's losses and mixed vectors by round, which the seed should determine."""
+    """Collects each node's losses, and whose weights it averaged in, for every round.
+
+    Two simulations with the same settings and seed should agree in both.
+    """
 
     def __init__(self) -> None:
         self.config: dict[str, Any] = {}
@@ -113,7 +116,11 @@ def compare(one: Log, other: Log) -> Difference:
 
 
 def _config(log: Log, rounds: _Rounds) -> dict[str, Any]:
-    """Returns the settings of `run.toml`; daemons log derived ones, such as the overlay's path."""
+    """Returns a run's settings from `run.toml`, or for a single log file those found in the log.
+
+    `run.toml` is preferred, because logged settings include derived values, such as file paths,
+    that differ between otherwise equal runs.
+    """
     config = log.read_run_toml() if isinstance(log, RunDirectory) else rounds.config
     return {key: value for key, value in config.items() if key != RUN_TABLE}
 
@@ -136,7 +143,7 @@ def _results(summary: RunSummary) -> Iterator[tuple[str, Any]]:
 
 
 def _parting(one: _Rounds, other: _Rounds) -> Parting | None:
-    """Finds the first round in which a node differs, or returns `None` if none does."""
+    """Returns the first round and node at which two runs differ, or `None` if they never do."""
     keys = one.losses.keys() | other.losses.keys() | one.mixed.keys() | other.mixed.keys()
     first: list[tuple[str, Literal["training", "mixing", "end"]]] = []
     last = 0

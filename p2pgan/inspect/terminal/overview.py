@@ -30,7 +30,7 @@ _INDENT: Final = " " * 10
 
 
 class Column(NamedTuple):
-    """A column of the node table."""
+    """A column of the per-node table that `p2pgan logs summary` prints."""
 
     title: str
     field: str
@@ -57,7 +57,11 @@ COLUMNS: Final = (
 def summary_text(
     summary: RunSummary, *, every_node: bool = False, reasons: Mapping[str, str] | None = None
 ) -> str:
-    """Formats a summary. `every_node` lists all nodes, and `reasons` explains drop reasons."""
+    """Formats a run's summary for the terminal.
+
+    `every_node` lists all nodes even if there are many. `reasons` maps each logged reason for
+    dropping a weight transfer to its explanation.
+    """
     parts = [
         "\n".join(_head(summary)),
         "\n".join(f"{WARNING}{printable(warning)}" for warning in summary.warnings),
@@ -140,7 +144,7 @@ def _scores(summary: RunSummary) -> Iterator[str]:
 
 
 def _spread(summary: RunSummary, name: str) -> str:
-    """Formats a score's mean and standard deviation, and the nodes at its extremes."""
+    """Formats the mean and deviation of the score `name`, and its lowest and highest node."""
     spread, column = summary.scores[name], Column(name, name)
     if not math.isfinite(spread["mean"]):
         return "not finite"
@@ -156,13 +160,16 @@ def _spread(summary: RunSummary, name: str) -> str:
 def _ends(
     nodes: Sequence[NodeSummary], column: Column
 ) -> tuple[tuple[float, str], tuple[float, str]]:
-    """Returns the minimum and maximum of a column, each with the first node that has it."""
+    """Returns (value, node id) for the smallest and for the largest value in a table column."""
     known = [(value, node.node) for node in nodes if (value := column.of(node)) is not None]
     return min(known, key=itemgetter(0)), max(known, key=itemgetter(0))
 
 
 def _vectors(summary: RunSummary, reasons: Mapping[str, str]) -> Iterator[str]:
-    """Yields the balance of vectors: sent equals received plus dropped plus in flight."""
+    """Yields summary lines on how many weight transfers were sent, received, dropped or in flight.
+
+    `reasons` maps each logged reason for dropping a transfer to its explanation.
+    """
     if not summary.sent and not summary.received:
         return
     lost = sum(not one.is_received for one in summary.unaccounted)
@@ -204,7 +211,11 @@ def _reasons(counts: Mapping[str, int], reasons: Mapping[str, str]) -> Iterator[
 
 
 def _others(summary: RunSummary) -> Iterator[str]:
-    """Yields lines on counted messages, suspicions, broken connections and injected faults."""
+    """Yields the remaining lines of a run's summary.
+
+    They cover a study's result digest, messages that are logged only as totals, nodes suspected of
+    being dead, broken connections and injected faults.
+    """
     if summary.study is not None:
         yield f"{'digest':<10}{printable(summary.study.digest or 'no result yet')}"
     for kind, tally in summary.unrecorded.items():

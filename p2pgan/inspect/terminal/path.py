@@ -22,7 +22,7 @@ Fate = Literal["mixed", "judged", "discarded", "dropped", "held", "on_way", "ref
 
 
 class PathStep(msgspec.Struct, frozen=True, kw_only=True):
-    """One record of the sender or the receiver."""
+    """One log record about a weight transfer, written by its sender or its receiver."""
 
     node: str
     at: str
@@ -35,7 +35,7 @@ class PathStep(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class VectorPath(msgspec.Struct, frozen=True, kw_only=True):
-    """The history of one vector."""
+    """What happened to one transfer of network weights, from sending to its outcome."""
 
     exchange: str
     sender: str
@@ -49,10 +49,12 @@ class VectorPath(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def way_of(log: Log, exchange: str) -> VectorPath:
-    """Returns the history of the vector with this exchange id; a single log knows one end only.
+    """Returns what happened to the transfer of network weights whose id is `exchange`.
+
+    If `log` is one node's log file, only that node's side is known.
 
     Raises:
-        RecordError: if the log cannot be read, or knows no such vector.
+        RecordError: if the log cannot be read, or has no transfer with this id.
     """
     tally, clock = VectorTally(), RecordClock()
     records: list[tuple[Record, float, str]] = []
@@ -95,7 +97,10 @@ def way_of(log: Log, exchange: str) -> VectorPath:
 
 
 def way_text(way: VectorPath, reasons: Mapping[str, str]) -> str:
-    """Formats the outcome and the records of both ends. `reasons` explains drop reasons."""
+    """Formats a weight transfer's outcome, followed by its sender's and receiver's log records.
+
+    `reasons` maps each logged reason for dropping a transfer to its explanation.
+    """
     width = max(4, *(len(printable(step.node)) for step in way.steps))
     steps = [
         f"{step.at} {step.after_s:>+9.3f} s  {printable(step.node):<{width}}  {step.told}"
@@ -130,7 +135,7 @@ def _fate(edge: Edge) -> Fate:
 
 
 def _unknown(log: Log, exchange: str) -> RecordError:
-    """Returns the error for an unknown id, suggesting the one with the longest common prefix."""
+    """Returns the error for a transfer id that is not in the log, suggesting a similar one."""
     near, length = "", 0
     for record in skimmed(log):
         if isinstance(record.body, VectorSent):
@@ -140,8 +145,8 @@ def _unknown(log: Log, exchange: str) -> RecordError:
                 near, length = known, same
     like = f"did you mean `{printable(near)}`? " if near else ""
     return RecordError(
-        expected="the id of an exchange in this log",
+        expected="the id of a weight transfer in this log",
         got=f"`{printable(exchange)}`",
         at="EXCHANGE",
-        hint=f"{like}`p2pgan logs tail {shell_word(str(log))} --kind vector_sent` shows ids",
+        hint=f"{like}list ids with `p2pgan logs tail {shell_word(str(log))} --kind vector_sent`",
     )

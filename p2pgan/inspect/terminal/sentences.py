@@ -115,14 +115,17 @@ class StatusChange(Record, frozen=True, kw_only=True):
 
 
 def node_name(node: str) -> str:
-    """`node 2` or `the coordinator`; an id that could pass for words is quoted."""
+    """Returns how a sentence refers to a node, such as `node 2` or `the coordinator`.
+
+    An id with spaces or unusual characters is put in backticks.
+    """
     if node == COORDINATOR:
         return "the coordinator"
     return f"node {node}" if re.fullmatch(r"[\w.-]+", node) else f"node `{printable(node)}`"
 
 
 def weight_of(kind: str, fields: Mapping[str, Any]) -> Weight:
-    """Returns the importance of a record."""
+    """Returns how important a log record is to show: `warning`, `news`, `progress` or `detail`."""
     match kind:
         case "peer_refused":
             # The refusal only means that the peer is leaving, which is reported a moment later.
@@ -182,7 +185,7 @@ def text_of(record: Record) -> str:
 
 
 def sentence(record: Record) -> str:
-    """Returns `text_of` with the writing node's name, for output without a node column."""
+    """Describes a log record in words, naming the node that wrote it where that is unclear."""
     is_clear = isinstance(record, StatusChange) or not record.node
     return text_of(record) if is_clear else f"{node_name(record.node)}: {text_of(record)}"
 
@@ -194,7 +197,7 @@ def line_in_words(record: Record, clock: RecordClock | None = None) -> str:
 
 
 def way_in_words(link: LinkChanged) -> str:
-    """Describes a link's route, or its missing direction."""
+    """Describes how this node and a peer reach each other: directly, by a relay, or not at all."""
     match link.outward, link.inward:
         case "none", "none":
             text = "has no link with us in either direction"
@@ -237,7 +240,10 @@ def _of_peer(kind: str, peer: str, fields: Mapping[str, Any]) -> str:
 
 
 def _of_vector(kind: str, peer: str, fields: Mapping[str, Any]) -> str:
-    """Returns a sentence that ends with the exchange id, for `p2pgan logs path`."""
+    """Describes a log record about a weight transfer to or from `peer`.
+
+    The sentence ends with the transfer's id, which the user can pass to `p2pgan logs path`.
+    """
     what = "+".join(fields["nets"]) or "a message"
     purpose = f" ({printable(fields['purpose'])})" if "purpose" in fields else ""
     vector, exchange = f"{what}{purpose}", printable(fields["exchange"])
@@ -262,7 +268,7 @@ def _of_vector(kind: str, peer: str, fields: Mapping[str, Any]) -> str:
 
 
 def _age(fields: Mapping[str, Any]) -> str:
-    """Returns the staleness of a mixed vector, as a clause."""
+    """Returns text such as `, 2 rounds old` for the age of received weights; empty for age 0."""
     rounds = fields.get("staleness_rounds") or 0
     if not rounds:
         return ""
@@ -370,7 +376,7 @@ def _of_work(kind: str, fields: Mapping[str, Any]) -> str:
 
 
 def refusal_text(reason: str) -> str:
-    """Returns a reason in words, and as it stands in the log."""
+    """Explains the reason code of a refused handshake in words, followed by the code itself."""
     return f"{REFUSALS[reason]} (`{reason}`)" if reason in REFUSALS else printable(reason)
 
 
@@ -379,10 +385,10 @@ def _figure(value: float | None, digits: int) -> str:
 
 
 class Narrator:
-    """Reports each change in a node's status once, however many neighbors notice it.
+    """Reports each change in a node's status once, however many neighbors log it.
 
-    A neighbor cannot tell a dead peer from a broken cable; the peer's own log can. A node has
-    `died` if its connection broke, a neighbor gave it up, and its log has ended.
+    A neighbor cannot tell a dead peer from a broken link. So a node is reported as dead only if its
+    connection broke, a neighbor timed it out, and its own log has stopped.
     """
 
     def __init__(self) -> None:
@@ -396,7 +402,10 @@ class Narrator:
         self._overlay = ""
 
     def explain(self, node: str) -> None:
-        """Mutes reports on a node until it restarts; the caller has explained its silence."""
+        """Suppresses peers' reports about `node` until it restarts.
+
+        Call it when the user has already been told why the node is silent.
+        """
         self._explained.add(node)
 
     def has_died(self, node: str) -> bool:
@@ -460,7 +469,11 @@ class Narrator:
         return None
 
     def _doubted(self, record: Record, peer: str) -> Record | None:
-        """Reports the first suspicion of a peer, and the verdict once it is given up."""
+        """Handles a record in which a node suspects or loses `peer`, and returns what to show.
+
+        The result is a status change for the first suspicion and for the final timeout, and `None`
+        for repetitions.
+        """
         reason = record.body.reason if isinstance(record.body, PeerLost) else ""
         reported = self._told.setdefault(peer, set())
         if reason == "disconnected":
@@ -500,7 +513,7 @@ def _turn(record: Record, about: str, predicate: str, weight: Weight) -> StatusC
 
 
 class Teller:
-    """Selects records for live output: all news, and progress at intervals."""
+    """Selects the log records to print during a run: notable events, and occasional progress."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock, self._begun_s = clock, clock()
@@ -527,7 +540,7 @@ class Teller:
 
 
 class MergedView:
-    """Sends the logs of all nodes to `say` as one rate-limited stream of lines."""
+    """Prints the log records of all nodes as one rate-limited stream, by calling `say` per line."""
 
     def __init__(
         self,
@@ -558,7 +571,7 @@ class MergedView:
             self._say(line_in_words(record))
 
     def _fill(self) -> None:
-        """Refills the token bucket, and reports how many lines were omitted."""
+        """Refills the rate limiter's token bucket, and prints how many lines it has suppressed."""
         now = self._clock()
         self._free = min(LINES_AT_ONCE, self._free + (now - self._filled_s) * LINES_PER_S)
         self._filled_s = now

@@ -61,7 +61,7 @@ LOST: Final = {
 
 
 class Chapter(msgspec.Struct, kw_only=True):
-    """An event, or the rounds between two events."""
+    """One entry in a node's history: an event, or the training rounds between two events."""
 
     at: str
     """The start as text: time of day (UTC), or virtual seconds."""
@@ -81,7 +81,7 @@ class Chapter(msgspec.Struct, kw_only=True):
 
 
 class Rounds(Chapter, kw_only=True):
-    """The totals of consecutive rounds."""
+    """An entry in a node's printed history that sums up consecutive uneventful training rounds."""
 
     first: int = 0
     last: int = 0
@@ -116,7 +116,7 @@ class Rounds(Chapter, kw_only=True):
 
 
 class NodeStory(msgspec.Struct, frozen=True, kw_only=True):
-    """The events and exchanges of one node."""
+    """One node's history: its events in order, and its weight transfers with each peer."""
 
     run: str
     scorer: str = ""
@@ -132,7 +132,7 @@ class NodeStory(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class _Teller:
-    """Gathers the chapters of a node, record by record."""
+    """Builds the entries of one node's history from log records."""
 
     def __init__(self, node: str) -> None:
         self._node = node
@@ -162,7 +162,10 @@ class _Teller:
             self._of_others(record)
 
     def _dropped(self, record: Record, body: VectorDropped, *, is_own: bool) -> None:
-        """Counts a drop only if the tally does, which ignores duplicates."""
+        """Counts a dropped weight transfer in the node's history, unless it was already counted.
+
+        `is_own` says that the node itself wrote the record, rather than its peer.
+        """
         dropped, discarded = self.tally.reasons.total(), self.tally.discarded.total()
         self.tally.add(record)
         if self.tally.reasons.total() > dropped:
@@ -224,7 +227,11 @@ class _Teller:
                 self._event(record, f"refused by {{}}: {why}", record.node)
 
     def _event(self, record: Record, told: str, other: str | None = None) -> None:
-        """Adds an event, or merges it into a recent equal one."""
+        """Adds an event to the node's history, or merges it with the same event about another peer.
+
+        `told` is the event's sentence, in which `{}` stands for the peer `other`. Only events
+        within `TOGETHER_S` seconds of each other are merged.
+        """
         now_s = self._clock.since_s(record)
         if other is not None:
             for chapter in reversed(self.chapters):
@@ -248,7 +255,10 @@ class _Teller:
         )
 
     def _rounds(self, record: Record) -> Rounds:
-        """Returns the current chapter of rounds; a new one after an event."""
+        """Returns the history entry that sums up the current stretch of training rounds.
+
+        If the latest entry is an event instead, a new stretch is begun at the time of `record`.
+        """
         now_s = self._clock.since_s(record)
         last = self.chapters[-1] if self.chapters else None
         if not isinstance(last, Rounds):
@@ -260,7 +270,9 @@ class _Teller:
 
 
 def story_of(log: Log, node: str) -> NodeStory:
-    """Returns the story of a node; its own log alone lacks the reports of its peers.
+    """Returns the history of one node: its events, training progress and transfers.
+
+    What peers reported about the node is included only if `log` contains their records too.
 
     Raises:
         RecordError: if the log cannot be read, or has no record of the node.
@@ -281,7 +293,7 @@ def story_of(log: Log, node: str) -> NodeStory:
 
 
 def story_lines(story: NodeStory) -> list[tuple[str, Weight]]:
-    """Returns the story as lines, each with its weight."""
+    """Formats a node's history as pairs of a line and its importance, such as `warning`."""
     node = story.node
     progress = f"{count_text(node.rounds, 'round')}, {count_text(node.iterations, 'iteration')}"
     head = f"node {node.node} of run {story.run}: {progress}, {node.ending}"
@@ -304,7 +316,7 @@ def story_lines(story: NodeStory) -> list[tuple[str, Weight]]:
 
 
 def _partners(story: NodeStory) -> list[str]:
-    """Returns a table of the busiest partners, in both directions."""
+    """Returns the lines of a table of transfers to and from the node's busiest peers."""
     node = story.node.node
     both: dict[str, tuple[Edge, Edge]] = {}
     for edge in story.partners:

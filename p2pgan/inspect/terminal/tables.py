@@ -43,7 +43,11 @@ def table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
 
 
 def exchanges_text(counted: VectorTally, what: What, by: By | None = None) -> str:
-    """Formats exchanges and drop reasons; by default as a matrix if it fits, else by node."""
+    """Formats who sent network weights to whom, and the reasons why transfers were dropped.
+
+    `what` is the quantity that a matrix shows. `by` selects a matrix, or a row per edge or node;
+    the default is a matrix if it fits the terminal, and a row per node otherwise.
+    """
     edges = counted.edges()
     if not edges:
         return "no vectors on record"
@@ -59,8 +63,7 @@ def exchanges_text(counted: VectorTally, what: What, by: By | None = None) -> st
             body = _matrix_text(counted, what)
         case "matrix" if nodes > DENSE_NODES_MAX:
             raise RecordError(
-                expected=f"at most {DENSE_NODES_MAX:,} nodes for a matrix",
-                got=f"{nodes:,}",
+                message=f"a matrix can show at most {DENSE_NODES_MAX:,} nodes, not {nodes:,}",
                 at="--by",
                 hint="use `--by edge` or `--by node`",
             )
@@ -77,12 +80,13 @@ def exchanges_text(counted: VectorTally, what: What, by: By | None = None) -> st
 def traffic_text(
     rows: Sequence[TrafficRow], communication: Mapping[str, Any], cut_off: Collection[str] = ()
 ) -> str:
-    """Formats measured and predicted traffic by kind, and the size of one communication.
+    """Formats a table of measured and predicted traffic for each kind of message.
 
     Args:
-        rows: a row for each kind.
-        communication: `p2pgan.run.traffic_formulas.Communication` as plain values.
-        cut_off: nodes that were killed and started again.
+        rows: one row for each kind of message.
+        communication: the predicted bytes of a single exchange between coordinator and workers, as
+            a dictionary of the fields of `p2pgan.run.traffic_formulas.Communication`.
+        cut_off: the nodes whose counts are incomplete, because they were killed and restarted.
     """
     if not rows:
         return "no messages on record"
@@ -125,7 +129,7 @@ def _traffic_row(row: TrafficRow) -> list[str]:
 
 
 def _overhead_facts(rows: Sequence[TrafficRow]) -> Iterator[str]:
-    """Yields the bytes sent beyond the payload, if the run used a network."""
+    """Yields a line with the bytes spent on headers and control messages, if they are known."""
     if any(row.bytes is None for row in rows):
         return
     payload_bytes = sum(row.payload_bytes for row in rows)
@@ -149,7 +153,10 @@ COMMUNICATION_TITLES = {
 
 
 def _communication_facts(communication: Mapping[str, Any]) -> Iterator[str]:
-    """Yields table 5.4 of the thesis for the configured run, if it exchanges anything."""
+    """Yields lines with the predicted size and number of exchanges among coordinator and workers.
+
+    The rows follow table 5.4 of Hardy's thesis (2019). A run without such exchanges yields nothing.
+    """
     shown = {name: communication[name] for name in COMMUNICATION_TITLES}
     if all(size is None for size in shown.values()):
         return
@@ -161,7 +168,7 @@ def _communication_facts(communication: Mapping[str, Any]) -> Iterator[str]:
 
 
 def quality_lines(quality: Mapping[str, Any]) -> Iterator[str]:
-    """Yields `quality_statistics` as lines of text."""
+    """Formats the end-of-run quality metrics, as returned by `quality_statistics`, line by line."""
     yield f"{quality_head(quality)}:"
     for name in (name for name in QUALITY_FIGURES if name in quality):
         row = quality[name]
@@ -175,7 +182,10 @@ def quality_lines(quality: Mapping[str, Any]) -> Iterator[str]:
 
 
 def least_share_text(quality: Mapping[str, Any]) -> str:
-    """Returns the smallest share of any class at any node, which a mean would hide."""
+    """Returns a sentence with the smallest fraction of any node's generated images in any class.
+
+    This reveals a class that one generator has dropped, which the mean over nodes would hide.
+    """
     share = quality["least_share"]
     if share is None or math.isnan(share):
         return "the class shares of at least one node are unknown"
@@ -183,7 +193,7 @@ def least_share_text(quality: Mapping[str, Any]) -> str:
 
 
 def quality_head(quality: Mapping[str, Any]) -> str:
-    """Returns the node and sample counts behind `quality_statistics`."""
+    """Returns a heading with the numbers of nodes and images behind the quality metrics."""
     return (
         f"quality of {count_text(len(quality['nodes']), 'node')} on {quality['samples']} samples "
         f"(precision and recall on {quality['compared']}, nearest training images of "
@@ -207,7 +217,10 @@ def _cell(value: float, what: What) -> str:
 
 
 def _shaded_text(counted: VectorTally, what: What) -> str:
-    """Returns a matrix with one character per pair: a digit if all values fit, else a shade."""
+    """Formats the quantity `what` as a sender-by-receiver matrix with one character per cell.
+
+    Cells are digits if all values are integers from 0 to 9, and shaded blocks otherwise.
+    """
     matrix = matrix_of(counted, what)
     nothing = None if what == "staleness" else 0.0
     rows = [
@@ -237,7 +250,7 @@ def _shaded_text(counted: VectorTally, what: What) -> str:
 
 
 def _shade(value: float, most: float) -> str:
-    """Returns the shade of a value; the lightest for 0 or less."""
+    """Returns the block character whose darkness shows `value` on a scale from 0 to `most`."""
     share = value / most if most > 0 else 0.0
     return SHADES[max(0, math.ceil(share * len(SHADES)) - 1)]
 
@@ -280,7 +293,7 @@ MEANING = (
 
 
 def recognition_text(recognitions: Recognitions) -> str:
-    """Formats tables of each node's final class recognition, and of forgetting over time."""
+    """Formats how well each discriminator recognizes each class, at the end and over time."""
     last, looks = recognitions.last, recognitions.looks
     if not last:
         return "nothing on record; run with `--set score.discriminators=true` to measure it"

@@ -37,23 +37,26 @@ def line_of(record: Record, clock: RecordClock | None = None) -> str:
 
 
 def head_of(record: Record, clock: RecordClock | None = None) -> str:
-    """Returns the time and node that start a line. Without a clock, the time is UTC."""
+    """Returns the timestamp and node id with which a record's printed line begins.
+
+    Without `clock`, the timestamp is the time of day in UTC.
+    """
     return f"{(clock or RecordClock()).text(record)} {printable(record.node) or '-':<8}"
 
 
 def fields_of(record: Record) -> dict[str, Any]:
-    """Returns the fields of a record's body, without those that do not apply."""
+    """Returns the fields that are specific to a record's kind, leaving out unset ones."""
     return {name: value for name, value in record.to_dict().items() if name not in _ENVELOPE}
 
 
 def plain(kind: str, fields: Mapping[str, Any]) -> str:
-    """Returns a kind and its fields, as they stand in the log."""
+    """Formats a record as its kind followed by `name=value` for each field."""
     pairs = [f"{printable(name)}={_text(name, value)}" for name, value in fields.items()]
     return " ".join([f"{printable(kind):<16}", *pairs]).rstrip()
 
 
 class Since(msgspec.Struct, frozen=True, kw_only=True):
-    """The start of the output; exactly one field is set."""
+    """The value of `--since`: the time or round from which records are shown. One field is set."""
 
     time_s: float | None = None
     """Seconds since the run began."""
@@ -117,7 +120,10 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Sieve:
-    """Applies a `Filter` including `since`; it must see every record to track time."""
+    """Applies a `Filter` to a stream of log records, including its `since` condition.
+
+    Pass every record to `passes`, in order, so that it can keep track of time and rounds.
+    """
 
     def __init__(self, wanted: Filter) -> None:
         self.clock = RecordClock()
@@ -153,7 +159,9 @@ class Sieve:
 def last_records(
     log: Log, wanted: Filter, last: int, retell: Retell = _as_it_is
 ) -> tuple[list[Record], RecordClock]:
-    """Returns the `last` matching records (0: all) in time order, and the run's clock.
+    """Returns the last `last` records that match `wanted` (0 for all), and a clock to format them.
+
+    `retell` may replace each record by another one to show, or hide it by returning `None`.
 
     Raises:
         RecordError: if the log cannot be read, or has no record of a node that is asked for.
@@ -169,10 +177,10 @@ def last_records(
 
 
 def check_nodes(asked: Iterable[str], writers: set[str], at: str) -> None:
-    """Checks that the log has records of every node in `asked`.
+    """Checks that every node in `asked` is among `writers`, the nodes that have log records.
 
     Raises:
-        RecordError: if it does not. The message lists the nodes that have records.
+        RecordError: if one is not. The message names the option `at` and lists the known nodes.
     """
     for node in sorted(set(asked) - writers):
         known = sorted(writers - {""}, key=natural)
@@ -186,10 +194,11 @@ def follow(
     last: int = 0,
     retell: Retell = _as_it_is,
 ) -> Iterator[tuple[list[Record], RecordClock]]:
-    """Yields the `last` matching records (0: all), then the new ones of each poll, forever.
+    """Follows a run's logs forever, like `tail -f`, yielding (matching records, clock) per poll.
 
-    Logs of late nodes are picked up, and merged as by `records_of`. `sleep` is called after a poll
-    that found nothing.
+    The first batch is limited to the last `last` records (0 for all). Logs of nodes that start
+    later are picked up. `sleep` is called after a poll that found nothing. `retell` may replace
+    each record by another one to show, or hide it by returning `None`.
 
     Raises:
         RecordError: if a line is not a record.

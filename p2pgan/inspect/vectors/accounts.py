@@ -31,10 +31,11 @@ from p2pgan.record.schema import (
 
 
 def holders(records: Iterable[Record]) -> Mapping[str, str]:
-    """Returns, for `gossip-swap`, the origin (node and start) of each node's final discriminator.
+    """Returns, for each node of a `gossip-swap` run, whose discriminator it holds at the end.
 
-    A restarted node begins with a new copy from its checkpoint, while its earlier one may be
-    elsewhere. Nodes that swapped nothing are omitted.
+    In that algorithm, nodes swap discriminators. Each value identifies the node process that
+    created the discriminator; a restarted node creates a new one from its checkpoint. Nodes that
+    swapped nothing are omitted.
     """
     held: dict[str, str] = {}
     for record in records:
@@ -58,7 +59,7 @@ GIVEN_UP_MAX: Final = 1024
 
 
 class Drop(Enum):
-    """The meaning of a `vector_dropped` record."""
+    """What a `vector_dropped` log record means for the transfer of network weights it refers to."""
 
     GIVEN_UP = auto()
     """The sender abandoned the vector before it was received."""
@@ -73,7 +74,7 @@ class Drop(Enum):
 
 
 class OpenVector(msgspec.Struct, frozen=True, kw_only=True):
-    """A vector without a recorded outcome."""
+    """A transfer of network weights whose outcome (used or dropped) is not in the log."""
 
     exchange: str
     sender: str
@@ -83,7 +84,7 @@ class OpenVector(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class OpenVectors(msgspec.Struct, frozen=True, kw_only=True):
-    """Vectors without an outcome, by cause, each list in record order."""
+    """The weight transfers whose outcome is not in the log, grouped by the likely cause."""
 
     on_way: list[OpenVector]
     """In flight when one end died, or now if both still run."""
@@ -97,7 +98,7 @@ class OpenVectors(msgspec.Struct, frozen=True, kw_only=True):
     """Received or refused, but missing from the sender's log."""
 
     def of_the_sent(self) -> Iterator[OpenVector]:
-        """Yields all vectors whose outcome is open."""
+        """Yields the transfers of all groups except `unsent`, whose send record is missing."""
         yield from (*self.on_way, *self.held, *self.elsewhere, *self.unaccounted)
 
 
@@ -106,7 +107,7 @@ Life = tuple[str, int]
 
 
 class _Passage(msgspec.Struct, gc=False):
-    """The known progress of one vector."""
+    """What the log has shown so far about one transfer of network weights."""
 
     sender: str
     receiver: str
@@ -121,10 +122,10 @@ class _Passage(msgspec.Struct, gc=False):
 
 
 class Accounts:
-    """Tracks each vector to its outcome.
+    """Matches the sender's and receiver's records of each weight transfer, to find its outcome.
 
-    Only open vectors and each sender's latest abandoned ones stay in memory. A node's records must
-    come in order; those of different nodes may interleave freely.
+    Only unfinished transfers, and the latest ones that each sender gave up, stay in memory. Each
+    node's records must come in order; those of different nodes may interleave freely.
     """
 
     def __init__(self) -> None:
@@ -138,7 +139,7 @@ class Accounts:
         """Nodes that began another life without having stopped."""
 
     def started(self, node: str) -> None:
-        """Begins a node's next life; without a stop before it, the vectors it held are lost."""
+        """Notes that a node's process started. A previous one that logged no stop has died."""
         life = self._life(node)
         if life[1] and life not in self._stopped:
             self._died.add(node)
@@ -164,7 +165,11 @@ class Accounts:
         self._forget(body.exchange, passage)
 
     def received(self, node: str, body: VectorReceived) -> str:
-        """Notes a receipt; returns the sender's reason for abandoning the vector, or empty."""
+        """Notes that `node` received a weight transfer.
+
+        If the sender had already logged the transfer as dropped, returns the reason that it gave,
+        so that the caller can undo that count. Otherwise returns an empty string.
+        """
         passage, keeper = self._open.get(body.exchange), self._lives.get(node) or self._life(node)
         if passage is None:
             self._open[body.exchange] = _Passage(
@@ -176,7 +181,7 @@ class Accounts:
         return reason
 
     def used(self, node: str, body: VectorMixed | VectorJudged) -> None:
-        """Notes that a node has mixed or judged a received vector."""
+        """Notes that the receiver has averaged in or scored the weights of a transfer."""
         del node
         exchange = body.exchange
         passage = self._open.get(exchange)
@@ -186,7 +191,10 @@ class Accounts:
                 del self._open[exchange]
 
     def dropped(self, node: str, body: VectorDropped) -> Drop:
-        """Classifies a drop by the sender or the receiver."""
+        """Notes that `node` logged a weight transfer as dropped, and returns what that means.
+
+        `node` may be the transfer's sender or its receiver.
+        """
         passage = self._open.get(body.exchange)
         if passage is None:
             return self._dropped_unknown(node, body)
@@ -206,7 +214,7 @@ class Accounts:
         return Drop.KNOWN if was_known else Drop.REFUSED
 
     def _dropped_unknown(self, node: str, body: VectorDropped) -> Drop:
-        """Classifies the drop of a vector that is settled or has no send record."""
+        """Classifies the drop of an untracked transfer, which is finished or was never seen."""
         if body.exchange.startswith(f"{node}."):
             return Drop.KNOWN  # senders record what they send first
         if body.reason == REPEATED:
@@ -218,20 +226,26 @@ class Accounts:
         return Drop.REFUSED
 
     def _remember(self, sender: str, exchange: str) -> None:
-        """Keeps an abandoned vector open, since it may still arrive."""
+        """Keeps tracking a transfer that its sender gave up, since it may still
+        arrive.
+
+        Only the latest `GIVEN_UP_MAX` such transfers of each sender are kept.
+        """
         latest = self._given_up.setdefault(sender, deque())
         latest.append(exchange)
         if len(latest) > GIVEN_UP_MAX:
             self._open.pop(latest.popleft(), None)
 
     def _forget(self, exchange: str, passage: _Passage) -> None:
-        """Closes a vector once both ends have recorded it."""
+        """Stops tracking a transfer if both its sending and its outcome have been logged."""
         if passage.is_sent and passage.is_over:
             del self._open[exchange]
 
     def loose(self, writers: set[str]) -> OpenVectors:
-        """Returns the vectors without an outcome; `writers` are the nodes whose logs are
-        present."""
+        """Returns the weight transfers without a logged outcome, grouped by the likely cause.
+
+        `writers` are the nodes whose logs are available.
+        """
         loose = OpenVectors(on_way=[], held=[], elsewhere=[], unaccounted=[], unsent=[])
         ended = {life[0] for life in self._stopped if life == self._life(life[0])} - self._died
         for exchange, passage in self._open.items():

@@ -55,10 +55,10 @@ Nets = Literal["G", "D", "both"]
 
 
 class Edge(msgspec.Struct, kw_only=True):
-    """Vectors from one node to another.
+    """Counts of the transfers of network weights from one node to another, by outcome.
 
-    If both nodes' logs are available, `sent = received + dropped + on_way` and
-    `received = mixed + judged + discarded + held`.
+    If both nodes' logs are available, `sent = received + dropped + on_way` and `received = mixed +
+    judged + discarded + held`.
     """
 
     sender: str
@@ -83,13 +83,13 @@ class Edge(msgspec.Struct, kw_only=True):
 
     @property
     def is_balanced(self) -> bool:
-        """Whether the counts add up, by the equations in the class docstring."""
+        """Whether the counts by outcome add up to the numbers of sent and received transfers."""
         ends = self.mixed + self.judged + self.discarded + self.held
         return self.sent == self.received + self.dropped + self.on_way and self.received == ends
 
 
 class NodeTraffic(msgspec.Struct, kw_only=True):
-    """Vectors that a node sent, and those that were sent to it."""
+    """Counts of the transfers of network weights from and to one node, by outcome."""
 
     node: str
     sent: int = 0
@@ -111,11 +111,12 @@ class NodeTraffic(msgspec.Struct, kw_only=True):
 
 
 class VectorTally:
-    """Counts vectors by edge; `Accounts` decides the outcome of each.
+    """Counts a log's transfers of network weights by sender, receiver and outcome.
 
     Args:
-        nets: count only vectors with these networks; `None`: all.
-        rounds: count only vectors that were sent in one of these rounds; `None`: all.
+        nets: count only transfers that carry the generator (`G`), the discriminator (`D`) or
+            `both`; `None` counts all.
+        rounds: count only transfers that were sent in one of these rounds; `None` counts all.
     """
 
     def __init__(self, nets: Nets | None = None, rounds: range | None = None) -> None:
@@ -151,7 +152,7 @@ class VectorTally:
         }
 
     def add(self, record: Record) -> None:
-        """Counts one record. A record that is not about a vector only registers its node."""
+        """Counts one log record. Pass every record, since node starts and stops matter too."""
         self.add_all([record])
 
     def add_all(self, records: Sequence[Record]) -> None:
@@ -171,14 +172,14 @@ class VectorTally:
                 follow(node, body)
 
     def _is_wanted(self, record: Record) -> bool:
-        """Returns whether a record passes the filters, which apply to vector records only."""
+        """Returns `False` for a transfer's record that the `nets` or `rounds` filter excludes."""
         body: Any = record.body
         return record.kind not in VECTORS or (
             (self._rounds is None or body.round in self._rounds) and _carries(body.nets, self._nets)
         )
 
     def _sum_up(self) -> None:
-        """Adds the pending counts to their edges."""
+        """Moves the counts that `add_all` has buffered into the per-edge totals."""
         for (sender, receiver, size_bytes), times in self._sent.items():
             edge = self._edge(sender, receiver)
             edge.sent += times
@@ -234,12 +235,12 @@ class VectorTally:
         return self._edges[key]
 
     def nodes(self) -> list[str]:
-        """Returns every node that wrote a record or that a vector names, in natural order."""
+        """Returns the sorted ids of all nodes that wrote a record or took part in a transfer."""
         self._sum_up()
         return sorted(self.writers | self._named, key=natural)
 
     def edges(self) -> list[Edge]:
-        """Returns a row for each directed pair with any vector, in natural order."""
+        """Returns the counts for each (sender, receiver) with any transfer, sorted by ids."""
         self._sum_up()
         for key, (rounds, times) in self._staleness.items():
             self._edges[key].staleness_rounds = rounds / times
@@ -254,7 +255,7 @@ class VectorTally:
         return sorted(self._edges.values(), key=lambda e: (natural(e.sender), natural(e.receiver)))
 
     def node_traffic(self) -> list[NodeTraffic]:
-        """Returns a row for each node, in natural order."""
+        """Returns each node's totals of sent and received transfers, sorted by node id."""
         rows = {node: NodeTraffic(node=node) for node in self.nodes()}
         partners: dict[str, set[str]] = {node: set() for node in rows}
         for edge in self._edges.values():
@@ -278,7 +279,10 @@ class VectorTally:
         return list(rows.values())
 
     def unbalanced(self) -> list[Edge]:
-        """Returns edges whose vector counts do not balance, if both nodes' logs are available."""
+        """Returns the edges on which sent transfers and their outcomes do not add up.
+
+        Edges are checked only if the logs of both of their nodes are available.
+        """
         return [
             edge
             for edge in self.edges()
@@ -286,12 +290,12 @@ class VectorTally:
         ]
 
     def loose(self) -> OpenVectors:
-        """Returns the vectors without a recorded outcome."""
+        """Returns the weight transfers whose outcome (used or dropped) is not in the log."""
         return self._accounts.loose(self.writers)
 
 
 class ExchangeMatrix(msgspec.Struct, frozen=True, kw_only=True):
-    """One value for each sender and receiver."""
+    """A sender-by-receiver matrix of one statistic of weight transfers, such as count or bytes."""
 
     what: What
     nodes: list[str]
@@ -321,7 +325,9 @@ def rounds_of(text: str) -> range:
 
 
 def tally(log: Log, nets: Nets | None = None, rounds: range | None = None) -> VectorTally:
-    """Counts the vectors of a log, optionally only those of some networks or rounds.
+    """Counts the transfers of network weights in a log, by sender, receiver and outcome.
+
+    `nets` and `rounds` restrict the count to transfers of those networks, or sent in those rounds.
 
     Raises:
         RecordError: if the log cannot be read.
@@ -333,12 +339,15 @@ def tally(log: Log, nets: Nets | None = None, rounds: range | None = None) -> Ve
 
 
 def exchange_matrix(log: Log, what: What = "count", nets: Nets | None = None) -> ExchangeMatrix:
-    """Returns a metric of the exchanged vectors as a matrix `[sender, receiver]`.
+    """Returns a statistic of the transfers of network weights as a matrix `[sender, receiver]`.
 
     Args:
-        log: a run, or one of its logs, which knows only what its own nodes received.
-        what: the metric. Staleness is in rounds.
-        nets: count only vectors with these networks; `None`: all. Bytes are of whole vectors.
+        log: a run directory, or one log file, which covers only the nodes that wrote to it.
+        what: `count` (received), `sent`, `dropped`, `bytes` (received), or `staleness` (the mean
+            age in rounds when averaged in).
+        nets: count only transfers that carry the generator (`G`), the discriminator (`D`) or
+            `both`; `None` counts all. Bytes are always those of the whole transfer.
+
     Raises:
         RecordError: if the log cannot be read.
     """
@@ -346,7 +355,7 @@ def exchange_matrix(log: Log, what: What = "count", nets: Nets | None = None) ->
 
 
 def matrix_of(counted: VectorTally, what: What) -> ExchangeMatrix:
-    """Returns the matrix of `exchange_matrix` for an existing tally."""
+    """Returns the statistic `what` of already counted transfers as a sender-by-receiver matrix."""
     import numpy as np
 
     nodes = counted.nodes()

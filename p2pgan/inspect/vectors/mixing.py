@@ -55,7 +55,7 @@ VALUES_MIN: Final = 32
 
 
 class DistancePoint(msgspec.Struct, frozen=True, kw_only=True):
-    """The logged and the predicted consensus distance after a round."""
+    """The measured and predicted distance of the nodes' weights from their mean in one round."""
 
     round: int
     logged: float
@@ -64,7 +64,7 @@ class DistancePoint(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DistanceFit(msgspec.Struct, frozen=True, kw_only=True):
-    """The fitted consensus distances of generators or of discriminators."""
+    """A random-walk model fitted to how far the nodes' weights were from their mean over a run."""
 
     step: float
     """The least-squares estimate of how far a round of training moves a node."""
@@ -78,7 +78,16 @@ class _Seen(NamedTuple):
 
 
 class DistanceModel:
-    """Replays all rounds on random walks of about `nodes` nodes, and measures within `window`."""
+    """Predicts how far apart the nodes' weights would be if training were a random walk.
+
+    It replays the logged averaging on small stand-in arrays, which take one random unit step per
+    round.
+
+    Args:
+        course: which networks to follow, and how the run was synchronized.
+        window: the rounds in which distances are compared with the logged ones.
+        nodes: the approximate number of nodes, which determines the size of the arrays.
+    """
 
     def __init__(self, course: MixingMode, window: range, nodes: int) -> None:
         self._nets, self._window = course.nets, window
@@ -109,7 +118,10 @@ class DistanceModel:
         return moved
 
     def _distance(self) -> float:
-        """Returns the consensus distance of the honest nodes, as the log defines it."""
+        """Returns the root-mean-square distance of the nodes' stand-in arrays from their mean.
+
+        Attackers and the coordinator are left out, as they are in the logged consensus distance.
+        """
         nodes = self._nodes.keys() - self._liars - {COORDINATOR}
         if not nodes:
             return 0.0
@@ -118,11 +130,17 @@ class DistanceModel:
 
     @property
     def steps(self) -> float | None:
-        """The mean distance in steps; `None` without measurements."""
+        """The predicted distance of nodes from their mean, in units of one round's training step.
+
+        It is averaged over the rounds with a logged distance, and is `None` if there are none.
+        """
         return float(np.mean([s.steps for s in self._seen.values()])) if self._seen else None
 
     def of(self, net: Net) -> DistanceFit | None:
-        """Returns the fit for one network; `None` if no distance was measured or predicted."""
+        """Fits the random walk's step size to the logged distances of generators or discriminators.
+
+        Returns `None` if no distance was logged for `net`, or if all predicted distances are 0.
+        """
         measured = [
             (round_, body.g if net == "G" else body.d, steps)
             for round_, (body, steps) in sorted(self._seen.items())
@@ -157,7 +175,10 @@ TRAINING: Final = range(1, sys.maxsize)
 
 
 class Mixing(msgspec.Struct, frozen=True, kw_only=True):
-    """How one group of networks was mixed in some rounds."""
+    """An analysis of how averaging spread the nodes' weights among them over a range of rounds.
+
+    It covers the generators, the discriminators, or both if they are sent together.
+    """
 
     nets: tuple[Net, ...]
     """The networks of the group, which are sent together and so are mixed alike."""
@@ -206,21 +227,22 @@ class Mixing(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def mixing_of(log: Log, window: range = TRAINING, nets: Sequence[Net] = NETS) -> list[Mixing]:
-    """Analyzes the rounds in `window`, for each group of networks that includes one of `nets`.
+    """Analyzes how averaging spread the nodes' weights among them during the rounds in `window`.
 
-    The log must contain all nodes.
+    Returns one analysis for each of `nets`, or a shared one if generator and discriminator are sent
+    together. The log must contain the records of all nodes.
 
     Raises:
-        RecordError: if the log cannot be read, has none of these rounds, or is of a run whose
-            mixing no matrix describes, or which has more than `DENSE_NODES_MAX` nodes.
-        OverlayError: if the run's overlay cannot be read.
+        RecordError: if the log cannot be read or has none of these rounds, if the algorithm does
+            not take weighted means, or if there are more than `DENSE_NODES_MAX` nodes.
+        OverlayError: if the run's `overlay.json` cannot be read.
     """
     window = range(max(window.start, TRAINING.start), window.stop)
     records = skimmed(log)
     begun = next(records, None)
     if begun is None or not isinstance(begun.body, RunStarted):
         raise RecordError(
-            message="cannot analyze mixing: the log does not begin with `run_started`",
+            message="cannot analyze weight averaging: the log's `run_started` record is missing",
             at=str(log),
             hint="pass the whole run directory",
         )
@@ -228,7 +250,7 @@ def mixing_of(log: Log, window: range = TRAINING, nets: Sequence[Net] = NETS) ->
     watches = [MixingAnalysis(course, begun.body, window) for course in _courses(log, begun, nets)]
     if not watches:
         raise RecordError(
-            message=f"this run does not mix `{', '.join(nets)}`",
+            message=f"this run does not average the weights of network `{', '.join(nets)}`",
             at=str(log),
         )
     for record in records:
@@ -237,7 +259,7 @@ def mixing_of(log: Log, window: range = TRAINING, nets: Sequence[Net] = NETS) ->
                 watch.add(record)
     if not all(watch.lineage.last_round for watch in watches):
         raise RecordError(
-            message=f"cannot analyze mixing: no node has finished round {window.start}",
+            message=f"cannot analyze weight averaging: no node has finished round {window.start}",
             at=str(log),
         )
     traits = traits_of(begun.body.config["algorithm"])
@@ -253,35 +275,41 @@ def _overlay_matrix(log: Log) -> Matrix | None:
 
 
 def _check(config: Mapping[str, Any], at: str) -> None:
-    """Raises `RecordError` unless the run mixes by weighted means and is small enough."""
+    """Raises `RecordError` unless nodes combine weights by weighted means and are few enough.
+
+    `config` is the run's configuration, and `at` names the log in the error.
+    """
     if (name := config["algorithm"]) in UNMIXED:
         raise RecordError(
-            message=f"no networks are mixed by `{name}`, {UNMIXED[name]}",
+            message=f"there is no weight averaging to analyze in `{name}`, {UNMIXED[name]}",
             at=at,
-            hint="`p2pgan logs exchanges` shows who sent to whom",
+            hint="use `p2pgan logs exchanges` to see which nodes sent to which",
         )
     if config["nodes"] > DENSE_NODES_MAX:
         raise RecordError(
-            message=f"mixing can be analyzed for at most {DENSE_NODES_MAX:,} nodes, "
+            message=f"weight averaging can be analyzed for at most {DENSE_NODES_MAX:,} nodes, "
             f"but the run has {config['nodes']:,}",
             at=at,
-            hint="`logs summary` has the consensus distance, and `overlay stats` the spectral gap",
+            hint="use `p2pgan logs summary` to see how far apart the nodes' weights are",
         )
     robust = msgspec.convert(config.get("robust", {}), RobustConfig)
     for key, rule in map(robust.rule, NETS):
         if rule.partition(":")[0] not in ("mean", "clipped-gossip"):
             raise RecordError(
-                message=f"cannot analyze mixing: `{rule}` is not a weighted mean; "
+                message=f"cannot analyze this run: its rule `{rule}` is not a weighted mean; "
                 "only `mean` and `clipped-gossip` are supported",
                 at=f"{at}: {key}",
             )
 
 
 def _logged_groups(log: Log) -> Sequence[tuple[Net, ...]]:
-    """Returns the networks that travel together, for an algorithm that `GROUPS` does not list.
+    """Finds out from the log whether generator and discriminator are sent together or separately.
+
+    Returns one tuple of networks for each group that is sent together. It is needed for algorithms
+    that `GROUPS` does not list, such as a user's own.
 
     Raises:
-        RecordError: if the mixer computed anything other than weighted means.
+        RecordError: if the algorithm computed anything other than weighted means.
     """
     groups: set[tuple[Net, ...]] = set()
     for record in skimmed(log):
@@ -290,15 +318,18 @@ def _logged_groups(log: Log) -> Sequence[tuple[Net, ...]]:
                 groups.add(tuple(record.body.nets))
             if record.body.weight is None:
                 raise RecordError(
-                    message="cannot analyze mixing: the log has no weights for this mixer",
+                    message="cannot analyze this run: its algorithm logs no averaging coefficients",
                     at=str(log),
-                    hint="`p2pgan logs exchanges` shows who sent to whom",
+                    hint="use `p2pgan logs exchanges` to see which nodes sent to which",
                 )
     return [group for group in APART if group in groups] or [NETS]
 
 
 def _courses(log: Log, begun: Record, nets: Sequence[Net]) -> Iterator[MixingMode]:
-    """Yields a `MixingMode` for each group of networks that are sent together."""
+    """Yields the replay settings for each group of networks that is sent together.
+
+    Groups that contain none of `nets` are skipped. `begun` is the log's `run_started` record.
+    """
     assert isinstance(begun.body, RunStarted)
     algorithm = begun.body.config["algorithm"]
     for group in GROUPS.get(algorithm) or _logged_groups(log):
@@ -311,7 +342,7 @@ def _courses(log: Log, begun: Record, nets: Sequence[Net]) -> Iterator[MixingMod
 
 
 class MixingAnalysis:
-    """Follows the mixing of one group of networks, record by record."""
+    """Builds a `Mixing` analysis from log records, for networks that are sent together."""
 
     def __init__(self, course: MixingMode, begun: RunStarted, window: range) -> None:
         self._course, self._window, self._config = course, window, begun.config
@@ -362,7 +393,10 @@ class MixingAnalysis:
         )
 
     def _rounds_of_gap(self) -> int:
-        """Returns the most rounds, a power of 2, whose matrix leaves more than rounding noise."""
+        """Returns the number of rounds, a power of 2, from which to estimate the spectral gap.
+
+        It is the largest after which differences between nodes still exceed floating-point noise.
+        """
         rounds, played = 1, self.lineage.last_round - self._window.start + 1
         while 2 * rounds <= played and left(self.lineage.matrix(2 * rounds)) > LEAST_SHARE:
             rounds *= 2
@@ -393,13 +427,19 @@ class MixingAnalysis:
 
 
 def left(w_NN: Matrix) -> float:
-    """Returns the share of the consensus distance of independent vectors that a matrix leaves."""
+    """Returns the fraction of the nodes' disagreement that remains after mixing with `w_NN`.
+
+    Disagreement is the distance from the mean, for independent random initial values.
+    """
     count = len(w_NN)
     return float(np.linalg.norm(w_NN - w_NN.mean(0))) / math.sqrt(max(1, count - 1))
 
 
 def gap_of(w_NN: Matrix, rounds: int) -> float:
-    """Returns the spectral gap per round of a product of `rounds` equal matrices."""
+    """Returns the spectral gap of one round, given the combined mixing matrix of `rounds` rounds.
+
+    It assumes that every round used the same matrix.
+    """
     return float(1 - (1 - spectral_gap(w_NN)) ** (1 / rounds))
 
 
@@ -439,7 +479,7 @@ LOOKS_MAX: Final = 12
 
 
 def mixing_text(groups: Sequence[Mixing]) -> str:
-    """Returns one page for each group of networks that travels together."""
+    """Formats analyses of weight averaging for the terminal, one section for each of `groups`."""
     return "\n\n\n".join("\n\n".join(_parts(mixing)) for mixing in groups)
 
 

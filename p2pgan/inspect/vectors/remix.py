@@ -44,7 +44,7 @@ CHECKPOINTS: Final = 2
 
 @dataclass(slots=True)
 class NodeProbe:
-    """The probe state of one node."""
+    """One node's state in a replay of the log, with a small array standing in for its weights."""
 
     now: Vector
     before: Vector
@@ -60,7 +60,7 @@ class NodeProbe:
 
 
 class SentProbe(NamedTuple):
-    """A vector on its way."""
+    """A message in flight during a replay: its sender, and the array that stands in for weights."""
 
     sender: str
     vector: Vector | None
@@ -93,14 +93,17 @@ FOLLOWED: Final = (
 
 
 class Remix:
-    """Follows the vectors of one group of networks, record by record.
+    """Replays a log's sending and averaging of weights on small stand-in arrays, one per node.
+
+    Averaging is linear and its coefficients are logged, so the arrays are combined exactly as the
+    real weights were.
 
     Args:
-        course: the kind of run.
-        start: returns a node's initial vector. The coordinator's is ignored.
-        train: returns a node's vector after one more round of training.
-        first: the first round to replay. Vectors sent earlier count as their sender's initial
-            vector.
+        course: which networks to follow, and how the run was synchronized.
+        start: returns a node's initial array. The coordinator's is ignored.
+        train: returns a node's array after one more round of training.
+        first: the first round to replay. Anything sent earlier counts as its sender's initial
+            array.
     """
 
     def __init__(
@@ -125,7 +128,7 @@ class Remix:
         (they are skipped)."""
 
     def held(self, node: str) -> Vector:
-        """Returns a node's current vector."""
+        """Returns the array that currently stands in for a node's weights."""
         return self._of(node).now
 
     def add(self, record: Record) -> None:
@@ -168,7 +171,8 @@ class Remix:
         return NodeProbe(now=held.now, before=held.before, mixed=held.mixed, trained=held.trained)
 
     def _has_trained(self, node: str, round_: int) -> None:
-        """Applies a round's training once, at the first record that shows it."""
+        """Applies the `train` function to a node's array, unless already done for
+        `round_`."""
         held = self._of(node)
         if round_ > held.trained and node != COORDINATOR:
             held.trained = round_
@@ -196,7 +200,7 @@ class Remix:
         self._on_the_way[body.exchange] = SentProbe(node, None if is_first else vector)
 
     def _take_gift(self, node: str, body: VectorMixed) -> None:
-        """Starts a new node from a member's networks and round."""
+        """Replays a node joining mid-run: it copies an existing node's array and round number."""
         held, given = self._of(node), self._came(body)
         held.trained = body.round
         if body.round >= self._first and given is not None:
@@ -219,7 +223,11 @@ class Remix:
         held.now = _moved(held.now, came, base, body.weight)
 
     def _came(self, body: VectorMixed | VectorReturned) -> Vector | None:
-        """Returns a received vector as it was sent; `None` if it adds nothing."""
+        """Returns the stand-in array that was sent in the transfer that `body` refers to.
+
+        If the log is incomplete, the sender's current array is used. `None` means that the transfer
+        changes nothing, because it carries the common initial weights.
+        """
         sent = self._on_the_way.pop(body.exchange, None)
         if sent is not None and body.weight is not None:
             return sent.vector
@@ -265,7 +273,7 @@ Matrix = npt.NDArray[np.float64]
 
 @dataclass(slots=True)
 class FinalProbe:
-    """A node's vector after its last round."""
+    """A node's stand-in array after its latest round, and when other nodes' training reached it."""
 
     vector: Vector
     round: int = 0
@@ -281,7 +289,11 @@ class FinalProbe:
 
 
 class Lineage:
-    """Tracks lineage through a `window` of rounds; more than `nodes` nodes may join."""
+    """Computes how much each node's initial weights and training contribute to every other node.
+
+    It replays the logged averaging of the rounds in `window` on unit vectors. `nodes` is the
+    expected number of nodes, but more may join.
+    """
 
     def __init__(self, course: MixingMode, window: range, nodes: int) -> None:
         self._course, self._window, self._expected = course, window, nodes
@@ -311,7 +323,11 @@ class Lineage:
         return trained
 
     def _finish(self, node: str, round_: int) -> None:
-        """Ends a node's round; in lockstep FL-GAN, that of the coordinator, which logs none."""
+        """Stores a node's stand-in array at the end of a round.
+
+        In a synchronous simulation of federated averaging, the coordinator's array is stored
+        instead, since the coordinator logs no rounds of its own.
+        """
         if self._course.is_federated and self._course.is_lockstep:
             node = COORDINATOR
         vector = self.remix.held(node)
@@ -324,7 +340,7 @@ class Lineage:
 
     @property
     def nodes(self) -> list[str]:
-        """The nodes seen, in natural order, which is that of rows and columns."""
+        """The sorted ids of all nodes seen, in the order of the matrices' rows and columns."""
         return sorted(self._places, key=natural)
 
     @property
@@ -333,20 +349,22 @@ class Lineage:
         return max((end.round for end in self._ends.values()), default=0)
 
     def matrix(self, rounds: int | None = None) -> Matrix:
-        """Returns the effective mixing matrix `(N, N)` of the window, or of its first `rounds`.
+        """Returns the share of each node's initial weights (column) in each node's weights (row).
 
-        `rounds` must be a power of 2. A node that ended earlier counts with its final vector.
+        The matrix holds after all analyzed rounds, or after the first `rounds` of them, which must
+        be a power of 2. For a node that ended earlier, its final state is used.
         """
         return self._numbers(0, self._after.get(rounds or 0, {}))
 
     def training(self) -> Matrix:
-        """Returns how many rounds of each node's training (column) are in what each node (row)
-        holds at the end, `(N, N)`."""
+        """Returns how much of each node's training (column) ends up in each node's weights (row).
+
+        The unit is rounds of training.
+        """
         return self._numbers(1, {})
 
     def reach(self) -> dict[str, int | None]:
-        """Returns the rounds until each node's training reached all nodes; `None` if it never
-        did."""
+        """Returns how many rounds each node's training took to reach all nodes; `None`: never."""
         ends = [end for node, end in self._ends.items() if self._keeper(node) == node]
         met_HN = np.zeros((len(ends), len(self._places)))
         for row_N, end in zip(met_HN, ends, strict=True):
@@ -361,11 +379,15 @@ class Lineage:
         }
 
     def _keeper(self, node: str) -> str:
-        """Returns the node whose vector `node` continues from."""
+        """Returns whose weights represent `node`: the coordinator's if federated, else its own."""
         return COORDINATOR if self._course.is_federated else node
 
     def _numbers(self, part: Part, earlier: Mapping[str, Vector]) -> Matrix:
-        """Returns one part of every node's vector, from `earlier` or else from the end."""
+        """Returns a node-by-node matrix of contributions, read from the nodes' stand-in arrays.
+
+        `part` selects the contributions of initial weights (0) or of training (1). A node's array
+        is taken from `earlier` if it is there, and otherwise from its last round.
+        """
         columns = [PARTS * self._places[node] + part for node in self.nodes]
         rows = np.zeros((len(columns), PARTS * max(self._expected, len(columns))))
         for row, node in zip(rows, self.nodes, strict=True):

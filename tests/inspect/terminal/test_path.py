@@ -66,5 +66,5 @@ def test_what_is_not_recorded_one_by_one_was_refused(run: RunDirectory, write: A
 def test_an_unknown_id_is_an_error_with_the_nearest(run: RunDirectory) -> None:
     with pytest.raises(RecordError, match=r"got `b3` - at EXCHANGE \(hint: did you mean `b1`\?"):
         way_of(run, "b3")
-    with pytest.raises(RecordError, match=r"\(hint: `p2pgan logs tail .* shows ids"):
+    with pytest.raises(RecordError, match=r"\(hint: list ids with `p2pgan logs tail "):
         way_of(run, "x")
