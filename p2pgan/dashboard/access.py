@@ -31,7 +31,10 @@ class _Kept(msgspec.Struct):
 
 @dataclass(kw_only=True)
 class Access:
-    """The parts of the dashboard's URL."""
+    """The token, ports and host names with which a browser can reach the dashboard.
+
+    The token and ports can be saved in a file, so that bookmarks still work after a restart.
+    """
 
     token: str = field(default_factory=_new_token)
     ports: list[int] = field(default_factory=list)
@@ -45,7 +48,10 @@ class Access:
     warn: Callable[[str], None] = lambda line: None
 
     def recall(self, *, renew: bool = False) -> None:
-        """Loads the ports, and the token unless other users could read the file."""
+        """Loads the ports and the access token that an earlier dashboard saved.
+
+        The saved token is not used if `renew` is set, or if other users could read the file.
+        """
         if self.file is None:
             return
         try:
@@ -63,7 +69,10 @@ class Access:
             self.token = kept.token
 
     def keep(self, port: int | None) -> None:
-        """Saves the token and the chosen free `port`, which is `None` if the user gave one."""
+        """Saves the access token and `port`, so that the next dashboard can use the same URL.
+
+        Pass `None` if the user chose the port; only automatically chosen ports are remembered.
+        """
         if self.file is None:
             return
         if port is not None and port not in self.ports:
@@ -98,6 +107,6 @@ def host_names(given: Iterable[str]) -> frozenset[str]:
                 expected="a host name, without scheme, port or path",
                 got=f"`{name}`",
                 at="--allow-host",
-                hint="for example `gpu7.example.org` or `*.example.org`; IPs are always allowed",
+                hint="write a name such as `gpu7.example.org` or `*.example.org`",
             )
     return frozenset(names)

@@ -28,19 +28,20 @@ def stamp_of(*files: Path) -> Stamp:
 
 
 def edition_of(log: Log) -> Stamp:
-    """Returns a stamp that changes when a run is removed, or recreated in the same place."""
+    """Returns a fingerprint of a run's files that changes if the run is deleted or recreated."""
     return stamp_of(log.run_toml, log.overlay_json) if isinstance(log, RunDirectory) else ()
 
 
 class Catalog(Mapping[str, WatchedRun]):
-    """Maps names to runs, and opens each run on first access.
+    """The runs that the dashboard can show, by name. Each is opened on first access.
 
-    A name is the path below the folder that was given, with `:` for `/`, so it does not
+    A run's name is its path relative to the given folder, with `:` in place of `/`, so it does not
     depend on the other runs in that folder.
 
     Args:
         paths: runs, single logs, archives, comparisons, or folders of runs and comparisons.
         opened: additional runs that are already open, by name.
+
     Raises:
         RecordError: if a path is none of these.
     """
@@ -79,7 +80,7 @@ class Catalog(Mapping[str, WatchedRun]):
         """Rescans the paths for added and removed runs.
 
         Raises:
-            RecordError: if a folder holds too many other entries to search.
+            RecordError: if a folder has too many entries to be searched for runs.
         """
         logs, comparisons = {name: run.log for name, run in self._given.items()}, {}
         taken = {*logs, *self._names.values()}

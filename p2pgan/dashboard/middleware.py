@@ -42,7 +42,10 @@ OPEN: Final = "/healthz"
 
 
 class Guard:
-    """Admits requests with the token whose host is an IP address or matches one of `names`."""
+    """ASGI middleware that rejects requests without the access token or with an unknown `Host`.
+
+    The host must be an IP address or `localhost`, or match one of the patterns in `names`.
+    """
 
     def __init__(self, app: ASGIApp, token: str, names: frozenset[str]) -> None:
         self._app, self._token = app, token
@@ -94,8 +97,10 @@ class Guard:
         return hmac.compare_digest(given.encode(errors="replace"), self._token.encode())
 
     def _is_ours(self, host: str) -> bool:
-        """Returns whether the host is an allowed name, or an IP address, which cannot be
-        rebound."""
+        """Returns whether a `Host` header is an allowed name or an IP address.
+
+        IP addresses are always allowed, because DNS rebinding attacks need a host name.
+        """
         name = host.rpartition("]")[0].removeprefix("[") or host.partition(":")[0]
         if any(fnmatchcase(name.lower().removesuffix("."), ours) for ours in self._names):
             return True
@@ -111,21 +116,28 @@ def _say(status: int, line: str, headers: dict[str, str] | None = None) -> Plain
 
 
 def prefix_of(path: str) -> str:
-    """Validates and normalizes `--prefix`, without a final slash, or raises `ConfigError`."""
+    """Returns the URL path given as `--prefix`, percent-encoded and without a final slash.
+
+    Raises:
+        ConfigError: if it is not a plain absolute path.
+    """
     parts = path.removesuffix("/").split("/")
     if parts[0] or {"", ".", ".."} & {*parts[1:]} or {*"?#\\"} & {*path}:
         raise ConfigError(
-            expected="a path that begins with `/`",
+            expected="a plain URL path that begins with `/`, such as `/node/gpu7/8765`",
             got=f"`{path}`",
             at="--prefix",
-            hint="for example `/node/gpu7/8765`; pass a whole address with `--url`",
+            hint="to give a complete URL, use `--url` instead",
         )
     return quote(unquote("/".join(parts)), safe="/@")
 
 
 @dataclass(frozen=True)
 class Proxy:
-    """The address at which a proxy shows the page. Neither `url` nor `path` ends in a slash."""
+    """The public address at which a reverse proxy serves the dashboard.
+
+    Neither `url` nor `path` ends in a slash.
+    """
 
     url: str
     host: str
@@ -142,7 +154,7 @@ class Proxy:
             expected="an http or https URL without a query",
             got=f"`{url}`",
             at="--url",
-            hint="for example `https://hub.example/proxy/8765/`",
+            hint="write it like `https://hub.example/proxy/8765/`",
         )
 
     def before(self, app: ASGIApp) -> ASGIApp:

@@ -89,7 +89,7 @@ class _Summary(msgspec.Struct):
 
 @dataclass
 class _Entry:
-    """The cached state of a run, valid for the `stamp` of its files."""
+    """The cached row and scores of one run in the run list, refreshed when its files change."""
 
     log: Log
     edition: Stamp
@@ -102,7 +102,8 @@ class _Entry:
     scores: Scores = field(default_factory=dict)
 
     def refresh(self) -> None:
-        """Updates the row from the settings and the summary."""
+        """Updates the run's row from `run.toml` and `summary.json`, if the run has
+        changed."""
         log, row = self.log, self.row
         stamp = _written(log)
         if stamp == self.stamp and row.state != "running":
@@ -120,7 +121,10 @@ class _Entry:
             self._fail(error)
 
     def read(self, until_s: float) -> None:
-        """Updates the row from the log, until the monotonic deadline."""
+        """Reads more of the run's log, and updates its row in the list once the end is reached.
+
+        It stops early when `time.monotonic()` passes `until_s`; the next call continues from there.
+        """
         row = self.row
         try:
             run = self.run = self.run or WatchedRun(row.name, self.log)
@@ -170,7 +174,7 @@ class _Entry:
 
 
 class Overview:
-    """Describes the runs of a catalog; not thread-safe."""
+    """Builds the dashboard's list of runs and its views of comparisons. Not thread-safe."""
 
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
@@ -190,7 +194,11 @@ class Overview:
         return [entry.row for entry in entries]
 
     def everything(self) -> dict[str, Any]:
-        """Returns all runs and comparisons. `is_whole` is true once all logs have been read."""
+        """Returns the rows of all runs and the names of all comparisons, for the dashboard's list.
+
+        Each call reads logs only briefly. In the result, `is_whole` says whether none remain
+        unread.
+        """
         rows = self.rows()
         is_whole = _read(
             entry
@@ -200,7 +208,9 @@ class Overview:
         return {"runs": rows, "comparisons": [*self._catalog.comparisons], "is_whole": is_whole}
 
     def comparison(self, name: str) -> dict[str, Any] | None:
-        """Returns a comparison's medians over seeds, as in its tables; `None` for an unknown name.
+        """Returns the results of the `p2pgan compare` experiment `name`, as medians over seeds.
+
+        Returns `None` if there is no such experiment.
 
         Raises:
             P2PGanError: if its `compare.toml` cannot be read.
@@ -222,7 +232,9 @@ def _as(kind: type[T], tables: Mapping[str, Any], file: Path) -> T:
     try:
         return msgspec.convert(tables, kind)
     except msgspec.ValidationError as error:
-        raise RecordError(message=f"invalid run data: {error}", at=str(file)) from None
+        raise RecordError(
+            message=f"the run's settings or summary are malformed: {error}", at=str(file)
+        ) from None
 
 
 def _written(log: Log) -> Stamp:
@@ -232,7 +244,10 @@ def _written(log: Log) -> Stamp:
 
 
 def _read(entries: Iterable[_Entry]) -> bool:
-    """Reads logs for up to `READING_S`, live ones first. Returns whether all are read."""
+    """Reads the runs' logs for about `READING_S` seconds, starting with those still training.
+
+    Returns whether all of them have now been read to the end.
+    """
     until_s = time.monotonic() + READING_S
     unread = sorted((e for e in entries if not e.is_read), key=lambda e: e.row.state != "running")
     for entry in unread:
@@ -243,7 +258,10 @@ def _read(entries: Iterable[_Entry]) -> bool:
 
 
 def _scores_of(timeline: Timeline) -> Scores:
-    """Returns the history's curve, with the moment at which each of its points was complete."""
+    """Returns a run's mean scores over nodes, keyed by iteration.
+
+    Each entry also has `at_s`, the seconds into the run at which that iteration was first scored.
+    """
     rows = timeline.scores.between(0, timeline.count)[["scored", "record"]].tolist()
     at_s = {scored: timeline.at_s(record) for scored, record in reversed(rows)}
     return {
@@ -271,7 +289,7 @@ def _group(group: Group, begun: Mapping[str, _Entry], judged: str) -> dict[str, 
 
 
 def _over_seeds(runs: list[Scores]) -> dict[str, list[list[float]]]:
-    """Merges runs into one set of curves, with the median and range over the seeds so far."""
+    """Combines the score curves of runs that differ only in their seed into median, min and max."""
     curves: defaultdict[str, list[list[float]]] = defaultdict(list)
     at_s = 0.0
     for iterations in sorted({iterations for run in runs for iterations in run}):

@@ -54,7 +54,10 @@ DIGITS_MAX: Final = 16
 
 
 class Dashboard:
-    """Serves the routes of some named runs. Event streams end once `is_stopping()` is true."""
+    """The dashboard's HTTP request handlers, for the runs in `runs`.
+
+    Server-sent event streams end once `is_stopping()` returns true.
+    """
 
     def __init__(
         self, runs: Mapping[str, WatchedRun], is_stopping: Callable[[], bool] = lambda: False
@@ -65,7 +68,7 @@ class Dashboard:
         self._searching = asyncio.Lock()
 
     def app(self, token: str, names: frozenset[str] = frozenset()) -> Guard:
-        """Returns the ASGI application behind its `Guard`."""
+        """Returns the ASGI app, which requires `token` and accepts the host names `names`."""
         run = "/api/runs/{run}"
         node = run + "/nodes/{node}"
         routes = [
@@ -121,7 +124,10 @@ class Dashboard:
         return Json(comparison)
 
     async def _searched(self, then: Callable[[], T]) -> T:
-        """Rescans the folders and calls `then`, in a thread: network file systems are slow."""
+        """Rescans the folders for runs, then calls `then` and returns its result.
+
+        Both run in a worker thread, because network file systems can be slow.
+        """
         async with self._searching:
             await run_in_threadpool(self._runs.search)
             return await run_in_threadpool(then)
@@ -229,7 +235,7 @@ def _event(kind: str, record: int, data: Any) -> bytes:
 
 
 async def _broken(_: Request, error: Exception) -> Response:
-    """Reports an unreadable log with the error's own message."""
+    """Turns a p2pgan error, such as an unreadable log, into an HTTP 500 with its message."""
     return PlainTextResponse(f"{error}\n", 500)
 
 
@@ -296,7 +302,7 @@ def serve(
 
 
 def watched(paths: Iterable[Path]) -> dict[str, WatchedRun]:
-    """Returns the runs at some paths, by unique name."""
+    """Opens the run directories or log files at `paths`, and returns them under unique names."""
     paths = list(paths)
     for path in paths:
         if not path.is_file():
@@ -305,7 +311,10 @@ def watched(paths: Iterable[Path]) -> dict[str, WatchedRun]:
 
 
 def _own_names(host: str) -> frozenset[str]:
-    """Returns this machine's names. The slow FQDN lookup is skipped for a loopback `host`."""
+    """Returns the host names under which browsers may address this machine.
+
+    The slow lookup of its fully qualified name is skipped if `host` is a loopback address.
+    """
     name = socket.gethostname()
     short = name.partition(".")[0]
     full = name if is_loopback(host) else socket.getfqdn()
@@ -329,7 +338,7 @@ def listen(host: str, port: int) -> socket.socket:
             message=f"cannot listen on this address: {error.strerror or error}",
             got=error.strerror or str(error),
             at=f"`{host}`, port {port}",
-            hint="choose another port with `--port`, or leave it out",
+            hint="choose another port with `--port`, or omit `--port` to get a free one",
         ) from None
     # Connections inherit this, and asyncio does not set it on such a socket. Without it, the body
     # of each small answer waits 40 ms for the acknowledgement of its headers.
@@ -345,7 +354,7 @@ def is_loopback(host: str) -> bool:
 
 
 def _place(host: str, listening: socket.socket) -> str:
-    """Returns the host and port for a URL. A wildcard address becomes the host name."""
+    """Returns `host:port` for the dashboard's URL, with the machine's name replacing `0.0.0.0`."""
     address, port = listening.getsockname()[:2]
     if ipaddress.ip_address(address).is_unspecified:
         host = socket.gethostname()

@@ -20,7 +20,7 @@ from p2pgan.record.verdict import (
 
 
 def mix_of(timeline: Timeline) -> dict[str, Any]:
-    """Returns the names of all classes, and each node's counts in their order.
+    """Returns how many training images of each class each node holds, with the class names.
 
     Nodes with images of their own may have different classes, which are matched by name.
     """

@@ -37,7 +37,10 @@ STUCK_S: Final = 60.0
 
 
 class Glance(msgspec.Struct, frozen=True, kw_only=True):
-    """A run's status at one moment; `None` stands for unknown."""
+    """A run's progress, scores and problems at one moment, for the dashboard's status bar.
+
+    A field is `None` if its value is unknown.
+    """
 
     standing: RunStatus
     title: str
@@ -74,7 +77,10 @@ class Glance(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def glance(run: WatchedRun, at_s: float | None, clock: Callable[[], float] = time.time) -> Glance:
-    """Returns the run's status at `at_s`, or now by the wall `clock` if `at_s` is `None`."""
+    """Returns a run's progress, scores and problems as of `at_s` seconds after it began.
+
+    With `at_s=None` it returns the current status; `clock` gives the current Unix time.
+    """
     look = _Look(run, at_s, clock())
     verdict, stored = (
         look.verdict,
@@ -110,7 +116,7 @@ def glance(run: WatchedRun, at_s: float | None, clock: Callable[[], float] = tim
 
 
 class _Look:
-    """Derives the status from each node's latest rows in the timeline."""
+    """Computes a run's progress and its nodes' problems at one moment, for the status bar."""
 
     def __init__(self, run: WatchedRun, at_s: float | None, now_s: float) -> None:
         self._run, timeline = run, run.timeline
@@ -142,7 +148,7 @@ class _Look:
         return np.isin(self._statuses["status"], [STATUSES.index(one) for one in statuses])
 
     def _planned(self) -> float:
-        """Returns the iterations in `run.toml`; 0 if it cannot be read."""
+        """Returns the planned number of iterations from `run.toml`, or 0 if that cannot be read."""
         with suppress(P2PGanError):
             if isinstance(self._run.log, RunDirectory):
                 return figure_in(self._run.log.read_run_toml(), "iterations")
@@ -152,13 +158,13 @@ class _Look:
 
     @cached_property
     def _at_work(self) -> Mask:
-        """Running nodes, without those whose logs are elsewhere."""
+        """A boolean mask of the nodes that are running and whose own logs are available."""
         started = np.array([node in self._timeline.started for node in self.ids], dtype=bool)
         return self._are("up", "degraded", "suspect") & (started | (self._rounds["record"] >= 0))
 
     @cached_property
     def _dead(self) -> Mask:
-        """Dead nodes, including those that never stopped in a run that has ended."""
+        """A boolean mask of the dead nodes, including any without a logged stop in an ended run."""
         return self._are("dead") | (self._at_work & (self.standing in ("finished", "stopped")))
 
     @cached_property
@@ -205,7 +211,10 @@ class _Look:
 
     @cached_property
     def total(self) -> int:
-        """The planned iterations; for extended daemon runs only `run.toml` has them."""
+        """The planned number of iterations, or 0 if it is unknown.
+
+        It comes from the log, or from `run.toml` if the run was extended beyond the logged number.
+        """
         starts = self._timeline.starts
         configs = [start.config for record, start in starts if record < max(self._end, 1)]
         total = figure_in(configs[-1], "iterations") if configs else 0
@@ -232,8 +241,11 @@ class _Look:
 
     @cached_property
     def left_s(self) -> float | None:
-        """The seconds left, from the slowest advancing node; in virtual time, from overall
-        progress."""
+        """The estimated seconds until the run ends, or `None` if unknown or not running.
+
+        The slowest node that still makes progress decides. In a simulation with a virtual clock,
+        the estimate is extrapolated from the completed fraction of the whole run.
+        """
         if self.standing != "running" or not self.total:
             return None
         if self._timeline.is_virtual:
@@ -246,7 +258,8 @@ class _Look:
         return max((left_s for left_s in each_s if left_s is not None), default=None)
 
     def times(self) -> tuple[str, str]:
-        """Returns the time spent or left in words, and a note to show below it."""
+        """Returns the status bar's two time labels, like "About 5 min left" and "2 min so
+        far"."""
         spent = duration_text(self.spent_s)
         notes = [f"{duration_text(self._at_s)} virtual"] if self._timeline.is_virtual else []
         if self.standing != "running":
@@ -258,7 +271,11 @@ class _Look:
 
 
 async def get_glance(run: WatchedRun, request: Request) -> Response:
-    """Serves the status. With `live`, the silence since the last record counts at the run's end."""
+    """Serves a run's status as JSON, for the moment given by the query parameter `at_s`.
+
+    If the query has `live` and `at_s` is the time of the latest record, it serves the current
+    status instead, which also counts the time that has passed since that record.
+    """
     at_s = number(request, "at_s")
     is_now = "live" in request.query_params and at_s == run.timeline.end_s
     return Json(glance(run, None if is_now else at_s))

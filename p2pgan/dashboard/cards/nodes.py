@@ -17,7 +17,11 @@ POINTS_MAX: Final = 300
 
 
 def node_of(run: WatchedRun, node: str, at_s: float | None) -> dict[str, Any] | None:
-    """Returns a node's panel at `at_s` (`None`: the latest); `None` for an unknown node."""
+    """Returns one node's events, curves, samples and peers, for the dashboard's node panel.
+
+    It covers the first `at_s` seconds of the run, or all of it if `at_s` is `None`. The result is
+    `None` if there is no such node.
+    """
     timeline = run.timeline
     index = timeline.index(node)
     if index is None:
@@ -42,7 +46,11 @@ def node_of(run: WatchedRun, node: str, at_s: float | None) -> dict[str, Any] | 
 
 
 def _curves(timeline: Timeline, index: int, end: int) -> dict[str, list[list[float]]]:
-    """Returns a node's curves in the format of the run's, with mean, minimum and maximum equal."""
+    """Returns the score and loss curves of the node at `index`, from the first `end` log records.
+
+    Points are `[time, value]`. Scores repeat the value three times, to match the `[time, mean, min,
+    max]` format of the whole run's curves.
+    """
     curves = {}
     for table, names, times in (
         (timeline.scores, ("fid", "ms"), 3),
@@ -62,7 +70,7 @@ def _curves(timeline: Timeline, index: int, end: int) -> dict[str, list[list[flo
 
 
 def _peers(timeline: Timeline, index: int, end: int) -> list[dict[str, Any]]:
-    """Returns a node's vector counts by peer."""
+    """Counts the transfers between the node at `index` and each peer in the first `end` records."""
     vectors, nodes = timeline.vectors.between(0, end), timeline.nodes
     outward, inward = (vectors[vectors[side] == index] for side in ("sender", "receiver"))
     columns = {}
@@ -82,7 +90,10 @@ def _peers(timeline: Timeline, index: int, end: int) -> list[dict[str, Any]]:
 
 
 def matrix_of(timeline: Timeline, what: What) -> dict[str, Any]:
-    """Returns the run's exchange matrix (see `exchange_matrix`) in the page's order of nodes."""
+    """Returns a sender-by-receiver matrix of the run's traffic, with its node ids, for the page.
+
+    `what` selects the statistic, such as the number of transfers or their bytes.
+    """
     vectors, ids = timeline.vectors.between(0, timeline.count), timeline.nodes
     count = len(ids)
     if count > DENSE_NODES_MAX:

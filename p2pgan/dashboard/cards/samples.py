@@ -36,8 +36,11 @@ _GENERATING: Final = threading.Lock()
 
 
 async def film_of(run: WatchedRun, node: str, end: int) -> dict[str, Any]:
-    """Lists a node's sample pictures within the first `end` records, earliest first. A worker
-    without any gets the coordinator's. A picture of a scored generator has its `fid`."""
+    """Lists the sample images that a node saved within the first `end` log records, oldest first.
+
+    A worker without any gets the coordinator's; failing that, samples are generated from a
+    checkpoint. An entry includes the FID if the generator was scored at that iteration.
+    """
     saved = _saved(run, node, end)
     if not saved and (saved := _saved(run, COORDINATOR, end)):
         node = COORDINATOR
@@ -59,7 +62,10 @@ async def film_of(run: WatchedRun, node: str, end: int) -> dict[str, Any]:
 
 
 async def sheet_of(run: WatchedRun, node: str, end: int, images: int, columns: int) -> bytes | None:
-    """Returns the first images of a node's newest picture after `end` records, as a PNG file."""
+    """Returns a PNG grid of a node's newest samples as of the first `end` log records, or `None`.
+
+    The grid has up to `images` images, in `columns` columns.
+    """
     for one in reversed(run.timeline.samples_of(node, end)):
         if path := run.picture(node, one.iterations):
             return await run_in_threadpool(_sheet_in, path, one, images, columns)
@@ -79,7 +85,10 @@ def _saved(run: WatchedRun, node: str, end: int) -> list[SavedSamples]:
 
 
 async def _from_checkpoint(run: WatchedRun, node: str, end: int) -> "SampleStrip | None":
-    """Generates samples from a checkpoint that is no newer than record `end`."""
+    """Generates sample images from a checkpoint that the node saved within the first `end` records.
+
+    Returns `None` if no such checkpoint is left.
+    """
     own = run.timeline.pictures.between(0, run.timeline.count)
     own = own[own["node"] == run.timeline.index(node)]
     rows = own[own["record"] < end]
@@ -103,7 +112,10 @@ def _make(run_toml: Path, paths: list[Path], iterations: float) -> "SampleStrip 
 
 
 def _asked(run: WatchedRun, request: Request) -> tuple[str, int]:
-    """Returns the node and the record count that a request asks for."""
+    """Returns the node id in a request's URL, and how many log records the response may cover.
+
+    That number is the query parameter `record`, and defaults to the whole log.
+    """
     node, record = request.path_params["node"], number(request, "record")
     if run.timeline.index(node) is None:
         raise HTTPException(404, "the run has no such node")
@@ -131,7 +143,7 @@ async def get_sheet(run: WatchedRun, request: Request) -> Response:
 
 
 def thumbnail_of(log: Log) -> Path | None:
-    """Returns the latest samples of the first node that has saved any, without reading the log."""
+    """Returns the path of one node's newest samples PNG, or `None`, without reading the log."""
     if not isinstance(log, RunDirectory):
         return None
     files = next(log.path.glob("nodes/*/samples"), log.path / "nodes").glob("*.png")
@@ -140,8 +152,11 @@ def thumbnail_of(log: Log) -> Path | None:
 
 
 async def get_real(run: WatchedRun, request: Request) -> Response:
-    """Serves real images of the run. A user's own images go only to a browser on this machine or
-    behind an SSH tunnel to it, never through a proxy."""
+    """Serves a PNG with a few of the run's real training images.
+
+    Unless the data set is public, they go only to a browser on this machine or behind an SSH tunnel
+    to it, never through a proxy. Other clients get an empty response.
+    """
     host = request.client.host if request.client else ""
     is_proxied = any(name.startswith(_OF_PROXIES) for name in request.headers)
     is_here = {host, request.url.hostname} <= {"127.0.0.1", "::1", "localhost"} and not is_proxied
@@ -153,7 +168,10 @@ async def get_real(run: WatchedRun, request: Request) -> Response:
 
 @lru_cache(maxsize=32)
 def _real_sheet(path: Path, _edition: object) -> bytes | None:
-    """Returns six real images in two columns; `None` if this machine does not have them."""
+    """Returns a PNG of six real images of the run at `path`; `None` if this machine lacks them.
+
+    `_edition` is only a cache key, which changes when the run is replaced.
+    """
     with _GENERATING, suppress(P2PGanError, OSError):
         from p2pgan.run.results.saved import Run  # PyTorch takes seconds to load
 

@@ -73,24 +73,27 @@ def _kind(class_name: str) -> str:
 
 
 class CardPart(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag=_kind):
-    """A part of a card, which can draw itself and list its CSV rows."""
+    """One table, chart or picture of a dashboard panel ("card") that the user is exporting.
+
+    Each subclass can draw itself with matplotlib, and list its data as CSV rows.
+    """
 
     def inches_wide(self) -> float:
         return COLUMN_INCHES
 
     def inches(self) -> float:
-        """Returns the height of its drawing in inches."""
+        """Returns the height of this part in the exported figure, in inches."""
         raise NotImplementedError
 
     def draw(self, figure: "SubFigure") -> None:
         raise NotImplementedError
 
     def data(self) -> CsvRows:
-        """Yields its rows of the CSV file."""
+        """Yields this part's data as CSV rows, each a dictionary by column name."""
         raise NotImplementedError
 
     def pngs(self) -> list[bytes]:
-        """Returns the pictures that it holds."""
+        """Returns the PNG images that are embedded in this part."""
         return []
 
 
@@ -106,7 +109,7 @@ def _check_shape(rows: list[list[Any]], height: int, width: int) -> None:
 
 
 class TablePart(CardPart, frozen=True):
-    """A table of text and numbers. Without a `head`, its rows are names and values."""
+    """A table to export. Without column titles (`head`), each row is a name and a value."""
 
     rows: list[list[Cell]]
     head: list[str] = []
@@ -125,7 +128,10 @@ class TablePart(CardPart, frozen=True):
         return PAGE_INCHES if any(map(any, self.notes)) else COLUMN_INCHES
 
     def _wrapped(self) -> tuple[list[int], list[list[list[str]]]]:
-        """Returns each column's width in letters, and the wrapped cells of the rows that fit."""
+        """Returns each column's width in characters, and the rows with their cells wrapped.
+
+        Rows beyond a total of `LINES_MAX` lines are left out.
+        """
         texts = [[*map(printable, self.head)]] if self.head else []
         for row, notes in islice(zip_longest(self.rows, self.notes, fillvalue=()), LINES_MAX):
             pairs = zip_longest(map(_text, row), map(printable, notes))
@@ -183,7 +189,7 @@ class ChartSeries(msgspec.Struct, frozen=True):
 
 
 class ChartPart(CardPart, frozen=True):
-    """Curves with their bands, and named levels."""
+    """A line chart to export: curves with min-max bands, and labeled horizontal reference lines."""
 
     x: str
     y: str
@@ -230,7 +236,7 @@ class Sheet(msgspec.Struct, frozen=True):
 
 
 class SamplesPart(CardPart, frozen=True):
-    """Sheets of generated images, side by side."""
+    """Labeled grids of generated images to export, drawn side by side."""
 
     sheets: Annotated[list[Sheet], SOME]
 
@@ -275,7 +281,7 @@ class ClassesPart(CardPart, frozen=True):
 
 
 class MatrixPart(CardPart, frozen=True):
-    """A value for each sender (row) and receiver (column)."""
+    """A heat map to export, with one traffic value for each sender (row) and receiver (column)."""
 
     what: str
     ids: Annotated[list[str], SOME]
@@ -357,17 +363,20 @@ class MapNode(msgspec.Struct, frozen=True):
 
     @property
     def has_marker(self) -> bool:
-        """Whether its state symbol is drawn. Over samples, it is drawn only for a problem."""
+        """Whether to draw the symbol for the node's state, such as a cross for a dead node.
+
+        If the node is shown as a sample image, the symbol is drawn only if that state is a problem.
+        """
         return not self.image or self.trouble == self.state
 
     def look(self) -> dict[str, Any]:
-        """Returns the matplotlib marker style of its state."""
+        """Returns the matplotlib marker arguments that draw the symbol for the node's state."""
         shape = [(x, -y) for x, y in (*self.corners, self.corners[0])] if self.corners else "o"
         return {"marker": shape, "fillstyle": "none" if self.hollow else "full"}
 
 
 class MapPart(CardPart, frozen=True):
-    """The visible part of the overlay, with a key to states and colors."""
+    """The graph of nodes to export, as far as it is visible in the browser, with its legend."""
 
     width: Length
     height: Length
@@ -404,7 +413,8 @@ class MapPart(CardPart, frozen=True):
         return [node.image for node in self.nodes if node.image]
 
     def _frame(self) -> tuple[float, float, float, float]:
-        """Returns the left, top, width and height of the view without its empty margins."""
+        """Returns the (left, top, width, height) of the drawn graph's bounding box, in
+        pixels."""
         boxes = [(node.x, node.y, 1.4 * node.radius, 1.4 * node.radius) for node in self.nodes]
         boxes += [(x, y, 0, 0) for edge in self.edges for x, y in (edge[:2], edge[4:])]
         for label in filter(None, (node.label for node in self.nodes)):
@@ -503,7 +513,7 @@ _TYPES: Final = {
 
 
 class Card(msgspec.Struct, frozen=True):
-    """The body of an export request."""
+    """The body of an export request: the parts of a dashboard panel, and the file format."""
 
     format: Literal["svg", "pdf", "png", "csv"]
     parts: Annotated[
@@ -514,7 +524,7 @@ class Card(msgspec.Struct, frozen=True):
 
 
 async def answer(request: Request) -> Response:
-    """Renders the card in the request's body as a file."""
+    """Handles an export request: renders the posted dashboard panel as SVG, PDF, PNG or CSV."""
     kind = request.headers.get("content-type", "").partition(";")[0]
     if kind != "application/json":  # no form of another site can send this type
         raise HTTPException(415, f"expected `application/json`, got `{kind[:40]}`")
@@ -540,7 +550,7 @@ def _check(size: float, most: int, unit: str) -> None:
 
 
 def _csv(card: Card) -> bytes:
-    """Returns one table with the columns of all parts."""
+    """Returns the data of all parts of a dashboard panel as one CSV file."""
     columns = list(
         dict.fromkeys(name for part in card.parts for row in part.data() for name in row)
     )
@@ -554,7 +564,7 @@ def _csv(card: Card) -> bytes:
 
 @styled()
 def _figure(card: Card) -> bytes:
-    """Renders the card's parts one below the other."""
+    """Draws the parts of a dashboard panel one below the other, and returns the image file."""
     pngs = [png for part in card.parts for png in part.pngs()]
     if any(png[12:16] != b"IHDR" for png in pngs):
         raise ValueError("a picture is not a PNG file")

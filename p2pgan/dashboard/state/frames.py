@@ -69,7 +69,7 @@ POINTS_MAX: Final = 200
 
 
 class Frame:
-    """The values of all nodes after the first `record` records of a run."""
+    """A snapshot of all nodes' status, scores and counts after the first `record` log records."""
 
     def __init__(self, timeline: Timeline, record: int = 0) -> None:
         self._timeline = timeline
@@ -83,11 +83,11 @@ class Frame:
 
     @property
     def at_s(self) -> float:
-        """The time of its last record."""
+        """The time of the last log record in this snapshot, in seconds since the run began."""
         return self._timeline.at_s(self.record - 1) if self.record else 0.0
 
     def advance(self, end: int) -> None:
-        """Applies the records before `end`."""
+        """Moves the snapshot forward, so that it covers the first `end` log records."""
         run, first = self._timeline, self.record
         count = run.known(end)
         self._grow(count)
@@ -114,7 +114,7 @@ class Frame:
 
     @property
     def known(self) -> int:
-        """How many nodes there are."""
+        """The number of nodes that are known at this point of the log."""
         return len(self.figures["status"])
 
     def _grow(self, count: int) -> None:
@@ -130,7 +130,8 @@ class Frame:
         return other
 
     def changes(self, before: "Frame") -> dict[int, dict[str, Any]]:
-        """Returns the values that differ from `before`, by node index."""
+        """Returns the values that differ from the earlier snapshot `before`, by node
+        index."""
         changed: dict[int, dict[str, Any]] = {}
         before._grow(self.known)
         for name, values in self.figures.items():
@@ -142,13 +143,16 @@ class Frame:
 
     @property
     def iterations(self) -> float:
-        """The run's progress: the mean over the nodes that set its pace."""
+        """The run's progress in iterations, averaged over the nodes that set the pace."""
         made_N = self.figures["iterations"]
         pacers_N = self._timeline.pacers(made_N, self.figures["status"] == STATUSES.index("dead"))
         return float(made_N[pacers_N].mean()) if pacers_N.any() else 0.0
 
     def point(self, name: str) -> list[float]:
-        """Returns a value's mean, minimum and maximum over living nodes. Scores omit attackers."""
+        """Returns the mean, minimum and maximum of the metric `name` over the living nodes.
+
+        For scores, simulated attackers are left out too.
+        """
         values, run = self.figures[name], self._timeline
         counts_N = ~np.isnan(values) & (self.figures["status"] != STATUSES.index("dead"))
         if run.hostile and name in SPREAD:
@@ -162,21 +166,30 @@ class Frame:
 def counted(
     steps: npt.NDArray[Any], step: int, places: npt.NDArray[Any], size: int
 ) -> npt.NDArray[np.int64]:
-    """Counts the rows with `step` into `size` bins, given by `places` (nodes or pairs).
+    """Counts the weight-transfer events of one type, such as "sent", per node or pair of nodes.
 
-    A dropped vector that arrived after all does not count as dropped.
+    A transfer that was logged as dropped but arrived after all does not count as dropped.
+
+    Args:
+        steps: the type code of each event.
+        step: the type code to count.
+        places: for each event, the index of the node or pair that it is counted for.
+        size: the length of the result.
     """
     counts = np.bincount(places[steps == step], minlength=size)
     return counts - np.bincount(places[steps == FOUND], minlength=size) * (step == DROPPED)
 
 
 def plain(name: str, value: Any) -> Any:
-    """Converts a per-node value to the form that the page reads."""
+    """Converts a node's value for JSON: a `status` code becomes its name; others are unchanged."""
     return STATUSES[value] if name == "status" else value
 
 
 def points(timeline: Timeline, moment: Frame, first: int) -> dict[str, list[float]]:
-    """Returns the curve points added by the records from `first` up to `moment`."""
+    """Returns the newest point of each curve that has changed since log record number `first`.
+
+    `moment` is the snapshot of the run from which the points are taken.
+    """
     added: dict[str, list[float]] = {}
     scores = timeline.scores.between(first, moment.record)
     if len(scores):
@@ -202,7 +215,10 @@ def points(timeline: Timeline, moment: Frame, first: int) -> dict[str, list[floa
 
 
 def curves(timeline: Timeline, end: int) -> dict[str, list[list[float]]]:
-    """Returns the run's curves over its first `end` records, thinned to `POINTS_MAX` points."""
+    """Returns a run's score, loss and consensus curves from its first `end` log records.
+
+    Each curve has at most `POINTS_MAX` points.
+    """
     lines: dict[str, list[list[float]]] = {
         name: [] for name in (*SPREAD, *MEANS, *AXES, "consensus_g", "consensus_d")
     }
@@ -218,10 +234,10 @@ def curves(timeline: Timeline, end: int) -> dict[str, list[list[float]]]:
 
 
 def flights(timeline: Timeline, first: int, end: int) -> tuple[list[list[Any]], int]:
-    """Returns a sample of the vectors sent or dropped in the records `[first, end)`, and their
-    total.
+    """Returns the weight transfers to animate for the log records `[first, end)`, and their total.
 
-    Each is `[sender, receiver, networks, outcome]`; dropped and discarded ones come first.
+    At most `FLIGHTS_MAX` are returned, dropped ones first. Each is `[sender index, receiver index,
+    networks, "sent" or "dropped"]`.
     """
     vectors = timeline.vectors.between(first, end)
     sent, dropped = (
@@ -242,7 +258,10 @@ def flights(timeline: Timeline, first: int, end: int) -> tuple[list[list[Any]], 
 
 
 def message_totals(timeline: Timeline, end: int) -> dict[str, list[int]]:
-    """Returns the count and bytes of the messages sent in the first `end` records, by kind."""
+    """Returns `[count, bytes]` for each kind of message that the log has only as totals.
+
+    These are coordinator-worker messages such as image batches, within the first `end` records.
+    """
     rows = timeline.messages.between(0, end)
     sent = rows[rows["is_sent"]]
     counts, sizes = (np.bincount(sent["kind"], sent[column]) for column in ("count", "bytes"))
@@ -250,7 +269,11 @@ def message_totals(timeline: Timeline, end: int) -> dict[str, list[int]]:
 
 
 def message_flights(timeline: Timeline, first: int, end: int) -> list[list[Any]]:
-    """Returns flights of counted messages. One stands for all of a kind over an edge."""
+    """Returns the coordinator-worker messages to animate for the log records `[first, end)`.
+
+    The log has only totals of these, so one `[sender, receiver, kind, "sent"]` entry stands for all
+    messages of that kind between the two nodes.
+    """
     rows, senders, receivers = _spokes(timeline, first, end)
     ways = np.unique(np.column_stack([senders, receivers, rows["kind"]]), axis=0)
     shown = ways[thinned(len(ways), FLIGHTS_MAX)].tolist()
@@ -258,7 +281,10 @@ def message_flights(timeline: Timeline, first: int, end: int) -> list[list[Any]]
 
 
 def messages_by_pair(timeline: Timeline, what: str) -> npt.NDArray[Any]:
-    """Returns the messages' part of the matrix of `what`, flattened to `(N * N,)` by sender."""
+    """Returns a flattened sender-by-receiver matrix of the messages that are logged only as totals.
+
+    It holds their bytes if `what` is `bytes`, their number for `count` or `sent`, and else zeros.
+    """
     rows, senders, receivers = _spokes(timeline, 0, timeline.count)
     count = len(timeline.nodes)
     if what not in ("count", "sent", "bytes"):
@@ -268,7 +294,10 @@ def messages_by_pair(timeline: Timeline, what: str) -> npt.NDArray[Any]:
 
 
 def messages_by_peer(timeline: Timeline, index: int, end: int) -> dict[str, npt.NDArray[np.int64]]:
-    """Counts the messages that a node has `sent` to and `received` from each peer, `(N,)`."""
+    """Counts the messages that the node at `index` has `sent` to and `received` from each peer.
+
+    It covers only the kinds that are logged as totals, within the first `end` log records.
+    """
     rows, senders, receivers = _spokes(timeline, 0, end)
     count = len(timeline.nodes)
     return {
@@ -278,7 +307,11 @@ def messages_by_peer(timeline: Timeline, index: int, end: int) -> dict[str, npt.
 
 
 def _spokes(timeline: Timeline, first: int, end: int) -> tuple[npt.NDArray[Any], ...]:
-    """Returns the workers' rows with their senders and receivers; none without a coordinator."""
+    """Returns the coordinator-worker message totals in the log records `[first, end)`.
+
+    The result is (rows of totals, sender index of each row, receiver index of each row). All three
+    are empty if the run has no coordinator.
+    """
     rows, hub = timeline.messages.between(first, end), timeline.index(COORDINATOR)
     if hub is None or hub >= timeline.known(end):
         rows, hub = rows[:0], 0

@@ -27,7 +27,7 @@ OWN: Final = frozenset(
 
 
 class NewsLine(msgspec.Struct, frozen=True, kw_only=True):
-    """One line of the news feed."""
+    """One event, described in words, in the dashboard's feed of events."""
 
     id: int
     """Number of its record."""
@@ -43,7 +43,7 @@ class NewsLine(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Chronicle:
-    """Collects the news lines of a run."""
+    """Collects the dashboard's feed of events, both for the whole run and for each node."""
 
     def __init__(self) -> None:
         self.run: list[NewsLine] = []
@@ -53,9 +53,10 @@ class Chronicle:
         self._narrator = Narrator()
 
     def tell(self, record: Record, number: int, at_s: float, *, is_turn: bool = False) -> None:
-        """Adds the lines for a record that is not in `UNTOLD`, or is by a suspected node.
+        """Adds a log record to the event feeds, unless it is routine or repeats an earlier report.
 
-        `is_turn` is accepted for compatibility and ignored.
+        `number` is the record's position in the log, and `at_s` its time in seconds since the run
+        began. `is_turn` is ignored.
         """
         restated = self._narrator.retell(record)
         if record.kind in UNTOLD or weigh(record) == "detail":
@@ -68,7 +69,7 @@ class Chronicle:
                 self.stories.setdefault(news.about, []).append(news)
 
     def tell_divergence(self, node: str, number: int, at_s: float) -> None:
-        """Warns that `node` has diverged, which record `number` is the first to show."""
+        """Adds an event saying that `node` diverged, as of log record number `number`."""
         news = NewsLine(
             id=number,
             at_s=at_s,

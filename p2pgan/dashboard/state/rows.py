@@ -13,9 +13,10 @@ _AT_FIRST = 1024
 
 
 class Rows:
-    """Rows in record order: a column `record`, then `columns` (name to NumPy type).
+    """An append-only NumPy table whose rows are ordered by the log record that they came from.
 
-    `between` returns views, which are valid until more rows are settled.
+    The first column, `record`, is that record's number. `columns` maps the other columns' names to
+    NumPy types. Queries may return views, which are valid only until more rows are added.
     """
 
     def __init__(self, **columns: str) -> None:
@@ -26,14 +27,18 @@ class Rows:
         """Appends one row, given as a tuple."""
 
     def between(self, first: int, end: int) -> npt.NDArray[Any]:
-        """Returns the rows of the records from number `first` on, and before `end`."""
+        """Returns the rows that came from the log records with numbers in `[first, end)`."""
         self.settle()
         numbers = self._table["record"][: self._count]
         low, high = np.searchsorted(numbers, (first, end))
         return self._table[low:high]
 
     def latest(self, end: int, nodes: int) -> npt.NDArray[Any]:
-        """Returns each node's last row before record `end`, or NaNs and zeros if it has none."""
+        """Returns each of the first `nodes` nodes' last row before log record number
+        `end`.
+
+        A node without one gets a row of NaNs and zeros.
+        """
         rows = self.between(0, end)
         latest = np.zeros(nodes, rows.dtype)
         for name in rows.dtype.names or ():
@@ -46,7 +51,7 @@ class Rows:
         return latest
 
     def settle(self) -> None:
-        """Moves new rows into the table; one by one would cost ten times as much."""
+        """Moves the buffered new rows into the NumPy table; this is ten times faster in bulk."""
         if not self._new:
             return
         count = self._count + len(self._new)

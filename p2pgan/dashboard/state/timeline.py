@@ -83,7 +83,7 @@ _NAN: Final = float("nan")
 
 
 class SavedSamples(msgspec.Struct, frozen=True, kw_only=True):
-    """A picture that a node saved."""
+    """A PNG grid of generated images that a node saved, and the log record that reported it."""
 
     record: int
     path: str
@@ -93,7 +93,10 @@ class SavedSamples(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Timeline:
-    """Stores a run's records, added in order. `overlay` gives the initial nodes and edges."""
+    """A run's log as compact NumPy tables, from which its state at any moment can be rebuilt.
+
+    Add the records in order. `overlay` is the graph of nodes with which the run began.
+    """
 
     def __init__(self, overlay: Overlay | None = None) -> None:
         self.count = BEFORE
@@ -182,7 +185,7 @@ class Timeline:
 
     @property
     def nodes(self) -> list[str]:
-        """Ids by index, in the order in which they became known."""
+        """The node ids in order of first appearance; a node's index is its position here."""
         return list(self._index)
 
     @property
@@ -196,11 +199,11 @@ class Timeline:
         return self._index.get(node)
 
     def known(self, count: int) -> int:
-        """Returns how many nodes the overlay and the first `count` records name."""
+        """Returns how many nodes are known from the initial graph and the first `count` records."""
         return len(self.births.between(BEFORE, count))
 
     def number_at(self, at_s: float) -> int:
-        """Returns how many records there are up to a moment."""
+        """Returns the number of log records written in the first `at_s` seconds of the run."""
         return bisect_right(self._times, at_s)
 
     def at_s(self, record: int) -> float:
@@ -208,22 +211,27 @@ class Timeline:
         return self._times[record] if record >= 0 else 0.0
 
     def verdict(self, end: int, *, is_live: bool = True, real_fid: float = 0) -> RunVerdict:
-        """Returns the verdict after the first `end` records; only the last may be final."""
+        """Assesses how well the run was training after its first `end` log
+        records.
+
+        `is_live` (the log may still grow) and `real_fid` (the FID of real images) matter only if
+        `end` covers the whole log. At any earlier point, the run is assessed as still running.
+        """
         if end >= self.count:
             return self.history.verdict(is_live=is_live, real_fid=real_fid)
         return self._verdicts[bisect_right(self._verdicts, end, key=itemgetter(0)) - 1][1]
 
     def samples_of(self, node: str, end: int) -> list[SavedSamples]:
-        """Returns the pictures that a node has saved by the first `end` records, the earliest
-        first."""
+        """Returns the samples that a node saved within the first `end` records, oldest first."""
         saved = (one for one in self.samples.get(node, {}).values() if one.record < end)
         return sorted(saved, key=lambda one: one.record)
 
     def pacers(self, iterations_N: npt.NDArray[Any], dead_N: npt.NDArray[Any]) -> npt.NDArray[Any]:
-        """Returns a mask of the nodes that define the run's progress.
+        """Returns a boolean mask of the nodes whose iteration counts define the run's progress.
 
-        That is the coordinator; in lockstep the nodes of the latest round; else all living nodes
-        that have trained.
+        That is the coordinator if it has logged any iterations. Otherwise it is the most advanced
+        nodes in a synchronous simulation, and all living nodes that have trained in other runs. The
+        arguments give each node's iteration count and whether it is dead.
         """
         hub, begun_N = self.index(COORDINATOR), iterations_N > 0
         if hub is not None and hub < len(begun_N) and begun_N[hub]:
@@ -302,7 +310,7 @@ class Timeline:
             self.links.add((self.count, *pair))
 
     def _update_status(self, record: Record) -> None:
-        """Records changes of node status."""
+        """Adds a `statuses` row for each node whose status (such as dead) `record` changes."""
         for node in self._standing.add(record):
             status = self._standing.status(node)
             if self._shown.get(node, "waiting") != status:
@@ -312,7 +320,10 @@ class Timeline:
                     self._update_coordinator(status)
 
     def _update_coordinator(self, status: Status) -> None:
-        """FL-GAN's coordinator writes no records in lockstep, so it takes its workers' status."""
+        """Gives the coordinator a worker's new `status`, if it writes no records itself.
+
+        This is the case when federated averaging is simulated synchronously.
+        """
         hub = self.index(COORDINATOR)
         if hub is not None and COORDINATOR not in self.started:
             self.statuses.add((self.count, hub, STATUSES.index(status)))
@@ -337,7 +348,7 @@ class Timeline:
         self._add_vector(body.peer, node, JUDGED, body)
 
     def _dropped(self, node: str, body: VectorDropped) -> None:
-        """Counts a drop once, though both ends may record it and duplicates are refused too."""
+        """Adds a dropped weight transfer to the tables once, even if both nodes logged it."""
         if body.purpose in UNRECORDED:
             return
         match self._accounts.dropped(node, body):
@@ -398,7 +409,7 @@ class Timeline:
         self._first_rounds.pop(node, None)
 
     def _note_restart(self, node: str) -> None:
-        """Records a restart and, for daemons, the downtime before it."""
+        """Records a restart if `node` has started before, and how long the run was paused."""
         if node in self.started:
             silent_s = self.end_s - self._worked_s
             is_pause = silent_s > PAUSE_S and not (self.is_virtual or self.is_lockstep)
@@ -409,7 +420,11 @@ class Timeline:
             self.stops.add((self.count, self._index[node], body.reason == "finished"))
 
     def _networks_saved(self, node: str, body: CheckpointSaved | Scores) -> None:
-        """Notes that a node has saved networks; a scored node saves its best ones."""
+        """Notes that sample images can now be generated from a checkpoint of this node's generator.
+
+        It is also called for score records, because a node saves its best networks when it is
+        scored.
+        """
         has_generator = node == COORDINATOR or self.traits.workers_generate
         has_generator = has_generator and "d" in networks_of(self.scorer)
         if has_generator and node not in self.samples and not self.is_stand_in:
@@ -420,7 +435,11 @@ class Timeline:
         self.pictures.add((self.count, self._index[node], *what))
 
     def _scored(self, node: str, before: Scores | None) -> None:
-        """Records a node's new score, or the one that remains after a crash or restart."""
+        """Adds a row to `scores` if a node's current scores are no longer `before`.
+
+        They change when the node is scored, and when a crash or restart undoes some of its
+        training.
+        """
         body = self.history.latest.current.get(node)
         if body is before:
             return
@@ -454,8 +473,10 @@ class Timeline:
         self._link(self._index[node], self._index[body.peer])
 
     def _peer_lost(self, node: str, body: PeerLost) -> None:
-        """Removes a link that a partial view dropped. Links of nodes that left cleanly stay, or a
-        finished run would have none."""
+        """Removes the edge to a lost peer, in runs where nodes replace their neighbors over time.
+
+        Edges to nodes that left cleanly stay, or a finished run would be drawn without any edges.
+        """
         if body.reason in ("detached", "silent") and self._may_have_views():
             one, other = self._index.get(node, -1), self._index.get(body.peer, -1)
             link = self._linked.pop((min(one, other), max(one, other)), None)
@@ -478,7 +499,10 @@ class Timeline:
 
 
 class _Index(dict[str, int]):
-    """Node indices by id; looking up a new id calls `is_born` and adds it."""
+    """Maps node ids to consecutive indices. An unknown id gets the next index on first lookup.
+
+    The callback `is_born` is called for each new id.
+    """
 
     def __init__(self, is_born: Callable[[], None]) -> None:
         super().__init__()
@@ -491,10 +515,10 @@ class _Index(dict[str, int]):
 
 
 class _Clock:
-    """Seconds since the first record.
+    """Converts the timestamps of log records to seconds since the first record.
 
-    Daemons use wall time, since their own clocks start at different moments. Simulators use the
-    run's clock, continued across resumes.
+    Logs of separate node processes use wall-clock time, since each process's own clock starts at a
+    different moment. Simulator logs use the run's clock, which is continued across resumes.
     """
 
     def __init__(self) -> None:

@@ -48,7 +48,10 @@ _SIDE = 24
 
 
 class Places:
-    """Positions by node index: the overlay's layout, and the emptiest spots for late nodes."""
+    """The positions of the nodes on the dashboard's map, by node index.
+
+    Nodes of the initial graph `overlay` follow its layout. Later ones go where there is most room.
+    """
 
     def __init__(self, overlay: Overlay | None) -> None:
         self._overlay = overlay
@@ -65,13 +68,16 @@ class Places:
         return self._xy_N2[:count]
 
     def surround(self, hub: int, count: int) -> None:
-        """Lays out `count` nodes as a star around `hub`, unless they already have positions."""
+        """Places `count` nodes in a star around the node at index `hub`, unless a layout exists."""
         if self._overlay is None and not len(self._xy_N2):
             star_N2 = _fitted(positions(star_around(map(str, range(count - 1)))), "star")
             self._xy_N2, self.form = np.insert(star_N2[1:], hub, star_N2[0], axis=0), "star"
 
     def drawing(self, count: int, edges: list[list[int]]) -> dict[str, Any]:
-        """Returns `drawing_of` for the first `count` nodes, caching the latest result."""
+        """Returns the shape, node size and edge curves for a map of the first `count` nodes.
+
+        The latest result is cached.
+        """
         if self._drawn[0] != (count, edges):
             self._drawn = (count, edges), drawing_of(self.form, self.upto(count), edges)
         return self._drawn[1]
@@ -88,7 +94,10 @@ class Places:
 def drawing_of(
     form: Form, xy_N2: npt.NDArray[np.float64], edges: list[list[int]]
 ) -> dict[str, Any]:
-    """Returns the layout's form, the node size and the edge curves, for the page."""
+    """Returns what the browser needs to draw the graph: its shape, node size and edge curves.
+
+    `form` is the shape of the layout, such as `circle`, and `xy_N2` holds the nodes' positions.
+    """
     points = bends(form, xy_N2, xy_N2[np.array(edges, dtype=np.intp)], center=0.5)
     rounded = [[[round(x, 4), round(y, 4)] for x, y in bend] for bend in points]
     return {"form": form, "node_share": NODE_SHARE[form], "bends": rounded}
@@ -126,7 +135,10 @@ LAST_WORDS_S: Final = 10.0
 
 
 class WatchedRun:
-    """A run or single log, with its `name` in URLs; `clock` gives Unix time."""
+    """A run that the dashboard has open: it follows the log and builds the data for the browser.
+
+    `name` identifies the run in URLs, and `clock` returns the current Unix time.
+    """
 
     def __init__(self, name: str, log: Log, clock: Callable[[], float] = time.time) -> None:
         self.name, self.log, self._clock = name, log, clock
@@ -145,7 +157,9 @@ class WatchedRun:
         return is_live(self.log, self._clock(), self.timeline.round_s)
 
     def look(self) -> Iterator[None]:
-        """Reads new records, yielding after every `AT_ONCE` of them.
+        """Reads the log's new records, pausing after every `AT_ONCE` to let other requests run.
+
+        It is a generator, and must be iterated to its end to read them all.
 
         Raises:
             RecordError: if a line is not a record.
@@ -173,7 +187,10 @@ class WatchedRun:
         return chain.from_iterable(batches)
 
     def state(self, at_s: float | None) -> dict[str, Any]:
-        """Returns everything that the page shows at `at_s`, or at the latest moment for `None`."""
+        """Returns all data that the dashboard shows for the moment `at_s` seconds into the run.
+
+        With `at_s=None`, it returns the data for the latest moment.
+        """
         run = self.timeline
         record = run.count if at_s is None else run.number_at(at_s)
         moment = Frame(run, record)
@@ -207,7 +224,10 @@ class WatchedRun:
         }
 
     def _curves(self, record: int) -> dict[str, list[list[float]]]:
-        """Returns the curves up to a record, cut from the cached whole so that seeking is fast."""
+        """Returns the run's score, loss and consensus curves over its first `record` log records.
+
+        They are cut from cached curves of the whole log, so that jumping to another moment is fast.
+        """
         cached, whole = self._made
         if record > cached:
             cached = self.timeline.count
@@ -220,13 +240,19 @@ class WatchedRun:
         }
 
     def edges(self, record: int) -> list[list[int]]:
-        """Returns the initial and later links that have not ended, thinned to `EDGES_MAX`."""
+        """Returns the graph's edges after the first `record` log records, as pairs of node indices.
+
+        If there are more than `EDGES_MAX`, an evenly spaced subset is returned.
+        """
         pairs_E2 = self._pairs(record)
         edges: list[list[int]] = pairs_E2[thinned(len(pairs_E2), EDGES_MAX)].tolist()
         return edges
 
     def _pairs(self, record: int) -> npt.NDArray[Any]:
-        """Returns all edges. With a coordinator they form a star, even if workers have met."""
+        """Returns all edges after the first `record` log records, as an array of node index pairs.
+
+        A run with a coordinator is always drawn as a star, even if workers also talk to each other.
+        """
         hub, count = self.timeline.index(COORDINATOR), self.timeline.known(record)
         if hub is not None and hub < count:
             return np.array([sorted((hub, node)) for node in range(count) if node != hub])
@@ -240,7 +266,8 @@ class WatchedRun:
         return {"edges": edges, "drawing": self.places.drawing(moment.known, edges) | left_out}
 
     def news(self, first: int, end: int) -> list[NewsLine]:
-        """Returns the latest lines of the records from `first` on, before `end`."""
+        """Returns the last `NEWS_MAX` feed events from the log records `[first,
+        end)`."""
         lines = self.timeline.chronicle.run
         low, high = (
             bisect_left(lines, number, key=lambda news: news.id) for number in (first, end)
@@ -248,7 +275,10 @@ class WatchedRun:
         return lines[max(low, high - NEWS_MAX) : high]
 
     def frame(self, before: Frame, after: Frame) -> dict[str, Any]:
-        """Returns the changes and the vector flights between two frames."""
+        """Returns the update that takes the browser from the snapshot `before` to the one `after`.
+
+        It has the changed values, new curve points and events, and the transfers to animate.
+        """
         run, first, end = self.timeline, before.record, after.record
         shown, flown = flights(run, first, end)
         frame: dict[str, Any] = {"end_s": run.end_s}
@@ -285,13 +315,17 @@ class WatchedRun:
 
 
 def is_live(log: Log, now_s: float, round_s: float = 0.0) -> bool:
-    """Returns whether a log may still grow, at the Unix time `now_s`."""
+    """Guesses whether a run is still training at the Unix time `now_s`.
+
+    It is not if it has written its summary, or if its log has been idle for both `QUIET_S` seconds
+    and `QUIET_ROUNDS` rounds of `round_s` seconds each.
+    """
     is_quiet = now_s - _last_written_s(log) >= max(QUIET_S, QUIET_ROUNDS * round_s)
     return not (is_quiet or is_summed_up(log))
 
 
 def is_summed_up(log: Log) -> bool:
-    """Returns whether a run has a summary, and has not been resumed since."""
+    """Returns whether a run has ended by writing `summary.json`, and has not been resumed since."""
     if not isinstance(log, RunDirectory) or not log.summary.is_file():
         return False
     return _last_written_s(log) <= log.summary.stat().st_mtime + LAST_WORDS_S
@@ -302,7 +336,7 @@ def _last_written_s(log: Log) -> float:
 
 
 def _written_s(log: Path) -> float:
-    """Returns a log's modification time, or its folder's during a rotation."""
+    """Returns a log file's modification time, or its folder's if the file is just being rotated."""
     try:
         return log.stat().st_mtime
     except FileNotFoundError:
@@ -332,7 +366,10 @@ FRAME_S: Final = 0.1
 
 
 class Playback:
-    """Plays a run to a page, starting after `record` records, at `speed` times real time."""
+    """Replays a run for one browser at `speed` times real time, and then follows it live.
+
+    Playback begins after the first `record` log records, at the monotonic time `now_s`.
+    """
 
     def __init__(self, run: WatchedRun, record: int, speed: float, now_s: float) -> None:
         self._run, self._speed = run, speed
@@ -342,17 +379,19 @@ class Playback:
 
     @property
     def record(self) -> int:
-        """The number of records that the page has."""
+        """The number of log records that have been played to the browser so far."""
         return self._moment.record
 
     @property
     def is_over(self) -> bool:
-        """Whether the page has all records and the run is no longer live."""
+        """Whether all log records have been played and the run is no longer training."""
         return self.record >= self._run.timeline.count and not self._run.is_live
 
     def frame(self, now_s: float) -> dict[str, Any] | None:
-        """Returns the next frame; `None` if nothing changed. During playback, time always
-        advances."""
+        """Returns the next update for the browser, given the current monotonic time `now_s`.
+
+        Returns `None` only if playback has caught up with the log and there are no new records.
+        """
         timeline = self._run.timeline
         end, at_s = timeline.count, timeline.end_s
         if self._is_past:
