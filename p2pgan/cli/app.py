@@ -92,11 +92,11 @@ def _options(
         typer.Option("--version", callback=_print_version, is_eager=True, help="Show the version."),
     ] = False,
 ) -> None:
-    """Declares the options that come before a command."""
+    """Declares the global options, such as `--version`, that come before the subcommand."""
 
 
 class _Remarks(io.FileIO):
-    """A stream that ignores write errors, so that a closed terminal or pipe does not end a run."""
+    """A stream for stderr that ignores write errors, so a closed terminal does not end a run."""
 
     def write(self, data: Any) -> int:
         with suppress(OSError):

@@ -102,7 +102,7 @@ def compare(
 
     Finished runs are kept, so the same command resumes after an interrupt. If you give only
     --algorithms, --nodes, --seeds or --vary, it extends an existing comparison and keeps its other
-    settings. One node means `centralised`.
+    settings. A run with one node uses the `centralised` algorithm, which trains on all the data.
 
     Example: p2pgan compare --algorithms standalone,gossip,fl-gan --nodes 2,10 --seeds 3
     """
@@ -132,7 +132,7 @@ def compare(
 
 
 def _show(directory: "ComparisonDirectory", *, json: bool) -> None:
-    """Writes tables and figures, and prints the overview."""
+    """Writes a comparison's tables and figures into its directory, and prints its main results."""
     from p2pgan.comparison.results import write_results
 
     results = write_results(directory)
@@ -148,9 +148,9 @@ def _show(directory: "ComparisonDirectory", *, json: bool) -> None:
 
 def _unfinished(failed: int, directory: "ComparisonDirectory") -> P2PGanError:
     return P2PGanError(
-        message=f"{failed} of the jobs did not finish",
+        message=f"{failed} of the comparison's training jobs did not finish",
         at=str(directory.jobs),
-        hint="see the logs named above; the same command trains these runs again",
+        hint="read the job logs named above, then repeat the command to retry these runs",
     )
 
 
@@ -159,7 +159,9 @@ def _sbatch_options(texts: Sequence[str]) -> dict[str, str | bool]:
     options: dict[str, str | bool] = {}
     for key, equals, value in (text.partition("=") for text in texts):
         if key in options:
-            raise ConfigError(message="this option is given twice", at=f"--sbatch {key}")
+            raise ConfigError(
+                message="this sbatch option is given more than once", at=f"--sbatch {key}"
+            )
         options[key] = value if equals else True
     return options
 
@@ -169,24 +171,34 @@ Axes = tuple[str | None, str | None, int | None, Sequence[str]]
 
 
 def _check_nothing_said(sources: Sources, own: Sequence[object]) -> None:
-    """Refuses settings beside `--draw-only`, except those in the environment."""
+    """Raises `ConfigError` if training options were given together with `--draw-only`.
+
+    `sources` holds the options that all training commands share, and `own` the values of those
+    specific to `compare`. Environment variables are not checked.
+    """
     given = [f"--{key.replace('_', '-')}" for key, v in sources.options.items() if v is not None]
     given += ["--config"] * (sources.file is not None) + ["--set"] * bool(sources.assignments)
     names = ("--algorithms", "--nodes", "--seeds", "--vary", "--track", "--cluster")
     given += [name for name, value in zip(names, own, strict=True) if value]
     if given:
         raise ConfigError(
-            message="`--draw-only` trains nothing, so it takes no settings",
+            message="`--draw-only` only redraws results, so it accepts no training options",
             at="--draw-only",
             hint=f"leave out {', '.join(given)}",
         )
 
 
 def grid_of(base: RunConfig, given: Mapping[str, Any], named: "Grid | None", axes: Axes) -> "Grid":
-    """Parses the axes as typed on the command line, and passes them to `grid_from`.
+    """Returns the grid of runs to compare, from the options as typed on the command line.
+
+    Args:
+        base: the configuration that all runs start from.
+        given: the settings that the user gave explicitly.
+        named: the grid of the recipe or of the existing comparison, if there is one.
+        axes: the values of `--algorithms`, `--nodes`, `--seeds` and `--vary`.
 
     Raises:
-        ConfigError: for a list that cannot be read.
+        ConfigError: if one of these values cannot be parsed.
     """
     algorithms, nodes, seeds, vary = axes
     names = None if algorithms is None else _parts(algorithms, ",", "--algorithms")
@@ -200,7 +212,7 @@ def _all_varied(vary: Sequence[str]) -> dict[str, tuple[Any, ...]]:
         key, values = _varied(text)
         if key in varied:
             raise ConfigError(
-                message="this key is varied twice",
+                message="this setting appears in more than one `--vary` option",
                 at=f"--vary {key}",
                 hint=f"list all its values in one option: `--vary {key}=A,B`",
             )
@@ -209,7 +221,10 @@ def _all_varied(vary: Sequence[str]) -> dict[str, tuple[Any, ...]]:
 
 
 def _varied(text: str) -> tuple[str, tuple[Any, ...]]:
-    """Parses `exchange.fanout=1,2` into a key and values. With a semicolon, commas do not split."""
+    """Parses a `--vary` option such as `exchange.fanout=1,2` into its key and values.
+
+    If the values contain a semicolon, they are split at semicolons instead of commas.
+    """
     key, equals, values = text.partition("=")
     if not equals or not key.strip():
         raise ConfigError(expected="KEY=VALUE,VALUE,…", got=f"`{text}`", at="--vary")
@@ -240,7 +255,10 @@ def _train(
     track: list[str] | None,
     cluster: Cluster | None,
 ) -> tuple[bool, int]:
-    """Trains the missing runs. Returns whether it was interrupted, and how many jobs failed."""
+    """Trains those runs of a comparison that have not finished yet.
+
+    Returns whether training was interrupted, and how many jobs failed.
+    """
     from p2pgan.cli.simulate import place_from
     from p2pgan.comparison.play import compare as run
     from p2pgan.library.grid_progress import grid_progress
@@ -250,8 +268,7 @@ def _train(
         raise ConfigError(
             message="`compare` cannot run under `torchrun`",
             at="compare",
-            hint="start it without `torchrun`, or distribute a single run: `torchrun … -m "
-            "p2pgan simulate`",
+            hint="start it without `torchrun`, and add `--cluster local` to train runs in parallel",
         )
     with Tracking(track, "--track") as tracking, grid_progress(tracking=tracking) as watcher:
         return run(base, grid, directory, data_dir(), watcher, cluster), len(watcher.failures)

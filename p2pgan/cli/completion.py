@@ -18,7 +18,10 @@ BUILT_IN: Final = Path(__file__).with_name("built_in.json")
 
 @cache
 def built_in() -> Any:
-    """Returns `built_in.json`: the `values` of each setting, the `overlays` and the `recipes`."""
+    """Returns the pregenerated lists of setting values, overlay graphs and recipes.
+
+    They are read from `built_in.json`, so that help and shell completion need no slow imports.
+    """
     return json.loads(BUILT_IN.read_text("utf-8"))
 
 
@@ -34,8 +37,10 @@ def values(key: str) -> list[str]:
 
 
 def values_of(key: str) -> Callable[[str], list[str]]:
-    """Returns a completer for a setting's value, or for the last value in a comma-separated
-    list."""
+    """Returns a shell-completion function that offers the values of the setting `key`.
+
+    In a comma-separated list, it completes the last item.
+    """
 
     def complete(incomplete: str) -> list[str]:
         before, comma, _ = incomplete.rpartition(",")
@@ -45,19 +50,19 @@ def values_of(key: str) -> Callable[[str], list[str]]:
 
 
 def recipe_names() -> list[str]:
-    """Completes a recipe."""
+    """Returns the names of the built-in recipes (ready-made experiments), for shell completion."""
     return [recipe["name"] for recipe in built_in()["recipes"]]
 
 
 def record_kinds() -> list[str]:
-    """Completes a kind of record."""
+    """Returns the names of all kinds of log record, for shell completion."""
     from p2pgan.record.schema import KINDS
 
     return list(KINDS)
 
 
 def assignments(context: typer.Context, incomplete: str) -> list[str]:
-    """Completes `KEY=VALUE`: first the key, then its value."""
+    """Returns shell completions for a `KEY=VALUE` setting: first its key, then its value."""
     from p2pgan.config.toml import keys
 
     for earlier in (*(context.params.get("set") or ()), *(context.params.get("vary") or ())):

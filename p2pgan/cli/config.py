@@ -41,10 +41,10 @@ def config(
         list[str] | None, typer.Option("--set", metavar="KEY=VALUE", help="Any other setting.")
     ] = None,
 ) -> None:
-    """List the settings with the values that a new run gets, or explain some.
+    """List all settings and their defaults, or explain those matching KEY.
 
     The values are those that `simulate` would use with the same options. The column "plain" shows
-    what `--set defaults=plain` gives instead.
+    the untuned defaults, which `--set defaults=plain` selects.
 
     Example: p2pgan config train --data ./north --data ./south
     """
@@ -78,7 +78,10 @@ def config(
 
 
 def _of_new_run(sources: Sources) -> dict[str, Any]:
-    """Returns a new run's values by key. If no setting is given, PyTorch is not imported."""
+    """Returns the setting values that a new run would get with the options in `sources`, by key.
+
+    Without any options they come from a pregenerated file, which avoids importing PyTorch.
+    """
     if not sources.given():
         return dict(built_in()["new run"])
     from p2pgan.library.defaults import new_run_values
@@ -121,8 +124,11 @@ def _explained(setting: Setting) -> str:
 
 
 def _as_toml(found: Sequence[Setting]) -> Iterator[str]:
-    """Yields TOML with every key commented out, since a set key would override `defaults =
-    "best"`."""
+    """Yields a TOML template for the settings `found`, with every key commented
+    out.
+
+    A key that is set explicitly would override the tuned default that a new run otherwise gets.
+    """
     for table, group in groupby(found, lambda setting: setting.table):
         if table:
             yield f"[{table}]\n{_wrapped(table_meanings()[table], '## ')}"

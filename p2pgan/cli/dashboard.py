@@ -23,10 +23,12 @@ KeysOption = Annotated[
 
 
 def mirror_of(members: Sequence[str], keys: Path | None) -> "Mirror":
-    """Returns the mirror that copies the logs of a run on other machines.
+    """Returns an object that copies the logs of a remote run to this machine.
+
+    `members` are addresses of the run's nodes, and `keys` is the folder with the user's key pair.
 
     Raises:
-        ConfigError: if the folder has not exactly one key pair.
+        ConfigError: if `keys` does not contain exactly one key pair.
     """
     from p2pgan.daemon.network.keys import Keyring, only_owner
     from p2pgan.daemon.remote_logs import Mirror
@@ -36,9 +38,9 @@ def mirror_of(members: Sequence[str], keys: Path | None) -> "Mirror":
         owner = only_owner(keys)
         if owner is None:
             raise ConfigError(
-                message="the folder must contain exactly one key pair",
+                message="the key folder must contain exactly one key pair, your own",
                 at=f"--keys {keys}",
-                hint=f"`p2pgan keys new watcher --out {shell_word(keys)}` makes one",
+                hint=f"if it has none, run `p2pgan keys new watcher --out {shell_word(keys)}`",
             )
         ring = Keyring(keys, owner)
     return Mirror(members, ring, say)
@@ -136,9 +138,9 @@ def _check_address(host: str, port: int, url: str | None, prefix: str | None) ->
         )
     if url is not None and not port:
         raise ConfigError(
-            message="`--url` needs a fixed port",
+            message="`--url` cannot be used without `--port`",
             at="--port",
-            hint="give the port that the proxy forwards to",
+            hint="set `--port` to the port that the proxy forwards to",
         )
     if not is_loopback(host):
         _warn(
@@ -168,5 +170,5 @@ def _check_installed() -> None:
             raise ConfigError(
                 message=f"the package `{package}` is not installed",
                 at="p2pgan dashboard",
-                hint="`pip install 'p2pgan[ui]'`",
+                hint="install it with `pip install 'p2pgan[ui]'`",
             )

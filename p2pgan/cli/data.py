@@ -81,7 +81,7 @@ def check(
 
 @app.command("list")
 def list_datasets(as_json: Json = False) -> None:
-    """Verify the data sets and count their images.
+    """List the built-in data sets, verify their files and count images.
 
     Example: p2pgan data list
     """
@@ -188,7 +188,10 @@ def partition(
 
 
 def _of_sites(dataset: str) -> "tuple[list[str], Dataset, list[Indices]]":
-    """Returns the node names of `sites:PATH`, the combined data set, and each node's indices."""
+    """Loads a `sites:PATH` data set, which has one subfolder of images per node.
+
+    Returns the node names, the combined data set, and the indices of each node's training images.
+    """
     from p2pgan.config.run import RunConfig
     from p2pgan.run.images import own_images
 
@@ -204,7 +207,7 @@ def _state_line(state: "DatasetState") -> str:
 
 
 def _shard_lines(shards: Sequence["Shard"], classes: int) -> list[str]:
-    """Returns the lines of a table with each shard's node, size and class counts."""
+    """Returns the lines of a table with each node's number of images, in total and per class."""
     width = max(5, *(len(str(shard.size)) for shard in shards))
     header = [f"{'node':<8}", f"{'images':>7}", *(f"{label:>{width}}" for label in range(classes))]
     rows = [

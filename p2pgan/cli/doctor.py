@@ -52,10 +52,10 @@ def doctor(
     ] = None,
     json: JsonOption = False,
 ) -> None:
-    """Check versions, limits, disk, data and ports for a node.
+    """Check that this machine can run a node: versions, disk, data, ports.
 
-    Exits with 1 if a node could not run; a silent neighbor is only a warning. To test ports both
-    ways, run it on two neighbors at once.
+    Exits with status 1 if a check fails. A neighbor that does not respond is only a warning. To
+    test a connection in both directions, run this on both machines at once with --listen.
 
     Example: p2pgan doctor --overlay two.json --id 0 --listen 60
     """
@@ -64,7 +64,7 @@ def doctor(
     place = _place(overlay, id, keys)
     if listen and place is None:
         raise ConfigError(
-            message="`--listen` needs the node's address",
+            message="`--listen` needs to know which node's address to listen on",
             at="--listen",
             hint="add `--overlay FILE` and `--id NODE`",
         )
@@ -95,7 +95,9 @@ def _device(device: str) -> Iterator["Finding"]:
 
 
 def _place(overlay: str | None, id: str | None, keys: Path | None) -> "Place | None":
-    """Returns the node whose addresses are tested, or `None` if no node is named.
+    """Returns the address, neighbors and keys of node `id` in the graph file `overlay`.
+
+    Returns `None` if none of the three options was given.
 
     Raises:
         ConfigError: if only one of `overlay` and `id` is given, or the node's key is missing.
@@ -114,7 +116,10 @@ def _place(overlay: str | None, id: str | None, keys: Path | None) -> "Place | N
 
 
 def _ports(place: "Place", listen_s: float) -> Iterator["Finding"]:
-    """Yields findings for the node's address, then for its neighbors, retried for `listen_s`."""
+    """Tests whether the node can listen on its address and reach each neighbor; yields the results.
+
+    It keeps listening, and retries neighbors that do not respond, for `listen_s` seconds.
+    """
     from p2pgan.daemon.doctor import attended, neighbor, stand_in
 
     own, transport = stand_in(place)

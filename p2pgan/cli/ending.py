@@ -38,10 +38,13 @@ def second_interrupt_exits(command: str) -> Iterator[None]:
 
 
 def exit_unless_well(summary: Mapping[str, Any], command: str, run: Path, *, is_told: bool) -> None:
-    """Exits with 130 after an interrupt, and with 1 if a generator has diverged.
+    """Exits with status 130 if the run was interrupted, and with 1 if a generator has diverged.
 
     Args:
-        is_told: whether to print the command that resumes an interrupted run.
+        summary: the content of the run's `summary.json`.
+        command: the subcommand that can resume the run, such as `simulate`.
+        run: the run directory.
+        is_told: whether to print how to resume an interrupted run.
     """
     if summary["interrupted"]:
         if is_told:

@@ -20,14 +20,14 @@ _MISTAKEN = {
 
 
 def group(help: str, **settings: Any) -> typer.Typer:
-    """Returns a new group of commands, with plain help."""
+    """Returns a new Typer group of subcommands, whose help is printed as plain text."""
     return typer.Typer(
         cls=CommandGroup, help=help, no_args_is_help=True, rich_markup_mode=None, **settings
     )
 
 
 class CommandGroup(TyperGroup):
-    """Lists commands by their `rich_help_panel`, and reports bad values as a `ConfigError`."""
+    """A Typer group that lists its commands in sections; it raises `ConfigError` for bad values."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         parameter: Any
@@ -38,7 +38,10 @@ class CommandGroup(TyperGroup):
         return super().parse_args(ctx, args)
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
-        """Explains options in `_MISTAKEN`, and reads a bare `--resume` as `--resume latest`."""
+        """Finds the subcommand, and checks its arguments for common mistakes such as `--lr`.
+
+        It also turns `--resume` without a value into `--resume latest`.
+        """
         name, command, words = super().resolve_command(ctx, args)
         if command is None or ctx.resilient_parsing:
             return name, command, words
@@ -101,8 +104,10 @@ def _converted(parameter: Any, convert: Callable[[Any, Any], Any], context: Any,
 
 
 def _expected(parameter: Any, choices: list[str], complaint: str) -> str:
-    """Describes the values that a parameter accepts. Typer checks only choices, paths and
-    numbers."""
+    """Describes the values that an option accepts, such as "a whole number of at least 1".
+
+    `complaint` is Typer's own error text, from which the option's type is inferred.
+    """
     if choices:
         return "one of " + ", ".join(f"`{choice}`" for choice in choices)
     if "not readable" in complaint:

@@ -15,7 +15,7 @@ app = group("Make the keys with which daemons encrypt and authenticate.")
 
 @app.callback()
 def _keys() -> None:
-    """Keeps `new` a subcommand, though it is the only one."""
+    """Does nothing. Without a callback, Typer would turn `keys new` into plain `keys`."""
 
 
 @app.command()
@@ -29,8 +29,9 @@ def new(
 ) -> None:
     """Make a CURVE key pair for each node.
 
-    The secret key stays in the folder, readable by its owner only. Share `authorized_keys`: a node
-    admits the peers whose public keys it has.
+    The keys encrypt and authenticate the nodes' ZeroMQ connections. Secret keys stay in the --out
+    folder, readable only by you. Give the public keys in its `authorized_keys` to the other nodes:
+    a node accepts only peers whose public keys it has.
 
     Example: p2pgan keys new 0 1 --out keys
     """

@@ -34,7 +34,7 @@ def summary(
     ] = False,
     as_json: AsJson = False,
 ) -> None:
-    """Show warnings, scores, vector counts, and each node's state.
+    """Show a run's warnings, scores, traffic and each node's state.
 
     Example: p2pgan logs summary runs/demo
     """
@@ -150,7 +150,7 @@ def exchanges(
     ] = None,
     as_json: AsJson = False,
 ) -> None:
-    """Count the vectors sent and dropped between nodes.
+    """Count the transfers of model weights between nodes.
 
     Example: p2pgan logs exchanges runs/demo --what bytes --nets G
     """
@@ -241,7 +241,7 @@ def mixing(
 
 @app.command(rich_help_panel=DETAILS)
 def discriminators(run: Run, as_json: AsJson = False) -> None:
-    """Show which classes each discriminator knows or forgot.
+    """Show how well each discriminator recognizes each class.
 
     Needs a run with `--set score.discriminators=true`.
 
@@ -271,7 +271,9 @@ def graph(
     force: ForceOption = False,
     as_json: AsJson = False,
 ) -> None:
-    """Write the annotated overlay for Gephi, Cytoscape, Graphviz.
+    """Export the graph of nodes for Gephi, Cytoscape or Graphviz.
+
+    Nodes carry their scores, and edges their traffic.
 
     Example: p2pgan logs graph runs/demo --out demo.gexf
     """
@@ -307,7 +309,7 @@ def export(
     ],
     as_json: AsJson = False,
 ) -> None:
-    """Write tables, a Perfetto timeline or TensorBoard curves.
+    """Export a log as tables, a Perfetto trace or TensorBoard files.
 
     Example: p2pgan logs export runs/demo --format chrome-trace --out demo.trace.json
     """
@@ -351,9 +353,9 @@ def track(
     daemons = {file.parent.name for file in event_files(log) if file.parent.parent.name == "nodes"}
     if node and not daemons:
         raise ConfigError(
-            message="`--node` needs a run of daemons; this run has one log for all nodes",
+            message="`--node` needs a separate log for each node, but this run has a single log",
             at="--node",
-            hint="leave it out to send the whole run",
+            hint="leave out `--node` to send the whole run",
         )
     check_nodes([node] if node else [], daemons, "--node")
     source = Source(log, run if run.is_dir() else run.parent, node)
@@ -393,7 +395,9 @@ def path(
     ],
     as_json: AsJson = False,
 ) -> None:
-    """Trace one vector: sent, received, mixed or dropped, and why.
+    """Trace one transfer of model weights from sender to receiver.
+
+    Shows when the weights were sent and received, and whether they were used or why they were not.
 
     Example: p2pgan logs path runs/demo 3.78ad7a14.19
     """
@@ -420,7 +424,9 @@ def diff(
     ],
     as_json: AsJson = False,
 ) -> None:
-    """Compare two runs: settings, results, first node to differ.
+    """Compare the settings and results of two runs.
+
+    Also shows the first round and node at which their training differs.
 
     Example: p2pgan logs diff runs/demo runs/demo-2
     """
@@ -457,9 +463,11 @@ def replay(
         ),
     ] = None,
 ) -> None:
-    """Replay recorded inputs and check that nodes act the same.
+    """Replay a run and check that its nodes behave as recorded.
 
-    Daemons need `--set daemon.tape_mb=100`; virtual-time runs are repeated whole, without tapes.
+    Nodes that ran as separate processes must have recorded their inputs, which
+    `--set daemon.tape_mb=100` turns on. A simulation with `--clock virtual` needs no recording,
+    since it is simply run again.
 
     Example: p2pgan logs replay runs/demo --node 3
     """
@@ -470,9 +478,9 @@ def replay(
     given = Sources({"model": model, "algorithm": algorithm}, assignments=code or ()).given()
     if settings := keys_without_code(given):
         raise ConfigError(
-            message=f"cannot change `{settings[0]}` in a replay",
+            message=f"cannot change `{settings[0]}`: a replay uses the original run's settings",
             at="options",
-            hint="options may only name your copies of the run's code",
+            hint="leave it out; only paths to the run's custom code, as FILE.py:NAME, are allowed",
         )
     if directory.read_run_toml().get(RUN_TABLE, {}).get("clock") == "virtual":
         from p2pgan.cli.virtual import check_replay
@@ -507,7 +515,7 @@ def report(
 ) -> None:
     """Write a run as one self-contained HTML page.
 
-    It has the overlay, curves, exchanges, images and failures.
+    The page shows the graph of nodes, score curves, traffic, generated images and failures.
 
     Example: p2pgan logs report runs/demo --out demo.html
     """
@@ -545,10 +553,10 @@ def fetch(
         bool, typer.Option("--follow", "-f", help="Keep following until Ctrl-C.")
     ] = False,
 ) -> None:
-    """Copy the logs of a run on other machines.
+    """Download the logs of a run whose nodes are on other machines.
 
-    Name one member of a gossip run, or all of a run with a coordinator. Each must list you in
-    `daemon.readers`.
+    For a gossip run, give the address of any one node. For a run with a coordinator, give those of
+    all nodes. Each node must list you in its setting `daemon.readers`.
 
     Example: p2pgan logs fetch tcp://10.0.0.3:5550 --keys watcher --follow
     """

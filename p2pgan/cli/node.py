@@ -96,11 +96,11 @@ def start(
     ] = False,
     track: TrackOption = None,
 ) -> None:
-    """Run one daemon in the foreground.
+    """Run one node as a foreground process (a daemon).
 
-    Ctrl-C saves and stops; a second Ctrl-C aborts. --join takes the settings from the run and the
-    weights from a neighbor. --resume uses the run's stored settings. If the --keys folder holds one
-    key pair, its name is the id.
+    Ctrl-C saves and stops; a second Ctrl-C aborts. With --join, the node enters a run in progress
+    and gets its settings and model weights from the other nodes. With --resume, it uses the run's
+    stored settings. If the --keys folder holds one key pair, that pair's name is the default --id.
 
     Example: p2pgan node start --overlay three.json --keys keys --data ./scans
 
@@ -121,7 +121,7 @@ def start(
 
 
 def _say(line: str) -> None:
-    """Prints a line, and tells systemd that the start is progressing."""
+    """Prints a line on stderr, and tells systemd that the node is still starting up."""
     from p2pgan.daemon.watchers import Notifier
 
     say(line)
@@ -143,7 +143,7 @@ ControlOption = Annotated[
 
 @app.command()
 def status(run: RunOption = None, control: ControlOption = None, json: JsonOption = False) -> None:
-    """Show each daemon's phase, progress and vectors.
+    """Show each running node's state, progress and transfer counts.
 
     Example: p2pgan node status --run runs/demo
     """
@@ -170,7 +170,7 @@ def status(run: RunOption = None, control: ControlOption = None, json: JsonOptio
 
 
 def _at_a_glance(answer: dict[str, Any]) -> dict[str, Any]:
-    """Adds table cells to a status, such as the fractions of ready neighbors and live members."""
+    """Returns a node's status reply with formatted table cells added, such as `3/4` peers ready."""
     if "error" in answer:
         return answer
     known = [answer[state] for state in ("alive", "suspects", "dead")]
@@ -187,7 +187,7 @@ def _keys(answer: dict[str, Any]) -> str:
 
 
 def _link(row: dict[str, Any]) -> str | None:
-    """Returns a short label for a link's directions and relay."""
+    """Returns a short label for how a node is connected to a peer, such as `direct` or `via 3`."""
     if row["outward"] == row["inward"] != "relayed":
         return cast("str | None", row["outward"])
     if "none" in (row["outward"], row["inward"]):
@@ -196,8 +196,10 @@ def _link(row: dict[str, Any]) -> str | None:
 
 
 def _tell_faults(who: str, answer: dict[str, Any]) -> None:
-    """Reports rejected vectors that an honest node never sends. `--json` shows the other
-    reasons."""
+    """Prints how often received weights were rejected for reasons that point to a faulty sender.
+
+    `answer` is a node's status reply, and `who` names that node in the printed line.
+    """
     from p2pgan.protocol.vectors.gate import FAULTS
 
     reasons = answer.get("dropped_reasons", {})
@@ -268,7 +270,7 @@ def _rounded(score: float | None, form: str) -> str | None:
 
 @app.command()
 def pause(run: RunOption = None, control: ControlOption = None, json: JsonOption = False) -> None:
-    """Pause training; daemons still answer and receive vectors.
+    """Pause training; nodes stay online and still receive weights.
 
     Example: p2pgan node pause --run runs/demo
     """
@@ -292,7 +294,7 @@ def resume(run: RunOption = None, control: ControlOption = None, json: JsonOptio
 def checkpoint(
     run: RunOption = None, control: ControlOption = None, json: JsonOption = False
 ) -> None:
-    """Save soon and keep training.
+    """Ask running nodes to save a checkpoint and keep training.
 
     Example: p2pgan node checkpoint --run runs/demo
     """
@@ -303,7 +305,7 @@ def checkpoint(
 
 @app.command()
 def stop(run: RunOption = None, control: ControlOption = None, json: JsonOption = False) -> None:
-    """Save and leave the run.
+    """Ask running nodes to save a checkpoint and exit.
 
     Example: p2pgan node stop --run runs/demo
     """
@@ -313,7 +315,11 @@ def stop(run: RunOption = None, control: ControlOption = None, json: JsonOption 
 
 
 def _command(controls: dict[str, str], request: "Request", granted: str, *, as_json: bool) -> None:
-    """Sends a request to daemons and prints their answers."""
+    """Sends a request, such as to pause, to running nodes, and prints their replies.
+
+    `controls` maps node ids to control addresses. `granted` is the text shown for a node that
+    agrees.
+    """
     answers = _ask_all(controls, request)
     for answer in answers:
         answer.setdefault("answer", granted)
@@ -321,19 +327,25 @@ def _command(controls: dict[str, str], request: "Request", granted: str, *, as_j
 
 
 def _queried(run: Path | None, control: str | None) -> dict[str, str]:
-    """Calls `_controls`, defaulting to the latest run. Only read-only commands use this default."""
+    """Returns the control address of each node to query, by node id, for a read-only command.
+
+    If neither `run` nor `control` is given, it uses the nodes of the latest run.
+    """
     if run is None and control is None:
         run = latest_run(of_daemons=True)
     return _controls(run, control)
 
 
 def _controls(run: Path | None, control: str | None) -> dict[str, str]:
-    """Returns the control address of each node to query, by id. An unknown id is empty."""
+    """Returns the control addresses selected by `--run` or `--control`, by node id.
+
+    With `--control`, the node's id is not known, so the key is an empty string.
+    """
     if (run is None) == (control is None):
         raise ConfigError(
             message="give exactly one of `--run DIR` and `--control ADDRESS`",
             at="p2pgan node",
-            hint="`--run latest` is the latest run" if run is None else "",
+            hint="use `--run latest` for the most recent run" if run is None else "",
         )
     return {"": control} if control is not None else _logged_controls(run)
 
@@ -353,13 +365,15 @@ def _logged_controls(run: Path | None) -> dict[str, str]:
             elif isinstance(record.body, NodeStopped):
                 controls.pop(record.node, None)
     if not controls:
-        raise TransportError(message="no daemon of this run is still running", at=str(run))
+        raise TransportError(message="no node of this run is still running", at=str(run))
     return controls
 
 
 def _ask_all(controls: dict[str, str], question: "Request") -> list[dict[str, Any]]:
-    """Queries all daemons in parallel. An answer has an `error` if its daemon is silent or
-    declines."""
+    """Sends a request to all control addresses in `controls` in parallel, and returns the replies.
+
+    A reply has the key `error` if its node did not respond or declined.
+    """
     from concurrent.futures import ThreadPoolExecutor
 
     with ThreadPoolExecutor(max_workers=16) as pool:
@@ -393,7 +407,10 @@ def _print(
     as_json: bool,
     rows: list[dict[str, Any]] | None = None,
 ) -> None:
-    """Prints a table or JSON, and fails if a node is silent. A node of unknown id has no row."""
+    """Prints the nodes' replies as a table or JSON, and exits with status 1 if any is an error.
+
+    If `rows` is given, the table shows them instead of the raw replies in `answers`.
+    """
 
     if as_json:
         print_json({"nodes": answers})

@@ -27,7 +27,10 @@ from p2pgan.library.sources import toml_value as toml_value
 
 
 def _option(kind: Any, help: str, *names: str, default: str = "") -> Any:
-    """Returns the annotation of an optional option. `default` only appears in its help."""
+    """Returns the type annotation for a Typer option of type `kind` that defaults to `None`.
+
+    `default` is only shown in the help text.
+    """
     ending = f"  [default: {default}]" if default else ""
     return Annotated[kind | None, typer.Option(*names, help=help + ending)]
 
@@ -39,7 +42,10 @@ def _images_path(text: str) -> Path:
 
 
 def _named(key: str, help: str, default: str) -> Any:
-    """Returns the annotation of an option with completion. `{}` in `help` lists its values."""
+    """Returns the type annotation for a Typer option that sets `key`, with shell completion.
+
+    A `{}` in `help` is replaced by the setting's possible values.
+    """
     text = f"{help.format(', '.join(values(key)))}  [default: {default}]"
     return Annotated[str | None, typer.Option(help=text, autocompletion=values_of(key))]
 
@@ -122,7 +128,10 @@ TrackOption = Annotated[
 
 
 def with_run_options(command: Callable[..., None]) -> Callable[..., None]:
-    """Gives a command the shared options and passes it one `RunConfig` as its first argument."""
+    """A decorator that adds the standard training options, such as `--nodes`, to a command.
+
+    The command receives them combined into a `RunConfig`, as its first argument.
+    """
 
     @functools.wraps(command)
     def configured(sources: Sources, *arguments: Any, **named: Any) -> None:
@@ -132,7 +141,10 @@ def with_run_options(command: Callable[..., None]) -> Callable[..., None]:
 
 
 def with_sources(*left_out: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
-    """Gives a command the shared options and passes it their `Sources` as its first argument.
+    """Returns a decorator that adds the standard training options, such as `--nodes`, to a command.
+
+    The command's first argument is then a `Sources`: the options, configuration file and
+    environment variables as the user gave them, not yet merged.
 
     Args:
         left_out: keys of `RUN_OPTIONS` that the command omits or declares itself.

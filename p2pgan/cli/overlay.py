@@ -53,7 +53,7 @@ FormatOption = Annotated[
 
 @app.command("list")
 def list_overlays(as_json: JsonOption = False) -> None:
-    """List the families and the ready-made overlays.
+    """List the built-in graph types and ready-made graph files.
 
     Example: p2pgan overlay list
     """
@@ -103,7 +103,7 @@ def new(
         ),
     ] = None,
 ) -> None:
-    """Make an overlay.
+    """Create an overlay: the graph of which nodes may talk to each other.
 
     Example: p2pgan overlay new watts-strogatz:4,0.1 --nodes 20 --seed 7 --out my-overlay.json
 
@@ -113,7 +113,9 @@ def new(
         list_overlays(as_json)
         return
     if not spec:
-        raise typer.BadParameter("name an overlay, or use --list", param_hint="SPEC")
+        raise typer.BadParameter(
+            "give a graph such as `ring`; --list shows all choices", param_hint="SPEC"
+        )
     places = [] if hosts is None else _places(hosts, nodes, address_base)
     count = nodes if hosts is None else len(places) - hub
     overlay = _resolve(spec, count, seed, allow_disconnected=allow_disconnected)
@@ -138,7 +140,11 @@ def new(
 
 
 def _places(hosts: str, nodes: int | None, address_base: str | None) -> list[str]:
-    """Returns the addresses of `--hosts` in node order. A coordinator's address comes first."""
+    """Parses `--hosts` into one address per node; with a coordinator, the first one is its address.
+
+    Raises:
+        OverlayError: if `--nodes` or `--address-base` was given too.
+    """
     from p2pgan.overlay.addresses import address_at
 
     if nodes is not None or address_base is not None:
@@ -232,7 +238,7 @@ def draw(
     as_json: JsonOption = False,
     force: ForceOption = False,
 ) -> None:
-    """Draw an overlay.
+    """Draw an overlay, the graph of nodes, as a PNG, SVG or PDF file.
 
     Example: p2pgan overlay draw torus-36 --out torus.png
     """

@@ -38,7 +38,7 @@ def recipes(recipe: RecipeArgument = None, as_json: JsonOption = False) -> None:
 
 
 def print_recipes(*, as_json: bool) -> None:
-    """Prints the built-in recipes and the size of each."""
+    """Prints the built-in recipes (ready-made experiments), with iterations and node counts."""
     if as_json:
         print_json(built_in()["recipes"])
         return

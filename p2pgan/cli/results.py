@@ -109,7 +109,10 @@ DataOption = Annotated[
 
 
 def open_run(path: Path, model: str | None, checkpoint: str) -> "Run":
-    """Opens the run that a command names. Its notes are printed on stderr."""
+    """Opens a run's saved networks for a command such as `sample`; notices go to stderr.
+
+    `model` names the user's own model code, if any. `checkpoint` is `last`, `best` or `personal`.
+    """
     from p2pgan.run.results.saved import Run
 
     opened = Run.open(path, admit("model", model)).at_checkpoint(checkpoint)
@@ -154,7 +157,7 @@ def sample(
     kind = "" if out.is_dir() else out.suffix
     is_animated = kind == ".gif" or interpolate is not None or frames is not None
     if is_animated and kind not in (".gif", ".npy"):
-        expected = "a file named `.gif` or `.npy` for an interpolation"
+        expected = "a file name ending in `.gif` or `.npy` for an animation"
         raise ConfigError(expected=expected, got=f"`{out}`", at="--out")
     _check_place(out, is_folder=not kind, force=force)
     count = count or (generators.ANIMATED if is_animated else 64)
@@ -163,7 +166,7 @@ def sample(
             expected=f"at most {SAMPLES_MAX:,} images in a file",
             got=f"`{count}`",
             at="--count",
-            hint="a folder takes more",
+            hint="to generate more, give a folder as `--out`",
         )
     opened = open_run(run, model, checkpoint)
     label = None if only is None else label_of(opened, only)
@@ -191,15 +194,14 @@ def _check_place(out: Path, *, is_folder: bool, force: bool) -> None:
     if not is_folder:
         if out.suffix not in (".npy", ".png", ".gif"):
             raise ConfigError(
-                expected="a folder, or a file named `.npy`, `.png` or `.gif`",
+                expected="a folder, or a file name ending in `.npy`, `.png` or `.gif`",
                 got=f"`{out}`",
                 at="--out",
-                hint="other image formats are not supported; to use a folder with a dot in its "
-                "name, create it first",
+                hint="other image formats are not supported; if you mean a folder, create it first",
             )
         check_file(out, out.suffix, "--out", force=force)
     elif out.exists() and not out.is_dir():
-        raise ConfigError(expected="a folder", got="a file", at=str(out))
+        raise ConfigError(message="`--out` should be a folder, but is a file", at=str(out))
     elif out.is_dir() and any(out.iterdir()) and not force:
         raise ConfigError(
             message="the folder is not empty",
@@ -273,10 +275,10 @@ def score(
     force: ForceOption = False,
     json: JsonOption = False,
 ) -> None:
-    """Score the saved generators of a run, a row per node.
+    """Score a run's saved generators, and print one row per node.
 
-    --utility and --copies measure the images that `p2pgan sample` would make with the same --node
-    or --everybody; --samples is then their total.
+    --utility and --copies instead evaluate one set of images, from the generators chosen with
+    --node or --everybody. --samples is then the total number of images.
 
     Example: p2pgan score runs/demo --samples 10000 --quality
     """
@@ -290,7 +292,7 @@ def score(
         raise ConfigError(
             message="this option only applies to `--utility` and `--copies`",
             at="--everybody" if everybody else "--node",
-            hint="add one of them, or leave it out; other scores have a row for every node",
+            hint="add `--utility` or `--copies`, or leave this option out to score every node",
         )
     if picture is not None:
         check_file(picture, ".png", "--picture", force=force)
@@ -338,10 +340,10 @@ def export(
     model: ModelOption = None,
     force: ForceOption = False,
 ) -> None:
-    """Save a generator as a file that needs no p2pgan.
+    """Export a generator to a file that can be used without p2pgan.
 
-    Prints three lines of Python that use it; FILE.json holds its classes and scores. Warns if it
-    reproduces training images that are on this machine.
+    Prints Python code that loads the file, and writes the class names and scores to a JSON file
+    beside it. Warns if the generator reproduces training images that are on this machine.
 
     Example: p2pgan export runs/demo --out generator.pt2
     """
@@ -371,9 +373,11 @@ def audit(
     force: ForceOption = False,
     json: JsonOption = False,
 ) -> None:
-    """Write a page for a data-protection officer: quality, copies, leaks and what was sent.
+    """Write an HTML privacy report on a trained generator.
 
-    Run it where the images are. A later export includes its verdict.
+    The report is meant for a data-protection officer. It covers image quality, memorized training
+    images, information leaks and what was sent to other nodes. Run it on the machine that has the
+    training images. A later `p2pgan export` includes the report's conclusion.
 
     Example: p2pgan audit runs/demo --out audit.html
     """
@@ -412,8 +416,8 @@ def personalise(
 ) -> None:
     """Fine-tune each node on its own data, and score it before and after.
 
-    The shared networks are not changed. The new networks replace earlier personal ones, and other
-    commands use them with `--checkpoint personal`.
+    The run's own checkpoints are not changed. The fine-tuned networks are saved separately,
+    replacing any earlier ones, and other commands use them with `--checkpoint personal`.
 
     Example: p2pgan personalise runs/demo --iterations 100
     """

@@ -31,13 +31,14 @@ def runs(
 ) -> None:
     """List runs and their scores, oldest first.
 
-    A run with "no summary" is still training, was killed, or used daemons started one by one.
+    A run with "no summary" is still training, was killed, or had its nodes started separately with
+    `p2pgan node start`.
 
     Example: p2pgan runs
     """
     if folder is not None and not folder.is_dir():
-        got = "a file" if folder.exists() else "no such folder"
-        raise RecordError(expected="a folder of runs", got=got, at=str(folder))
+        problem = "this is a file, not a folder" if folder.exists() else "no such folder"
+        raise RecordError(message=f"cannot list runs: {problem}", at=str(folder))
     rows = [_row(run) for run in _by_age(folder)]
     if as_json:
         print_json(rows)
@@ -63,7 +64,10 @@ class _Row(msgspec.Struct):
 
 
 def _row(run: "RunDirectory") -> _Row:
-    """Returns a run's row without reading its log. A damaged run gets a row too."""
+    """Returns a run's row for the `p2pgan runs` table, without reading its log.
+
+    If the run's files cannot be read, the row has the state `damaged`.
+    """
     path = str(run)
     written = datetime.fromtimestamp(int(_written_s(run)), UTC).astimezone()
     with suppress(P2PGanError, LookupError, TypeError, msgspec.ValidationError):
@@ -103,10 +107,14 @@ def _written_s(run: "RunDirectory") -> float:
 
 
 def latest_run(*, besides: Path | None = None, of_daemons: bool = False) -> Path:
-    """Returns the most recently written run, and names it on stderr.
+    """Returns the directory of the most recently written run, and prints its name on stderr.
+
+    Args:
+        besides: a run to skip.
+        of_daemons: whether to skip simulations, leaving runs whose nodes are separate processes.
 
     Raises:
-        RecordError: if there is none.
+        RecordError: if there is no such run.
     """
     what = "run of daemons" if of_daemons else "run" if besides is None else "run to compare with"
     for run in reversed(_by_age()):
@@ -114,12 +122,17 @@ def latest_run(*, besides: Path | None = None, of_daemons: bool = False) -> Path
         if not is_taken and (not of_daemons or set(run.event_files()) - {run.events}):
             say(printable(f"{what}: {run}"))
             return run.path
-    hint = f"name its directory, or make one with `p2pgan {'up' if of_daemons else 'simulate'}`"
+    hint = (
+        f"give a run directory, or start a run with `p2pgan {'up' if of_daemons else 'simulate'}`"
+    )
     raise RecordError(message=f"found no {what}", at="runs/", hint=hint)
 
 
 def run_argument(help: str, *, is_filled: bool = True) -> Any:
-    """Returns the RUN argument. It defaults to the latest run, or to `None` without `is_filled`."""
+    """Returns the Typer argument `RUN`, which names a run directory.
+
+    If the user omits it, its value is the latest run, or `None` if `is_filled` is false.
+    """
     return typer.Argument(
         metavar="RUN",
         help=f"{help}  [default: the latest]" if is_filled else help,
@@ -131,16 +144,21 @@ def run_argument(help: str, *, is_filled: bool = True) -> Any:
 
 
 def run_option(help: str, *, of_daemons: bool = False) -> Any:
-    """Returns an option whose value is a run, or `latest`."""
+    """Returns a Typer option that takes a run directory, or the word `latest` for the newest run.
+
+    With `of_daemons`, `latest` skips simulations.
+    """
     callback = _named_daemons if of_daemons else _named
     return typer.Option(metavar="RUN", help=help, callback=callback, autocompletion=run_paths)
 
 
 def resolved(path: Path, *, of_daemons: bool = False) -> Path:
-    """Returns the path itself, or the run that `latest` stands for.
+    """Returns `path`, or the newest run's directory if `path` is the word `latest`.
+
+    With `of_daemons`, `latest` skips simulations.
 
     Raises:
-        RecordError: if the path exists only inside `runs/`, which the hint then names.
+        RecordError: if `path` does not exist but `runs/<path>` does, which the hint suggests.
     """
     if os.path.exists(path):
         return path
@@ -164,7 +182,7 @@ def _named_or_latest(context: typer.Context, path: Path | None) -> Path | None:
 
 
 def run_paths(incomplete: str) -> list[str]:
-    """Completes a run. Names that a shell would interpret are left to its own completion."""
+    """Returns the paths of existing runs for shell completion, except those that need quoting."""
     if ":" in incomplete:  # bash would put the whole path behind the colon
         return []
     with suppress(P2PGanError):
@@ -174,8 +192,10 @@ def run_paths(incomplete: str) -> list[str]:
 
 
 class RunAndId(TyperCommand):
-    """A command with the arguments `[RUN] ID`. A single argument is the id, unless it names a
-    run."""
+    """A Typer command with the arguments `[RUN] ID`, in which `RUN` defaults to the latest run.
+
+    A single argument is taken as the id, unless it looks like the path of a run.
+    """
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         given = self.make_parser(ctx).parse_args(args=list(args))[0]
@@ -187,7 +207,9 @@ class RunAndId(TyperCommand):
 
 
 def _names_run(word: str) -> bool:
-    """Returns whether a word is a path, `latest`, or a run, log or archive in the working
-    directory."""
+    """Returns whether a command-line argument looks like a run rather than an id.
+
+    It does if it contains a slash, is `latest`, or names a run directory or a file with a suffix.
+    """
     is_log = "." in word and os.path.isfile(word)
     return "/" in word or word == str(LATEST) or is_log or os.path.isfile(f"{word}/run.toml")

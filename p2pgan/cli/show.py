@@ -61,7 +61,7 @@ FOR_UNEVEN: Final = ("gossip-swap", "gossip-samples")
 def print_results(
     directory: RunDirectory, summary: Mapping[str, Any], *, as_json: bool, with_pictures: bool
 ) -> None:
-    """Draws the pictures if asked to, then prints the summary on stdout as text or JSON."""
+    """Prints a run's summary as text or JSON, after saving figures if `with_pictures` is set."""
     drawn = Run.open(directory.path).draw_pictures() if with_pictures else []
     if as_json:
         print_json(summary)
@@ -145,7 +145,10 @@ def _print_quality(console: Console, quality: Mapping[str, Any], scorer: str) ->
 
 
 def says(figure: str, scorer: str) -> bool:
-    """Returns whether a metric is meaningful with this scorer."""
+    """Returns whether the metric `figure` is meaningful with the scoring network `scorer`.
+
+    Metrics about classes, such as the Inception score, need a scorer that is a classifier.
+    """
     return figure not in NEED_CLASSES or "ms" in metrics_of(scorer)
 
 
@@ -166,7 +169,7 @@ def _form(scorer: str) -> str:
 
 
 def _together_lines(together: Mapping[str, Any] | None, scorer: str) -> list[str]:
-    """Returns the scores of images pooled equally from all nodes."""
+    """Returns a line with scores of an equal mix of all nodes' generated images, if measured."""
     if together is None:
         return []
     figures = [
@@ -186,7 +189,7 @@ def _best_lines(summary: Mapping[str, Any]) -> list[str]:
 
 
 def _verdict_lines(summary: Mapping[str, Any]) -> list[str]:
-    """Returns a line with the verdict. Summaries of earlier releases have none."""
+    """Returns a line that says how well the run trained, or no line if the summary does not say."""
     verdict = summary.get("verdict")
     return (
         [f"verdict: {RunVerdict(**verdict)}"] if verdict and verdict["trend"] != "unknown" else []
@@ -194,7 +197,7 @@ def _verdict_lines(summary: Mapping[str, Any]) -> list[str]:
 
 
 def _apart_lines(summary: Mapping[str, Any]) -> list[str]:
-    """Returns advice if nodes have learned little beyond their own shards."""
+    """Returns a line of advice if each node's generator has learned little beyond its own data."""
     together, each = (summary["together"] or {}).get("fid"), summary["scores"]["fid"]["mean"]
     is_apart = None not in (together, each) and together < APART * each
     if not is_apart or not summary["traffic"]["messages"] or summary["algorithm"] in FOR_UNEVEN:
@@ -206,7 +209,7 @@ def _apart_lines(summary: Mapping[str, Any]) -> list[str]:
 
 
 def _unheld_lines(summary: Mapping[str, Any]) -> list[str]:
-    """Returns a line naming the classes that no node holds; they lower any method's scores."""
+    """Returns a line naming the data set's classes of which no node has training images, if any."""
     names = ", ".join(map(str, summary["unheld"]))
     return [f"no node has images of these classes, which real data has: {names}"] if names else []
 
@@ -219,7 +222,7 @@ def _hostile_lines(summary: Mapping[str, Any]) -> list[str]:
 
 
 def _scorer_lines(summary: Mapping[str, Any]) -> list[str]:
-    """Returns the scorer, with a caveat if it was not trained on these images."""
+    """Returns a line naming the network used for scoring, with a caveat for generic ones."""
     name = summary["scorer"]
     if name not in SCORERS:
         return []
@@ -235,7 +238,11 @@ def _scorer_lines(summary: Mapping[str, Any]) -> list[str]:
 def _spread_table(
     titles: Mapping[str, str], spreads: Mapping[str, Any], real: Mapping[str, Any] | None, form: str
 ) -> Table:
-    """Returns a table with each metric's spread over nodes, and its value for real data."""
+    """Returns a table of each metric's mean, deviation, minimum and maximum over the nodes.
+
+    `titles` maps the metrics to row labels, and `form` is the format string for numbers. If `real`
+    is given, a last column shows the scores of real images.
+    """
     table = Table(box=None, pad_edge=False)
     for name in ("", "mean", "std", "min", "max", *([] if real is None else ["real data"])):
         table.add_column(name, justify="right" if name else "left")
@@ -253,7 +260,7 @@ def fixed_text(figure: float | None, form: str) -> str:
 
 
 def _privacy_lines(summary: Mapping[str, Any]) -> list[str]:
-    """Returns the privacy spent, if the run has a bound."""
+    """Returns a line with the differential-privacy budget (ε, δ) spent, if the run used one."""
     privacy = summary["privacy"]
     if privacy is None:
         return []
@@ -264,7 +271,10 @@ def _privacy_lines(summary: Mapping[str, Any]) -> list[str]:
 
 
 def _final_lines(summary: Mapping[str, Any]) -> list[str]:
-    """Returns lines about the last step (`--final`) and the scores before it, if there was one."""
+    """Returns lines on the phase after training that gives all nodes the same networks (`--final`).
+
+    They include the scores from before that phase. A run without it gets no lines.
+    """
     final = summary["final"]
     if final is None:
         return []
@@ -305,7 +315,7 @@ def _cost_lines(summary: Mapping[str, Any]) -> list[str]:
 
 
 def _virtual_lines(summary: Mapping[str, Any]) -> list[str]:
-    """Returns the statistics of a run in virtual time, and nothing for other runs."""
+    """Returns lines on the simulated time and faults of a run with `--clock virtual`; else none."""
     virtual = summary.get("virtual")
     if virtual is None:
         return []
@@ -327,7 +337,10 @@ def _shown(path: Path) -> Path:
 
 
 def print_document(document: Mapping[str, Any], whose: str, *, as_json: bool) -> None:
-    """Prints a table for each part; `whose` names the generators of `utility` and `copies`."""
+    """Prints the results of `p2pgan score` as JSON, or as one table per kind of measurement.
+
+    `whose` describes which generators produced the images for `--utility` and `--copies`.
+    """
     if as_json:
         print_json(document)
         return
@@ -353,7 +366,7 @@ def _scores(document: Mapping[str, Any]) -> None:
 
 
 def print_personal(document: Mapping[str, Any], *, as_json: bool) -> None:
-    """Prints the scores before and after personalization."""
+    """Prints each node's scores before and after it was fine-tuned on its own data."""
     if as_json:
         print_json(document)
         return

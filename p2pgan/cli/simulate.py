@@ -74,7 +74,8 @@ def simulate(
 ) -> None:
     """Simulate many nodes that train together.
 
-    Options override the settings of RECIPE. Under `torchrun`, the processes share the nodes.
+    RECIPE is a ready-made experiment, whose settings the options override. Under `torchrun`, the
+    simulated nodes are divided among the processes.
 
     Example: p2pgan simulate --algorithm gossip --nodes 10 --overlay small-world
     """
@@ -175,34 +176,44 @@ def _play(
 
 
 def _trained(config: RunConfig, clock: str, train: str | None) -> RunConfig:
-    """Returns the configuration with `--train` applied, which needs virtual time."""
+    """Returns `config` with `virtual.train` set to the value of `--train`, if that was given.
+
+    Raises:
+        ConfigError: if `--train` was given without `--clock virtual`.
+    """
     if train is None:
         return config
     if clock != "virtual":
-        raise ConfigError(expected="`--clock virtual`", got=f"`--clock {clock}`", at="--train")
+        raise ConfigError(message="`--train` can only be used with `--clock virtual`", at="--train")
     return config_from(
         merge(msgspec.to_builtins(config), nested("virtual.train", train)), at="--train"
     )
 
 
 def _check_alone(sources: Sources, recipe: str | None, train: str | None) -> None:
-    """Rejects settings in a replay. Options may only name the user's copies of the run's code."""
+    """Raises `ConfigError` if a recipe or a setting was given together with `--replay`.
+
+    Only options that point to the user's copy of the run's custom code are allowed.
+    """
     given = sorted(keys_without_code(sources.given()))
     if recipe is not None or train is not None or given:
         got = ", ".join(f"`{name}`" for name in (*filter(None, [recipe, train]), *given))
         raise ConfigError(
-            message=f"cannot change {got} in a replay, which uses the settings of its run",
+            message=f"cannot change {got}: a replay uses the original run's settings",
             at="--replay",
         )
 
 
 def _check_one_process(place: "Place | None") -> None:
-    """Rejects `torchrun` in virtual time, where each process would repeat the whole run."""
+    """Raises `ConfigError` if a virtual-time simulation was launched as several `torchrun` ranks.
+
+    It cannot be distributed, so each process would repeat the whole run.
+    """
     if place is not None:
         raise ConfigError(
-            message=f"virtual time cannot be split over {place.count} processes",
+            message=f"a `--clock virtual` simulation cannot be split over {place.count} processes",
             at="WORLD_SIZE",
-            hint="start it without `torchrun`, which only distributes lockstep runs",
+            hint="start it without `torchrun`",
         )
 
 
@@ -221,7 +232,7 @@ def place_from(environment: Mapping[str, str]) -> "Place | None":
     )
     _int_from(environment, "MASTER_PORT")  # torch does not report its absence
     if rank >= count:
-        raise ConfigError(expected=f"a number below {count}", got=f"`{rank}`", at="RANK")
+        raise ConfigError(expected=f"a rank below WORLD_SIZE ({count})", got=f"`{rank}`", at="RANK")
     return Place(rank=rank, count=count, local_rank=local_rank, local_count=local_count)
 
 
@@ -229,7 +240,7 @@ def _int_from(environment: Mapping[str, str], name: str, default: int | None = N
     text = environment.get(name, "" if default is None else str(default))
     if not text.isdecimal():
         raise ConfigError(
-            expected="a whole number",
+            expected="a whole number in this environment variable",
             got=f"`{text}`" if text else "nothing",
             at=name,
             hint="start the processes with `torchrun`",

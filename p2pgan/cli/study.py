@@ -67,7 +67,9 @@ def new(
     ] = None,
     scores: Scores = None,
 ) -> None:
-    """Create a study, and fix its settings for all sites.
+    """Create a study: a training run shared by several institutions.
+
+    The settings chosen here apply to every institution (site) that joins.
 
     Example: p2pgan study new chest --data scans --address a.example.org:5550 --sites 3
     """
@@ -93,7 +95,7 @@ def invite(
         bool, typer.Option("--steward", help="Let the new site invite and remove others.")
     ] = False,
 ) -> None:
-    """Print a single-use ticket with which another site can join.
+    """Print a single-use ticket with which another institution can join.
 
     Example: p2pgan study invite chest north
     """
@@ -122,8 +124,9 @@ def join(
 ) -> None:
     """Read a study's terms, join it, and train.
 
-    The site needs only outgoing connections. Without --address it also listens for members, at port
-    5550 if that is free, so that the study does not depend on the founder's machine.
+    Your machine needs only outgoing connections. Without --address, it also accepts connections
+    from other members, on port 5550 if that is free, so that the study does not depend on the
+    machine that created it.
 
     Example: p2pgan study join chest TICKET --data scans
     """
@@ -133,9 +136,9 @@ def join(
         try:
             return yes or typer.confirm("Join this study?", err=True)
         except typer.Abort:
-            hint = "`--yes` accepts them without a question"
+            hint = "add `--yes` to accept them without a prompt"
             raise ConfigError(
-                message="nobody has accepted the terms", at="join", hint=hint
+                message="not joined: the study's terms were not accepted", at="join", hint=hint
             ) from None
 
     with ended_by_interrupt():
@@ -166,9 +169,10 @@ def run(
     address: Annotated[str | None, _ADDRESS] = None,
     scores: Scores = None,
 ) -> None:
-    """Start this site, or continue after a stop or a reboot.
+    """Start or resume this machine's training in a study.
 
-    Ctrl-C saves and stops. After the end, it offers the result to sites that were offline.
+    Ctrl-C saves and stops. Once the study has finished, the command offers the trained generator
+    to members that were offline.
 
     Example: p2pgan study run chest
     """
@@ -208,7 +212,7 @@ def _run(
 
 
 def _say(line: str) -> None:
-    """Prints a line. A terminal that has closed does not stop the site."""
+    """Prints a line on stderr, ignoring write errors, so training survives a closed terminal."""
     from p2pgan.daemon.process import ignoring_os_errors
 
     ignoring_os_errors(say)(line)
@@ -216,7 +220,7 @@ def _say(line: str) -> None:
 
 @app.command()
 def status(path: Folder, json: JsonOption = False) -> None:
-    """Show the members, their contributions, and the result's digest.
+    """Show a study's members, their progress and the result's checksum.
 
     Example: p2pgan study status chest
     """
@@ -247,7 +251,7 @@ def _print_status(report: Mapping[str, Any]) -> None:
 
 @app.command()
 def remove(path: Folder, name: SiteName) -> None:
-    """Remove a site permanently, or withdraw its invitation.
+    """Remove a member from a study for good, or withdraw its invitation.
 
     Example: p2pgan study remove chest north
     """

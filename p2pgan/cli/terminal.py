@@ -29,12 +29,12 @@ STYLES: Final[dict["Weight", str]] = {
 
 
 def say(line: str) -> None:
-    """Prints a remark on stderr."""
+    """Prints a line on stderr, where it does not mix with a command's results."""
     typer.echo(line, err=True)
 
 
 def print_json(document: Any) -> None:
-    """Prints the document of `--json`. It falls back to escaped ASCII if UTF-8 is not possible."""
+    """Prints a command's result as JSON, escaping non-ASCII characters if stdout is not UTF-8."""
     from p2pgan.config.scorers import worded
     from p2pgan.record.rundir import to_json
 
@@ -73,7 +73,10 @@ def print_text(text: str) -> None:
 
 
 def print_lines(lines: Iterable[tuple[str, "Weight"]]) -> None:
-    """Prints each line in the style of its weight; unstyled in a pipe or with `NO_COLOR`."""
+    """Prints (line, importance) pairs, styling each line by its importance, such as `warning`.
+
+    Nothing is styled if stdout is not a terminal, and no color is used with `NO_COLOR`.
+    """
     console = _console()
     for line, weight in lines:
         if console is None:
@@ -102,7 +105,7 @@ def _console() -> "Console | None":
 
 
 class RecordPrinter:
-    """Prints records as they come.
+    """Prints log records for `p2pgan logs tail`, one line each.
 
     Args:
         plain: whether to print raw kinds and fields instead of sentences.

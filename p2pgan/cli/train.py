@@ -56,7 +56,8 @@ def train(
 ) -> None:
     """Train one generator on your own images.
 
-    Each PATH is a site, simulated on this machine; one path trains alone. Subfolders are classes.
+    Each PATH holds the images of one participant, and all participants are simulated on this
+    machine. A single PATH gives ordinary, undistributed training. Subfolders are image classes.
 
     Example: p2pgan train ./north ./south ./east --minutes 20
     """

@@ -59,10 +59,10 @@ def up(
     pictures: PicturesOption = True,
     track: TrackOption = None,
 ) -> None:
-    """Train with real daemons on this machine, over ZeroMQ.
+    """Train with one process per node on this machine, over ZeroMQ.
 
-    Ctrl-C or SIGTERM saves and stops all nodes; a second Ctrl-C aborts. An algorithm with a
-    coordinator starts one more daemon.
+    Ctrl-C or SIGTERM saves and stops all nodes; a second Ctrl-C aborts. If the algorithm has a
+    coordinator, it runs as one additional process.
 
     Example: p2pgan up -n 5 --algorithm gossip --iterations 1000
     """
@@ -100,11 +100,11 @@ def up(
 def _config_and_directory(
     sources: Sources, out: Path | None, resume: Path | None
 ) -> "tuple[RunConfig, RunDirectory | None]":
-    """Returns the configuration, and the directory of a resumed run.
+    """Returns the configuration for `p2pgan up`, and the run directory if `resume` names one.
 
     Raises:
-        ConfigError: for settings that are wrong, or that contradict those of the run.
-        RecordError: if there is no such run.
+        ConfigError: if a setting is invalid, or contradicts those of the resumed run.
+        RecordError: if `resume` is not a run directory.
     """
     if resume is None:
         from p2pgan.cli.terminal import say
@@ -131,7 +131,7 @@ def _config_and_directory(
 def _progress(
     tracking: "Tracking",
 ) -> Iterator[tuple[Callable[["Progress"], None], Callable[[str], None]]]:
-    """Yields callbacks for the progress bar and for lines above it."""
+    """Shows a progress bar, and yields callbacks to update it and to print a line above it."""
     from rich.console import Console
 
     from p2pgan.library.progress import DaemonBar

@@ -30,10 +30,12 @@ def run_virtual(
     name: str | None = None,
     tracking: Tracking | None = None,
 ) -> RunDirectory:
-    """Starts a run, or resumes it if `out` is a `RunDirectory`, and prints its results.
+    """Runs a simulation with a virtual clock, and prints its results.
+
+    If `out` is a `RunDirectory`, that run is resumed. Otherwise a new run is started.
 
     Raises:
-        typer.Exit: with 130, if it was interrupted.
+        typer.Exit: with status 130 if it was interrupted, or 1 if a generator has diverged.
     """
     finished = starting.run_virtual(config, out, tracking, name=name)
     pictures = with_pictures and config.virtual.train == "networks"
@@ -45,7 +47,7 @@ def run_virtual(
 def replay_virtual(
     first: Path, out: Path | None, *, as_json: bool, tracking: Tracking | None = None
 ) -> None:
-    """Repeats a run, and checks that both logs are the same."""
+    """Repeats the virtual-time simulation in `first` and checks that the two logs match."""
     config, name = replay.first_play(first)
     second = run_virtual(
         config, out, as_json=as_json, with_pictures=False, name=name, tracking=tracking
@@ -73,9 +75,9 @@ def check_replay(first: Path, node: str | None) -> int:
     """
     if node is not None:
         raise ConfigError(
-            message="a run in virtual time can only be replayed whole",
+            message="cannot replay a single node of a `--clock virtual` simulation",
             at="--node",
-            hint="leave out `--node`",
+            hint="leave out `--node` to replay all nodes",
         )
     config, name = replay.first_play(first)
     is_shown = Console(stderr=True).is_terminal  # a check has no use for lines of scores

@@ -259,7 +259,7 @@ def test_what_is_said_of_a_key_replaces_a_recipes_axis(tmp_path: Path) -> None:
         (["--vary", "seed=1"], "`--seeds`"),
         (
             ["--vary", "images=9", "--vary", "images=8"],
-            "twice - at --vary images",
+            "at --vary images",
         ),
         (["chapter45"], "did you mean `chapter"),
         (["--partition", "by-class:11"], "K from 1 to 10"),

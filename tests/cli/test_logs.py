@@ -342,7 +342,7 @@ def test_report_writes_over_nothing_but_pages(run: RunDirectory, tmp_path: Path)
 
 def test_a_simulation_has_no_daemon_to_track(run):
     result = invoke("track", run.path, "--to", "tensorboard", "--node", "n1")
-    assert "a run of daemons" in str(result.exception)
+    assert "at --node" in str(result.exception)
 
 
 def test_too_many_nodes_get_edges_and_no_matrix(

@@ -142,7 +142,7 @@ def test_recipes_are_listed_and_nothing_is_run(app: typer.Typer, tmp_path: Path)
     ("arguments", "told"),
     [
         (["quickstrat"], "did you mean `quickstart`?"),
-        (["--train", "none"], "expected `--clock virtual`, got `--clock lockstep` - at --train"),
+        (["--train", "none"], "can only be used with `--clock virtual` - at --train"),
         (["--clock", "virtual", "--train", "none", "--algorithm", "md-gan"], "`--train networks`"),
         (["--clock", "virtual", "--final", "agree", "--algorithm", "fl-gan"], "at --final"),
         (["--clock", "virtual", "--set", "virtual.loss=-0.1"], "in [0, 1], got `-0.1`"),
@@ -211,7 +211,7 @@ def test_without_others_there_is_no_place(environment: dict[str, str]) -> None:
     ("name", "value", "told"),
     [
         ("RANK", "x", "got `x` - at RANK"),
-        ("RANK", "4", "a number below 4, got `4` - at RANK"),
+        ("RANK", "4", "below WORLD_SIZE.*got `4` - at RANK"),
         ("LOCAL_RANK", "", "got nothing - at LOCAL_RANK"),
         ("MASTER_PORT", "", "got nothing - at MASTER_PORT"),
     ],
