@@ -163,7 +163,7 @@ def test_where_discriminators_change_places_generators_alone_are_mixed(logged: L
     mixing = only(mixing_of(directory))
     assert mixing.nets == ("G",)
     assert mixing.heard["a"] > 0 == mixing.heard["c"]
-    with pytest.raises(RecordError, match="not average.*`D`"):
+    with pytest.raises(RecordError, match=r"not average.*`D`"):
         mixing_of(directory, nets=("D",))
 
 
