@@ -54,7 +54,7 @@ OPTIONAL: Final = (*_PUSH, "exchange.", "fl.", "md.", "coordinator.", "swap.", "
 
 
 class Traits(NamedTuple):
-    """The properties that all algorithms of a family share."""
+    """The properties shared by a family of related algorithms, such as the settings they read."""
 
     reads: tuple[str, ...]
     """The keys in `OPTIONAL` that can affect the result of a simulation."""
@@ -118,7 +118,7 @@ TRAITS: Final[Mapping[Family, Traits]] = {
 # fmt: on
 
 
-NO_PERMUTATION = "daemons exchange at their own pace and cannot agree on a permutation"
+NO_PERMUTATION = "use `push`: nodes that run at their own pace cannot agree on a permutation"
 
 _OF_BUILT_IN_DRAWS = {
     f"exchange.{key}" for key in ("draw", "fixed_points", "fanout", "probability")
@@ -127,11 +127,12 @@ _OF_BUILT_IN_DRAWS = {
 
 @dataclass(frozen=True, kw_only=True)
 class Algorithm:
-    """Describes which networks are exchanged and with whom (thesis, section 4.1.2).
+    """Describes a distributed training algorithm: which networks its nodes exchange, and how.
 
-    Receivers are drawn separately for each group of networks. One group with both networks is the
-    joint exchange, one group per network is the independent exchange, and no group means no
-    exchange. An empty group stands for generated images.
+    `groups` lists the networks (`G`, the generator, and `D`, the discriminator) that are sent
+    together. Receivers are chosen separately for each group. So `(("G", "D"),)` sends both networks
+    to the same neighbors, `(("G",), ("D",))` sends them independently, and `()` sends nothing. An
+    empty group, `((),)`, sends generated images instead. See the thesis, section 4.1.2.
     """
 
     name: str
@@ -163,7 +164,10 @@ class Algorithm:
 
     @cached_property
     def family(self) -> Family:
-        """The algorithm's key in the tables of traits, systems, traffic and compatibility."""
+        """The family of related algorithms that this one belongs to, such as `federated`.
+
+        Properties that a whole family shares, such as `TRAITS`, are looked up by this name.
+        """
         if self.has_coordinator:
             return "split" if self.is_split else "federated"
         if not self.groups:
@@ -178,12 +182,20 @@ class Algorithm:
 
     @property
     def system(self) -> SystemName:
-        """The set of roles that its nodes play."""
+        """How the nodes are organized: as equal `peers`, or around a coordinator.
+
+        A `federated` coordinator combines its workers' networks. A `split` coordinator trains the
+        only generator, and its workers train the discriminators.
+        """
         return self.traits.system
 
     @cached_property
     def kinds(self) -> frozenset[str]:
-        """The names by which the rules in `run.compatibility` refer to this algorithm."""
+        """Tags that describe this algorithm: its family, and features such as `asynchronous`.
+
+        `run.compatibility` uses the tags to decide which settings the algorithm cannot be used
+        with.
+        """
         special = {
             "apart": len(self.groups) > 1,
             "own draw": self.has_own_draw,
@@ -194,31 +206,35 @@ class Algorithm:
 
     @property
     def has_own_draw(self) -> bool:
-        """Whether a custom function chooses the receivers."""
+        """Whether a custom function chooses the neighbors that a node sends its networks to."""
         return self.own is not None and self.own.algorithm.draw is not None
 
     @property
     def has_own_mixer(self) -> bool:
-        """Whether a custom function merges the received vectors."""
+        """Whether a custom function merges received networks into a node's own."""
         return self.own is not None and self.own.algorithm.mix is not None
 
     @property
     def own_drawn(self) -> tuple[tuple[Net, ...], ...]:
-        """The groups of networks whose receivers the custom draw chooses."""
+        """The entries of `groups` whose receivers a custom function chooses: all or none."""
         return self.groups if self.has_own_draw else ()
 
     @property
     def mixed(self) -> tuple[Net, ...]:
-        """The networks that are averaged."""
+        """The networks (`G`, `D`) that nodes average with those of other nodes."""
         return tuple(net for nets in self.groups for net in nets)
 
     @property
     def shared(self) -> tuple[Net, ...]:
-        """The networks that may leave a node, including in a vote or to initialize a new member."""
+        """The networks (`G`, `D`) that a node may ever send to another node.
+
+        This also covers the vote on the best networks after training, and initializing a node that
+        joins late.
+        """
         return self.mixed if self.family == "average" else NETS
 
     def reads(self, key: str) -> bool:
-        """Returns whether a configuration key can affect the algorithm's rounds."""
+        """Returns whether the setting named `key` can affect training with this algorithm."""
         if key == "exchange.weighting":
             return self.may_count_samples
         if self.has_own_draw and key in _OF_BUILT_IN_DRAWS:
@@ -228,12 +244,16 @@ class Algorithm:
         return key.startswith(self.traits.reads) or not key.startswith(OPTIONAL)
 
     def daemons_read(self, key: str) -> bool:
-        """Returns whether a key can affect daemons although it has no effect in lockstep."""
+        """Returns whether the setting `key` is one that the algorithm reads only in real nodes.
+
+        Such settings, like a coordinator's deadline, matter when nodes run as separate processes
+        (daemons), even if the synchronous simulator ignores them.
+        """
         others = ("fl.",) if self.staleness else _OF_PUSHES
         return key.startswith(self.traits.daemons_read) and not key.startswith(others)
 
     def unread(self, config: RunConfig) -> set[str]:
-        """Returns the keys that cannot affect the result of simulating this configuration."""
+        """Returns the names of the settings that have no effect on a simulation of `config`."""
         last = self.traits.last_step_reads if config.final != "none" else ()
         read = (*last, *(HOSTILE if config.final == "average" else ()))
         has_copies = self.sparse(config) is not None and not self.has_coordinator
@@ -250,18 +270,23 @@ class Algorithm:
         return unread | ({key for key in keys() if key.startswith(idle)} - {"attack.kind"})
 
     def sparse(self, config: RunConfig) -> tuple[float, int] | None:
-        """Returns the sparse codec's fraction of values and its rank, or `None` if there is
-        none."""
+        """Returns the parameters of the compression that `codec.sparse` selects, or `None` if off.
+
+        They are the fraction of values that is sent, and the rank of a low-rank approximation.
+        """
         text = self.usual_sparse if config.codec.sparse == "auto" else config.codec.sparse
         return None if text == "none" or not self.mixed else sparse_of(text)
 
     def sends_changes(self, config: RunConfig) -> bool:
-        """Returns whether workers send updates (`p2pgan.run.updates`) instead of networks."""
+        """Returns whether workers send the coordinator weight changes instead of whole networks."""
         is_needed = self.staleness or config.fl.fairness or self.sparse(config)
         return self.is_federated and bool(is_needed)
 
     def moments(self, net: Net, config: RunConfig) -> str:
-        """Returns the policy for a network's Adam moments; `stay` if it is not exchanged."""
+        """Returns the setting for what happens to a network's Adam moments when it is exchanged.
+
+        The result is `stay` (the moments remain at the node) for a network that is never exchanged.
+        """
         if net in self.swapped:
             return config.swap.moments
         return config.exchange.moments if net in self.mixed else "stay"
@@ -273,21 +298,23 @@ class Algorithm:
         return config.swap.every if net in self.swapped else config.swap.average_every
 
     def due(self, round_: int, config: RunConfig) -> tuple[tuple[Net, ...], ...]:
-        """Returns the groups of networks that are sent after a round (counted from 1)."""
+        """Returns the entries of `groups` that are sent after round `round_`, counted from 1."""
         is_due = round_ >= self.rounds_alone(config) and round_ % self.period("G", config) == 0
         return self.groups if is_due else ()
 
     def sends_apart(self, config: RunConfig) -> bool:
-        """Returns whether a built-in draw sends a node's two networks to different neighbors."""
+        """Returns whether a node sends generator and discriminator to different neighbors."""
         return len(self.groups) > 1 and config.revision > 1
 
     def swaps_due(self, round_: int, config: RunConfig) -> tuple[Net, ...]:
-        """Returns the networks that are swapped after a round."""
+        """Returns the networks that neighbors swap with each other after round `round_`."""
         return tuple(net for net in self.swapped if round_ % self.period(net, config) == 0)
 
     def rounds_alone(self, config: RunConfig) -> int:
-        """Returns the round after which nodes first send, or 0 if they need not train alone
-        first."""
+        """Returns the number of rounds that nodes train alone before they first send images.
+
+        It is 0 for algorithms that exchange networks instead of generated images.
+        """
         share = config.replay.alone if self.sends_images else 0
         return math.ceil(share * config.iterations / (config.exchange_every or 1))
 
@@ -304,17 +331,27 @@ class Algorithm:
 
     @property
     def last_step_groups(self) -> tuple[tuple[Net, ...], ...]:
-        """The groups that `final=average` averages, even after a run without exchanges."""
+        """The groups of networks that `final=average` averages across nodes after training.
+
+        If the algorithm itself exchanges nothing, both networks form one group.
+        """
         return self.groups or (NETS,)
 
     def weighting(
         self, config: ExchangeConfig, samples: int | None = None
     ) -> Averaging | SumWeights | None:
-        """Returns a new node's mixing weights, based on its image count `samples` if given."""
+        """Returns the object that decides how much each network counts when a node averages.
+
+        With `samples`, the node's number of training images, plain averaging is weighted by image
+        count. The result is `None` for pairwise averaging, which needs no such object.
+        """
         return weighting(self.merging, config, samples)
 
     def mixes_linearly(self, config: RunConfig) -> bool:
-        """Returns whether an exchange is a product `W X` whose weights follow from the draw."""
+        """Returns whether an exchange is a plain weighted average of the nodes' networks.
+
+        It is not with robust aggregation, a custom merge function or sparse compression.
+        """
         return config.robust.is_trusting and not self.has_own_mixer and not self.sparse(config)
 
     @property
@@ -334,21 +371,23 @@ class Algorithm:
         return self.has_coordinator and not self.is_split
 
     def last_step_draw(self, config: RunConfig) -> Draw:
-        """Returns the draw that the last step uses in lockstep.
+        """Returns the function that chooses receivers in the vote or averaging after training.
 
-        Votes go from node to node, because a coordinator has no data to score networks with.
+        Only the synchronous simulator uses it. Votes go from node to node even if there is a
+        coordinator, because a coordinator has no data to score networks with.
         """
         if self.has_coordinator and config.final == "agree":
             return push(config.exchange.fanout)
         return self.draw(config.exchange, lockstep=True)
 
     def draw(self, config: ExchangeConfig, *, lockstep: bool, taken: Arrivals = ()) -> Draw:
-        """Returns the function that chooses the receivers of each group of networks.
+        """Returns the function that chooses, in each round, which nodes receive whose networks.
 
         Args:
-            config: the exchange settings, which name the draw.
+            config: the exchange settings; `config.draw` names the method of choosing.
             lockstep: whether all nodes exchange at one instant, which a permutation needs.
-            taken: the draw of the other group in this round, whose receivers are avoided.
+            taken: each node's senders of the other network in this round. A sender avoids using the
+                same receiver again.
         Raises:
             ConfigError: if a permutation is requested but nodes exchange at their own pace.
         """
@@ -371,7 +410,7 @@ class Algorithm:
 
 
 def _drawn(name: str, draw: Callable[[own.Exchange], list[str]]) -> Algorithm:
-    """Returns joint gossip with a custom choice of receivers."""
+    """Returns a variant of `gossip` in which the function `draw` chooses a node's receivers."""
     return Algorithm(name=name, groups=(NETS,), own=OwnCode(own.Algorithm(draw), name))
 
 
@@ -406,7 +445,7 @@ OWN_ALGORITHMS = Registry[OwnCode]("the algorithm", "--algorithm FILE.py:NAME")
 
 
 def algorithm(name: str) -> Algorithm:
-    """Returns the algorithm with this name.
+    """Returns the built-in or user-defined algorithm called `name`.
 
     Raises:
         ConfigError: if the name is unknown, or its user code has not been loaded.

@@ -20,7 +20,10 @@ from p2pgan.types import Net
 
 
 class Crowd(NamedTuple):
-    """Statistics of the other nodes' vectors."""
+    """The element-wise mean and standard deviation of other nodes' flattened network weights.
+
+    Some attacks use these statistics to forge weights.
+    """
 
     mean_P: Tensor
     deviation_P: Tensor
@@ -33,7 +36,10 @@ class Crowd(NamedTuple):
 
 
 def attackers(config: AttackConfig, nodes: Sequence[str], seed: int) -> frozenset[str]:
-    """Returns the ids of a run's attackers. Every process computes the same set."""
+    """Returns the ids of the nodes that act as attackers, to test robust aggregation.
+
+    Unless `config` names them, they are sampled with `seed`, so every process gets the same set.
+    """
     if config.kind == "none":
         return frozenset()
     if config.members:
@@ -50,7 +56,9 @@ def forged(
     receiver_P: Tensor | None = None,
     crowd: Crowd | None = None,
 ) -> Tensor:
-    """Returns the forged vector that an attacker sends instead of its own.
+    """Returns the forged weights that an attacking node sends in place of its real network.
+
+    A "vector" below is a network's flattened weights. Two attacks come from the literature:
 
     - `dissensus` pushes the receiver away from the others (He, Karimireddy and Jaggi,
       *Byzantine-robust decentralized learning via ClippedGossip*, 2022, section 5). Their attack
@@ -94,7 +102,10 @@ def _noise(own_P: Tensor, strength: float, rng: np.random.Generator) -> Tensor:
 
 
 class Liar:
-    """An attacker that does not know the other nodes' vectors, such as a worker."""
+    """Forges what an attacking node sends, using only that node's own values.
+
+    It serves nodes that never see the networks of others, such as a coordinator's workers.
+    """
 
     STATE = ("_rng",)
 
@@ -102,7 +113,10 @@ class Liar:
         self._config, self._rng = config, stream(seed, node, "attack")
 
     def sent(self, net: Net, own: Tensor) -> Tensor:
-        """Returns the forged version of a tensor, or `own` if its network is not attacked."""
+        """Returns what the attacker sends in place of `own`, its real tensor for network `net`.
+
+        That is `own` itself if the attack does not target `net`.
+        """
         if net not in self._config.poisoned:
             return own
         return forged(self._config, own.flatten(), self._rng).view_as(own)

@@ -39,33 +39,40 @@ DIFFERENCE_SHARE = 0.5
 
 
 class Rows(NamedTuple):
-    """A matrix that stores equal rows once: row `i` is row `row_of_N[i]` of `w_MN`."""
+    """A mixing matrix `W`, whose entry `(i, j)` is the share of node `j` in node `i`'s average.
+
+    Equal rows are stored only once: row `i` of `W` is row `row_of_N[i]` of the sparse `w_MN`.
+    """
 
     w_MN: "csr_array"
     row_of_N: np.ndarray
 
 
 def sparse_matrix(content: Any, shape: tuple[int, int] | None = None) -> "csr_array":
-    """Returns a `csr_array`. SciPy is imported lazily, because a gossiping daemon needs none."""
+    """Returns `scipy.sparse.csr_array(content, shape)`.
+
+    SciPy is imported only when this is called, because a real gossip node does not need it.
+    """
     from scipy.sparse import csr_array
 
     return csr_array(content, shape)
 
 
 def arrival_weight(arrivals: int) -> float:
-    """Returns the weight of each arrival and of the node's own vector: `1 / (1 + arrivals)`.
+    """Returns `1 / (1 + arrivals)`, each network's share when a node averages uniformly.
 
-    One arrival gives the thesis's pairwise average (section 4.1.2), none leaves the vector
-    unchanged, and arrivals from all others give the coordinator's mean. For several arrivals we
-    chose the uniform mean, because it does not depend on their order.
+    `arrivals` is the number of networks that the node has received; its own counts as one more. One
+    received network gives the thesis's pairwise average (section 4.1.2). For several we chose the
+    uniform mean, because it does not depend on their order.
     """
     return 1.0 / (1 + arrivals)
 
 
 def shares(own: float, weights: Sequence[float]) -> np.ndarray:
-    """Returns the own weight followed by the arrivals' weights, normalized to sum to 1; float64.
+    """Normalizes the averaging coefficients `[own, *weights]` to sum to 1, as a float64 array.
 
-    The weights may differ by many orders of magnitude, but at least one must be above 0.
+    `own` belongs to the node's own network, and `weights` to the received ones. They may differ by
+    many orders of magnitude, but at least one must be above 0.
     """
     weights_M = np.array([own, *weights], dtype=np.float64)
     weights_M /= weights_M.max()
@@ -74,10 +81,11 @@ def shares(own: float, weights: Sequence[float]) -> np.ndarray:
 
 
 def mixing_rows(arrivals: Arrivals) -> Rows:
-    """Returns the mixing matrix `W` of an exchange: float64, with rows that sum to 1.
+    """Returns the mixing matrix `W` with which each node averages its own and received networks.
 
-    `X <- W X` mixes all nodes. `W` is the identity without arrivals, `(I + P_σ) / 2` for a
-    permutation, and `11ᵀ / n` (one stored row) if every node receives from all.
+    `arrivals[i]` lists the nodes that node `i` receives from, and all count equally. `W` is float64
+    and its rows sum to 1. If `X` holds one node's flattened weights per row, `W X` is the result of
+    the exchange.
     """
     row_of_N = np.empty(len(arrivals), dtype=np.int64)
     known: dict[Sequence[int], int] = {}
@@ -95,7 +103,7 @@ def mixing_rows(arrivals: Arrivals) -> Rows:
 
 
 def copying_rows(sources_N: Sequence[int]) -> Rows:
-    """Returns the matrix `W` that replaces node `i`'s vector with that of node `sources_N[i]`."""
+    """Returns the mixing matrix that gives node `i` a copy of node `sources_N[i]`'s network."""
     taken, row_of_N = np.unique(np.asarray(sources_N, dtype=np.int64), return_inverse=True)
     starts = np.arange(len(taken) + 1)
     shape = (len(taken), len(sources_N))
@@ -103,8 +111,11 @@ def copying_rows(sources_N: Sequence[int]) -> Rows:
 
 
 def swapping_rows(sources_N: Sequence[int], kept: float) -> Rows:
-    """Returns the matrix `W` that gives each node its source's vector, blended with a fraction
-    `kept` of its own. A node that is its own source is unchanged."""
+    """Returns the mixing matrix of a swap, in which node `i` gets node `sources_N[i]`'s network.
+
+    The received network is blended with a fraction `kept` of the node's own. A node that is its own
+    source is unchanged.
+    """
     weights = [
         {source: 1.0} if source == node or not kept else {source: 1 - kept, node: kept}
         for node, source in enumerate(sources_N)
@@ -135,7 +146,10 @@ def unique_rows(w_NN: "csr_array") -> Rows:
 
 @torch.no_grad()
 def mix(rows: Rows, vectors_NP: Tensor) -> None:
-    """Computes `X <- W X` in place for vectors `(N, P)`, skipping rows that do not change.
+    """Applies the mixing matrix `W` (`rows`) to all nodes in place: `X <- W X`.
+
+    `X` is `vectors_NP`, with one node's flattened weights per row. Nodes that `W` leaves unchanged
+    are skipped.
 
     Columns are independent, so mixing them in chunks gives the same result.
     """
@@ -187,10 +201,11 @@ class _Bags(NamedTuple):
 def _one_row(
     weights: tuple[float, ...], dtype: torch.dtype, device: torch.device
 ) -> tuple[_Bags, tuple[float, ...]]:
-    """Returns one row of `W` and the arrivals' normalized weights; the own weight comes first.
+    """Normalizes one node's averaging coefficients, of which the first is for its own network.
 
-    Its sum equals that of `weighted_sums` bit for bit. Rows are cached, because the same few recur
-    and building one costs far more than summing small vectors.
+    Returns them in the form that `_sums` takes, and the shares of the received networks as floats.
+    Summing with them matches `weighted_sums` bit for bit. Results are cached, because the same few
+    recur and building one costs far more than summing small vectors.
     """
     shares_N, count = shares(weights[0], weights[1:]), len(weights)
     bag = _Bags(
@@ -212,7 +227,10 @@ def _bags(w_MN: "csr_array", vectors_NP: Tensor) -> _Bags:
 
 
 def _sums(bags: _Bags, vectors_NC: Tensor) -> Tensor:
-    """Computes rows of `W X` with `embedding_bag`, whose kernel runs at memory speed."""
+    """Returns weighted sums of the rows of `vectors_NC`, one for each weight list in `bags`.
+
+    It uses `embedding_bag` as a sparse matrix product, because that kernel runs at memory speed.
+    """
     return embedding_bag(
         bags.sources,
         vectors_NC,
@@ -236,7 +254,7 @@ def _parts(total: int, each: int) -> Iterator[slice]:
 
 
 def _stays(rows: Rows) -> np.ndarray:
-    """Returns for each node whether its row of `W` leaves its vector unchanged."""
+    """Returns one boolean per node: whether the mixing matrix leaves its network unchanged."""
     w_MN, row_of_N = rows
     starts = w_MN.indptr[:-1]
     alone_M = np.diff(w_MN.indptr) == 1
@@ -247,7 +265,7 @@ def _stays(rows: Rows) -> np.ndarray:
 
 
 class Incoming(NamedTuple):
-    """A vector that a node has received."""
+    """A network's flattened weights as received from a neighbor, and how to merge them."""
 
     vector_P: Tensor
     weight: float = 1.0
@@ -257,14 +275,15 @@ class Incoming(NamedTuple):
 
 
 def merge(own_P: Tensor, incoming: Sequence[Incoming], own_weight: float = 1.0) -> list[float]:
-    """Merges received vectors into a node's vector `(P,)` in place; `mix` for a single node.
+    """Merges the received networks `incoming` into a node's flattened weights `own_P`, in place.
 
-    Vectors without a base go into a weighted mean with the node's vector. For each other vector,
-    half its difference from its base is added: `x <- x + (x_k - b_k) / 2`. If both nodes of a pair
-    do this, the sum of their vectors is preserved, even if they have changed since being sent.
+    Networks without a `base_P` are averaged with `own_P`, which counts with `own_weight`. A network
+    with a `base_P` comes from a two-way exchange in which this node sent `base_P`, and half the
+    difference is added: `own += (received - base) / 2`. If both nodes do this, the sum of their
+    networks is preserved, even if they have trained since sending.
 
     Returns:
-        The share of each arrival in the result, in order.
+        The share of each received network in the result, in order.
     """
     means = [arrival for arrival in incoming if arrival.base_P is None]
     mean_shares: tuple[float, ...] = ()
@@ -298,5 +317,5 @@ def consensus_of(distances_N: np.ndarray) -> float:
 
 
 def consensus_distance(vectors_NP: Tensor) -> float:
-    """Returns the consensus distance of these vectors, which is 0 if they are all equal."""
+    """Returns how far nodes disagree: the root-mean-square distance of the rows from their mean."""
     return consensus_of(distances_from_mean(vectors_NP))

@@ -36,10 +36,12 @@ Roster = Mapping[str, bytes]
 
 
 class Masks:
-    """Creates and removes one node's masks.
+    """One node's side of secure aggregation among peers: hides its values with random masks.
 
-    Masks differ from one `boot` (start of the process) to the next, because the words may differ.
-    With the same `secret`, a restarted node can still reveal the key of an earlier boot.
+    Each mask is either shared with one other node, so that it cancels in the sum, or private, and
+    removed later with a key that the node reveals. Masks change with every start of the process
+    (`boot`), because the values may change too. With the same `secret`, a restarted node can still
+    reveal the key from an earlier start.
     """
 
     def __init__(
@@ -49,17 +51,21 @@ class Masks:
         secret: bytes,
         public_of: Callable[[str], bytes | None] | None = None,
     ) -> None:
-        """Derives the key pair of this boot.
+        """Derives the node's key pair from its `secret` and `boot`, the id of this process start.
 
-        If `public_of` gives the members' long-term keys, masks depend on those too. A member that
-        forges a roster entry in another's name then cannot remove that entry's mask.
+        `public_of`, if given, returns a node's long-term public key, and masks then depend on those
+        keys too. A participant that announces a key in another node's name then cannot remove the
+        mask that belongs to that name.
         """
         self._node, self._boot, self._secret, self._public_of = node, boot, secret, public_of
         self._pair = KeyPair(derive(self._of(boot), b"sum keys", PRIVATE_BYTES))
 
     @property
     def public(self) -> bytes:
-        """The public key. Its last bit, which X25519 ignores, is set if long-term keys are used."""
+        """The public key that other nodes need to derive the masks they share with this node.
+
+        Its last bit, which X25519 ignores, is set if masks also depend on long-term keys.
+        """
         public = self._pair.public
         return public[:-1] + bytes([public[-1] | _BOUND * (self._public_of is not None)])
 
@@ -80,11 +86,13 @@ class Masks:
         return True
 
     def mask(self, words: bytes, roster: Roster) -> bytes:
-        """Returns `words` with this node's masks for `roster` added.
+        """Returns this node's values with its masks added, so that they are safe to send.
 
         Args:
-            words: must be the same in every call, because a roster always gives the same masks.
-            roster: at least `SUMMANDS_MIN` nodes, this one among them.
+            words: the values, as 64-bit integers. They must be the same in every call, because the
+                same participants always give the same masks.
+            roster: the public key of each participant in the sum, by node name. There must be at
+                least `SUMMANDS_MIN` participants, this node among them.
         """
         assert len(roster) >= SUMMANDS_MIN, "a sum that would tell a single node's words"
         assert roster[self._node] == self.public, "a roster without us"
@@ -98,15 +106,17 @@ class Masks:
         return sum_P.tobytes()
 
     def key(self, roster: Roster, boot: str = "") -> bytes:
-        """Returns the key of the node's own mask, for the current or an earlier `boot`.
+        """Returns the key that removes this node's private mask from a sum.
 
-        The caller must reveal the key for one roster only.
+        `roster` holds the public keys of the sum's participants. `boot` selects an earlier start of
+        the process instead of the current one. Reveal a key for only one set of participants,
+        because the difference of two sums could expose a single node's values.
         """
         return self._own(digest_of(roster), boot or self._boot)
 
     @staticmethod
     def total(masked: Sequence[tuple[bytes, bytes]]) -> bytes:
-        """Returns the unmasked sum, given each member's masked words and own-mask key."""
+        """Returns the unmasked sum, from each participant's results of `mask` and `key`."""
         sum_P = np.zeros(len(masked[0][0]) // WORD.itemsize, WORD)
         for words, key in masked:
             sum_P += np.frombuffer(words, WORD)
@@ -115,11 +125,11 @@ class Masks:
 
     @staticmethod
     def learn(total: bytes) -> bytes:
-        """Accepts a sum that another node has computed."""
+        """Returns `total`, a sum that another node has already unmasked, unchanged."""
         return total
 
     def _of(self, boot: str) -> bytes:
-        """Derives the secret for one boot of the node."""
+        """Derives the secret that the node uses during the process start with the id `boot`."""
         return derive(self._secret + boot.encode(), b"sum life", PRIVATE_BYTES)
 
     def _own(self, digest: bytes, boot: str) -> bytes:
@@ -127,7 +137,7 @@ class Masks:
 
 
 def digest_of(roster: Roster) -> bytes:
-    """Returns the hash of a roster, which goes into the keys of all its masks."""
+    """Hashes the names and public keys of a sum's participants; all mask keys depend on it."""
     digest = blake2b()
     for node, public in sorted(roster.items()):
         name = node.encode()

@@ -29,7 +29,7 @@ class Movement:
     STATE = ("_sent",)
 
     def __init__(self, start: Mapping[Net, Tensor], threshold: float) -> None:
-        """The initial networks count as sent, since all nodes know them.
+        """Starts tracking. The initial networks count as already sent, since all nodes know them.
 
         Args:
             start: the exchanged networks, `(P,)` each, without moments. They are copied.
@@ -57,7 +57,7 @@ class Movement:
         return self._sent
 
     def recall(self, sent: Mapping[Net, Tensor]) -> None:
-        """Records these networks as the last ones sent."""
+        """Stores `sent` as the networks last sent, against which later changes are measured."""
         for net, sent_P in self._sent.items():
             sent_P.copy_(sent[net])
 
@@ -65,9 +65,11 @@ class Movement:
 def movement(
     chosen: Algorithm, config: ExchangeConfig, own: Mapping[Net, Tensor]
 ) -> Movement | None:
-    """Returns a new node's send trigger, or `None` if the node sends after every round.
+    """Returns the tracker that lets a node skip sending while its networks have barely changed.
 
-    Pairwise exchanges, swaps and coordinators have no trigger, because every node must answer.
+    `chosen` is the algorithm and `own` holds the node's initial networks. The result is `None` if
+    `exchange.threshold` is 0, or if the algorithm needs every node to send (pairwise averaging,
+    swaps, coordinators).
     """
     if not config.threshold or not chosen.reads("exchange.threshold"):
         return None
@@ -107,11 +109,13 @@ class Tracking:
     STATE = ("_starts_OP", "_own_OP")
 
     def __init__(self, exchanged_OE: Tensor, corrections_OP: Tensor) -> None:
-        """Starts tracking for nodes that have not trained yet.
+        """Starts gradient tracking for nodes that have not trained yet.
 
         Args:
-            exchanged_OE: the exchanged rows: the network first, its movement last. Used in place.
-            corrections_OP: the corrections added per iteration, initially 0. Changed in place.
+            exchanged_OE: what the nodes exchange, one row each. A row begins with the network's
+                weights and ends with their change per iteration. It is used in place.
+            corrections_OP: what is added to each node's weights after every iteration; initially 0,
+                and changed in place.
         """
         size = corrections_OP.shape[1]
         self._networks_OP, self._moves_OP = exchanged_OE[:, :size], exchanged_OE[:, -size:]
@@ -122,12 +126,18 @@ class Tracking:
         """A copy of the nodes' own movements, because the exchange overwrites them."""
 
     def arrive(self, iterations: int) -> None:
-        """Records the movement per iteration, before the networks are sent."""
+        """Ends a round of training: stores the weights' mean change over its `iterations`.
+
+        The change is written to the exchanged rows, so call this before the networks are sent.
+        """
         torch.sub(self._networks_OP, self._starts_OP, out=self._own_OP).div_(iterations)
         self._moves_OP.copy_(self._own_OP)
 
     def depart(self) -> None:
-        """Updates the corrections after an exchange, and starts a round."""
+        """Updates the corrections after an exchange, and starts the next round.
+
+        A node's correction grows by the averaged weight change minus the node's own change.
+        """
         self._corrections_OP.add_(self._moves_OP).sub_(self._own_OP)
         self.begin()
 
@@ -137,7 +147,7 @@ class Tracking:
         self._own_OP.copy_(self._moves_OP)
 
     def memory(self) -> Tensor:
-        """Returns the state for a checkpoint, `(O, 4P)`."""
+        """Returns the state for a checkpoint: four values per network weight, one row per node."""
         parts = (self._starts_OP, self._own_OP, self._moves_OP, self._corrections_OP)
         return torch.cat(parts, 1)
 

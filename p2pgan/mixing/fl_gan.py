@@ -23,17 +23,18 @@ T = TypeVar("T")
 
 
 def count(fraction: float, workers: int) -> int:
-    """Returns K, the number of workers that take part in a round: `max(1, round(C n))`.
+    """Returns how many of the `workers` train in a round: `fraction` of them, and at least 1.
 
-    McMahan et al. write `max(C n, 1)` without saying how to round. We round halves to even.
+    McMahan et al. (FedAvg) do not say how to round. We round halves to even.
     """
     return max(1, round(fraction * workers))
 
 
 def asked(made_of: int, over_selection: float, workers: int) -> int:
-    """Returns how many workers to ask so that `made_of` answer in time, at most all of them.
+    """Returns how many workers to ask for an update when a round needs `made_of` updates.
 
-    Bonawitz et al. 2019 (section 3.1) ask 1.3 times as many as they need.
+    That is `over_selection` times as many, since some will be too slow, but at most all `workers`.
+    Bonawitz et al. 2019 (section 3.1) use a factor of 1.3.
     """
     wanted = round(over_selection * made_of, 6)  # else 1.1 * 30 would round up to 34
     return min(workers, math.ceil(wanted))
@@ -65,7 +66,9 @@ def shares(samples: Sequence[int], weighting: str) -> np.ndarray:
 
 
 def fair(weights: npt.ArrayLike, losses: npt.ArrayLike, q: float) -> np.ndarray:
-    """Returns the q-FFL weights `p F^q / Σ p F^q` (Li et al. 2020, equation 2), in float64.
+    """Returns averaging coefficients that favor workers with a high loss, as float64.
+
+    They are `weights * losses^q`, normalized to sum to 1 (q-FFL; Li et al. 2020, equation 2).
 
     We keep the step size of the plain mean, whereas q-FedAvg estimates it from a Lipschitz
     constant.
@@ -76,19 +79,19 @@ def fair(weights: npt.ArrayLike, losses: npt.ArrayLike, q: float) -> np.ndarray:
 
 
 def stretch(model_E: Tensor, own_E: Tensor, kept: float) -> None:
-    """Writes a worker's elastic step `(1 - β) w + β w_i` to `model_E` (EASGD; thesis, section 2.3).
+    """Blends a worker's previous weights `own_E` into the coordinator's `model_E`, in place.
 
-    If the worker has diverged, `model_E` is left unchanged.
+    The result is `(1 - kept) * model_E + kept * own_E`, as in elastic averaging (EASGD; thesis,
+    section 2.3). If `own_E` is not finite, `model_E` is left unchanged.
     """
     if own_E.isfinite().all():
         model_E.lerp_(own_E, kept)
 
 
 def mean(updates: Sequence[Tensor], weights_K: np.ndarray) -> Tensor:
-    """Returns the weighted mean `(P,)` of the workers' updates.
+    """Returns the mean of the workers' `updates`, weighted by `weights_K`, which must sum to 1.
 
-    Updates are networks or their changes: the mean network is the old one plus the
-    mean change, since weights sum to 1.
+    The updates are flat vectors, and may be either whole networks or changes to a network.
     """
     w_1K = sparse_matrix(np.asarray(weights_K)[None])
     return weighted_sums(w_1K, torch.stack(list(updates)))[0]
@@ -101,7 +104,7 @@ def robust_mean(
     begun_E: Tensor | None,
     size: int,
 ) -> Tensor:
-    """Returns a robust aggregate `(E,)` of the workers' updates.
+    """Combines the workers' updates into one vector with a rule that resists forged updates.
 
     Exchanged Adam moments are aggregated separately from their network. They are so much smaller
     than the weights that forged moments would not show in a joint distance.
@@ -124,8 +127,11 @@ def robust_mean(
 
 
 def mean_rows(chosen: Sequence[int], weights_K: npt.ArrayLike, nodes: int) -> Rows:
-    """Returns the matrix `W` that gives all nodes the mean of the `chosen` nodes (ascending
-    indices), stored as one shared row."""
+    """Returns the mixing matrix that gives every node the weighted mean of the `chosen` nodes.
+
+    `chosen` holds ascending node indices, `weights_K` their shares in the mean, and `nodes` is the
+    total number of nodes.
+    """
     columns = np.asarray(chosen, dtype=np.int64)
     starts = np.array([0, len(columns)])
     weights = np.asarray(weights_K, dtype=np.float64)

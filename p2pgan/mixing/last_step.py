@@ -50,7 +50,10 @@ WORST = 1e9
 
 
 class Vote(NamedTuple):
-    """The score that a judge gave a candidate on the judge's own shard."""
+    """One node's score for another node's networks, in the election of the best after training.
+
+    `origin` trained the networks, and `judge` scored them on its own data.
+    """
 
     origin: str
     judge: str
@@ -59,7 +62,11 @@ class Vote(NamedTuple):
 
 
 class Stage(Enum):
-    """A stage of the election that follows training."""
+    """A stage of the election in which nodes choose the best networks after training.
+
+    Nodes score their neighbors' networks (`JUDGING`), gossip the scores (`COUNTING`), and pass the
+    best networks on (`SPREADING`).
+    """
 
     JUDGING = "judging"
     COUNTING = "counting"
@@ -68,7 +75,7 @@ class Stage(Enum):
 
 @dataclass(frozen=True)
 class Schedule:
-    """Assigns the rounds of the election to its stages."""
+    """Says which rounds belong to which stage in the election of the best networks."""
 
     spread: int
     """The number of rounds in which a message from any node reaches all (`spreading_rounds`)."""
@@ -78,23 +85,26 @@ class Schedule:
         return JUDGING_ROUNDS + 2 * self.spread
 
     def stage(self, round_: int) -> Stage:
-        """Returns the stage of a round, counted from 1."""
+        """Returns the election stage that round `round_` (counted from 1) belongs to."""
         if round_ <= JUDGING_ROUNDS:
             return Stage.JUDGING
         return Stage.COUNTING if round_ <= JUDGING_ROUNDS + self.spread else Stage.SPREADING
 
 
 def judges_of(neighbors: Sequence[T], rng: np.random.Generator) -> list[T]:
-    """Returns the neighbors that a node asks to judge its pair, one per round of judging.
+    """Picks the random neighbors that will score a node's trained networks, one per round.
 
-    The configured draw is not used, so that every pair gets equally many judges. A permutation may
-    map a node to itself, and on a star it makes most nodes wait for many rounds.
+    It picks `JUDGING_ROUNDS` of them, or all if there are fewer. The run's usual choice of
+    receivers is not used, because it would give some nodes' networks fewer scores than others.
     """
     return push_targets(neighbors, JUDGING_ROUNDS, rng)
 
 
 def judging(neighbors: Neighbors, rng: np.random.Generator) -> list[Arrivals]:
-    """Returns the arrivals of each round of judging, drawn for all nodes at once."""
+    """Chooses, for all nodes at once, which neighbors score their networks after training.
+
+    In the result, `[round][node]` lists the nodes whose networks `node` scores in that round.
+    """
     rounds: list[list[list[int]]] = [[[] for _ in neighbors] for _ in range(JUDGING_ROUNDS)]
     for candidate, around in enumerate(neighbors):
         for arrivals, judge in zip(rounds, judges_of(around, rng), strict=False):
@@ -103,7 +113,9 @@ def judging(neighbors: Neighbors, rng: np.random.Generator) -> list[Arrivals]:
 
 
 class Book:
-    """A collection of votes, indexed by origin and judge.
+    """The scores (votes) that nodes have given each other's networks, as known to one node.
+
+    A candidate is the networks that one node (the `origin`) trained; a judge is a scoring node.
 
     Merging is commutative, associative and idempotent, so reordered or repeated messages do not
     matter. If a faulty judge reports two scores for one candidate, the worse one counts.
@@ -133,7 +145,7 @@ class Book:
             self.changes += 1
 
     def merge(self, other: "Book") -> None:
-        """Adds all votes of another book."""
+        """Adds all the votes in `other` to this collection."""
         for origin, by_judge in other._scores.items():
             if self._scores.get(origin) != by_judge:
                 for judge, score in by_judge.items():
@@ -145,12 +157,15 @@ class Book:
         return copied
 
     def scores(self, origin: str) -> Mapping[str, float]:
-        """Returns a candidate's scores, by judge."""
+        """Returns the scores given to the networks that node `origin` trained, by scoring node."""
         return self._scores.get(origin, {})
 
 
 class Merit(NamedTuple):
-    """A candidate's sort key; lower is better. Ties are broken by origin, so one is the best."""
+    """The sort key of one node's networks in the election of the best; lower is better.
+
+    Ties are broken by `origin`, the id of that node, so that there is exactly one winner.
+    """
 
     score: float
     """The score that an average judge would give; infinite without votes or after divergence."""
@@ -159,12 +174,13 @@ class Merit(NamedTuple):
 
 
 def merits(book: Book) -> dict[str, Merit]:
-    """Returns the merit of every candidate that has votes.
+    """Combines the votes in `book` into one sort key for each node whose networks were scored.
 
-    A vote is modeled as a mean plus a candidate effect, a judge effect and noise. The effects are
+    Some nodes score more harshly than others. So a vote is modeled as an overall mean, plus an
+    effect of the scored networks, plus an effect of the scoring node, plus noise. The effects are
     fitted by least squares and shrunk toward 0 if there are few votes, so that one lucky vote does
-    not decide. Equal books give exactly equal merits. A diverged pair cannot win, and its votes are
-    left out of the fit.
+    not decide. Equal votes give exactly equal results. Diverged networks get an infinite score, and
+    their votes are left out of the fit.
     """
     votes = sorted(book)
     diverged = {vote.origin for vote in votes if vote.score >= WORST}
@@ -195,10 +211,11 @@ def _fitted(votes: Sequence[Vote]) -> dict[str, float]:
 
 
 class Voter:
-    """Holds one node's state in an election: its vote book and the pair that it would adopt.
+    """One node's state while nodes elect the best generator and discriminator after training.
 
-    A node can always fall back on its own pair. So a candidate that others drop while votes are
-    still in transit is not lost as long as its origin is alive.
+    It holds the votes that the node knows, and which node's networks it would adopt. A node can
+    always fall back on its own networks. So networks that others discard while votes are still in
+    transit are not lost, as long as the node that trained them is alive.
     """
 
     def __init__(self, node: str) -> None:
@@ -211,21 +228,24 @@ class Voter:
 
     @property
     def choice(self) -> str:
-        """The origin of the best pair that this node holds, either its own or a received one."""
+        """The id of the node that trained the best networks held here; it may be this node."""
         return min(self.node, self._held, key=self.merit)
 
     def merit(self, origin: str) -> Merit:
-        """Returns a candidate's merit according to this node's vote book."""
+        """Returns the sort key (lower is better) of node `origin`'s networks, by known votes."""
         if self._counted != self.book.changes:
             self._merits, self._counted = merits(self.book), self.book.changes
         return self._merits.get(origin, Merit(math.inf, origin, 0))
 
     def may_judge(self, origin: str) -> bool:
-        """Returns whether this node may vote on a candidate: once each, and never on its own."""
+        """Returns whether this node may score `origin`'s networks: only once, and never its own."""
         return origin != self.node and self.node not in self.book.scores(origin)
 
     def judged(self, origin: str, score: float) -> float:
-        """Records the node's own vote and returns its score, `WORST` for NaN."""
+        """Records this node's `score` for `origin`'s networks, and returns the recorded value.
+
+        A score that is NaN or above `WORST` is recorded as `WORST`.
+        """
         score = score if score <= WORST else WORST
         self.book.add(Vote(origin, self.node, score))
         return score
@@ -235,18 +255,21 @@ class Voter:
         return tuple(self.book)
 
     def hear(self, votes: Iterable[tuple[str, str, float]]) -> None:
-        """Records a peer's votes, except those in this node's name and candidates' self-votes."""
+        """Records votes received from a peer, each as `(scored node, scoring node, score)`.
+
+        It ignores votes that claim to come from this node, and votes of a node for itself.
+        """
         for origin, judge, score in votes:
             if judge not in (self.node, origin):
                 self.book.add(Vote(origin, judge, score))
 
     def is_better(self, origin: str) -> bool:
-        """Returns whether the known votes rank a received pair above the best one held."""
+        """Returns whether the votes rank `origin`'s networks above the best held here."""
         merit = self.merit(origin)
         return merit.score < math.inf and merit < self.merit(self.choice)
 
     def keep(self, origin: str) -> None:
-        """Records that this node now holds the pair from `origin`."""
+        """Records that this node now holds a copy of the networks that node `origin` trained."""
         self._held = origin
 
 
@@ -283,10 +306,11 @@ AVERAGING_FACTOR = 1000.0
 
 
 def spreading_rounds(draw: Draw, neighbors: Neighbors, rng: np.random.Generator) -> int:
-    """Returns the number of rounds in which a message from any node reaches all connected nodes.
+    """Estimates how many gossip rounds a message from any node needs to reach all connected nodes.
 
-    The result is `MARGIN` times the slowest of `TRIALS_MIN` to `TRIALS_MAX` trials, and at most
-    `ROUNDS_MAX`. Each trial tracks up to `COLUMNS` messages.
+    It simulates `draw`, the function that chooses receivers, on the graph `neighbors`. The result
+    is `MARGIN` times the slowest of `TRIALS_MIN` to `TRIALS_MAX` trials, and at most `ROUNDS_MAX`.
+    Each trial tracks up to `COLUMNS` messages.
     """
     nodes = len(neighbors)
     pieces_N = _pieces(neighbors)
@@ -309,11 +333,12 @@ def spreading_rounds(draw: Draw, neighbors: Neighbors, rng: np.random.Generator)
 
 
 def averaging_rounds(draw: Draw, neighbors: Neighbors, rng: np.random.Generator) -> int:
-    """Returns the number of rounds that shrink the consensus distance by `AVERAGING_FACTOR`.
+    """Estimates how many gossip rounds shrink the nodes' disagreement by `AVERAGING_FACTOR`.
 
-    The result is the slowest of several trials with Gaussian vectors, and at most `ROUNDS_MAX`. The
-    spectral gap would suffice for doubly stochastic matrices, but pushes do not preserve the mean.
-    Disconnected nodes are not expected to agree.
+    It simulates `draw`, the function that chooses receivers, on the graph `neighbors` with Gaussian
+    vectors. The result is the slowest of several trials, and at most `ROUNDS_MAX`. The spectral gap
+    cannot be used instead, because one-way sends do not preserve the mean. Disconnected nodes are
+    not expected to agree.
     """
     nodes = len(neighbors)
     pieces_N = _pieces(neighbors)
@@ -332,7 +357,11 @@ def averaging_rounds(draw: Draw, neighbors: Neighbors, rng: np.random.Generator)
 
 
 def _slowest(play: Callable[[], int], nodes: int, most: int) -> int:
-    """Returns the largest round count of several trials. It runs fewer trials if they are long."""
+    """Calls `play`, which simulates a trial and returns its rounds, and returns the maximum.
+
+    It runs up to `most` trials, but stops after as few as `TRIALS_MIN` once the total rounds times
+    `nodes` reach the budget `NODE_ROUNDS`.
+    """
     taken: list[int] = []
     while len(taken) < TRIALS_MIN or (len(taken) < most and sum(taken) * nodes < NODE_ROUNDS):
         taken.append(play())
@@ -350,7 +379,7 @@ def _pieces(neighbors: Neighbors) -> np.ndarray:
 
 
 def _pairs(arrivals: Arrivals) -> tuple[np.ndarray, np.ndarray]:
-    """Returns the receiver and the sender of every arrival, as two arrays."""
+    """Flattens each node's list of senders into two parallel arrays: receivers and senders."""
     receivers = np.repeat(np.arange(len(arrivals)), [len(sources) for sources in arrivals])
     sources = np.array([source for sources in arrivals for source in sources], dtype=np.int64)
     return receivers, sources

@@ -13,7 +13,7 @@ Places = dict[int, str]
 
 
 def batch_count(setting: int | str, discriminators: int, logarithm: str = "binary") -> int:
-    """Returns k, the number of batches generated per iteration.
+    """Returns how many batches of images MD-GAN's coordinator generates per iteration.
 
     Args:
         setting: a number, or `log` for `max(1, floor(log n))` (thesis, section 5.2.2).
@@ -25,7 +25,9 @@ def batch_count(setting: int | str, discriminators: int, logarithm: str = "binar
 
 
 def batches_of(slot: int, batches: int) -> tuple[int, int]:
-    """Returns the indices of the batches that a discriminator judges (`g`) and learns from (`d`).
+    """Returns which two of the `batches` generated batches discriminator number `slot` gets.
+
+    It gives the generator feedback on the first (`g`), and trains itself on the second (`d`).
 
     Thesis, section 5.2.2: `X_j^(g) = X^((j mod k) + 1)`, `X_j^(d) = X^(((j + 1) mod k) + 1)`, with
     `j` from 1. The returned indices count from 0, and differ unless there is only one batch.
@@ -34,26 +36,26 @@ def batches_of(slot: int, batches: int) -> tuple[int, int]:
 
 
 def first_places(workers: Sequence[str], discriminators: int, rng: np.random.Generator) -> Places:
-    """Places the discriminators on random workers, at most one each (thesis, section 5.2.1).
+    """Assigns the discriminators to random workers, at most one each (thesis, section 5.2.1).
 
-    Slots follow the order of the workers. With one discriminator per worker, slot `i` starts at
-    worker `i`.
+    Returns the worker for each discriminator number. Numbers follow the order of `workers`, so with
+    one discriminator per worker, discriminator `i` starts at worker `i`.
     """
     chosen = sorted(rng.choice(len(workers), discriminators, replace=False).tolist())
     return {slot: workers[index] for slot, index in enumerate(chosen)}
 
 
 def moved(places: Places, workers: Sequence[str], rng: np.random.Generator) -> Places:
-    """Returns new places: each discriminator moves to another random worker, at most one each.
+    """Moves each discriminator to another random worker, and returns the new assignment.
 
-    With as many workers as discriminators this is a permutation; with more, idle workers get a
-    turn. A lone worker keeps its discriminator. The coordinator makes the draw, because workers
-    that choose independently, as in the thesis (algorithm 3), could pick the same target.
+    No worker gets more than one. If there are more workers than discriminators, idle workers get a
+    turn. A lone worker keeps its discriminator. The coordinator chooses, because workers that
+    choose independently, as in the thesis (algorithm 3), could pick the same target.
 
     Args:
-        places: the current places, all of them among `workers`.
+        places: the current worker of each discriminator, by number; all must be in `workers`.
         workers: the live workers, in the run's order.
-        rng: the coordinator's random stream for moves.
+        rng: the coordinator's random generator for moves.
     """
     if len(workers) == 1:
         return dict(places)
@@ -67,20 +69,20 @@ def moved(places: Places, workers: Sequence[str], rng: np.random.Generator) -> P
 def replacement(
     slot: int, places: Places, workers: Sequence[str], kinds: int, rng: np.random.Generator
 ) -> tuple[int | None, str] | None:
-    """Returns the slot to copy and an idle worker, to replace a lost discriminator.
+    """Chooses how to replace a discriminator that was lost with its worker.
 
-    A copy is as well trained as the other discriminators (thesis, section 5.2.1). The source is
-    drawn among those of the same architecture. If there is none, the slot to copy is `None` and the
-    discriminator starts from scratch.
+    An idle worker gets a copy of a random surviving discriminator of the same architecture, so that
+    the replacement is as well trained as the others (thesis, section 5.2.1).
 
     Args:
-        slot: the slot of the lost discriminator.
-        places: the places of the other discriminators.
+        slot: the number of the lost discriminator.
+        places: the worker of each surviving discriminator, by number.
         workers: the live workers, in the run's order.
-        kinds: the number of architectures, which are assigned to slots in turn.
-        rng: the coordinator's random stream for moves.
+        kinds: the number of architectures; discriminator `i` has architecture `i % kinds`.
+        rng: the coordinator's random generator for moves.
     Returns:
-        `None` if no worker is idle.
+        The number of the discriminator to copy (`None` to start from scratch, if none has that
+            architecture) and the idle worker; or just `None` if no worker is idle.
     """
     idle = [worker for worker in workers if worker not in places.values()]
     if not idle:

@@ -31,15 +31,19 @@ MeritFunction = Callable[[Tensor], float]
 
 
 class Mixer(Protocol):
-    """Merges received vectors into one network of one node."""
+    """Merges weights received from neighbors into a node's own generator or discriminator."""
 
     def __call__(
         self, own_P: Tensor, incoming: Sequence[Incoming], own_weight: float = 1.0
     ) -> list[float]:
-        """Merges arrivals in place, like `averaging.merge`, and returns the share of each."""
+        """Merges the received networks `incoming` into the flattened weights `own_P`, in place.
+
+        `own_weight` is how much `own_P` counts. Returns each received network's share in the
+        result.
+        """
 
     def begin(self, own_P: Tensor) -> None:
-        """Restarts from a vector that the node was given."""
+        """Tells the mixer that the node's weights were replaced by `own_P`, not by training."""
 
     def memory(self) -> Tensor | None:
         """Returns the mixer's state for a checkpoint, or `None` if it has none."""
@@ -49,7 +53,7 @@ class Mixer(Protocol):
 
 
 class Forgetful:
-    """Base of mixers without state."""
+    """Base class for mixers (which merge received networks) that keep no state between rounds."""
 
     STATE = ()
 
@@ -73,7 +77,10 @@ class Trusting(Forgetful):
 
 
 class ClippedGossip:
-    """Mixes by `x <- x + Σ w_k clip(x_k - x, τ)`, where `clip(v, τ) = v min(1, τ / ‖v‖)`.
+    """Averages with neighbors, but limits how far any one of them can move the node's weights.
+
+    The update is `x <- x + Σ w_k clip(x_k - x, τ)`, where `x` is the node's flattened weights,
+    `x_k` a neighbor's, `w_k` its share in a plain average, and `clip(v, τ) = v min(1, τ / ‖v‖)`.
 
     Source: He, Karimireddy and Jaggi, *Byzantine-robust decentralized learning via ClippedGossip*,
     2022, algorithm 1. Their τ follows from the distances of honest neighbors, which a node cannot
@@ -85,7 +92,11 @@ class ClippedGossip:
     STATE = ("_from_P", "radius")
 
     def __init__(self, start_P: Tensor, reach: float = USUAL_REACH) -> None:
-        """`start_P` is the node's initial vector, and `reach` is K."""
+        """Starts from the node's initial flattened weights, `start_P`.
+
+        The clipping radius is `reach` times the distance that training moves the weights between
+        two merges.
+        """
         self._from_P = start_P.clone()
         """The vector as it was after the last mixing."""
         self._reach = reach
@@ -95,7 +106,10 @@ class ClippedGossip:
     def __call__(
         self, own_P: Tensor, incoming: Sequence[Incoming], own_weight: float = 1.0
     ) -> list[float]:
-        """Merges the clipped arrivals and returns their shares; 0 for one that is not finite."""
+        """Merges the received networks into `own_P` in place, clipping their distance from it.
+
+        Returns each received network's share in the result; 0 for one that is not finite.
+        """
         moved = distance(own_P, self._from_P)
         if moved > 0:  # the last step has no training, and keeps the radius
             self.radius = self._reach * moved
@@ -114,7 +128,7 @@ class ClippedGossip:
         self._from_P.copy_(own_P)
 
     def memory(self) -> Tensor:
-        """Returns the state for a checkpoint: the vector after the last mixing, followed by τ."""
+        """Returns the state for a checkpoint: the last merged weights, then the clipping radius."""
         return torch.cat([self._from_P, self._from_P.new_tensor([self.radius])])
 
     def recall(self, memory: Tensor) -> None:
@@ -123,9 +137,9 @@ class ClippedGossip:
 
 
 class Choosing(Forgetful):
-    """Applies a robust aggregator to the node's vector and the arrivals.
+    """Merges a node's own and received networks with a robust rule, such as the median.
 
-    If too few vectors have arrived to detect a forged one, the node keeps its own.
+    If too few networks have arrived to detect a forged one, the node keeps its own unchanged.
     """
 
     def __init__(self, rule: "optional.robust.Aggregator") -> None:
@@ -134,7 +148,11 @@ class Choosing(Forgetful):
     def __call__(
         self, own_P: Tensor, incoming: Sequence[Incoming], own_weight: float = 1.0
     ) -> list[float]:
-        """Aggregates in place, and returns the arrivals' weights as they were given to the rule."""
+        """Replaces `own_P` in place by the robust aggregate of itself and the `incoming` networks.
+
+        Returns the share that each received network would have in a plain mean, which the rule may
+        ignore. All shares are 0 if too few networks have arrived.
+        """
         if len(incoming) + 1 < rows_min(self._rule):
             return [0.0] * len(incoming)
         weights_K = shares(own_weight, [arrival.weight for arrival in incoming])
@@ -147,7 +165,7 @@ class Choosing(Forgetful):
 
 
 class ScoreGate:
-    """Filters out arrivals that score much worse than the node's own vector, and mixes the rest.
+    """Discards received networks that score much worse than the node's own, and merges the rest.
 
     Source: the second stage of UBAR (Guo et al., *Byzantine-resilient decentralized stochastic
     gradient descent*, 2021), which compares losses on a batch of the node, and keeps none that is
@@ -157,14 +175,21 @@ class ScoreGate:
     STATE = ("_mixes",)
 
     def __init__(self, mixes: Mixer, merit: MeritFunction, worse: float) -> None:
-        """Arrivals whose `merit` is more than `worse` times lower never reach `mixes`."""
+        """Wraps the mixer `mixes`, which then gets only received networks that score well enough.
+
+        `merit` scores a network's weights (higher is better). A network passes if its score is at
+        least that of the node's own network divided by `worse`.
+        """
         self._mixes, self._merit, self._worse = mixes, merit, worse
         self.begin, self.memory, self.recall = mixes.begin, mixes.memory, mixes.recall
 
     def __call__(
         self, own_P: Tensor, incoming: Sequence[Incoming], own_weight: float = 1.0
     ) -> list[float]:
-        """Mixes the arrivals that pass the gate, and returns all shares; 0 for rejected ones."""
+        """Merges the received networks that score well enough into `own_P`, in place.
+
+        Returns each received network's share in the result, which is 0 for a rejected one.
+        """
         least = self._merit(own_P) / self._worse if incoming else 0.0
         passes = [self._merit(arrival.vector_P) >= least for arrival in incoming]
         heard = [arrival for arrival, is_heard in zip(incoming, passes, strict=True) if is_heard]
@@ -173,7 +198,7 @@ class ScoreGate:
 
 
 def rows_min(rule: "optional.robust.Aggregator") -> int:
-    """Returns the fewest vectors, including the node's own, that a rule needs in gossip."""
+    """Returns the fewest networks, including its own, that a node needs to apply a robust rule."""
     return (
         rule.rows_min if isinstance(rule, optional.robust.OwnRule) else max(rule.rows_min, ROWS_MIN)
     )
@@ -192,7 +217,11 @@ def _within(radius: float, away: float) -> float:
 
 
 def mixer(config: RobustConfig, net: Net, start_P: Tensor, merit: MeritFunction) -> Mixer:
-    """Builds the mixer for one network of a node. Only a score gate calls `merit`."""
+    """Builds the object that merges received weights into a node's network `net`.
+
+    `start_P` holds the network's initial weights. `merit` scores weights on the node's data, and is
+    called only if `robust.score_gate` is set.
+    """
     key, text = config.rule(net)
     rule = rule_text(text, key)
     mixes: Mixer

@@ -33,7 +33,7 @@ FLOAT32_MAX: Final = float(np.finfo(np.float32).max)
 
 
 class Segment(NamedTuple):
-    """A contiguous part of a vector whose norm is checked separately."""
+    """A contiguous part of a received vector, such as a layer, whose norm is checked separately."""
 
     values: int
     """The number of values in the segment."""
@@ -53,7 +53,10 @@ class Segment(NamedTuple):
 
 
 class UsualNorms:
-    """Tracks the usual norm of each segment, for one kind of vector at one node.
+    """Rejects received weights or gradients whose norm is far above the usual one.
+
+    "Usual" is a running median of earlier norms, kept for each segment (such as a layer). A node
+    has one instance for each kind of vector that it receives.
 
     Args:
         parts: the segments of such a vector, in order.
@@ -76,7 +79,7 @@ class UsualNorms:
 
     @property
     def usual(self) -> tuple[float, ...]:
-        """The usual norm of each part; 0 while it is unknown."""
+        """The running median of each segment's norm; 0 while it is unknown."""
         return tuple(self._usual_K)
 
     def admit(self, sender: str, values_V: np.ndarray, round: int, age: int = 0) -> bool:
@@ -100,7 +103,10 @@ class UsualNorms:
         return True
 
     def _bound(self, part: Segment, usual: float, age: int) -> float:
-        """Returns the largest accepted norm of a segment."""
+        """Returns the largest norm to accept for the segment `part` of a received vector.
+
+        `usual` is the running median of its norm, and `age` the number of rounds trained so far.
+        """
         if not usual > 0:
             return FLOAT32_MAX
         trained = part.trained if age > YOUNG_ROUNDS else 0.0
@@ -108,7 +114,7 @@ class UsualNorms:
         return factor * max(usual, part.drift * math.sqrt(age), trained)
 
     def _follow(self) -> None:
-        """Moves each usual norm one step toward the median of the round that has just ended."""
+        """Moves each segment's running median one step toward the median norm of the last round."""
         if not self._latest:
             return
         step = math.exp(0.5 / self._steps)

@@ -15,7 +15,9 @@ __all__ = ["Algorithm", "Arrival", "Exchange", "Rule"]
 
 @dataclass(frozen=True, kw_only=True)
 class Exchange:
-    """A node's view of the run at the end of a round: the first argument of a draw and a mixer.
+    """What a node knows at the end of a round; the first argument of custom `draw` and `mix`.
+
+    See `Algorithm` for these two functions.
 
     >>> at = Exchange(node="b", overlay={"a": ("b",), "b": ("a",)}, neighbors=("a",))
     >>> at.nodes, at.round, at.nets
@@ -44,19 +46,23 @@ class Exchange:
 
     @property
     def nodes(self) -> tuple[str, ...]:
-        """Ids of all nodes, in the overlay's order."""
+        """The ids of all nodes in the run, in the order of the keys of `overlay`."""
         return tuple(self.overlay)
 
     @cached_property
     def rng(self) -> np.random.Generator:
-        """A random generator for this node, round and networks, alike in simulations and
-        daemons."""
+        """A random number generator seeded from the run's seed, `node`, `round` and `nets`.
+
+        It gives the same numbers in a simulation as on real nodes.
+        """
         return self._stream(self.node)
 
     @cached_property
     def shared_rng(self) -> np.random.Generator:
-        """A random generator that gives all nodes the same numbers in this round, as for a
-        matching."""
+        """A random number generator that gives every node the same numbers in this round.
+
+        Use it for choices that all nodes must agree on without messages, such as who pairs up.
+        """
         return self._stream(EVERYONE)
 
     def _stream(self, node: str) -> np.random.Generator:
@@ -65,7 +71,7 @@ class Exchange:
 
 @dataclass(frozen=True, kw_only=True)
 class Arrival:
-    """A neighbor's network, as a mixer gets it."""
+    """A network received from a neighbor, as passed to a custom `mix` function."""
 
     sender: str
     """Id of the neighbor."""

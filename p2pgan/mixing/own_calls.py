@@ -44,7 +44,7 @@ class OwnCode(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True)
 class OwnExchange:
-    """Runs a user's algorithm within one run."""
+    """Calls a user-defined algorithm's `draw` and `mix` functions, and checks their results."""
 
     code: OwnCode
     first: Adjacency
@@ -55,14 +55,16 @@ class OwnExchange:
     def targets(
         self, node: str, round_: int, nets: tuple[Net, ...], ready: Collection[str], now: Adjacency
     ) -> list[str]:
-        """Returns the neighbors that a node sends to, leaving out drawn ones that are unreachable.
+        """Calls the user's `draw` function, and returns the chosen neighbors that are reachable.
 
         Args:
-            node, round_, nets: as in `Exchange`.
-            ready: neighbors that can be reached.
-            now: the overlay as the node knows it.
+            node: the id of the sending node.
+            round_: its round, counted from 1.
+            nets: the networks to send.
+            ready: the neighbors that can be reached.
+            now: the current neighbors of every node, as far as this node knows them.
         Raises:
-            ConfigError: if the draw raises, or returns anything but distinct neighbors.
+            ConfigError: if `draw` raises, or returns anything but distinct neighbors.
         """
         draw, at = self.code.algorithm.draw, self.at(node, round_, nets, ready, now)
         assert draw is not None
@@ -72,7 +74,7 @@ class OwnExchange:
             if isinstance(drawn, Iterable) and not isinstance(drawn, str):
                 drawn = [str(peer) if isinstance(peer, str) else peer for peer in drawn]
         if not isinstance(drawn, list) or not all(isinstance(peer, str) for peer in drawn):
-            expected = f"`draw` to return a list of ids, such as `{[*at.neighbors[:1]]}` or `[]`"
+            expected = f"`draw` to return a list of node ids, such as `{[*at.neighbors[:1]]}`"
             raise ConfigError(expected=expected, got=described(drawn), at=place, hint=hint)
         if len({*drawn}) < len(drawn):
             expected = "`draw` to return each neighbor at most once"
@@ -80,21 +82,28 @@ class OwnExchange:
         for peer in sorted({*drawn} - {*ready}):
             if not self._may_be_drawn(at, peer):
                 expected = (
-                    f"`draw` to return only neighbors of the node, {described(at.overlay[node])}"
+                    f"`draw` to return only the node's neighbors ({described(at.overlay[node])})"
                 )
                 raise ConfigError(expected=expected, got=described(peer), at=place, hint=hint)
         return sorted({*drawn} & {*ready}, key=self._order(now))
 
     def _may_be_drawn(self, at: Exchange, peer: str) -> bool:
-        """Returns whether `peer` is a valid choice, given that links change as members come and
-        go."""
+        """Returns whether the user's `draw` function may name `peer` as a receiver.
+
+        Links change as nodes join and leave. So besides current neighbors, this allows neighbors
+        from the start of the run, and any known node if either of the two joined later.
+        """
         if peer == at.node or peer not in at.overlay:
             return False
         is_newcomer = at.node not in self.first or peer not in self.first
         return is_newcomer or peer in at.overlay[at.node] + self.first[at.node]
 
     def arrivals(self, round_: int, nets: tuple[Net, ...]) -> list[list[int]]:
-        """Returns the `Arrivals` of all nodes' draws in one round. It raises like `targets`."""
+        """Calls the user's `draw` for every node, and returns each node's senders, by index.
+
+        Raises:
+            ConfigError: if `draw` raises, or returns anything but distinct neighbors.
+        """
         heard: dict[str, list[int]] = {node: [] for node in self.first}
         for sender, (node, around) in enumerate(self.first.items()):
             for peer in self.targets(node, round_, nets, around, self.first) if around else ():
@@ -104,7 +113,10 @@ class OwnExchange:
     def at(
         self, node: str, round_: int, nets: tuple[Net, ...], ready: Collection[str], now: Adjacency
     ) -> Exchange:
-        """Builds the `Exchange` passed to the user's functions, from the arguments of `targets`."""
+        """Builds the `Exchange` that is passed to the user's `draw` and `mix` functions.
+
+        `ready` holds the node's reachable neighbors, and `now` the current neighbors of every node.
+        """
         return Exchange(
             node=node,
             neighbors=tuple(sorted(ready, key=self._order(now))),
@@ -120,11 +132,14 @@ class OwnExchange:
     def mix(
         self, at: Exchange, own_P: Tensor, arrivals: Sequence[Arrival], memory: dict[str, Tensor]
     ) -> list[float]:
-        """Applies the user's mixer to one network in place, and returns the `fitted_weights`.
+        """Calls the user's `mix` function on one network, and writes the result to `own_P`.
+
+        `memory` is the state that the function keeps between rounds. Returns the estimated share of
+        each of the received `arrivals` in the result, for the log.
 
         Raises:
-            ConfigError: if the mixer raises, returns an invalid vector, or stores anything but
-                tensors in its memory.
+            ConfigError: if the function raises, returns an invalid tensor, or stores anything but
+                tensors in `memory`.
         """
         mix = self.code.algorithm.mix
         assert mix is not None
@@ -138,11 +153,13 @@ class OwnExchange:
         with blamed("`mix` to run without an error", place, hint):
             mixed = mix(replace(at, memory=memory, is_mixing=True), own_P.clone(), copies)
         vectors = [own_P, *(arrival.vector for arrival in arrivals)]
-        mixed_P = checked_vector(mixed, vectors, "mixer", place, hint)
+        mixed_P = checked_vector(mixed, vectors, "`mix` function", place, hint)
         for name, kept in memory.items():
             if not _is_saveable(name, kept):
-                expected = "only tensors (not bfloat16) with string keys in `at.memory`"
-                got = f"{described(kept)} under `{name!r}`"
+                expected = (
+                    "`mix` to store only non-bfloat16 tensors with string keys in `at.memory`"
+                )
+                got = f"{described(kept)} with the key `{name!r}`"
                 raise ConfigError(expected=expected, got=got, at=place)
         weights = fitted_weights(mixed_P, vectors)
         own_P.copy_(mixed_P)
@@ -164,7 +181,10 @@ def _is_saveable(name: object, kept: object) -> bool:
 def checked_vector(
     made: object, given: Sequence[Tensor], what: str, place: str, hint: str = ""
 ) -> Tensor:
-    """Validates the result of a mixer or rule, and casts it to the inputs' dtype and device.
+    """Checks the tensor `made` that a user's function returned for the input tensors `given`.
+
+    Returns it with the dtype and device of the inputs. `what` names the function in an error,
+    `place` is its `FILE:LINE`, and `hint` is the error's hint.
 
     Raises:
         ConfigError: if the result has the wrong shape, or is not finite although the inputs are.
@@ -185,14 +205,16 @@ def is_finite(vector_P: Tensor) -> Tensor:
 
 
 def fitted_weights(made_P: Tensor, vectors: Sequence[Tensor]) -> list[float]:
-    """Fits the weights `w_k` in `made = x + Σ w_k (x_k - x)` by least squares, for the log.
+    """Estimates the share that a user's `mix` function gave each received network, for the log.
+
+    It fits the `w_k` in `made = x + Σ w_k (x_k - x)` by least squares.
 
     Args:
-        made_P: the vector that a mixer returned.
-        vectors: the node's own vector x, followed by the arrivals.
+        made_P: the flattened weights that the function returned.
+        vectors: the node's own flattened weights `x`, followed by the received ones `x_k`.
     Returns:
-        The weights. All are NaN if the result is not a weighted mean, or if the vectors are too
-        similar to determine them.
+        The shares `w_k`. All are NaN if the result is not a weighted mean, or if the inputs are too
+            similar to determine them.
     """
     step, count = max(1, len(made_P) // FITTED_VALUES), len(vectors) - 1
     sample = torch.stack([vector_P[::step] for vector_P in (made_P, *vectors)]).cpu().double()
@@ -219,4 +241,4 @@ def described(value: object) -> str:
 
 
 def _moment(at: Exchange) -> str:
-    return f"it was called for {' and '.join(at.nets)} of node `{at.node}` in round {at.round}"
+    return f"the call was for {' and '.join(at.nets)} of node `{at.node}` in round {at.round}"

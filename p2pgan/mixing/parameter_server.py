@@ -10,7 +10,7 @@ from torch import Tensor
 
 
 class ParameterServer:
-    """The coordinator's copy of one network."""
+    """Holds one network in asynchronous SGD, and applies workers' changes as they arrive."""
 
     STATE = ("model_P", "sum_T", "pushes", "_touched_T", "_pulled")
 
@@ -45,13 +45,15 @@ class ParameterServer:
 
     @torch.no_grad()
     def push(self, worker: str, change_P: Tensor, version: int) -> float:
-        """Applies a worker's change to a network that it pulled after `version` pushes.
+        """Applies a worker's weight change, scaled down according to how stale it is.
 
-        Network buffers arrive as values, not as differences. The staler they are, the less the
-        server's buffers move toward them.
+        `version` is the number of pushes that the server had received when the worker fetched the
+        network. The non-trainable tail of `change_P` (such as batch-norm statistics) holds new
+        values, not differences. The staler they are, the less the server's values move toward them.
 
         Returns:
-            The factor applied to the change; with `parameter`, its lower bound.
+            The factor by which the change was scaled. The rule `parameter` scales each value
+                separately, and this is then a lower bound.
         """
         trained = len(self.sum_T)
         delay = self.pushes // self._buffer - version // self._buffer

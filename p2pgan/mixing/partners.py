@@ -4,10 +4,11 @@ from p2pgan.mixing.own import Exchange
 
 
 def rotation(at: Exchange) -> list[str]:
-    """Returns GossipGraD's receiver (Daily et al. 2018): in round t, the node `2^t` places ahead.
+    """Chooses a node's receiver as in GossipGraD (Daily et al. 2018): 1, 2, 4, … nodes ahead.
 
-    The exponent restarts after `⌈log2 n⌉` rounds, when every node's training has reached all
-    others. If that node is not a reachable neighbor, the next one that is takes its place.
+    The distance in the list of nodes doubles every round, and restarts at 1 after `⌈log2 n⌉` rounds
+    for `n` nodes. If the chosen node is not a reachable neighbor, the next one that is takes its
+    place.
     """
     place = {node: index for index, node in enumerate(at.nodes)}
     nodes = len(place)
@@ -16,7 +17,10 @@ def rotation(at: Exchange) -> list[str]:
 
 
 def gathering(at: Exchange) -> list[str]:
-    """Returns BrainTorrent's receiver (Roy et al. 2019): one random node per round, which merges
-    its neighbors' networks."""
+    """Chooses a node's receiver as in BrainTorrent (Roy et al. 2019).
+
+    In each round, all nodes pick the same random node. Its neighbors send to it, and all other
+    nodes send nothing.
+    """
     chosen = at.nodes[at.shared_rng.integers(len(at.nodes))]
     return [chosen] if chosen in at.neighbors else []

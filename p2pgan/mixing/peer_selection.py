@@ -56,10 +56,11 @@ def push_targets(
 
 
 def push(fanout: int, probability: float = 1.0, taken: Arrivals = ()) -> Draw:
-    """Returns a draw in which each node pushes to `fanout` random neighbors with `probability`.
+    """Returns a function that picks `fanout` random neighbors as receivers for every node.
 
-    A node may thus receive from none or several. `taken` holds the arrivals of the other network,
-    whose receivers are avoided as in `push_targets`.
+    Each node sends only with `probability`, and may receive from none or several. `taken` lists
+    each node's senders of the other network (generator or discriminator) in this round; a sender
+    avoids using the same receiver again.
     """
     served: dict[int, list[int]] = {}
     for receiver, senders in enumerate(taken):
@@ -77,21 +78,20 @@ def push(fanout: int, probability: float = 1.0, taken: Arrivals = ()) -> Draw:
 
 
 def permutation(*, fixed_points: bool, taken: Arrivals = ()) -> Draw:
-    """Returns a draw of random permutations along edges: each node sends and receives one vector.
+    """Returns a function that picks receivers so that each node sends and receives one network.
 
-    In the thesis's experiments a node hears from one neighbor or from itself (section 4.1.2); that
-    it also sends to exactly one is our reading. On a complete overlay all such permutations are
-    equally likely. On others each allowed pair gets a random cost, and the cheapest permutation is
-    taken: close to uniform but not exactly so (an exactly uniform draw means counting perfect
-    matchings, which is #P-hard).
+    The choice is a random permutation along the overlay's edges. With `fixed_points`, a node may be
+    mapped to itself, and then sits the round out. This is our reading of the thesis, section 4.1.2.
+    On a complete overlay all permutations are equally likely. On others each edge gets a random
+    cost and the cheapest permutation is taken, which is only nearly uniform (exact sampling means
+    counting perfect matchings, which is #P-hard).
 
-    `taken` holds the arrivals of the other network. A node with two or more neighbors then sends
-    its networks to different ones. Without fixed points that may be impossible, in which case as
-    few nodes as possible send both to the same neighbor.
+    `taken` lists each node's sender of the other network (generator or discriminator) in this
+    round. A node with two or more neighbors then sends its two networks to different ones. Without
+    fixed points that may be impossible, in which case as few nodes as possible repeat a receiver.
 
-    Raises (from the draw):
-        OverlayError: if fixed points are forbidden and the overlay, such as a star, has no
-            permutation without them.
+    The returned function raises `OverlayError` if fixed points are forbidden and the overlay, such
+    as a star, has no permutation without them.
     """
 
     def draw(neighbors: Neighbors, rng: np.random.Generator) -> Arrivals:
@@ -124,9 +124,11 @@ def _any_permutation(nodes: int, rng: np.random.Generator, *, fixed_points: bool
 def _cheapest_permutation(
     neighbors: Neighbors, rng: np.random.Generator, former: Sequence[int], *, fixed_points: bool
 ) -> list[int]:
-    """Returns each node's sender in a minimum-cost matching with random costs.
+    """Returns one sender per node, forming a nearly uniform random permutation along the edges.
 
-    `former` holds the senders of the other network, or is empty.
+    It solves a minimum-cost matching with random costs. `former` is empty, or holds each node's
+    sender in an earlier permutation, which is avoided where possible. With `fixed_points`, a node
+    may be its own sender.
     """
     from scipy.sparse import coo_array
     from scipy.sparse.csgraph import min_weight_full_bipartite_matching
@@ -150,17 +152,17 @@ def _cheapest_permutation(
         with suppress(ValueError):  # there is no permutation along these edges
             return [int(source) for source in min_weight_full_bipartite_matching(graph)[1]]
     raise OverlayError(
-        message="on this overlay, no permutation gives every node a different neighbor as sender",
+        message="on this overlay, nodes cannot each send to one neighbor and receive from one",
         at="exchange.fixed_points",
-        hint="set `exchange.fixed_points=true` or `exchange.draw=push`",
+        hint="let nodes skip rounds with `exchange.fixed_points=true`, or use `exchange.draw=push`",
     )
 
 
 def matching(probability: float) -> Draw:
-    """Returns a draw that pairs up neighbors, with each node in at most one pair.
+    """Returns a function that pairs up neighbors at random, each node in at most one pair.
 
-    In random order, each unpaired node asks one unpaired neighbor with `probability`. Daemons pair
-    up in the same way: a node that has accepted one request is busy.
+    In random order, each unpaired node picks an unpaired neighbor with `probability`. This mimics
+    real nodes, which refuse further requests once they have accepted one.
     """
 
     def draw(neighbors: Neighbors, rng: np.random.Generator) -> Arrivals:
@@ -176,7 +178,7 @@ def matching(probability: float) -> Draw:
 
 
 def everyone(neighbors: Neighbors, rng: np.random.Generator) -> Arrivals:
-    """Returns arrivals in which every node receives from all, as with a coordinator's mean."""
+    """Returns each node's senders for an exchange in which every node receives from all nodes."""
     del rng
     return [range(len(neighbors))] * len(neighbors)
 
@@ -201,27 +203,40 @@ Trail = Sequence[Neighbor]
 
 
 def extended(trail: Trail[Neighbor], node: Neighbor) -> list[Neighbor]:
-    """Returns a discriminator's trail after it has arrived at `node`."""
+    """Returns `trail`, the nodes that a discriminator has visited, with `node` as the latest.
+
+    An earlier visit to `node` is removed, so that each node appears once.
+    """
     return [*(former for former in trail if former != node), node]
 
 
 def stops(
     trail: Trail[Neighbor], around: Sequence[Neighbor], rng: np.random.Generator
 ) -> list[Neighbor]:
-    """Returns the neighbors in a discriminator's order of preference: unvisited ones first, in
-    random order, and then the least recently visited."""
+    """Sorts the neighbors `around` by where a discriminator should travel next.
+
+    `trail` lists the nodes that it has visited, the latest last. Unvisited neighbors come first, in
+    random order, followed by the least recently visited.
+    """
     shuffled = [around[i] for i in rng.permutation(len(around))]
     when = {node: place for place, node in enumerate(trail)}
     return sorted(shuffled, key=lambda node: when.get(node, -1))
 
 
 class Tours:
-    """Tracks all discriminators of a lockstep run, and chooses which nodes swap them."""
+    """Chooses which neighbors swap discriminators in a synchronous simulation of `gossip-swap`.
+
+    It remembers the nodes that each discriminator has visited, to send it to new ones first.
+    """
 
     STATE = ("held", "_trails", "_rounds_alone")
 
     def __init__(self, nodes: int, *, is_random: bool = False) -> None:
-        """With `is_random`, discriminators go to any neighbor, not the least recently visited."""
+        """Starts with each of the `nodes` holding its own discriminator.
+
+        With `is_random`, a discriminator moves to a random neighbor instead of the one that it has
+        visited least recently.
+        """
         self.held = list(range(nodes))
         """The discriminator that each node holds, identified by the node where it started."""
         self._trails: list[Trail[int]] = [[node] for node in range(nodes)]
@@ -260,13 +275,14 @@ class Tours:
 
 
 def in_turns(neighbors: Neighbors, count: int, rng: np.random.Generator) -> NDArray[np.int64]:
-    """Assigns each node a random neighbor to ask in each of `count` turns.
+    """Chooses `count` random neighbors that each node asks for discriminator feedback.
 
-    No node is asked twice in a turn, so all have equal work and can do it in parallel. No node asks
-    the same neighbor twice. A node that finds no free neighbor asks itself.
+    A node asks one neighbor per turn, and never the same one twice. No node is asked twice in a
+    turn, so all have equal work and can do it in parallel. A node that finds no free neighbor asks
+    itself.
 
     Returns:
-        For each turn and node the node that it asks, `(T, N)`.
+        An array of shape `(count, nodes)` with the index of the node that is asked.
     """
     from scipy.optimize import linear_sum_assignment
 

@@ -36,7 +36,10 @@ WEISZFELD_SMOOTHING: Final = 1e-6
 
 
 class Aggregator(ABC):
-    """A rule that combines K vectors into one. All must be finite, which `aggregate` ensures."""
+    """A rule that combines several nodes' vectors into one, and resists a few forged ones.
+
+    The vectors must be finite. Call a rule through `aggregate`, which ensures that.
+    """
 
     @property
     @abstractmethod
@@ -72,9 +75,9 @@ class Median(Aggregator):
 
 @dataclass(frozen=True)
 class TrimmedMean(Aggregator):
-    """The mean of each coordinate without its F largest and its F smallest values.
+    """Averages each coordinate after dropping its `liars` largest and `liars` smallest values.
 
-    Source: Yin et al. 2018, definition 2, with `β = F / K`. Weights are ignored.
+    Source: Yin et al. 2018, definition 2. All remaining values count equally.
     """
 
     liars: int
@@ -91,11 +94,12 @@ class TrimmedMean(Aggregator):
 
 @dataclass(frozen=True)
 class MultiKrum(Aggregator):
-    """The weighted mean of the M vectors that lie closest to others.
+    """Multi-Krum: averages the `kept` vectors that lie closest to the other vectors.
 
-    A vector's score is the sum of its squared distances to its `K - F - 2` nearest neighbors; ties
-    go to earlier rows. Source: Blanchard et al. 2017, sections 4 and 5. They allow M up to K. We
-    stop at `K - F`, above which an attacker's vector is always kept.
+    With K vectors and F attackers (`liars`), a vector's score is the sum of its squared distances
+    to its `K - F - 2` nearest neighbors; ties go to earlier rows. Source: Blanchard et al. 2017,
+    sections 4 and 5. They allow keeping all K. We keep at most `K - F`, because any more would
+    always include an attacker's vector.
     """
 
     liars: int
@@ -141,7 +145,9 @@ class GeometricMedian(Aggregator):
 
 @dataclass(frozen=True)
 class CentredClipping(Aggregator):
-    """Adds to the center the weighted mean of the differences from it, each clipped to length τ.
+    """Centered clipping: averages vectors after limiting their distance from a center point.
+
+    The center `v` is the vector that all started from, and the limit τ is `radius`.
 
     Source: Karimireddy et al. 2021, equation (CC), one step:
     `v + Σ w_k (x_k - v) min(1, τ / ‖x_k - v‖)`. Their center is the last aggregate of momenta. If τ
@@ -167,7 +173,10 @@ class CentredClipping(Aggregator):
 
 @dataclass(frozen=True)
 class OwnRule(Aggregator):
-    """Calls a user's rule with copies of the vectors. `place` is the rule's `FILE:LINE`."""
+    """Wraps a user-defined aggregation rule, which is called with copies of the vectors.
+
+    `place` is the `FILE:LINE` where the rule is defined, for error messages.
+    """
 
     rule: Rule
     place: str
@@ -178,11 +187,11 @@ class OwnRule(Aggregator):
 
     def __call__(self, vectors_KP: Tensor, weights_K: Tensor, centre_P: Tensor | None) -> Tensor:
         centre_P = torch.zeros_like(vectors_KP[0]) if centre_P is None else centre_P
-        with blamed("the rule to run without an error", self.place):
+        with blamed("your aggregation rule to run without an error", self.place):
             result = self.rule.aggregate(
                 vectors_KP.clone(), weights_K.to(vectors_KP), centre_P.clone()
             )
-        return checked_vector(result, [centre_P], "rule", self.place)
+        return checked_vector(result, [centre_P], "aggregation rule", self.place)
 
 
 OWN_RULES = Registry[OwnRule]("the rule", "--set robust.generator=FILE.py:NAME")
@@ -216,7 +225,7 @@ def aggregator(text: str, key: str) -> Aggregator | None:
 
 
 def _own_rule(name: str, key: str) -> OwnRule:
-    """Looks up a user's rule. If it is not loaded, the error names the configuration `key`."""
+    """Returns the user-defined aggregation rule `name`; an error names the setting `key`."""
     if name in OWN_RULES:
         return OWN_RULES[name]
     return Registry[OwnRule]("the rule", f"--set {key}=FILE.py:NAME")[name]
@@ -229,15 +238,18 @@ def rule_for(config: RobustConfig, net: Net) -> Aggregator | None:
 
 
 def check_rows(text: str, key: str, rows: int, what: str) -> None:
-    """Raises a `ConfigError` if a key's rule needs more than `rows` vectors, described as
-    `what`."""
+    """Raises `ConfigError` if the aggregation rule `text` needs more than `rows` inputs.
+
+    For the error message, `key` is the setting that names the rule, and `what` says where the
+    inputs come from, such as "workers".
+    """
     rule = aggregator(text, key)
     if rule is not None and rows < rule.rows_min:
         raise ConfigError(
-            expected=f"at least {rule.rows_min} {what}",
+            expected=f"at least {rule.rows_min} {what} for this aggregation rule",
             got=f"`{rows}`",
             at=f"{key}, with `{text}`",
-            hint="lower the rule's number of attackers, or use `geometric-median`, which has none",
+            hint="make the rule tolerate fewer attackers, or use `geometric-median` instead",
         )
 
 
@@ -314,7 +326,10 @@ def _trimmed(vectors_KP: Tensor, cut: int) -> Tensor:
 
 
 def _parts(vectors_KP: Tensor, cut: Tensor | None = None) -> Sequence[Tensor]:
-    """Splits the vectors, or the equally wide tensor `cut`, into chunks of columns."""
+    """Splits `vectors_KP` into chunks of columns that fit the processor's cache.
+
+    If `cut` is given, that tensor is split instead, at the same columns.
+    """
     size = max(1, VALUES_AT_ONCE // len(vectors_KP))
     return torch.split(vectors_KP if cut is None else cut, size, -1)
 

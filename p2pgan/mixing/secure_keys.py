@@ -31,13 +31,15 @@ MOST: Final = 2**31 - 1
 
 
 def step(limit: float) -> float:
-    """Returns the value of one fixed-point unit. A worker's rounding error is at most half of
-    it."""
+    """Returns the resolution of the 32-bit fixed-point encoding of values in `[-limit, limit]`."""
     return limit / (MOST + 1)
 
 
 def _whole(vector_P: np.ndarray, weight: float, limit: float) -> np.ndarray:
-    """Returns the weighted vector rounded to fixed-point units, as float64. NaN is preserved."""
+    """Returns `weight * vector_P` in whole fixed-point units, as float64.
+
+    Values of `vector_P` beyond `±limit` are clipped. NaN is preserved.
+    """
     most = np.floor(MOST * weight)
     values_P = np.rint(vector_P.astype(np.float64) * (weight / step(limit)))
     clipped_P: np.ndarray = np.clip(values_P, -most, most, out=values_P)
@@ -50,7 +52,7 @@ def clipped(vector_P: np.ndarray, limit: float) -> int:
 
 
 def encode(vector_P: np.ndarray, weight: float, limit: float) -> np.ndarray:
-    """Returns the weighted vector as `(P,)` fixed-point words.
+    """Encodes `weight * vector_P` as 32-bit fixed-point integers, to be masked and summed.
 
     Args:
         vector_P: float32, finite.
@@ -62,12 +64,12 @@ def encode(vector_P: np.ndarray, weight: float, limit: float) -> np.ndarray:
 
 
 def decode(sum_P: np.ndarray, weight: float, limit: float) -> np.ndarray:
-    """Returns the float32 mean `(P,)` from a sum of encoded vectors modulo 2³².
+    """Converts a sum (modulo 2³²) of vectors from `encode` into their weighted mean, as float32.
 
     Args:
-        sum_P: the summed words.
-        weight: the total weight of the summed vectors.
-        limit: as in `encode`.
+        sum_P: the sum of the encoded vectors.
+        weight: the total of the weights that they were encoded with.
+        limit: the largest absolute value, as passed to `encode`.
     """
     mean_P: np.ndarray = (sum_P.view("<i4") * (step(limit) / weight)).astype(np.float32)
     return mean_P
@@ -111,7 +113,7 @@ def draw(random: Random) -> int:
 
 
 def split(secret: int, places: Sequence[int], threshold: int, random: Random) -> dict[int, int]:
-    """Splits a secret, and returns each holder's share.
+    """Splits a secret with Shamir's scheme, and returns each holder's share, by holder number.
 
     Args:
         secret: below `PRIME`.
@@ -132,8 +134,10 @@ def split(secret: int, places: Sequence[int], threshold: int, random: Random) ->
 
 
 def weights(places: Sequence[int]) -> dict[int, int]:
-    """Returns the Lagrange weights at 0 for these holders, who must number at least the
-    threshold."""
+    """Returns the Lagrange coefficients that recover a Shamir secret from some holders' shares.
+
+    `places` are the holders' numbers. There must be at least as many as the sharing threshold.
+    """
     lagrange = {}
     for place in places:
         above = below = 1
@@ -146,7 +150,10 @@ def weights(places: Sequence[int]) -> dict[int, int]:
 
 
 def join(shares: Mapping[int, int], weights: Mapping[int, int]) -> int:
-    """Recovers a secret from the shares of the holders listed in `weights`."""
+    """Recovers a Shamir secret from `shares` and their Lagrange coefficients `weights`.
+
+    Both are keyed by holder number. Only the holders in `weights` are used.
+    """
     return sum(shares[place] * weight for place, weight in weights.items()) % PRIME
 
 
@@ -185,13 +192,16 @@ class KeyPair:
         self.public = bytes(self._private.public_key().export_key(format="raw"))
 
     def agree(self, other: bytes) -> bytes:
-        """Returns the secret shared with a key's owner; raises `RemoteProtocolError` for a bad
-        key."""
+        """Returns the Diffie-Hellman secret shared with the owner of the public key `other`.
+
+        Raises:
+            RemoteProtocolError: if that key is invalid.
+        """
         try:
             key = import_x25519_public_key(other)
             return bytes(key_agreement(static_priv=self._private, static_pub=key, kdf=bytes))
         except ValueError:
-            raise _wrong("a peer sent an invalid public key") from None
+            raise _wrong("a peer sent an invalid public key for secure aggregation") from None
 
 
 def seal(key: bytes, data: bytes) -> bytes:
@@ -210,11 +220,14 @@ def unseal(key: bytes, sealed: bytes) -> bytes:
     try:
         return AES.new(key, AES.MODE_GCM, nonce=_NONCE).decrypt_and_verify(data, tag)
     except ValueError:
-        raise _wrong("cannot decrypt a peer's shares: wrong key or modified data") from None
+        raise _wrong("cannot decrypt a peer's secret shares: wrong key or modified data") from None
 
 
 def add_mask(key: bytes, sum_P: np.ndarray, *, sign: int = 1) -> None:
-    """Adds (`sign=-1`: subtracts) the pseudorandom words of a one-time key, modulo 2³² or 2⁶⁴."""
+    """Adds a pseudorandom mask, generated from `key`, to the integer array `sum_P` in place.
+
+    With `sign=-1` it subtracts the mask. The integers wrap around on overflow.
+    """
     stream = AES.new(key, AES.MODE_CTR, nonce=_NONCE)
     zeros = bytes(sum_P.itemsize * min(_WORDS_AT_ONCE, len(sum_P)))
     part = bytearray(zeros)

@@ -67,7 +67,7 @@ Table = dict[int, bytes]
 
 @dataclass(frozen=True, kw_only=True)
 class SumTerms:
-    """The public parameters of one sum."""
+    """The public parameters of one round of secure aggregation, which all parties must share."""
 
     occasion: bytes
     """Run, round and other context that all parties must agree on."""
@@ -91,41 +91,41 @@ class Identity:
 
 
 def least_of(most: int) -> int:
-    """Returns the secret-sharing threshold for `most` workers: more than two thirds of them.
+    """Returns the fewest workers that secure aggregation needs: over two thirds of `most`.
 
-    The paper uses it against a coordinator that lies to workers. With more than half, the
-    coordinator never learns both secrets of a worker; with this, it never learns a single update
-    (docs/methods/privacy.md).
+    `most` is the number of workers that are asked. The result is also the secret-sharing threshold.
+    Bonawitz et al. 2017 show that it keeps a single worker's update hidden even from a coordinator
+    that lies to the workers (docs/methods/privacy.md).
     """
     return 2 * most // 3 + 1
 
 
 def most_bytes(most: int) -> int:
-    """Returns the size of the largest table, which is the roster of `most` workers."""
+    """Returns the size of the largest key-exchange message: the public keys of `most` workers."""
     return most * (PLACE_BYTES + INTRODUCTION_BYTES)
 
 
 def packed(table: Mapping[int, bytes]) -> bytes:
-    """Serializes a table for sending."""
+    """Serializes a mapping from worker number to bytes, in ascending order of the numbers."""
     return b"".join(place.to_bytes(PLACE_BYTES) + table[place] for place in sorted(table))
 
 
 def unpacked(data: bytes, body_bytes: int) -> Table:
-    """Parses a received table whose entries have `body_bytes` bytes each.
+    """Parses the output of `packed` into a mapping from worker number to `body_bytes` bytes.
 
     Raises:
-        RemoteProtocolError: if the data is not such a table.
+        RemoteProtocolError: if the data is empty or malformed.
     """
     size = PLACE_BYTES + body_bytes
     rows = [data[start : start + size] for start in range(0, len(data), size)]
     table = {int.from_bytes(row[:PLACE_BYTES]): row[PLACE_BYTES:] for row in rows}
     if not data or len(data) % size or packed(table) != data or 0 in table:
-        raise _wrong("a table of workers in ascending order", f"{len(data)} malformed bytes")
+        raise _failed(f"received a malformed secure-aggregation message of {len(data)} bytes")
     return table
 
 
 class Masker:
-    """Performs a worker's side of one secure sum.
+    """A worker's side of secure aggregation: masks its update so that only the sum is revealed.
 
     Call each method once, in order. After an error or a call out of order it refuses all further
     calls, because more answers could expose its update.
@@ -154,7 +154,7 @@ class Masker:
         """This worker's shares of each worker's two secrets."""
 
     def introduce(self) -> bytes:
-        """Returns the worker's public keys and the commitment to its own mask."""
+        """Returns this worker's first message: its public keys and a hash of its mask seed."""
         self._turn(0)
         self._said = 1
         return self._introduction
@@ -164,20 +164,23 @@ class Masker:
         return self._channel.public + self._pairwise.public + _check_of(self._own)
 
     def share(self, roster: bytes) -> bytes:
-        """Returns shares of this worker's two secrets, encrypted for each other worker.
+        """Splits this worker's two mask seeds into Shamir shares, and returns them for sending.
+
+        Each other worker gets one share of each seed, encrypted for it. The shares let the
+        coordinator remove this worker's masks from the sum later, even if the worker drops out.
 
         Args:
-            roster: the table of all participants' introductions.
+            roster: the coordinator's list of every participant's first message (`introduce`).
         Raises:
-            RemoteProtocolError: if the roster lacks this worker or has too few or too many entries,
+            RemoteProtocolError: if that list lacks this worker or has too few or too many entries,
                 or if a worker's public key is unknown.
         """
         self._turn(1)
         table, terms = unpacked(roster, INTRODUCTION_BYTES), self._terms
         if table.get(self._place) != self._introduction:
-            raise _failed("the coordinator's roster lacks this worker's public keys")
+            raise _failed("the coordinator's list of participants lacks this worker's public keys")
         if not terms.least <= len(table) <= terms.most:
-            raise _wrong(f"{terms.least} to {terms.most} workers", f"{len(table)}")
+            raise _miscounted(terms, len(table))
         self._roster, self._digest = table, _digest(terms, roster)
         others = [place for place in table if place != self._place]
         known = self._known(others)
@@ -197,7 +200,10 @@ class Masker:
         return packed(sealed)
 
     def _known(self, others: Iterable[int]) -> dict[int, bytes]:
-        """Returns the secret shared with each other worker's long-term key."""
+        """Returns a Diffie-Hellman secret of long-term keys for each worker in `others`.
+
+        The secrets are empty if this worker has no long-term key.
+        """
         identity = self._identity
         if identity is None:
             return dict.fromkeys(others, b"")
@@ -205,12 +211,14 @@ class Masker:
         return {other: pair.agree(identity.public_of(other)) for other in others}
 
     def _key(self, sender: int, receiver: int) -> bytes:
-        """Returns the key that encrypts the shares from `sender` to `receiver`."""
+        """Returns the key that encrypts the secret shares from worker `sender` to `receiver`."""
         other = receiver if sender == self._place else sender
         return derive(self._agreed[other] + self._digest + _places(sender, receiver), b"shares")
 
     def meet(self, sealed: bytes) -> tuple[int, ...]:
-        """Decrypts this worker's shares, and returns the places of all whose masks are in the sum.
+        """Decrypts and stores the secret shares that the other workers have sent to this one.
+
+        Returns the numbers of the workers that are still taking part, including this one.
 
         Raises:
             RemoteProtocolError: if there are too few shares, or one cannot be decrypted.
@@ -218,11 +226,9 @@ class Masker:
         self._turn(2)
         received = unpacked(sealed, SEALED_BYTES)
         if not received.keys() <= self._agreed.keys():
-            raise _failed("received shares from a sender that is not another worker in the roster")
+            raise _failed("received secret shares from a worker that is not in this round")
         if len(received) + 1 < self._terms.least:
-            raise _wrong(
-                f"shares from at least {self._terms.least - 1} other workers", f"{len(received)}"
-            )
+            raise _miscounted(self._terms, len(received) + 1)
         for other, data in received.items():
             shares = unseal(self._key(other, self._place), data)
             seed, own = shares[:SECRET_BYTES], shares[SECRET_BYTES:]
@@ -231,7 +237,7 @@ class Masker:
         return tuple(sorted(self._shares))
 
     def mask(self, words_P: np.ndarray) -> None:
-        """Adds this worker's masks to `words_P` in place."""
+        """Hides this worker's fixed-point update `words_P` by adding its random masks, in place."""
         self._turn(3)
         add_mask(derive(_bytes(self._own), b"own mask"), words_P)
         for other in self._shares:
@@ -241,23 +247,24 @@ class Masker:
         self._said = 4
 
     def reveal(self, survivors: bytes) -> bytes:
-        """Returns this worker's share of one secret per worker.
+        """Returns the secret shares that the coordinator needs to remove all masks from the sum.
 
-        That is the secret of the own mask for a survivor, and of the pairwise masks for a dropout.
+        For a worker whose update arrived, that is a share of its private mask's seed. For one that
+        dropped out, it is a share of the seed of its pairwise masks. It is never both.
 
         Args:
-            survivors: a table of the workers whose masked words reached the coordinator.
+            survivors: the serialized list of workers whose masked updates reached the coordinator.
         Raises:
-            RemoteProtocolError: if there are too few survivors, or this worker is not one.
+            RemoteProtocolError: if that list is too short, or lacks this worker.
         """
         self._turn(4)
         received = unpacked(survivors, 0)
         if not {self._place} <= received.keys() <= self._shares.keys():
-            raise _failed("the list of survivors omits this worker or names an unknown one")
-        if len(received) < self._terms.least:
-            raise _wrong(
-                f"masked updates from at least {self._terms.least} workers", f"{len(received)}"
+            raise _failed(
+                "the coordinator's list of updates omits this worker or has an unknown one"
             )
+        if len(received) < self._terms.least:
+            raise _miscounted(self._terms, len(received))
         return packed({v: _bytes(pair[v in received]) for v, pair in self._shares.items()})
 
     def _turn(self, said: int) -> None:
@@ -267,10 +274,10 @@ class Masker:
 
 
 class Unmasker:
-    """Performs the coordinator's side of one secure sum.
+    """The coordinator's side of secure aggregation: recovers the sum of masked worker updates.
 
-    Its methods are called in order, and return the next message for each worker, by place. A worker
-    that misses a step or sends malformed data is dropped.
+    Call its methods in order. All but the last return the next message for each worker, by worker
+    number. A worker that misses a step or sends malformed data is dropped.
 
     Every method raises `RemoteProtocolError` if too few workers are left to complete the sum.
     """
@@ -285,7 +292,7 @@ class Unmasker:
         """The places of the workers whose words are in the sum."""
 
     def introduce(self, introductions: Mapping[int, bytes]) -> dict[int, bytes]:
-        """Builds the roster from the workers' introductions, and returns it for each worker."""
+        """Takes each worker's public keys, and returns for each worker the list of all of them."""
         sound = {p: i for p, i in introductions.items() if len(i) == INTRODUCTION_BYTES}
         self._enough(sound)
         self._roster = dict(sorted(sound.items()))
@@ -294,7 +301,7 @@ class Unmasker:
         return dict.fromkeys(self._roster, data)
 
     def relay(self, shares: Mapping[int, bytes]) -> dict[int, bytes]:
-        """Returns for each worker the shares that the others have encrypted for it."""
+        """Takes the encrypted secret shares by sending worker, and returns them by receiver."""
         sealed: dict[int, Table] = {}
         for place, data in shares.items():
             others = self._roster.keys() - {place}
@@ -309,18 +316,21 @@ class Unmasker:
         }
 
     def survive(self, came: Iterable[int]) -> dict[int, bytes]:
-        """Returns the list of workers whose masked words arrived, addressed to each of them."""
+        """Records the workers whose masked updates have arrived (`came`, by number).
+
+        Returns the message for each of these workers, which lists all of them.
+        """
         there = {*came}
         self._came = tuple(place for place in self.shared if place in there)
         self._enough(self._came)
         return dict.fromkeys(self._came, packed(dict.fromkeys(self._came, b"")))
 
     def unmask(self, sum_P: np.ndarray, revealed: Mapping[int, bytes]) -> None:
-        """Removes all masks from the sum of the received words, in place.
+        """Removes all masks from the sum of the workers' masked updates, in place.
 
         Args:
-            sum_P: the sum of the masked words, modulo 2³².
-            revealed: each worker's result of `Masker.reveal`.
+            sum_P: the sum of the masked updates, modulo 2³².
+            revealed: each worker's result of `Masker.reveal`, by worker number.
         """
         shares: dict[int, Table] = {}
         for place, data in sorted(revealed.items()):
@@ -339,14 +349,17 @@ class Unmasker:
 
     def _take_own(self, worker: int, secret: int, sum_P: np.ndarray) -> None:
         if _check_of(secret) != self._roster[worker][-KEY_BYTES:]:
-            raise _failed("cannot recover a worker's own mask: a revealed share is wrong")
+            raise _failed("cannot recover the sum of updates: a worker sent a wrong secret share")
         add_mask(derive(_bytes(secret), b"own mask"), sum_P, sign=-1)
 
     def _take_common(self, worker: int, secret: int, sum_P: np.ndarray) -> None:
-        """Removes the pairwise masks of a worker that has dropped out."""
+        """Removes from `sum_P` the masks that others shared with a `worker` that has dropped out.
+
+        `secret` is that worker's mask seed, recovered from the others' secret shares.
+        """
         pair = _pairwise(secret)
         if pair.public != self._roster[worker][PUBLIC_BYTES : 2 * PUBLIC_BYTES]:
-            raise _failed("cannot recover a dropped worker's key: a revealed share is wrong")
+            raise _failed("cannot recover from a dropout: a worker sent a wrong secret share")
         for other in self._came:
             key = _common_key(pair, self._roster[other], self._digest)
             add_mask(key, sum_P, sign=-1 if other < worker else 1)
@@ -354,7 +367,7 @@ class Unmasker:
     def _enough(self, workers: Iterable[int]) -> None:
         count = len([*workers])
         if not self._terms.least <= count <= self._terms.most:
-            raise _wrong(f"{self._terms.least} to {self._terms.most} workers", f"{count}")
+            raise _miscounted(self._terms, count)
 
 
 def _pairwise(seed: int) -> KeyPair:
@@ -363,18 +376,25 @@ def _pairwise(seed: int) -> KeyPair:
 
 
 def _common_key(pair: KeyPair, introduction: bytes, digest: bytes) -> bytes:
-    """Returns the key of the mask that two workers share."""
+    """Returns the key of the mask that one of two workers adds and the other subtracts.
+
+    `pair` is one worker's key pair, `introduction` the other's message with its public keys, and
+    `digest` the hash that identifies this round of secure aggregation.
+    """
     other = introduction[PUBLIC_BYTES : 2 * PUBLIC_BYTES]
     return derive(pair.agree(other) + digest, b"common mask")
 
 
 def _check_of(own: int) -> bytes:
-    """Returns a commitment to a secret, by which the recovered secret is verified."""
+    """Returns a hash of the mask seed `own`, to verify that seed once it is recovered."""
     return derive(_bytes(own), b"check")
 
 
 def _digest(terms: SumTerms, roster: bytes) -> bytes:
-    """Returns the hash of the sum's context and roster, which goes into all its keys."""
+    """Hashes the context of a secure aggregation and its participants' public keys (`roster`).
+
+    Keys that two workers share depend on this hash, so workers that got different lists disagree.
+    """
     return blake2b(len(terms.occasion).to_bytes(4) + terms.occasion + roster).digest()
 
 
@@ -393,8 +413,8 @@ def _unpacked_or_none(data: bytes, body_bytes: int) -> Table | None:
         return None
 
 
-def _wrong(expected: str, got: str) -> RemoteProtocolError:
-    return RemoteProtocolError(expected=expected, got=got, at="masks of a round")
+def _miscounted(terms: SumTerms, count: int) -> RemoteProtocolError:
+    return _failed(f"secure aggregation needs {terms.least} to {terms.most} workers, not {count}")
 
 
 def _failed(message: str) -> RemoteProtocolError:

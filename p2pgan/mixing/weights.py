@@ -41,10 +41,11 @@ weights that are sent with the vectors; only `push-sum` conserves the weight of 
 
 @dataclass(frozen=True, kw_only=True)
 class Averaging:
-    """Weights an arrival that is `s` rounds stale by `(1 + s)^-A`, and the own networks by 1.
+    """Decides how much each network counts when a node averages its own with received ones.
 
-    FedAsync's polynomial (Xie, Koyejo and Gupta, *Asynchronous federated optimization*, 2019), with
-    rounds in the place of the server's versions.
+    The node's own network counts 1, and one that is `s` rounds stale counts `(1 + s)^-exponent`.
+    This is the polynomial of FedAsync (Xie, Koyejo and Gupta, *Asynchronous federated
+    optimization*, 2019), with rounds in the place of the server's versions.
     """
 
     STATE = ()
@@ -54,36 +55,40 @@ class Averaging:
 
     @property
     def own(self) -> float:
-        """Weight of the own networks."""
+        """How much the node's own networks count in an average, before normalization."""
         return 1.0
 
     @property
     def travels(self) -> bool:
-        """Whether vectors carry weights."""
+        """Whether a sender attaches an averaging weight to the networks that it sends."""
         return False
 
     def may_give(self, receivers: int) -> bool:
-        """Returns whether the node has enough weight to send to this many receivers."""
+        """Returns `True`: unlike in push-sum, sending does not use up a node's averaging weight."""
         del receivers
         return True
 
     def give(self, receivers: int) -> float:
-        """Returns the weight sent with each vector, which is 0 for plain averaging."""
+        """Returns the averaging weight to attach to sent networks: 0, since none is needed here."""
         del receivers
         return 0.0
 
     def of(self, carried: float, staleness_rounds: int) -> float:
-        """Returns an arrival's weight. One from a peer that is ahead of us is not stale."""
+        """Returns how much a received network counts if it is `staleness_rounds` rounds old.
+
+        A negative age, from a peer that is ahead, counts as 0. `carried`, the averaging weight that
+        the sender attached, is ignored here.
+        """
         del carried
         weight: float = (1 + max(0, staleness_rounds)) ** -self.exponent
         return weight
 
     def take(self, weight: float) -> None:
-        """Does nothing, because plain averaging does not accumulate weights."""
+        """Does nothing: unlike in push-sum, a node does not collect received averaging weight."""
         del weight
 
     def recall(self, own: float) -> None:
-        """Does nothing, because the node's weight is constant."""
+        """Does nothing: the node's averaging weight is constant, so there is none to restore."""
         del own
 
 
@@ -93,9 +98,10 @@ MOST_TIMES: Final = 10.0
 
 @dataclass(frozen=True, kw_only=True)
 class BySamples(Averaging):
-    """Weights networks by their node's number of images, and by their age.
+    """Makes a network count in an average in proportion to its node's number of training images.
 
-    The number is rounded to a power of two, to keep the exact count private.
+    Stale networks count less, as in `Averaging`. The number of images is rounded to a power of two,
+    to keep the exact count private.
     """
 
     samples: int
@@ -110,7 +116,7 @@ class BySamples(Averaging):
         return True
 
     def give(self, receivers: int) -> float:
-        """Returns the node's full weight, which is sent with each vector and is not reduced."""
+        """Returns the averaging weight to attach to sent networks: the rounded image count."""
         del receivers
         return self.own
 
@@ -120,7 +126,10 @@ class BySamples(Averaging):
 
 
 class SumWeights:
-    """Holds a node's weight in sum-weights gossip, part of which is given away with each vector.
+    """Holds a node's push-sum weight: the scalar that says how much its networks count in a mean.
+
+    The node gives part of it away with each network (vector) that it sends, and adds what it
+    receives. "Weight" below means this scalar.
 
     The weight never falls below `LEAST_WEIGHT`. At that floor a conserving node, which holds almost
     none of the total, stops sending until it receives weight. Any other node sends `LEAST_WEIGHT`
@@ -134,7 +143,11 @@ class SumWeights:
     STATE = ("own",)
 
     def __init__(self, *, conserves: bool) -> None:
-        """With `conserves`, the sum over all nodes never changes."""
+        """Starts with a push-sum weight of 1.
+
+        With `conserves`, the total over all nodes never changes: a node whose weight is too small
+        to split stops sending.
+        """
         self.own = 1.0
         self._conserves = conserves
 
@@ -146,29 +159,36 @@ class SumWeights:
         return not self._conserves or self.own / (receivers + 1) >= LEAST_WEIGHT
 
     def give(self, receivers: int) -> float:
-        """Splits off weight for this many receivers, and returns the weight sent to each."""
+        """Splits the node's push-sum weight between itself and a number of `receivers`.
+
+        Returns the part that each receiver gets.
+        """
         piece = min(max(self.own / (receivers + 1), LEAST_WEIGHT), MOST_WEIGHT)
         self.own = max(self.own - receivers * piece, LEAST_WEIGHT)
         return piece
 
     def of(self, carried: float, staleness_rounds: int) -> float:
-        """Returns an arrival's weight, which is the weight that it carries."""
+        """Returns how much a received network counts: the push-sum weight that it `carried`."""
         del staleness_rounds
         return carried
 
     def take(self, weight: float) -> None:
-        """Adds the weight of merged arrivals to the node's own."""
+        """Adds the push-sum `weight` that came with received networks to the node's own."""
         self.own += weight
 
     def recall(self, own: float) -> None:
-        """Restores the weight from a checkpoint."""
+        """Restores the node's push-sum weight, `own`, from a checkpoint."""
         self.own = own
 
 
 def weighting(
     merging: Merging, config: ExchangeConfig, samples: int | None = None
 ) -> Averaging | SumWeights | None:
-    """Returns a new node's weights, based on `samples` if given; `None` for pairwise mixing."""
+    """Returns the object that decides how much each network counts when a node averages.
+
+    `merging` is the algorithm's merge rule; `pairwise` needs no such object and gives `None`. With
+    `samples`, the node's number of training images, plain averaging is weighted by image count.
+    """
     match merging:
         case "average" if samples is not None:
             return BySamples(exponent=config.staleness_exponent, samples=samples)
@@ -183,10 +203,13 @@ def weighting(
 def weighted_rows(
     arrivals: Arrivals, weights_N: Sequence[Averaging | SumWeights]
 ) -> tuple[Arrivals, Rows]:
-    """Performs one lockstep exchange of weights, and updates each node's weight.
+    """Builds the mixing matrix of a synchronous round in which senders attach averaging weights.
+
+    `arrivals[i]` lists the nodes that send to node `i`. `weights_N` holds each node's averaging
+    weight, and is updated for what the node gives away and receives.
 
     Returns:
-        The actual arrivals, without senders that have too little weight, and the mixing matrix `W`.
+        `arrivals` without the senders that have too little weight to send, and the mixing matrix.
     """
     nodes = len(arrivals)
     sent_N = np.bincount([j for sources in arrivals for j in sources], minlength=nodes)
@@ -208,5 +231,5 @@ def weighted_rows(
 
 
 def power_of_two(images: int) -> int:
-    """Rounds an image count to a power of two, which is the count that peers are told."""
+    """Rounds a node's image count to a power of two, so that peers do not learn the exact count."""
     return 1 << round(math.log2(images))

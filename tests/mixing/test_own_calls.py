@@ -31,12 +31,12 @@ def line_of(function):
 @pytest.mark.parametrize(
     ("draw", "said"),
     [
-        (lambda at: ["c"], "only neighbors.*got `'c'`"),
-        (lambda at: ["a"], "only neighbors"),
-        (lambda at: ["z"], "only neighbors"),
-        (lambda at: "b", "a list of ids"),
-        (lambda at: [1], "a list of ids"),
-        (lambda at: None, "a list of ids"),
+        (lambda at: ["c"], "only the node's neighbors.*got `'c'`"),
+        (lambda at: ["a"], "only the node's neighbors"),
+        (lambda at: ["z"], "only the node's neighbors"),
+        (lambda at: "b", "a list of node ids"),
+        (lambda at: [1], "a list of node ids"),
+        (lambda at: None, "a list of node ids"),
         (lambda at: ["b", "b"], "at most once"),
         (lambda at: (1 / 0 for _ in "b"), "ZeroDivisionError"),
         (lambda at: at.memory.update(x=1), "`draw` to run"),

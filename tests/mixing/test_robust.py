@@ -208,7 +208,7 @@ def test_where_nobody_makes_sense_nothing_moves() -> None:
 def test_a_rule_says_how_many_it_needs(text: str, least: int) -> None:
     check_rows(text, "robust.generator", least, "workers")
     if least > 1:
-        with pytest.raises(ConfigError, match=rf"at least {least} workers, got `{least - 1}`"):
+        with pytest.raises(ConfigError, match=rf"at least {least} workers .* got `{least - 1}`"):
             check_rows(text, "robust.generator", least - 1, "workers")
 
 

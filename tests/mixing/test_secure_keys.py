@@ -24,7 +24,7 @@ def test_keys_are_those_of_the_standard() -> None:
 @pytest.mark.parametrize("other", [bytes(32), b"\1" + bytes(31), bytes(31), b""])
 def test_what_is_no_key_is_refused(other: bytes) -> None:
     """A point of low order would make a secret that everybody knows."""
-    with pytest.raises(RemoteProtocolError, match="a public key"):
+    with pytest.raises(RemoteProtocolError, match="invalid public key"):
         KeyPair(bytes.fromhex(BOB)).agree(other)
 
 
@@ -34,7 +34,7 @@ def test_what_is_sealed_opens_with_its_key_alone() -> None:
     assert unseal(KEY, sealed) == b"two shares"
     broken = bytes([sealed[0] ^ 1]) + sealed[1:]
     for key, data in ((KEY[::-1], sealed), (KEY, broken), (KEY, sealed[:5]), (KEY, b"")):
-        with pytest.raises(RemoteProtocolError, match="sealed for us"):
+        with pytest.raises(RemoteProtocolError, match="cannot decrypt"):
             unseal(key, data)
 
 

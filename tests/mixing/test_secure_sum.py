@@ -119,7 +119,7 @@ def test_masks_cancel_whoever_drops_out_and_when(drops: tuple[int, ...]) -> None
     values, terms = values_of(3), SumTerms(occasion=b"", least=2, most=3)
     named = dict(enumerate(drops, 1))
     if sum(question == NEVER for question in drops) < terms.least:
-        with pytest.raises(RemoteProtocolError, match="expected 2 to 3 workers"):
+        with pytest.raises(RemoteProtocolError, match="needs 2 to 3 workers"):
             play(values, terms, named)
         return
     played = play(values, terms, named)
@@ -443,5 +443,5 @@ def test_who_says_what_makes_no_sense_is_left_out() -> None:
     [b"", b"abc", bytes(6), packed({2: b"ab"}) + packed({1: b"cd"}), packed({1: b"ab"}) * 2],
 )
 def test_what_is_no_table_is_refused(data: bytes) -> None:
-    with pytest.raises(RemoteProtocolError, match="a table"):
+    with pytest.raises(RemoteProtocolError, match="malformed"):
         unpacked(data, 2)
