@@ -16,7 +16,10 @@ ENDING: Final = [getattr(signal, name) for name in ("SIGTERM", "SIGHUP") if hasa
 
 @dataclass
 class _Outside:
-    """Handles SIGTERM before and after the rounds, and gives way to an `Interrupt` during them."""
+    """A SIGTERM handler that calls `action`, for the time before and after the training rounds.
+
+    During the rounds, an `Interrupt` replaces it and only sets `is_due` when the signal arrives.
+    """
 
     action: Callable[[], None]
     is_due: bool = False
@@ -44,11 +47,11 @@ class Interrupt:
 
     @property
     def is_noted(self) -> bool:
-        """Whether a signal has arrived, perhaps too late to shorten the run."""
+        """Whether a stop signal, such as Ctrl-C or SIGTERM, has arrived and was deferred."""
         return self._noted
 
     def check(self) -> None:
-        """Raises `KeyboardInterrupt` if a signal has been noted; to be called between rounds."""
+        """Raises `KeyboardInterrupt` if a stop signal has arrived. Call it between rounds."""
         if self._noted:
             raise KeyboardInterrupt
 
@@ -87,7 +90,7 @@ def _in_main_thread() -> bool:
 
 @contextmanager
 def deferred_sigterm() -> Iterator[None]:
-    """Ends the process after the block if an `Interrupt` noted a SIGTERM during it.
+    """Ends the process after the `with` block if a simulation in it was stopped by SIGTERM.
 
     This keeps a user's program from starting its next simulation after a SIGTERM.
     """
@@ -115,20 +118,21 @@ def deferred_sigterm() -> Iterator[None]:
 
 @contextmanager
 def terminable(rank: int) -> Iterator[None]:
-    """Turns SIGTERM into an error: `torchrun` sends it to all ranks when it has lost one.
+    """Turns SIGTERM into an error within the `with` block, in the process numbered `rank`.
 
-    During the rounds an `Interrupt` takes the signal, and a lost rank shows by its closed
-    connections. A rank that has lost another ignores SIGTERM, so that it can report the error. Does
-    nothing outside the main thread.
+    `torchrun` sends SIGTERM to all its processes when one of them dies. During training rounds,
+    `Interrupt` handles the signal instead, and a dead process is noticed by its closed connections.
+    After a `RankLostError`, SIGTERM is ignored so that the error can be reported. Does nothing
+    outside the main thread.
 
     Raises:
-        RankLostError: at the first SIGTERM, between two instructions.
+        RankLostError: at the first SIGTERM, wherever the code is at that moment.
     """
 
     def end() -> None:
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
         raise RankLostError(
-            message="this process received SIGTERM, which `torchrun` sends when another one ends",
+            message="stopped by SIGTERM; `torchrun` sends it when another process of the run dies",
             at=f"rank {rank}",
         )
 

@@ -25,7 +25,10 @@ from p2pgan.types import COORDINATOR, NETS, Net
 
 
 class ChangeFederation(Federation):
-    """FL-GAN with a sparse codec, or with weights for fairness."""
+    """A simulated FL-GAN coordinator whose workers send weight changes, not whole networks.
+
+    It is used with sparse compression (`codec.sparse`) or loss-based weighting (`fl.fairness`).
+    """
 
     STATE = (*Federation.STATE, "_writers")
 
@@ -54,7 +57,7 @@ class ChangeFederation(Federation):
         return dict(zip(weights, weights_K.tolist(), strict=True))
 
     def _update(self, worker: int, base: Vectors) -> Update:
-        """Returns a worker's update as the coordinator would decode it."""
+        """Returns a worker's weight change since `base`, after encoding and decoding it."""
         experiment, node = self._experiment, self._experiment.nodes[worker]
         own = {net: matrix_NP[worker] for net, matrix_NP in self._exchanged.items()}
         loss = experiment.judge(base["G"], node) if experiment.config.fl.fairness else 0.0
@@ -63,17 +66,18 @@ class ChangeFederation(Federation):
         return read_update(experiment, data)
 
     def _sent(self, net: Net) -> Tensor:
-        """Returns the coordinator's network as a worker would receive it."""
+        """Returns the coordinator's network as a worker gets it, after any lossy compression."""
         model_1P = self._servers[net].model_P[None].clone()
         self._coordinator[net].round_(model_1P)
         return model_1P[0]
 
 
 class AsyncFederation(ChangeFederation):
-    """The coordinator of `asgd` and `adacomp`.
+    """Simulates the asynchronous parameter server of the algorithms `asgd` and `adacomp`.
 
-    In a round, every worker pushes once, in random order, and pulls immediately afterward. So the
-    staleness averages `n - 1` pushes and is at most `2n - 2`.
+    In a round, each of the `n` workers pushes its change once, in random order, and pulls the new
+    networks immediately afterward. So a change is `n - 1` pushes stale on average, and at most `2n
+    - 2`.
     """
 
     STATE = (*ChangeFederation.STATE, "_parameters", "_pulled", "_versions")

@@ -29,7 +29,7 @@ from p2pgan.types import NETS, Net
 
 
 class Attackers:
-    """The attackers of a run."""
+    """Forges the network weights that a simulation's malicious nodes send, to test defenses."""
 
     STATE = ("_rngs",)
 
@@ -47,11 +47,14 @@ class Attackers:
         return len(self._rngs)
 
     def without(self, vectors_NE: Tensor) -> Tensor:
-        """Returns the rows of the honest nodes."""
+        """Returns `vectors_NE`, which has one row per node, without the attackers' rows."""
         return vectors_NE[self._honest]
 
     def crowd(self, net: Net, vectors_NE: Tensor) -> "optional.attacks.Crowd | None":
-        """Returns statistics of the honest vectors if the attack uses them, or else `None`."""
+        """Returns the mean and standard deviation of the honest nodes' weights for network `net`.
+
+        `vectors_NE` has one row per node. The result is `None` if the attack does not need them.
+        """
         is_needed = (
             self._rngs
             and self._attack.kind in optional.attacks.AIMED
@@ -67,13 +70,20 @@ class Attackers:
         own_E: Tensor,
         crowd: "optional.attacks.Crowd | None",
     ) -> Tensor:
-        """Returns the vector that a node sends: its own if it is honest, or else a forgery."""
+        """Returns the weights that node `sender` sends: `own_E` if it is honest, else a forgery.
+
+        Some attacks use `receiver_E`, the receiver's weights, and `crowd`, statistics of the honest
+        nodes' weights.
+        """
         if sender not in self._rngs or net not in self._attack.poisoned:
             return own_E
         return optional.attacks.forged(self._attack, own_E, self._rngs[sender], receiver_E, crowd)
 
     def swap(self, net: Net, vectors_NE: Tensor, sources: Sequence[int]) -> None:
-        """Forges, in place, the vectors that attackers give away; node `i` gets `sources[i]`."""
+        """Replaces, in place, the rows of attackers that swap networks with forged weights.
+
+        `vectors_NE` has one row per node, and node `i` is about to receive row `sources[i]`.
+        """
         crowd = self.crowd(net, vectors_NE)
         forgeries = {
             source: self.sent(net, source, vectors_NE[receiver], vectors_NE[source], crowd)
@@ -84,19 +94,25 @@ class Attackers:
             vectors_NE[source] = given_E
 
     def poison(self, net: Net, vectors_NE: Tensor) -> None:
-        """Forges, in place, the vectors that attackers send to a coordinator."""
+        """Replaces the attackers' rows of `vectors_NE` with forged updates for the coordinator."""
         crowd = self.crowd(net, vectors_NE)
         for index in self._rngs:
             vectors_NE[index] = self.sent(net, index, None, vectors_NE[index], crowd)
 
 
 class NodewiseExchange:
-    """Mixes node by node, for rules whose weights depend on the vectors that arrive."""
+    """Merges received networks one node at a time, when one matrix product cannot do it.
+
+    That is the case with attackers, robust rules, sparse compression or a custom merge function.
+    """
 
     STATE = ("_attackers", "_senders", "_mixers", "_memories", "_copies")
 
     def __init__(self, experiment: Experiment, exchanged: Mapping[Net, Tensor]) -> None:
-        """Takes the cohort's untrained matrices as `exchanged`. `mix` changes them in place."""
+        """Takes the untrained weights in `exchanged`: a matrix per network, with a row per node.
+
+        `mix` later changes these matrices in place.
+        """
         self._networks, self._exchanged = experiment.model.networks, exchanged
         self._attackers = Attackers(experiment)
         self._senders = {net: experiment.sender(net) for net in NETS}
@@ -118,7 +134,11 @@ class NodewiseExchange:
         """Bytes of the last sparse messages, by group, sender and receiver."""
 
     def _sparse(self, nets: Sequence[Net], sender: int, receiver: int) -> Mapping[Net, Tensor]:
-        """Sends one difference, and returns the vectors that the receiver mixes."""
+        """Simulates a sparsely compressed message with the networks `nets` from one node to
+        another.
+
+        Records its size, and returns the weights that the receiver reconstructs from it.
+        """
         assert self._copies is not None
         source, target = self._copies[nets, sender], self._copies[nets, receiver]
         ids = self._experiment.nodes
@@ -147,14 +167,15 @@ class NodewiseExchange:
         return experiment.merit(net, vector_E, own, experiment.nodes[node])
 
     def mix(self, nets: Sequence[Net], rows: Rows, round_: int | None = None) -> Rows:
-        """Mixes one group of networks.
+        """Merges into every node the networks `nets` that it receives, in place.
 
         Args:
-            rows: the mixing matrix `W` of a plain average, which names each node's senders.
-            round_: the round, passed to a user's mixer; `None` in the last step.
+            rows: the mixing matrix of a plain average, which says who sends to whom.
+            round_: the round, passed to a custom merge function; `None` when averaging after
+                training.
         Returns:
-            `W` with the weights that the rules assigned. For a group of two networks, each entry is
-                the smaller of the two weights.
+            The mixing matrix with the shares that were actually used. If two networks were merged,
+                a sender's entry is the smaller of its two shares.
         """
         heard = [_row(rows, node) for node in range(len(rows.row_of_N))]
         given = [np.ones(len(sources)) for sources, _, _ in heard]
@@ -200,7 +221,7 @@ class NodewiseExchange:
 
 
 def _row(rows: Rows, node: int) -> tuple[np.ndarray, np.ndarray, float]:
-    """Returns a node's senders, their weights, and its own weight."""
+    """Returns from the mixing matrix a node's senders, their shares, and the node's own share."""
     w_MN, row_of_N = rows
     row = slice(*w_MN.indptr[row_of_N[node] : row_of_N[node] + 2])
     columns, weights = w_MN.indices[row], w_MN.data[row]
@@ -209,7 +230,10 @@ def _row(rows: Rows, node: int) -> tuple[np.ndarray, np.ndarray, float]:
 
 
 class LossyExchange:
-    """Mixes each node's exact vector with the others' as the codec delivers them."""
+    """Averages networks as if they had been sent with lossy compression.
+
+    Each node averages its own exact weights with the compressed weights of its senders.
+    """
 
     STATE = ("_senders",)
 
@@ -220,12 +244,12 @@ class LossyExchange:
 
     @torch.no_grad()
     def mix(self, net: Net, w: Rows, vectors_OE: Tensor, arrivals: Arrivals | None = None) -> None:
-        """Computes `X <- W X` in place. The codec rounds every vector but a node's own.
+        """Averages network `net` across nodes in place, compressing what they send each other.
 
         Args:
-            w: `W` of all nodes.
-            vectors_OE: the networks of this rank's nodes.
-            arrivals: each node's senders; `None`: all nodes send.
+            w: the mixing matrix of all nodes.
+            vectors_OE: the weights of this process's nodes, one row each.
+            arrivals: each node's senders; `None` if all nodes send.
         """
         sender = self._senders[net]
         if sender.codec.is_exact:
@@ -249,7 +273,10 @@ class LossyExchange:
         return self._buffers[net]
 
     def _sending_rows(self, arrivals: Arrivals | None) -> Sequence[int] | None:
-        """Returns the cohort rows of this rank's senders; `None` if all nodes send."""
+        """Returns the local row indices of this process's nodes that send in this round.
+
+        `arrivals` lists each node's senders. If it is `None`, all send, and the result is `None`.
+        """
         if arrivals is None:
             return None
         own = self._rank.own

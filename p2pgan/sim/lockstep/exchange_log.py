@@ -20,13 +20,14 @@ Entry = tuple[str, schema.Body]
 
 
 class ExchangeLog:
-    """The records of one group of networks in one round.
+    """Builds the log records for the networks that simulated nodes send each other in one round.
 
     Args:
+        nodes: the ids of all nodes.
         round_: the round, counted from 1.
-        nets: the networks that travel together.
-        size: bytes of one vector of these networks.
-        purpose: `None` for the round's ordinary exchange.
+        nets: the networks that are sent together in one message.
+        size: the size of such a message in bytes.
+        purpose: why they are sent, as the log states it; `None` for ordinary averaging.
     """
 
     def __init__(
@@ -46,9 +47,10 @@ class ExchangeLog:
         self.messages = self.total_bytes = 0
 
     def between_nodes(self, arrivals: Arrivals, rows: Rows | None = None) -> Iterator[Entry]:
-        """Yields the sent, received and mixed records of each node's arrivals.
+        """Yields a "sent", a "received" and a "mixed" log record for every message between peers.
 
-        Weights come from `rows`; without it, all arrivals of a node count the same.
+        `arrivals[i]` lists the nodes that send to node `i`. The logged averaging shares come from
+        the mixing matrix `rows`; without it, they are uniform.
         """
         for receiver, sources in enumerate(arrivals):
             row = dict(_row(rows, receiver)) if rows is not None else {}
@@ -57,7 +59,10 @@ class ExchangeLog:
                 yield from self._passage(self._nodes[source], self._nodes[receiver], weight)
 
     def between_pairs(self, arrivals: Arrivals) -> Iterator[Entry]:
-        """Yields the records of pairwise averaging: each pair's request and its answer."""
+        """Yields the log records of pairwise averaging, in which two nodes send to each other.
+
+        `arrivals[i]` holds node `i`'s partner, if it has one.
+        """
         for one, partners in enumerate(arrivals):
             for other in partners:
                 if one < other:
@@ -66,19 +71,24 @@ class ExchangeLog:
                     yield from self._passage(second, first, DIFFERENCE_SHARE, "answer")
 
     def between_partners(self, sources: Sequence[int], weight: float) -> Iterator[Entry]:
-        """Yields the records of a swap. A node that is its own source does not swap."""
+        """Yields the log records of a swap, in which node `i` gets node `sources[i]`'s network.
+
+        `weight` is the received network's share in the result. A node that is its own source does
+        not swap.
+        """
         for receiver, source in enumerate(sources):
             if source != receiver:
                 yield from self._passage(self._nodes[source], self._nodes[receiver], weight, "swap")
 
     def through_coordinator(self, weights: Mapping[int, float] | None = None) -> Iterator[Entry]:
-        """Yields the records of the workers' updates and of the coordinator's model.
+        """Yields the log records of a federated round: updates go up, and the model comes down.
 
-        If all workers take part, they get the mean at the end of the round. Otherwise the selected
-        ones get the coordinator's vector at its start.
+        If all workers take part, they are logged as receiving the model at the end of the round.
+        Otherwise the selected ones are logged as receiving it at the start.
 
         Args:
-            weights: by index of the selected workers; `None`: all, with equal weights.
+            weights: each selected worker's share in the mean, by node index; `None` if all take
+                part equally.
         """
         if weights is None:
             weights = dict.fromkeys(range(len(self._nodes)), 1 / len(self._nodes))
@@ -94,13 +104,13 @@ class ExchangeLog:
             yield from self._passage(COORDINATOR, self._nodes[index], 1.0)
 
     def judged(self, source: int, receiver: int, score: float) -> Iterator[Entry]:
-        """Yields the records of a pair of networks that the receiver votes on."""
+        """Yields the log records of `source` sending networks that `receiver` scores."""
         sender, receiver_id = self._nodes[source], self._nodes[receiver]
         fields = yield from self._arrival(sender, receiver_id, "judge")
         yield receiver_id, schema.VectorJudged(peer=sender, score=score, **fields)
 
     def adopted(self, source: int, receiver: int) -> Iterator[Entry]:
-        """Yields the records of a pair of networks that replaces the receiver's own."""
+        """Yields the log records of `source` sending networks that replace those of `receiver`."""
         yield from self._passage(self._nodes[source], self._nodes[receiver], 1.0, "adopt")
 
     def moved(self, sender: str, receiver: str) -> Iterator[Entry]:
@@ -108,7 +118,7 @@ class ExchangeLog:
         yield from self._passage(sender, receiver, 1.0, "move")
 
     def dropped(self, source: int, receiver: int, reason: str, purpose: str) -> Iterator[Entry]:
-        """Yields the records of a pair of networks that the receiver discards."""
+        """Yields the log records of `source` sending networks that `receiver` discards."""
         sender, receiver_id = self._nodes[source], self._nodes[receiver]
         fields = yield from self._arrival(sender, receiver_id, purpose)
         yield receiver_id, schema.VectorDropped(peer=sender, reason=reason, **fields)
@@ -123,7 +133,10 @@ class ExchangeLog:
     def _arrival(
         self, sender: str, receiver: str, purpose: str | None = None
     ) -> Generator[Entry, None, dict[str, Any]]:
-        """Yields the sent and received records, and returns the fields that they share."""
+        """Counts one message, and yields its sender's and its receiver's log record.
+
+        The generator's return value holds the fields that the two records share.
+        """
         size = self.sizes.get((sender, receiver), self.bytes)
         self.messages += 1
         self.total_bytes += size
@@ -140,17 +153,18 @@ class ExchangeLog:
 
 
 def _row(rows: Rows, node: int) -> Iterator[tuple[int, float]]:
-    """Yields the nodes in one node's row of the mixing matrix, with their weights."""
+    """Yields `(index, share)` for every node that contributes to `node`'s average."""
     w_MN, row_of_N = rows
     start, end = w_MN.indptr[row_of_N[node]], w_MN.indptr[row_of_N[node] + 1]
     yield from zip(w_MN.indices[start:end].tolist(), w_MN.data[start:end].tolist(), strict=True)
 
 
 class FeedbackRequests:
-    """`gossip-feedback`: draws the neighbors that each node asks, and counts that traffic.
+    """Chooses the neighbors whose discriminators give feedback to each node's generator.
 
-    A node's discriminator is weighted by its own shard. The neighbors that are asked represent the
-    shards of all its neighbors.
+    It serves `gossip-feedback`, and also counts the resulting traffic. A node's own discriminator
+    counts in proportion to its number of images. The feedback of the chosen neighbors is scaled up
+    so that they stand in for all its neighbors.
     """
 
     STATE = ("_rng",)
@@ -168,7 +182,7 @@ class FeedbackRequests:
 
     @property
     def asking(self) -> "optional.judges.Asking":
-        """The cohort's settings for drawing neighbors and combining their feedback."""
+        """What the trainer needs to choose the neighbors to ask and combine their feedback."""
         judges = self._config.judges
         return optional.judges.Asking(
             self._next, optional.judges.rule_of(judges), judges.generated_share

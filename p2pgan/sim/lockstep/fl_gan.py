@@ -28,14 +28,20 @@ Weights = Mapping[int, float]
 
 
 class Federation:
-    """FL-GAN's coordinator in lockstep. Every rank has its own copy."""
+    """The coordinator of federated averaging (FL-GAN) in the synchronous simulator.
+
+    If the simulation has several processes, each has its own copy.
+    """
 
     STATE: tuple[str, ...] = ("_workers", "_coordinator", "_rng", "_servers", "_elastic")
 
     def __init__(
         self, experiment: Experiment, nodes: RankNodes, exchanged: Mapping[Net, Tensor]
     ) -> None:
-        """Starts from the first row of `exchanged`, which holds the cohort's matrices."""
+        """Takes the initial model from `exchanged`: a matrix per network, with a row per node.
+
+        Later rounds change these matrices in place. `nodes` says which nodes are in this process.
+        """
         settings, has_changes = experiment.config.fl, experiment.sends_changes
         self._rank, self._exchanged = nodes, exchanged
         self._workers = {net: experiment.sender(net) for net in NETS}
@@ -63,19 +69,29 @@ class Federation:
         """The sizes of the last messages that were not whole networks, by sender and receiver."""
 
     def select(self) -> Weights:
-        """Selects the next round's workers. All ranks agree if each calls this once per round."""
+        """Selects the next round's workers; returns their shares in the mean, by node index.
+
+        All processes make the same selection if each calls this once per round.
+        """
         chosen = select(range(len(self._samples)), self._number, self._rng)
         weights_K = shares([self._samples[index] for index in chosen], self._weighting)
         return dict(zip(chosen, weights_K.tolist(), strict=True))
 
     def begin(self, weights: Weights) -> None:
-        """Gives the selected workers the networks that they train from."""
+        """Prepares the networks that the selected workers (the keys of `weights`) train from.
+
+        With `fl.elastic`, a worker's previous networks are blended into the coordinator's.
+        Otherwise there is nothing to do, since every node already holds the coordinator's networks.
+        """
         for (net, place), own_E in (self._elastic or {}).items():
             if place + self._rank.own.start in weights:
                 stretch(self._exchanged[net][place], own_E, self._kept)
 
     def aggregate(self, weights: Weights) -> Weights:
-        """Aggregates a round's updates, and returns the weights that they got."""
+        """Combines the selected workers' networks, and gives the result to every node.
+
+        `weights` holds each selected worker's share in the mean. Returns the shares actually used.
+        """
         self._remember(weights)
         for net in NETS:
             self.average(net, weights)
@@ -112,7 +128,10 @@ class Federation:
             matrix_OP[1:] = matrix_OP[0]
 
     def _round(self, weights: Weights, matrix_OP: Tensor, limit: float) -> None:
-        """Rounds the networks of this rank as workers do before they mask them."""
+        """Rounds this process's selected workers' networks to fixed point, as secure sums do.
+
+        `weights` holds the workers' shares in the mean, and values beyond `±limit` are clipped.
+        """
         own = self._rank.own
         for index in weights.keys() & {*own}:
             row_P = matrix_OP[index - own.start]

@@ -50,17 +50,16 @@ ASKING_NODES_MAX = 5000
 
 
 def check_size(experiment: Experiment) -> None:
-    """Raises `ConfigError` if the run has too many nodes for a step that is quadratic in them."""
+    """Raises `ConfigError` if `gossip-feedback`, whose cost is quadratic, has too many nodes."""
     count = len(experiment.nodes)
     if experiment.algorithm.asks and count > ASKING_NODES_MAX:
         expected = f"at most {ASKING_NODES_MAX:,} nodes with `gossip-feedback`"
-        raise ConfigError(
-            expected=expected, got=f"{count:,}", at="nodes", hint="use fewer nodes, or `gossip`"
-        )
+        hint = "use fewer nodes or `--algorithm gossip`, since this one's cost grows quadratically"
+        raise ConfigError(expected=expected, got=f"{count:,}", at="nodes", hint=hint)
 
 
 class Heard(NamedTuple):
-    """The senders of each node's arrivals, and the mixing matrix `W`."""
+    """Who sent networks to each node in a round (`arrivals`), and the mixing matrix (`rows`)."""
 
     arrivals: Arrivals
     rows: Rows
@@ -71,7 +70,7 @@ Exchanged = Heard | Mapping[int, float]
 
 
 class Lockstep(Simulation):
-    """A run in which every node has a generator and a discriminator.
+    """A synchronous simulation in which every node trains a generator and a discriminator.
 
     Its arguments are those of `Simulation`.
     """
@@ -183,7 +182,7 @@ class Lockstep(Simulation):
         self._finish_scoring(scores, dict(zip(sampled, rows, strict=True)))
 
     def _recognition(self) -> dict[str, list[float]]:
-        """Returns how well each honest node's discriminator recognizes each class."""
+        """Returns, by honest node and class, how well its discriminator tells real from fake."""
         experiment, vectors = self.experiment, self.cohort.vectors
         own_OC = [
             experiment.scoring.recognition(generator_P, discriminator_P, experiment.nodes[index])
@@ -228,7 +227,10 @@ class Lockstep(Simulation):
         return self.experiment.epsilon(iterations, node)
 
     def _take_last_step(self) -> None:
-        """Runs the last step, unless all nodes are already equal, as after a coordinator's mean."""
+        """Makes the nodes converge after training, by a vote or by averaging (the setting `final`).
+
+        This is skipped if all nodes already hold the same networks, as after a coordinator's mean.
+        """
         step = self.experiment.config.final
         assert step != "none"
         agreed: int | None = len(self.experiment.nodes) if step == "agree" else None
@@ -253,7 +255,7 @@ class Lockstep(Simulation):
         )
 
     def _are_equal(self) -> bool:
-        """Returns whether all nodes hold the same networks and the same moving averages."""
+        """Returns whether all nodes hold identical networks, including the generator's EMA."""
         first_N = [0] * len(self.experiment.nodes)
         differ_O = np.zeros((len(self.rank.own), 1))
         for matrix_OP in (self.cohort.scored, self.cohort.vectors["G"], self.cohort.vectors["D"]):
@@ -278,9 +280,11 @@ class Lockstep(Simulation):
         return {net: self.rank.distances_from_mean(vectors[net]) for net in vectors}
 
     def _agree(self) -> tuple[int, str]:
-        """Lets every node adopt the best pair of networks that it knows.
+        """Holds a vote after training, and lets every node adopt the best networks that it knows
+        of.
 
-        Returns the size of the largest agreeing group, and the node whose pair that group chose.
+        Returns the number of nodes that made the most common choice, and the id of the node that
+        trained the networks they chose.
         """
         experiment = self.experiment
         self._draw = experiment.algorithm.last_step_draw(experiment.config)
@@ -313,7 +317,7 @@ class Lockstep(Simulation):
         return agreed, experiment.nodes[-origin]
 
     def _average(self) -> None:
-        """Exchanges without training, until the nodes are nearly equal."""
+        """Runs rounds of averaging without training, until all nodes' networks are nearly equal."""
         groups = self.experiment.algorithm.last_step_groups
         with self._timed("exchange_s"):
             rounds = self._rehearsed(optional.last_step.averaging_rounds)
@@ -382,7 +386,7 @@ class Lockstep(Simulation):
             self._record_round(figures_NK, trained)
 
     def _train(self, trained: Sequence[int]) -> Losses:
-        """Trains these nodes for a round; returns the losses of this rank's nodes."""
+        """Trains the nodes with indices `trained` for a round; returns this process's losses."""
         left = self.experiment.config.iterations - self.iterations
         iterations = min(self.experiment.exchange_every, left)
         idle = {self._index[node] for node in self.experiment.idle}
@@ -392,14 +396,19 @@ class Lockstep(Simulation):
         return losses
 
     def _places(self, nodes: Iterable[int]) -> list[int]:
-        """Returns the cohort rows of those given nodes that belong to this rank."""
+        """Converts global node indices to this process's row indices, dropping others' nodes."""
         own = self.rank.own
         return [node - own.start for node in nodes if node in own]
 
     def _exchange(
         self, nets: tuple[Net, ...], weights: "optional.fl_lockstep.Weights | None" = None
     ) -> Exchanged:
-        """Draws and mixes one group of networks; with `weights`, takes the coordinator's mean."""
+        """Chooses receivers for the networks `nets`, and merges what each node receives.
+
+        With a coordinator, `weights` holds the selected workers' shares, and all nodes get their
+        mean. If `nets` is empty, nodes send generated images instead. Returns who contributed how
+        much, for the log.
+        """
         if self._federation and weights is not None:
             for net in nets:
                 self._attackers.poison(net, self.cohort.exchanged[net])
@@ -416,7 +425,7 @@ class Lockstep(Simulation):
         return heard
 
     def _send_images(self, arrivals: Arrivals) -> None:
-        """Generates one packet of images per sender, then delivers all of them."""
+        """Generates images at every sender and delivers them; `arrivals[i]` lists `i`'s senders."""
         senders = {source for sources in arrivals for source in sources}
         packets = {sender: self.cohort.pack(sender, self.round) for sender in sorted(senders)}
         for receiver, sources in enumerate(arrivals):
@@ -424,7 +433,10 @@ class Lockstep(Simulation):
                 self.cohort.take(receiver, packets[source])
 
     def _swap(self, swapped: tuple[Net, ...]) -> Sequence[int]:
-        """Swaps these networks between neighbors; returns the source of each node's new ones."""
+        """Swaps the networks `swapped` between neighbors; returns each node's partner by index.
+
+        A node that does not swap is its own partner.
+        """
         sources = self._tours.swap(self.experiment.overlay.neighbor_indices(), self._rng)
         kept = self.experiment.config.swap.kept
         for net in swapped:
@@ -436,16 +448,20 @@ class Lockstep(Simulation):
         return sources
 
     def _heard(self, arrivals: Arrivals) -> Heard:
-        """Weighs the arrivals; in the last step all count the same.
+        """Builds the mixing matrix for a round, given each node's senders (`arrivals`).
 
-        Weights follow from the draws, and every rank keeps those of all nodes.
+        If the algorithm sends averaging weights along, as push-sum does, they are used and updated.
+        Otherwise, and always when averaging after training, all networks count equally.
         """
         if self._weights and not self.last_rounds:
             return Heard(*weighted_rows(arrivals, self._weights))
         return Heard(arrivals, mixing_rows(arrivals))
 
     def _arrivals(self, nets: tuple[Net, ...] = NETS) -> Arrivals:
-        """Draws the senders for each node. In the last step no node stays silent."""
+        """Chooses who sends the networks `nets` to whom, and returns each node's senders.
+
+        During training, nodes that have changed by less than `exchange.threshold` do not send.
+        """
         drawn: Arrivals
         algorithm, draw = self.experiment.algorithm, self._draw
         if algorithm.has_own_draw and not self.last_rounds:
@@ -460,7 +476,7 @@ class Lockstep(Simulation):
         return [[source for source in sources if source not in self._silent] for sources in drawn]
 
     def _networks(self, place: int) -> dict[Net, Tensor]:
-        """Returns the networks in one row of the cohort, without Adam's moments."""
+        """Returns the weights of this process's node number `place`, without Adam's moments."""
         return {net: matrix_OP[place] for net, matrix_OP in self.cohort.vectors.items()}
 
     def _without_news(self) -> frozenset[int]:
@@ -505,7 +521,7 @@ class Lockstep(Simulation):
         self.bytes_total += log.total_bytes
 
     def _record_askings(self) -> None:
-        """Logs the traffic of `gossip-feedback`, as totals."""
+        """Logs each node's total feedback traffic of this round, with `gossip-feedback` only."""
         if self._askings is None:
             return
         for node, body in self._askings.traffic(self.round):
@@ -529,7 +545,10 @@ class Lockstep(Simulation):
 
 
 def _travelling_weights(experiment: Experiment) -> list[Averaging | SumWeights]:
-    """Returns all nodes' mixing weights if these are sent with the networks, or else `[]`."""
+    """Returns each node's averaging weight (as in push-sum), if it is sent with the networks.
+
+    For algorithms that send no such weight, the list is empty.
+    """
     algorithm, config = experiment.algorithm, experiment.config.exchange
     rules = [algorithm.weighting(config, experiment.counted(node)) for node in experiment.nodes]
     return [weights for weights in rules if weights is not None and weights.travels]

@@ -17,19 +17,26 @@ from p2pgan.sim.parallel.collectives import RankNodes
 
 
 class Election:
-    """Runs the vote on the best pair of networks for all nodes."""
+    """Simulates the vote in which nodes choose the best networks after training."""
 
     def __init__(
         self, experiment: Experiment, shares: RankNodes, generators_OP: Tensor, schedule: Schedule
     ) -> None:
-        """Takes this rank's generators, which must not change during the election."""
+        """Prepares the vote for all nodes; `shares` says which of them are in this process.
+
+        `generators_OP` holds those nodes' generator weights, which must not change during the vote.
+        """
         self._experiment, self._rank, self._generators_OP = experiment, shares, generators_OP
         self._schedule = schedule
         self._voters = [Voter(node) for node in experiment.nodes]
         self._index = {node: index for index, node in enumerate(experiment.nodes)}
 
     def play(self, round_: int, arrivals: Arrivals, log: ExchangeLog) -> Iterator[Entry]:
-        """Runs one round of the election, counted from 1, and yields its records."""
+        """Runs round `round_` (from 1) of the vote on the best networks, and yields its log
+        records.
+
+        `arrivals[i]` lists the nodes that send to node `i` in this round.
+        """
         phase = self._schedule.stage(round_)
         # The votes known at the time of sending.
         books = [voter.book.copy() for voter in self._voters]
@@ -46,11 +53,11 @@ class Election:
                     yield from self._spread(receiver, sources, choices, log)
 
     def origins(self) -> list[int]:
-        """Returns, for every node, the index of the node whose pair it adopts."""
+        """Returns, for every node, the index of the node whose trained networks it adopts."""
         return [self._index[voter.choice] for voter in self._voters]
 
     def voters(self) -> Sequence[Voter]:
-        """Returns all voters, in node order."""
+        """Returns every node's voting state, in node order."""
         return self._voters
 
     def _judge(self, arrivals: Arrivals, log: ExchangeLog) -> Iterator[Entry]:
@@ -66,7 +73,11 @@ class Election:
                     yield from log.dropped(source, receiver, "judged before", "judge")
 
     def _scores(self, arrivals: Arrivals) -> np.ndarray:
-        """Returns each node's scores of its arrivals, `(N, K)`; 0 where no vote is needed."""
+        """Has every node score the generators that it receives, on its own data.
+
+        Entry `[i, k]` of the result is node `i`'s score for the generator of node `arrivals[i][k]`,
+        or 0 if no score is needed.
+        """
         most = max(map(len, arrivals))
         nodes, own = self._experiment.nodes, self._rank.own
         scores_OK = np.zeros((len(own), most))

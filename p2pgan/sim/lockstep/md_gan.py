@@ -44,7 +44,10 @@ from p2pgan.types import COORDINATOR, Net
 
 @dataclass
 class PanelBlock:
-    """Discriminators that are computed together, with their results since the last `losses`."""
+    """Some of MD-GAN's discriminators, which are trained in one batched computation.
+
+    It also collects their training results until `Panel.losses` reads them.
+    """
 
     rows: slice
     critics: Critics
@@ -52,19 +55,19 @@ class PanelBlock:
     judged: list[Logits] = field(default_factory=list)
 
     def of(self, fakes: Fakes) -> Fakes:
-        """Returns this block's rows of a panel's generated batches."""
+        """Returns the part of `fakes` (generated batches, one per discriminator) for this block."""
         return Fakes(fakes.images[self.rows], fakes.labels_NB[self.rows])
 
 
 class Panel:
-    """A batch of discriminators with the same architecture.
+    """All MD-GAN discriminators of one architecture, stacked so that they train together.
 
     They are computed all at once, or in blocks of `engine.block_nodes`. With blocks of one, the
     results are bit-identical to those of daemons.
     """
 
     def __init__(self, parties: Parties, network: Network, slots: Sequence[int]) -> None:
-        """Creates the initial discriminators for `slots`, which must be in ascending order."""
+        """Creates untrained discriminators with the numbers in `slots`, which must be ascending."""
         self._parties, self._network = parties, network
         self.slots = list(slots)
         self._set(torch.cat([parties.discriminator_row(slot) for slot in slots]), 0)
@@ -72,7 +75,12 @@ class Panel:
     def criticise(
         self, real: Batch, learnt: Fakes, judged: Fakes, proportions: Iterator[Tensor]
     ) -> list[Opinion]:
-        """Trains every discriminator for one iteration. Returns the feedback in slot order."""
+        """Trains every discriminator for one iteration, and returns its feedback for the generator.
+
+        They train on the `real` images and the generated `learnt` ones, and give feedback on the
+        generated `judged` ones. `proportions` yields the gradient penalty's interpolation factors.
+        The feedback is in the order of `slots`.
+        """
         game, opinions = self._parties.game, list[Opinion]()
         count = game.discriminator_steps if game.loss.penalty is not None else 0
         points = [next(proportions) for _ in range(count)]
@@ -100,7 +108,7 @@ class Panel:
 
     @torch.inference_mode()
     def vectors(self) -> Tensor:
-        """Returns the discriminators' parameters, `(N, P)`."""
+        """Returns the discriminators' flattened weights, one row each."""
         for block in self._blocks:
             block.critics.player.store()
             block.critics.player.load()
@@ -108,7 +116,10 @@ class Panel:
 
     @torch.inference_mode()
     def change(self, sent: Mapping[int, Callable[[Net, Tensor], Tensor]]) -> None:
-        """Replaces the discriminators of some slots by the forgeries that attackers pass on."""
+        """Replaces the weights of some discriminators with forged ones, to simulate attackers.
+
+        `sent` maps a discriminator's number to the function that forges its weights.
+        """
         if not sent:
             return
         for block in self._blocks:
@@ -121,7 +132,7 @@ class Panel:
 
     @torch.inference_mode()
     def forget(self) -> None:
-        """Resets Adam."""
+        """Resets the Adam optimizer state of all these discriminators."""
         for block in self._blocks:
             player = block.critics.player
             player.store()
@@ -130,11 +141,11 @@ class Panel:
 
     @torch.inference_mode()
     def arrange(self, sources: Mapping[int, int | None]) -> None:
-        """Removes, copies or resets discriminators.
+        """Removes, copies or resets discriminators, after a worker has crashed.
 
         Args:
-            sources: for each remaining slot, the slot whose parameters and moments it gets; `None`:
-                initial ones.
+            sources: maps the number of each discriminator to keep to the number of the one whose
+                weights and Adam moments it gets, or to `None` for untrained weights.
         """
         for block in self._blocks:
             assert not block.steps, "uncollected losses"
@@ -158,7 +169,7 @@ class Panel:
         return packed([self._rows_NE, self._blocks[0].critics.player.steps])
 
     def restore(self, state: bytes) -> None:
-        """Resumes from the `state` of a panel with the same slots."""
+        """Loads weights and Adam state that `state` saved for the same discriminator numbers."""
         self._set(*unpacked(state, self._rows_NE.device))
 
     def _set(self, rows_NE: Tensor, steps: int) -> None:
@@ -183,14 +194,17 @@ class WorkerData:
     batch: int
 
     def of(self, workers: Sequence[str], count: int) -> tuple[Iterator[Batch], Iterator[Tensor]]:
-        """Returns `count` batches per worker, and the gradient penalty's mixing proportions."""
+        """Returns `count` batches of real images for `workers`, and random interpolation factors.
+
+        The factors blend real and generated images for the gradient penalty.
+        """
         nodes = [self.workers[worker] for worker in workers]
         points = iter(lambda: self.proportions.proportions(nodes, self.batch), None)
         return self.real(nodes, count), points
 
 
 def panels_of(parties: Parties) -> list[Panel]:
-    """Returns one panel for each discriminator architecture."""
+    """Builds MD-GAN's discriminators, grouped into one `Panel` per architecture."""
     slots = range(parties.discriminators)
     kinds = len(parties.kinds)
     return [
@@ -205,7 +219,10 @@ Count = Counter[str]
 
 
 class MdGanLockstep(Simulation):
-    """A run of MD-GAN; its arguments are those of `Simulation`."""
+    """Simulates MD-GAN: a coordinator trains one generator against its workers' discriminators.
+
+    Its arguments are those of `Simulation`.
+    """
 
     STATE = (
         "workers",
@@ -306,7 +323,7 @@ class MdGanLockstep(Simulation):
         self._finish_scoring({COORDINATOR: scores}, {COORDINATOR: self._generator})
 
     def _recognition(self) -> dict[str, list[float]]:
-        """Returns how well each discriminator recognizes each class, by its current worker."""
+        """Returns, by worker and class, how well its discriminator tells real images from fakes."""
         return {
             self.places[slot]: self.experiment.scoring.recognition(
                 self._generator, vector_P, self.places[slot], self.parties.model(slot)
@@ -333,13 +350,16 @@ class MdGanLockstep(Simulation):
         """Does nothing, because this engine has no worker processes."""
 
     def _epsilon(self, node: str) -> float | None:
-        """Returns the largest epsilon of any worker, as if each always had a discriminator."""
+        """Returns the largest differential-privacy epsilon that any worker may have spent.
+
+        It assumes that every worker has trained a discriminator in every iteration.
+        """
         assert node == COORDINATOR
         return self.experiment.epsilon(self.iterations)
 
     @property
     def _generator(self) -> Tensor:
-        """The generator that is scored and sampled, `(P,)`."""
+        """The flattened weights of the generator to score and sample: its EMA, if one is kept."""
         return self._row_1E[0, -self.experiment.model.generator.size :]
 
     # -- a round -----------------------------------------------------------------------------------
@@ -374,7 +394,7 @@ class MdGanLockstep(Simulation):
             self._record_traffic()
 
     def _iterate(self, count: int) -> None:
-        """Runs `count` global iterations, during which no discriminator moves."""
+        """Runs `count` MD-GAN iterations, during which every discriminator stays at its worker."""
         feeds = [
             (panel, *self._data.of([self.places[slot] for slot in panel.slots], count))
             for panel in self._panels
@@ -398,7 +418,10 @@ class MdGanLockstep(Simulation):
         self._count_iterations(count)
 
     def _sent_batches(self) -> dict[int, Batches]:
-        """Returns each slot's generated batches: shared ones, or its own in asynchronous mode."""
+        """Returns the generated image batches for each discriminator, by its number.
+
+        All get the same batches, except in asynchronous mode, where each has its own.
+        """
         if not self.experiment.config.md.asynchronous:
             return dict.fromkeys(sorted(self.places), self._source.generate(self.parties.batches))
         for slot in sorted(self.places):
@@ -407,16 +430,21 @@ class MdGanLockstep(Simulation):
         return self._waiting
 
     def _fakes(self, panel: Panel, batches: dict[int, Batches], part: str) -> Fakes:
-        """Returns the batches that a panel trains on (`part="d"`) or gives feedback on (`"g"`)."""
+        """Stacks one batch of generated images for each discriminator in `panel`.
+
+        With `part="d"` these are the batches that they train on, and with `"g"` the batches on
+        which they give the generator feedback.
+        """
         chosen = [(batches[slot], self._index(slot, part)) for slot in panel.slots]
         images = torch.stack([one.images[index] for one, index in chosen])
         labels_NB = torch.stack([one.labels_KB[index] for one, index in chosen])
         return Fakes(self._payloads.as_received(images), labels_NB)
 
     def _index(self, slot: int, part: str) -> int:
-        """Returns the index of the batch that a slot trains on (`d`) or gives feedback on (`g`).
+        """Returns the index of a generated batch for discriminator number `slot`.
 
-        In asynchronous mode, a slot gives feedback on its first batch and trains on its last.
+        With `part="d"` it is the batch to train on, and with `"g"` the batch on which to give the
+        generator feedback. In asynchronous mode, these are its last and its first batch.
         """
         if self.experiment.config.md.asynchronous:
             return 0 if part == "g" else self.parties.own_batches - 1
@@ -424,7 +452,11 @@ class MdGanLockstep(Simulation):
         return judged if part == "g" else learnt
 
     def _as_received(self, slot: int, feedback: Opinion) -> Opinion:
-        """Returns a discriminator's feedback after any attack and sparsification."""
+        """Returns the `feedback` of discriminator number `slot` as the coordinator receives it.
+
+        Its gradient is forged if the worker is an attacker, and sparsified if `md.share` is below
+        1.
+        """
         gradient, share = feedback.gradient, self.experiment.config.md.share
         if (attacker := self._attackers.get(self.places[slot])) is not None:
             gradient = attacker.sent("G", gradient)
@@ -479,10 +511,11 @@ class MdGanLockstep(Simulation):
             self._reminder = Reminder(network, self._row_1E[:, : network.size], weight)
 
     def _lose_worker(self) -> None:
-        """Crashes a random worker. An idle worker, if any, gets a replacement of its discriminator.
+        """Crashes a random worker, and gives an idle worker, if any, a replacement discriminator.
 
-        A copy always takes its source's moments: a panel has one count of Adam's steps, so empty
-        moments would make the first steps far too long.
+        The replacement copies a surviving discriminator, including its Adam moments. Discriminators
+        that train together share one Adam step count, so empty moments would make the first steps
+        far too large.
         """
         worker = self.workers.pop(int(self._faults.integers(len(self.workers))))
         self._record(schema.FaultInjected(fault="crash"), worker)
@@ -521,14 +554,14 @@ class MdGanLockstep(Simulation):
         self._losses.clear()
 
     def _count_iterations(self, count: int) -> None:
-        """Counts the messages that daemons would have sent in these iterations."""
+        """Adds to the traffic counters what real nodes would have sent in `count` iterations."""
         layout = self._payloads
         for worker in self.places.values():
             self._sent("batches", COORDINATOR, worker, count, layout.batches_bytes)
             self._sent("feedback", worker, COORDINATOR, count, layout.feedback_bytes)
 
     def _record_move(self, slot: int, sender: str, receiver: str) -> None:
-        """Logs and counts a discriminator's move."""
+        """Logs that discriminator number `slot` moved between two workers, and counts its bytes."""
         size = discriminator_bytes(self.parties, slot)
         log = ExchangeLog(self.experiment.nodes, self.round, ("D",), size, "move")
         for node, body in log.moved(sender, receiver):

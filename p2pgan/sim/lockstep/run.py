@@ -58,21 +58,21 @@ def simulate(
     on_interrupt: Callable[[], None] = lambda: None,
     ranks: Ranks | None = None,
 ) -> Finished:
-    """Runs a configuration in lockstep, and saves the networks even after an interrupt.
+    """Runs a synchronous simulation of `config`, and saves the networks even after an interrupt.
 
     The first interrupt (Ctrl-C) waits for the end of the round; a second one does not. A run with
-    only its last measurement or saving left counts as complete. With several ranks, each calls this
-    with the same settings: an interrupt of one stops all, and a second ends that rank without
-    saving.
+    only its last measurement or saving left counts as complete. If the simulation has several
+    processes, each calls this with the same settings. An interrupt of one stops all, and a second
+    interrupt ends that process without saving.
 
     Args:
-        out: the run directory, written by the first rank; `None`: a new one under `runs/`. A
-            `RunDirectory` holds a run to resume.
+        out: the path of the run directory; `None` creates one under `runs/`. Pass a `RunDirectory`
+            to resume the run in it.
         on_round: called after every round; may raise `KeyboardInterrupt` to end the run.
-        on_interrupt: called when an interrupt has to wait.
-        ranks: `None`: this process has all nodes.
+        on_interrupt: called when an interrupt has to wait for the end of the round.
+        ranks: the processes that share the simulation; `None` if this is the only one.
     Raises:
-        P2PGanError: the same at every rank, unless it is a `RankLostError`.
+        P2PGanError: the same error in every process, unless it is a `RankLostError`.
     """
     ranks = ranks or Ranks(Alone())
     run = _Run(ranks, time.monotonic(), on_round, Interrupt(on_interrupt))
@@ -171,7 +171,10 @@ class _Run:
         snapshot.write(simulation.directory, head, pieces)
 
     def _restore(self, simulation: Simulation) -> snapshot.Head:
-        """Loads and checks the snapshot, without changing the run directory."""
+        """Checks the saved state of a run to resume, loads it, and returns its metadata.
+
+        It does not change the run directory.
+        """
         experiment, directory, link = simulation.experiment, simulation.directory, self.ranks.link
         resume.check_budget(experiment, directory)
         engine = directory.read_run_toml().get("engine", {})
@@ -185,22 +188,22 @@ class _Run:
         is_longer = experiment.config.iterations > resume.stored_config(directory).iterations
         if simulation.patience.is_over and is_longer:
             raise ConfigError(
-                message=f"the run has stopped early after {simulation.patience.waited} scores "
-                f"without improvement (the patience is {simulation.patience.limit})",
+                message=f"cannot extend a run that stopped after {simulation.patience.waited} "
+                f"evaluations without improvement (the limit is {simulation.patience.limit})",
                 at="score.patience",
-                hint="to train longer, raise `score.patience` or pass `--set score.patience=0`",
+                hint="raise `score.patience`, or turn it off with `--set score.patience=0`",
             )
         self.start_s -= head.wall_s
         self.earlier_records = head.records
         return head
 
     def progress(self) -> str:
-        """Describes how far the run got, for the error about a lost rank."""
+        """Returns a phrase such as "after 3 rounds", for the error when another process dies."""
         done = self.simulation.round if self.simulation else 0
         return f"after {count_text(done, 'round')}"
 
     def saved(self) -> str:
-        """Describes which networks are on disk, for the error about a lost rank."""
+        """Says in words which networks are on disk, for the error when a process dies."""
         if self.simulation is None or self.simulation.saved_iterations is None:
             return "nothing was saved yet"
         nodes, iterations = (
@@ -245,7 +248,7 @@ class _Run:
             self.saved_s, self.saving_s = time.monotonic(), time.monotonic() - now_s
 
     def _close(self, simulation: Simulation, interrupted: bool) -> dict[str, Any]:
-        """Writes the summary and returns it at every rank."""
+        """Writes the run's summary file, and returns the summary in every process."""
         outcome = Outcome(
             rounds=simulation.round,
             iterations=simulation.iterations,
@@ -283,7 +286,11 @@ class _Run:
 
 
 def _rewind(simulation: Simulation, head: snapshot.Head) -> bool:
-    """Resets the run directory to the time of the snapshot; returns whether settings changed."""
+    """Removes the log records and files written after the state being resumed was saved.
+
+    `head` is that state's metadata. Returns whether the settings must be logged again, because they
+    have changed or the log starts over.
+    """
     directory = simulation.directory
     if head.records:
         rewind(directory.events, head.records)
@@ -298,10 +305,10 @@ def _rewind(simulation: Simulation, head: snapshot.Head) -> bool:
 
 
 def prepared(config: RunConfig, data_dir: Path, clock: Clock = "lockstep") -> Experiment:
-    """Prepares the experiment for a configuration and returns it.
+    """Loads the data and builds the overlay and model for a synchronous simulation of `config`.
 
     Raises:
-        P2PGanError: if it cannot run in lockstep.
+        P2PGanError: if the configuration cannot be simulated in synchronous rounds.
     """
     experiment = prepare_all(config, data_dir, clock=clock)
     _check_draw(experiment)
@@ -310,7 +317,7 @@ def prepared(config: RunConfig, data_dir: Path, clock: Clock = "lockstep") -> Ex
 
 
 def fingerprint(experiment: Experiment) -> str:
-    """Returns a digest of the settings, overlay, data and versions that all ranks must share."""
+    """Hashes the settings, overlay, data and library versions, which all processes must share."""
     config, overlay = experiment.config, experiment.overlay
     common = msgspec.structs.replace(
         config,
@@ -322,14 +329,14 @@ def fingerprint(experiment: Experiment) -> str:
 
 
 def _is_whole(simulation: Simulation) -> bool:
-    """Returns whether no round, measurement or last step is left."""
+    """Returns whether all rounds are done and no final measurement, vote or averaging follows."""
     experiment = simulation.experiment
     more = experiment.config.score.final_samples or experiment.config.final != "none"
     return simulation.round == experiment.rounds and not more
 
 
 def _check_draw(experiment: Experiment) -> None:
-    """Tries the draw once, so that an unsuitable overlay is refused before a file is written."""
+    """Chooses receivers once as a test, to reject an unsuitable overlay before writing files."""
     if experiment.algorithm.reads("exchange.draw") or experiment.config.final != "none":
         draw = experiment.algorithm.draw(experiment.config.exchange, lockstep=True)
         rng = stream(experiment.config.seed, EVERYONE, "draws")

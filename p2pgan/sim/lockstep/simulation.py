@@ -36,7 +36,7 @@ from p2pgan.types import Net
 
 @dataclass
 class Simulation(ABC):
-    """A run in lockstep.
+    """Base class of the synchronous simulations, in which all nodes train and then all exchange.
 
     `run` trains to the end and may be interrupted; `save` then stores the current networks.
     """
@@ -87,13 +87,13 @@ class Simulation(ABC):
         self._is_resumed = self.is_diverged = False
 
     def state(self) -> Iterator[bytes]:
-        """Yields, piece by piece, all state that this rank needs to resume."""
+        """Yields, as a series of byte strings, all state that this process needs to resume."""
         counts = [self.round, self.iterations, self.messages, self.bytes_total]
         yield packed([counts, self.kinds, self.costs, self.patience])
         yield packed([self.scores, self.scored_round, self.distances, self.recognition])
 
     def restore(self, pieces: Iterator[bytes]) -> None:
-        """Resumes from a `state`."""
+        """Loads the byte strings that `state` yielded, so that the run continues from there."""
         counts, kinds, costs, patience = unpacked(next(pieces), self.experiment.device)
         self.round, self.iterations, self.messages, self.bytes_total = counts
         self.kinds, self.costs = msgspec.convert(kinds, dict[str, schema.Tally]), Costs(**costs)
@@ -105,7 +105,8 @@ class Simulation(ABC):
         self._is_resumed = True
 
     def run(self) -> None:
-        """Runs the remaining rounds, the final measurement and the last step."""
+        """Runs the remaining rounds, then any final quality measurement and final vote or
+        averaging."""
         with self._timed("log_s"):
             for node in () if self._is_resumed else self._nodes():
                 self._record(schema.NodeStarted(), node)
@@ -156,7 +157,10 @@ class Simulation(ABC):
         return [self.generator]
 
     def replan(self, rounds: int) -> None:
-        """Sets and stores the run's length. `rounds` must exceed the rounds finished."""
+        """Changes the run's total length to `rounds`, and saves that in the run's settings file.
+
+        `rounds` must be more than the number of rounds already finished.
+        """
         assert rounds > self.round
         old = self.experiment
         config = msgspec.structs.replace(old.config, iterations=rounds * old.exchange_every)
@@ -166,21 +170,22 @@ class Simulation(ABC):
 
     @property
     def generator(self) -> Tensor:
-        """The first generator of this rank, as it is scored, `(P,)`."""
+        """The flattened weights of this process's first generator: its EMA, if one is kept."""
         raise NotImplementedError  # not abstract, so that older subclasses can still be made
 
     def offer_state(self) -> None:
-        """Calls `on_state`, unless the last round is over.
+        """Calls the `on_state` callback, which saves the state needed to resume the run.
 
-        The last round is special (shorter, scored, no moves), so an extended run resumes from the
-        state before it.
+        It does nothing after divergence or after the last round. The last round differs from the
+        others (it may be shorter, for example), so a run that is extended later resumes from before
+        it.
         """
         if self.round < self.experiment.rounds and not (self.last_rounds or self.is_diverged):
             with self._timed("log_s"):
                 self.on_state(self)
 
     def _keep_best(self) -> None:
-        """Saves the networks of every node whose latest FID is its best."""
+        """Saves a "best" checkpoint for every node whose latest FID is its lowest so far."""
         experiment = self.experiment
         scored = [node for node in experiment.generators if node not in experiment.attackers]
         fids = {node: scores.fid for node, scores in zip(scored, self.scores, strict=True)}
@@ -190,7 +195,7 @@ class Simulation(ABC):
                 keep_if_best(experiment, last, networks, fids.get(networks.node))
 
     def _checkpoints(self) -> Iterator[Checkpoint]:
-        """Returns the networks of all nodes with a generator; empty at all ranks but the first."""
+        """Yields a checkpoint for every node with a generator; only process 0 gets any."""
         return iter(())
 
     @abstractmethod
@@ -207,15 +212,15 @@ class Simulation(ABC):
 
     @abstractmethod
     def _take_last_step(self) -> None:
-        """Agrees or averages after the last iteration, as `final` says."""
+        """Makes the nodes converge after training, by vote or averaging (the setting `final`)."""
 
     @abstractmethod
     def measure(self) -> None:
-        """Measures and logs the quality of the generators."""
+        """Computes and logs all generator quality metrics, on `score.final_samples` images."""
 
     @abstractmethod
     def score(self) -> None:
-        """Computes and logs scores and consensus distances."""
+        """Computes and logs the generators' scores, such as FID, and how far the nodes disagree."""
 
     @abstractmethod
     def save(self, reason: str) -> None:
@@ -236,11 +241,14 @@ class Simulation(ABC):
 
     @property
     def consensus(self) -> dict[Net, float]:
-        """The consensus distance of each network that has one."""
+        """For each network, the root-mean-square distance of the nodes' weights from their mean."""
         return {net: consensus_of(distances_N) for net, distances_N in self.distances.items()}
 
     def standing(self, *, measured: bool = True) -> Standing:
-        """Returns the latest scores and consensus, with the quality metrics if `measured`."""
+        """Returns the latest scores and how far the nodes disagree, for the run's summary.
+
+        With `measured`, the result also includes the full quality metrics.
+        """
         return Standing(
             scores=[(scores.fid, scores.ms) for scores in self.scores],
             of_all=[of_all for scores in self.scores if (of_all := self._of_all(scores))],
@@ -250,7 +258,10 @@ class Simulation(ABC):
         )
 
     def _of_all(self, scores: Scores) -> OfAll | None:
-        """Returns the FID against all nodes' test images, if their statistics are shared."""
+        """Returns the FID in `scores` that was computed against all nodes' test images together.
+
+        The result is `None` unless the nodes share statistics of their test images.
+        """
         shared = self.experiment.scoring.shared_reference
         if shared is None or scores.fid_all is None:
             return None
@@ -272,7 +283,10 @@ class Simulation(ABC):
         return self.experiment.score(vector_P, node, None if shared is None else shared.real)
 
     def _finish_scoring(self, scores: Mapping[str, Scores], sampled: Mapping[str, Tensor]) -> None:
-        """Keeps and logs this round's scores, and saves images of the `sampled` generators."""
+        """Stores and logs this round's `scores`, and saves sample images.
+
+        `sampled` holds the weights of the generators to save images of, by node.
+        """
         self.scores = list(scores.values())
         with self._timed("log_s"):
             self._record_scores(scores)
@@ -281,7 +295,7 @@ class Simulation(ABC):
         self.scored_round = self.round
 
     def _record_scores(self, scores: Mapping[str, Scores]) -> None:
-        """Logs each node's scores and the consensus distance."""
+        """Logs each node's scores, and how far the nodes' weights are from their mean."""
         final = self.experiment.config.final
         after = final if self.last_rounds and final != "none" else None
         shared, round_ = self.experiment.scoring.shared_reference, self._log_round
@@ -300,7 +314,7 @@ class Simulation(ABC):
         )
 
     def _save_samples(self, generators: Mapping[str, Tensor]) -> None:
-        """Saves sample images of these generators `(P,)`, at the first rank."""
+        """Saves sample images from `generators` (flattened weights by node), in process 0 only."""
         if self.records is None:
             return
         with self._timed("score_s"):
@@ -358,7 +372,7 @@ class Simulation(ABC):
 
     @contextmanager
     def _timed(self, part: Literal["train_s", "exchange_s", "score_s", "log_s"]) -> Iterator[None]:
-        """Adds the duration of the block to one part of `costs`."""
+        """Adds the duration of the `with` block to the field of `self.costs` named `part`."""
         start_s = self.time_s()
         yield
         if self.experiment.device.type == "cuda":

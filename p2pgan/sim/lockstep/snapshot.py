@@ -21,7 +21,10 @@ from p2pgan.run.experiment import Experiment
 
 
 class Head(msgspec.Struct, frozen=True, kw_only=True):
-    """Identifies the run, and describes its directory at the time of the snapshot."""
+    """The metadata in a simulation's saved state, used to validate it and to resume from it.
+
+    It says which log records and sample images existed when the state was saved.
+    """
 
     format: Literal[1] = 1
     ranks: int
@@ -50,7 +53,7 @@ def sample_files(directory: RunDirectory) -> list[str]:
 
 
 def write(directory: RunDirectory, head: Head, pieces: Iterable[tuple[str, bytes]]) -> None:
-    """Writes the snapshot atomically.
+    """Atomically writes the file that a simulation resumes from: metadata and named byte strings.
 
     Raises:
         CheckpointError: if the file cannot be written.
@@ -64,19 +67,21 @@ def write(directory: RunDirectory, head: Head, pieces: Iterable[tuple[str, bytes
 def opened(
     directory: RunDirectory, experiment: Experiment, rank: int, ranks: int
 ) -> Iterator[tuple[Head, Iterator[bytes]]]:
-    """Opens the snapshot, and yields its head and the pieces of one rank.
+    """Opens a simulation's saved state; yields its metadata and one process's byte strings.
+
+    `rank` is the number of that process, and `ranks` the number of processes.
 
     Raises:
-        CheckpointError: if the state is missing, damaged or from another run. Errors in decoding
-            the pieces inside the `with` block are converted too.
+        CheckpointError: if the state is missing, damaged or from another run. Decoding errors
+            inside the `with` block are converted too.
     """
     at = str(directory.state)
     way_out = "to start a new run from the saved networks, use `--from CHECKPOINT`"
     if not directory.state.is_file():
         raise CheckpointError(
-            message="cannot resume: the run has no saved state",
+            message="cannot resume: the run has no saved state to continue from",
             at=at,
-            hint=f"comparisons and older runs may not save it; {way_out}",
+            hint=way_out,
         )
     try:
         with ZipFile(directory.state) as archive:
@@ -84,10 +89,12 @@ def opened(
                 raise BadZipFile("compressed entries")
             head = msgspec.json.decode(archive.read("head"), type=Head)
             if head.ranks != ranks:
-                message = f"cannot resume: the process count was {head.ranks} and is now {ranks}"
-                raise CheckpointError(message=message, at=at, hint="use the same number as before")
+                message = f"cannot resume with {ranks} process(es): the run used {head.ranks}"
+                raise CheckpointError(message=message, at=at, hint="start as many as the run used")
             if head.data != data_digest(experiment):
-                message = "cannot resume: the images, shards or overlay have changed"
+                message = (
+                    "cannot resume: the images, their split among nodes or the overlay changed"
+                )
                 raise CheckpointError(message=message, at=at, hint=way_out)
             yield head, (archive.read(f"{rank}/{number}") for number in itertools.count())
     except (

@@ -29,10 +29,10 @@ VALUES_AT_ONCE = 2**26
 
 
 class RankNodes:
-    """One rank's nodes, and its access to those of the other ranks."""
+    """Divides the simulated nodes among processes (ranks), and moves their data between them."""
 
     def __init__(self, ranks: Ranks, nodes: int) -> None:
-        """Splits the nodes as evenly as possible.
+        """Assigns each process a contiguous range of the `nodes`, as evenly as possible.
 
         Raises:
             ConfigError: if there are more ranks than nodes.
@@ -54,7 +54,10 @@ class RankNodes:
 
     @torch.no_grad()
     def mix(self, w: averaging.Rows, vectors_OP: Tensor) -> None:
-        """Computes `X <- W X` in place, where each rank holds its own rows of `X`.
+        """Averages networks across processes in place, by the mixing matrix `W`: `X <- W X`.
+
+        `X` has one node's flattened weights (vector) per row, and each process (rank) holds its own
+        nodes' rows.
 
         A rank sends another rank the weighted sums of its own vectors that the other's rows need,
         and sends equal sums only once. So a coordinator's mean costs one vector per pair of ranks,
@@ -84,7 +87,12 @@ class RankNodes:
     def _mixed(
         self, given: dict[int, "PartialSums"], taken: dict[int, "PartialSums"], vectors_OC: Tensor
     ) -> Tensor:
-        """Returns this rank's distinct mixed rows, `(U, C)`, from local and received sums."""
+        """Exchanges partial weighted sums with the other processes, and adds them up.
+
+        `given` describes the sums to send and `taken` the sums needed here, both by process number.
+        `vectors_OC` holds some columns of the local nodes' weights. Returns those columns of the
+        averaged weights, with one row per distinct local row of the mixing matrix.
+        """
         width = vectors_OC.shape[1]
         outgoing = {
             rank: averaging.weighted_sums(part.sums.w_MN, vectors_OC)
@@ -106,7 +114,10 @@ class RankNodes:
         return mixed_UC
 
     def distances_from_mean(self, vectors_OP: Tensor) -> np.ndarray:
-        """Returns `‖x_i - x̄‖` for the nodes of all ranks, `(N,)` float64."""
+        """Returns the distance of every node's weights from the mean over all nodes, as float64.
+
+        Each process passes its own nodes' rows, and gets the distances of all nodes.
+        """
         if self._ranks.is_alone:
             return averaging.distances_from_mean(vectors_OP)
         sum_P = self._link.add(vectors_OP.sum(0, dtype=torch.float64).cpu())
@@ -115,7 +126,11 @@ class RankNodes:
         return self.gather(squares_O.sqrt().cpu().numpy()[:, None])[:, 0]
 
     def fetch(self, sources_N: Sequence[int], vectors_OP: Tensor) -> Sequence[Tensor]:
-        """Returns the read-only vector `(P,)` of node `sources_N[i]` for each local node `i`."""
+        """Returns, for each node `i` of this process, the weights of node `sources_N[i]`.
+
+        The source may be in another process. Each process passes its own nodes' rows as
+        `vectors_OP`. Do not modify the results.
+        """
         if self._ranks.is_alone:
             return [vectors_OP[source] for source in sources_N]
         copied_OP = vectors_OP.clone()
@@ -123,13 +138,17 @@ class RankNodes:
         return list(copied_OP)
 
     def rows(self, nodes: Sequence[int], vectors_OP: Tensor) -> Sequence[Tensor]:
-        """Returns these nodes' read-only vectors `(P,)`. Every rank must pass the same nodes."""
+        """Returns the weights of the given `nodes`, whichever process holds them.
+
+        Every process must pass the same `nodes`, and its own nodes' rows as `vectors_OP`. Do not
+        modify the results.
+        """
         if self._ranks.is_alone:
             return [vectors_OP[node] for node in nodes]
         return [self._row(node, vectors_OP) for node in nodes]
 
     def _row(self, node: int, vectors_OP: Tensor) -> Tensor:
-        """Broadcasts a vector, as a sum to which one rank contributes."""
+        """Broadcasts one node's weights to all processes, by an all-reduce where others add 0."""
         row_P = torch.zeros(vectors_OP.shape[1], dtype=torch.float64)
         if node in self.own:
             row_P.copy_(vectors_OP[node - self.own.start])
@@ -140,16 +159,17 @@ class RankNodes:
         return self._ranks.agree(holds)
 
     def gather(self, values_OK: np.ndarray) -> np.ndarray:
-        """Gathers each rank's rows `(O, K)` into one float64 array `(N, K)` at every rank."""
+        """Concatenates every process's per-node rows into a float64 array that all get."""
         values_NK = torch.zeros(self.nodes, values_OK.shape[1], dtype=torch.float64)
         values_NK[self.own.start : self.own.stop] = torch.from_numpy(values_OK)
         return self._link.add(values_NK).numpy()
 
     def collect(self, vectors: Mapping[Name, Tensor]) -> Iterator[tuple[int, dict[Name, Tensor]]]:
-        """Yields every node's index and vectors `(P,)` at the first rank, and nothing elsewhere.
+        """Sends every node's weights to process 0, which yields them with the node's index.
 
-        The first rank holds one remote node at a time. No rank returns before the first rank has
-        received all nodes.
+        `vectors` holds named matrices with one row per local node. Other processes yield nothing,
+        and do not return until process 0 has received everything. Process 0 holds only one remote
+        node at a time.
         """
         for rank, owned in enumerate(self.ranges):
             for place, node in enumerate(owned):
@@ -161,7 +181,10 @@ class RankNodes:
         self._ranks.agree(False)
 
     def collect_bytes(self, own: Iterable[bytes]) -> Iterator[tuple[str, bytes]]:
-        """Yields every rank's non-empty pieces, named `RANK/NUMBER`, at the first rank only."""
+        """Sends every process's byte strings (`own`, none of them empty) to process 0.
+
+        Process 0 yields each with a name of the form `RANK/NUMBER`. The others yield nothing.
+        """
         if self._ranks.is_first:
             for rank in range(self._link.count):
                 pieces = iter(partial(self._receive, rank), b"") if rank else own
@@ -173,7 +196,7 @@ class RankNodes:
         self._ranks.agree(False)
 
     def _send(self, data: bytes) -> None:
-        """Sends the first rank the length, then the bytes padded to float32 words."""
+        """Sends `data` to process 0 as two float32 tensors: its length, then the padded bytes."""
         for words in (len(data).to_bytes(8), data + bytes(4 - len(data) % 4)):
             self._link.swap({0: torch.frombuffer(bytearray(words), dtype=torch.float32)}, {})
 
@@ -194,14 +217,18 @@ class RankNodes:
 
 
 def _rows_of(w: averaging.Rows, owned: range) -> averaging.Rows:
-    """Returns the rows of `W` that belong to one rank's nodes."""
+    """Returns the rows of the mixing matrix `w` for the nodes in the range `owned`."""
     used, row_of_O = np.unique(w.row_of_N[owned.start : owned.stop], return_inverse=True)
     return averaging.Rows(w.w_MN[used], row_of_O.ravel())
 
 
 @dataclass(frozen=True)
 class PartialSums:
-    """The weighted sums that one rank's vectors contribute to some rank's rows of `W X`."""
+    """The part of a distributed matrix product `W X` that one process can compute.
+
+    `W` is the mixing matrix and `X` has one node's weights per row. A process holds only some rows
+    of `X`, so it contributes partial sums to the rows of the result.
+    """
 
     total: int
     """U, the number of rows."""
@@ -212,14 +239,14 @@ class PartialSums:
 
     @classmethod
     def of(cls, w_UN: csr_array, share: range) -> "PartialSums":
-        """Returns the contribution of one rank's nodes to some rows of `W`."""
+        """Returns what the nodes in the range `share` contribute to the matrix rows `w_UN`."""
         w_UO = w_UN[:, share.start : share.stop]
         rows = np.flatnonzero(np.diff(w_UO.indptr))
         return cls(w_UO.shape[0], rows, averaging.unique_rows(w_UO[rows]))
 
     @property
     def count(self) -> int:
-        """K, the number of distinct sums."""
+        """The number of distinct partial sums; equal ones are computed and sent only once."""
         return int(self.sums.w_MN.shape[0])
 
     def add_to(self, mixed_UC: Tensor, sums_KC: Tensor) -> None:

@@ -21,7 +21,10 @@ T = TypeVar("T")
 
 
 class RankLink(Protocol):
-    """Connects the ranks. Every rank calls the same operations in the same order."""
+    """Communication between the processes (ranks) of a simulation.
+
+    Every process must call the same operations in the same order.
+    """
 
     rank: int
     """This process, from 0."""
@@ -47,7 +50,7 @@ class RankLink(Protocol):
 
 
 class Alone:
-    """The link of a run in one process."""
+    """A `RankLink` for a simulation with a single process, which has nobody to communicate with."""
 
     rank = 0
     count = 1
@@ -62,14 +65,14 @@ class Alone:
 
 
 class Ranks:
-    """Lets the ranks agree on decisions, and share texts and errors."""
+    """Lets the processes (ranks) of a simulation agree on decisions and share text and errors."""
 
     def __init__(self, link: RankLink) -> None:
         self.link = link
 
     @property
     def is_first(self) -> bool:
-        """Whether this rank keeps the log and the files."""
+        """Whether this is process 0, which writes the run's log and files."""
         return self.link.rank == 0
 
     @property
@@ -124,7 +127,10 @@ class Ranks:
             )
 
     def texts(self, own: str) -> list[str]:
-        """Returns all ranks' texts in order. They are short and rare, so `add` carries them."""
+        """All-gathers strings: returns every process's `own` string, in rank order.
+
+        The strings are short and rare, so they are simply sent through an all-reduce.
+        """
         data, me, count = own.encode(), self.link.rank, self.link.count
         sizes_R = torch.zeros(count, dtype=torch.float64)
         sizes_R[me] = len(data)
@@ -151,12 +157,12 @@ def _read(text: str, rank: int) -> P2PGanError:
 GOT_LETTERS_MAX = 200
 """Characters that are quoted of an unknown error from torch."""
 
-NCCL_HINT = "`NCCL_DEBUG=INFO` shows why NCCL fails; `NCCL_SOCKET_IFNAME` chooses its network"
+NCCL_HINT = "set `NCCL_DEBUG=INFO` to see the cause, and check `NCCL_SOCKET_IFNAME`"
 
 
 @dataclass(frozen=True, kw_only=True)
 class Place:
-    """The position of this process among the run's processes, and their rendezvous."""
+    """This process's rank in a multi-process simulation, and the rendezvous address."""
 
     rank: int
     """This process, from 0."""
@@ -171,7 +177,10 @@ class Place:
 
 
 class Processes:
-    """A link over torch's initialized default process group, which uses gloo."""
+    """Communication between a simulation's processes through `torch.distributed`.
+
+    The default process group must already be initialized, with the gloo backend.
+    """
 
     def __init__(
         self,
@@ -180,7 +189,10 @@ class Processes:
         timeout_s: float,
         group: "distributed.ProcessGroup | None" = None,
     ) -> None:
-        """Sends vectors from the device `carrier`, through NCCL's `group` if there is one."""
+        """Takes this process's rank (`place`) and the device on which tensors are sent (`carrier`).
+
+        Point-to-point transfers use the NCCL process `group` if one is given, and gloo otherwise.
+        """
         self.rank, self.count, self._place = place.rank, place.count, place
         self._carrier, self._timeout_s, self._group = carrier, timeout_s, group
 
@@ -208,7 +220,7 @@ class Processes:
         return list(received.values())
 
     def over_nccl(self, gpu: torch.device) -> "Processes":
-        """Returns a link that sends vectors over NCCL on `gpu`. Every rank must call this."""
+        """Returns a copy that sends tensors from `gpu` over NCCL. Every process must call this."""
         limit = timedelta(seconds=self._timeout_s)
         with self._reporting_loss(NCCL_HINT):
             group = distributed.new_group(backend="nccl", timeout=limit)
@@ -217,7 +229,10 @@ class Processes:
         return Processes(self._place, gpu, self._timeout_s, group)
 
     def _wait(self, work: "distributed.Work") -> None:
-        """Waits with a timeout. Otherwise NCCL returns at once and a lost rank shows later."""
+        """Waits for a `torch.distributed` operation to finish, at most for the configured timeout.
+
+        Without a timeout NCCL would return at once, and a dead process would be noticed only later.
+        """
         work.wait(timedelta(seconds=self._timeout_s))
 
     @contextmanager
@@ -235,7 +250,7 @@ class Processes:
 
 @contextmanager
 def joined(place: Place | None, device: str, timeout_s: float) -> Iterator[Ranks]:
-    """Joins the process group, and yields the ranks of the run.
+    """Joins the `torch.distributed` process group, and yields a `Ranks` to communicate through.
 
     Args:
         place: this process's position; `None` for a run in one process.
@@ -265,7 +280,7 @@ def joined(place: Place | None, device: str, timeout_s: float) -> Iterator[Ranks
         raise RankLostError(
             message=f"the {place.count} processes could not connect: {_cause(error, timeout_s)}",
             at=f"rank {place.rank}",
-            hint="start all of them with one address that every machine can reach",
+            hint="start every process with the same master address, reachable from all machines",
         ) from None
     try:
         yield Ranks(_link(place, gpu, timeout_s))
@@ -274,7 +289,8 @@ def joined(place: Place | None, device: str, timeout_s: float) -> Iterator[Ranks
 
 
 def _link(place: Place, gpu: torch.device | None, timeout_s: float) -> Processes:
-    """Returns a link that uses NCCL if every rank has it and its own GPU, or else gloo.
+    """Connects the processes through NCCL if each has it and a GPU of its own, or else through
+    gloo.
 
     GPUs are told apart by their UUIDs: launchers may show each process its own as number 0, or
     start several groups of processes on one machine.

@@ -57,7 +57,11 @@ _EXPLICIT: Final = ("nonsaturating", "minimax", "hinge", "lsgan")
 
 
 def trainees(experiment: Experiment, nodes: Sequence[str]) -> "Cohort | WorkerPool":
-    """Returns a cohort of these nodes, or a worker pool if several processes are faster."""
+    """Returns the object that trains the networks of `nodes`.
+
+    That is a `Cohort`, which trains them in this process, or a `WorkerPool` if several processes
+    are faster.
+    """
     count = workers(experiment.model, len(nodes), experiment.machine)
     layers = (layer for net in experiment.model.networks.values() for layer in net.layers)
     needs_autograd = experiment.config.train.loss not in _EXPLICIT or any(
@@ -72,10 +76,10 @@ def trainees(experiment: Experiment, nodes: Sequence[str]) -> "Cohort | WorkerPo
 
 
 class WorkerPool:
-    """Implements the methods of `Cohort` with `count` worker processes.
+    """Trains simulated nodes in `count` forked processes, with the same methods as `Cohort`.
 
-    They raise `RankLostError` if a worker fails or dies. Any exception, `KeyboardInterrupt`
-    included, ends all workers.
+    The methods raise `RankLostError` if a process fails or dies. Any exception, including
+    `KeyboardInterrupt`, ends all these processes.
     """
 
     def __init__(self, experiment: Experiment, nodes: Sequence[str], count: int) -> None:
@@ -122,7 +126,10 @@ class WorkerPool:
         self._at(node, RESTORE, state)
 
     def _at(self, node: int, order: int, *more: bytes) -> bytes:
-        """Sends an order to one node's worker and returns the answer."""
+        """Sends the command code `order` to the process that trains `node`, and returns its reply.
+
+        `more` holds the command's argument, if it has one.
+        """
         index = next(i for i, owned in enumerate(self._ranges) if node in owned)
         try:
             self._order(index, order, [node - self._ranges[index].start])
@@ -174,7 +181,10 @@ class WorkerPool:
             raise self._lost(index, "") from None
 
     def _answers(self) -> list[Losses]:
-        """Returns all workers' losses, read as they arrive so that a death is noticed at once."""
+        """Waits for every worker process's training losses, and returns them in worker order.
+
+        Replies are read as they arrive, so that a dead process is noticed at once.
+        """
         answers: dict[Connection, Losses] = {}
         while waiting := [channel for channel in self._channels if channel not in answers]:
             for ready in wait(waiting):
@@ -187,7 +197,7 @@ class WorkerPool:
         return Losses(d=d, g=g)
 
     def _receive(self, index: int) -> bytes:
-        """Returns a worker's answer without its status byte, or raises the worker's error."""
+        """Returns the next reply of worker process `index`, or raises the error that it reports."""
         try:
             answer = self._channels[index].recv_bytes()
         except (EOFError, ConnectionResetError):
@@ -205,12 +215,15 @@ class WorkerPool:
         return RankLostError(
             message=f"a worker process has failed: {reason or f'it ended with {end}'}",
             at=f"worker {index}",
-            hint="check for a lack of memory, or train in one process with `engine.threads=1`",
+            hint="check whether memory ran out, or train in one process with `engine.threads=1`",
         )
 
 
 def _shared(initial: dict[Net, Tensor], nodes: int) -> dict[Net, Tensor]:
-    """Returns one row of initial values per node, in memory that forked workers share."""
+    """Copies each network's `initial` weights into a matrix with a row for each of the `nodes`.
+
+    The matrices are in memory that is shared with processes forked later.
+    """
     matrices: dict[Net, Tensor] = {}
     for net in NETS:
         (row_P,) = initial[net]
@@ -228,7 +241,11 @@ def _work(
     channel: Connection,
     parents: Sequence[Connection],
 ) -> None:
-    """Runs a worker's main loop, which serves orders until its parent ends."""
+    """Runs a worker process: executes commands from `channel` until the parent process ends.
+
+    The worker trains `nodes`, whose weights are the shared-memory matrices `rows`. `parents` holds
+    the parent's pipe ends, which the fork has inherited and must close.
+    """
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent handles Ctrl-C
     for number in ENDING:  # terminals, Slurm and systemd send them to every process
         signal.signal(number, signal.SIG_IGN)
@@ -251,7 +268,11 @@ def _work(
 
 
 def _obey(cohort: Cohort, order: int, nodes: Sequence[int], channel: Connection) -> bytes:
-    """Executes an order and returns the answer."""
+    """Executes one of the parent process's commands on `nodes`, and returns the encoded reply.
+
+    A positive `order` is a number of iterations to train. A negative one is a code such as `STATE`,
+    whose argument, if any, is read from `channel`.
+    """
     if order == REMEMBER:
         return msgspec.msgpack.encode(cohort.remember(nodes[0]))
     if order == RECALL:

@@ -18,9 +18,10 @@ THRESHOLD_MAX: Final = 2**31 - 1
 
 @contextmanager
 def rare_collections(plan: RunPlan) -> Iterator[None]:
-    """Makes garbage collections rare during a run with stand-ins.
+    """Runs Python's garbage collector less often while simulating nodes without real networks.
 
-    Runs with networks keep the usual pace, since there a few dead objects can hold much memory.
+    Such protocol-only runs may have thousands of nodes, which are slow to scan. Runs with real
+    networks keep the usual pace, since there a few dead objects can hold much memory.
     """
     usual = gc.get_threshold()
     if isinstance(plan, StandIn) and usual[0]:  # 0: the collector is off

@@ -48,7 +48,10 @@ Span = tuple[float, float]
 
 @dataclass(frozen=True, kw_only=True)
 class Outage:
-    """A fault of one node, or of one side of a partition."""
+    """A simulated fault, such as a crash or a network partition, and the time that it lasts.
+
+    `nodes` holds the one affected node, or all nodes on one side of a partition.
+    """
 
     kind: Kind
     nodes: frozenset[str]
@@ -64,7 +67,7 @@ def outages(
     iteration_s: Mapping[str, float],
     seed: int,
 ) -> list[Outage]:
-    """Draws all outages of a run, and returns them sorted by start time.
+    """Samples all simulated faults (crashes, freezes, partitions, …) of a run, by start time.
 
     Outages of one kind and node never overlap. Only partitions affect a node before it joins or
     after it has crashed for good.
@@ -87,7 +90,7 @@ def outages(
 
 
 class _Plan:
-    """Draws the outages of one run."""
+    """Samples the times of one run's simulated faults, such as crashes and network partitions."""
 
     def __init__(self, config: VirtualConfig, nodes: Sequence[str], horizon_s: float) -> None:
         self._config, self._nodes = config, nodes
@@ -97,7 +100,7 @@ class _Plan:
         self._trace = _trace(sessions.path, nodes) if isinstance(sessions, Table) else {}
 
     def partitions(self, rng: np.random.Generator) -> Iterator[Outage]:
-        """Yields the partitions, each of which cuts off a random half of the nodes."""
+        """Yields the run's network partitions; each cuts off a random half of the nodes."""
         half = len(self._nodes) // 2
         if half:
             config = self._config
@@ -113,7 +116,11 @@ class _Plan:
         *,
         may_be_late: bool,
     ) -> Iterator[Outage]:
-        """Yields one node's outages, in no particular order."""
+        """Yields the simulated faults of one node, in no particular order.
+
+        `iteration_s` is the node's seconds per iteration, `rngs` has one random generator per kind
+        of fault, and `may_be_late` allows the node to join after the run has begun.
+        """
         config = self._config
         joins_s = self._joining_s(rngs["late"]) if may_be_late else 0.0
         if joins_s:
@@ -168,7 +175,11 @@ class _Plan:
         return self._spans(ons, (off_s.draw(rng) for _ in count()), start_s)
 
     def _recorded(self, node: str, start_s: float) -> Iterator[Span]:
-        """Yields the trace's absences between the node's start and the final calm period."""
+        """Yields the `(start, end)` times at which `node` is offline according to the sessions
+        file.
+
+        It skips times before `start_s`, and periods that begin in the run's fault-free final part.
+        """
         for from_s, to_s in self._trace[node]:
             if to_s > start_s and from_s < self._end_s:
                 yield max(from_s, start_s), to_s
@@ -184,7 +195,11 @@ class _Plan:
     def _spans(
         self, gaps: Iterator[float], lengths: Iterator[float], start_s: float
     ) -> Iterator[Span]:
-        """Yields outages separated by gaps, until the final calm period."""
+        """Yields the `(start, end)` times of successive faults, from `start_s` on.
+
+        `gaps` gives the seconds before each fault and `lengths` its duration. No fault begins in
+        the run's fault-free final part (`virtual.calm_s`).
+        """
         from_s = start_s + next(gaps)
         while from_s < self._end_s:
             to_s = from_s + next(lengths)
@@ -193,7 +208,10 @@ class _Plan:
 
 
 def _trace(path: str, nodes: Sequence[str]) -> dict[str, list[Span]]:
-    """Returns each node's absences: the times before, between and after its sessions."""
+    """Reads a CSV file of the times when nodes are online, and returns when each is offline.
+
+    The result holds `(start, end)` times in seconds, by node.
+    """
     rows = read_table(path, ("on_s", "off_s"), nodes, KEY)
     gone_s = dict.fromkeys(nodes, 0.0)
     absences: dict[str, list[Span]] = {node: [] for node in nodes}
@@ -201,14 +219,14 @@ def _trace(path: str, nodes: Sequence[str]) -> dict[str, list[Span]]:
         on_s, off_s = row.numbers
         if not 0 <= on_s < off_s:
             raise ConfigError(
-                expected="an `on_s` of 0 or more and an `off_s` after it",
+                expected="a start time `on_s` of 0 or more and a later end time `off_s`",
                 got=f"`{on_s:g}` and `{off_s:g}`",
                 at=row.at,
             )
         if on_s < gone_s[row.node]:
             raise ConfigError(
-                message=f"two sessions of `{row.node}` overlap: one begins at {on_s:g} s, "
-                f"before another ends at {gone_s[row.node]:g} s",
+                message=f"two online periods of node `{row.node}` overlap: one begins at "
+                f"{on_s:g} s, before another ends at {gone_s[row.node]:g} s",
                 at=row.at,
             )
         if on_s > gone_s[row.node]:
@@ -314,9 +332,10 @@ SPEED_CLASSES: Final = "classes:0.3x10,0.4x1,0.3x0.1"
 
 
 def resolved(config: VirtualConfig, seed: int, round_s: float) -> VirtualConfig:
-    """Replaces the preset by its keys; keys that differ from their default are kept.
+    """Returns `config` with its `preset` expanded into individual fault and network settings.
 
-    `round_s` is the length of a round at speed 1.
+    Settings that differ from their default are kept. `round_s` is the duration of a round on a
+    machine of speed 1.
     """
     defaults, given = (msgspec.structs.asdict(one) for one in (VirtualConfig(), config))
     match config.preset:
@@ -333,9 +352,10 @@ def resolved(config: VirtualConfig, seed: int, round_s: float) -> VirtualConfig:
 
 
 def drawn(rng: np.random.Generator, iteration_s: float) -> dict[str, float | str]:
-    """Draws the settings of the preset `random`. The number of draws is always the same.
+    """Samples fault rates, latencies, bandwidths and machine speeds for the preset `random`.
 
-    Crashes are drawn per run and converted with `iteration_s`, an iteration's length at speed 1.
+    `iteration_s`, the duration of an iteration at speed 1, converts crashes per run into crashes
+    per iteration. It always consumes the same amount of randomness from `rng`.
     """
     rates = {key: range_.draw(rng) * _either(rng) for key, range_ in RATES.items()}
     lengths = {key: range_.draw(rng) for key, range_ in LENGTHS.items()}

@@ -28,7 +28,7 @@ _NAMED = 5
 
 
 class NodeRow(NamedTuple):
-    """A line of a table."""
+    """One line of a CSV file that gives numbers for a node, such as its speed."""
 
     node: str
     numbers: tuple[float, ...]
@@ -40,7 +40,7 @@ class NodeRow(NamedTuple):
 def read_table(
     path: str, columns: Sequence[str], nodes: Collection[str], key: str
 ) -> list[NodeRow]:
-    """Reads a CSV file whose header names its columns, in any order.
+    """Reads a CSV file of numbers per node. Its header names the columns, in any order.
 
     Args:
         path: the file.
@@ -60,7 +60,7 @@ def read_table(
         shown = ", ".join(f"`{node}`" for node in missing[:_NAMED])
         more = f" and {len(missing) - _NAMED} more" if len(missing) > _NAMED else ""
         raise ConfigError(
-            message=f"the file has no line for {shown}{more}",
+            message=f"the CSV file has no line for node {shown}{more}",
             at=f"{key}: {path}",
             hint="add a line for every node of the run",
         )
@@ -93,7 +93,7 @@ def _rows(table: tables.Table, columns: Sequence[str], nodes: Collection[str]) -
     for row in rows:
         where = table.place(row)
         if len(row.cells) != len(wanted):
-            raise ConfigError(expected=f"{len(wanted)} values", got=table.shown(row), at=where)
+            raise ConfigError(expected=f"{len(wanted)} columns", got=table.shown(row), at=where)
         node, *texts = (row.cells[place] for place in places)
         if node not in nodes:
             raise unknown_name(ConfigError, "a node of the run", node, nodes, where)
@@ -108,14 +108,17 @@ def _number(text: str, notation: Notation, at: str) -> float:
 
 
 class Disk:
-    """The disks of all nodes, which can fill up. `store` writes a file atomically."""
+    """The simulated disks of all nodes, which can be made full to test failing writes.
+
+    `store` is the function that really writes a file.
+    """
 
     def __init__(self, store: Callable[[Path, bytes], None]) -> None:
         self._store = store
         self._full: Counter[str] = Counter()
 
     def fill(self, node: str) -> None:
-        """Makes a node's writes fail until the matching `free`."""
+        """Makes a node's simulated disk full, so that its writes fail until `free` is called."""
         self._full[node] += 1
 
     def free(self, node: str) -> None:
@@ -164,7 +167,10 @@ def iterations_s(config: VirtualConfig, speeds: Mapping[str, float]) -> dict[str
 
 
 def _dealt(classes: Classes, count: int) -> list[float]:
-    """Returns one speed per machine, matching the classes' shares by largest remainder."""
+    """Returns the speeds of `count` machines, split among speed classes in the given proportions.
+
+    Class sizes are rounded by the largest-remainder method.
+    """
     total = math.fsum(classes.shares)
     exact = [count * share / total for share in classes.shares]
     sizes = [math.floor(machines) for machines in exact]

@@ -32,15 +32,16 @@ Ends = tuple[str, str]
 
 
 class Line:
-    """The busy intervals of one direction of a link."""
+    """Tracks when one direction of a simulated link is busy; it carries one message at a time."""
 
     def __init__(self) -> None:
         self._busy: list[tuple[float, float]] = []
 
     def take(self, length_s: float, ready_s: float, now: float) -> float:
-        """Reserves the first gap of `length_s` from `ready_s` on, and returns its start.
+        """Reserves the link for `length_s` seconds, as early as possible from time `ready_s` on.
 
-        `now` is at most `ready_s`, and never less than in the previous call.
+        Returns the start of the reservation. The current time `now` must not be after `ready_s`,
+        and must never decrease between calls.
         """
         del self._busy[: bisect_right(self._busy, now, key=lambda busy: busy[1])]
         start_s, place = ready_s, len(self._busy)
@@ -56,28 +57,35 @@ class Line:
         return start_s
 
     def is_idle(self, now: float) -> bool:
-        """Returns whether all reserved intervals have ended."""
+        """Returns whether every transmission scheduled on this link has ended by the time `now`."""
         return not self._busy or self._busy[-1][1] <= now
 
 
 class Capacity(ABC):
-    """A model of bandwidth."""
+    """Models how limited bandwidth delays messages in the simulated network."""
 
     @abstractmethod
     def send(self, ends: Ends, size_bytes: int, now: float) -> tuple[float, float]:
-        """Reserves the sender's line. Returns when the first and last bit leave."""
+        """Schedules a message on the sender's link; returns when its first and last bit leave.
+
+        `ends` is the pair `(sender, receiver)`.
+        """
 
     @abstractmethod
     def receive(self, ends: Ends, size_bytes: int, bits: tuple[float, float], now: float) -> float:
-        """Returns the arrival time, given the earliest times of the first and last bit."""
+        """Returns the time at which a message has fully arrived, given the receiver's bandwidth.
+
+        `ends` is the pair `(sender, receiver)`. `bits` holds the earliest times at which the
+        message's first and last bit can reach the receiver.
+        """
 
     def forget(self, ends: Ends, now: float) -> None:
-        """Frees the state of a pair of nodes, unless a later message depends on it."""
+        """Frees the memory kept for the two nodes `ends`, unless it could delay a later message."""
         del ends, now
 
 
 class Unlimited(Capacity):
-    """Transmission takes no time."""
+    """A bandwidth model without limits, in which transmitting a message takes no time."""
 
     def send(self, ends: Ends, size_bytes: int, now: float) -> tuple[float, float]:
         del ends, size_bytes
@@ -133,7 +141,9 @@ class Bandwidths:
     """The bandwidth of every connection in Mbit/s, the same in both directions."""
 
     def __init__(self, source: Distribution | PerEdge, overlay: Overlay, seed: int) -> None:
-        """Takes each connection's bandwidth from a seeded draw of `source`, or from its edge.
+        """Takes `source`: a distribution to sample each connection's bandwidth from, or `PerEdge`.
+
+        With `PerEdge`, bandwidths come from the attributes of the overlay's edges.
 
         Raises:
             OverlayError: if an edge has no bandwidth, or none above 0.
@@ -157,7 +167,7 @@ class Bandwidths:
         return self._known[key]
 
     def forget(self, ends: Ends) -> None:
-        """Frees a drawn bandwidth. Drawing it again gives the same value."""
+        """Drops the cached random bandwidth between two nodes. Resampling gives the same value."""
         if self._source is not None:
             self._known.pop((min(ends), max(ends)), None)
 
@@ -194,16 +204,19 @@ def edge_numbers(overlay: Overlay, name: str, *, above_0: bool) -> dict[Ends, fl
 
 
 def of_edge(numbers: Mapping[Ends, float], ends: Ends, name: str) -> float:
-    """Returns the value of the edge between two nodes.
+    """Returns `numbers[ends]`, the latency or bandwidth of the edge between two nodes.
+
+    `name` is the name of that edge attribute, for the error message.
 
     Raises:
         OverlayError: if no edge joins them.
     """
     if ends not in numbers:
         raise OverlayError(
-            message=f"`{ends[0]}` sends to `{ends[1]}`, but has no edge to it with a `{name}`",
+            message=f"`{name}` is set per overlay edge, but node `{ends[0]}` sends to node "
+            f"`{ends[1]}`, and no edge joins them",
             at=f"virtual.{name}",
-            hint="set one value for all connections, since some are not edges of the overlay",
+            hint="set one value for all connections instead",
         )
     return numbers[ends]
 
@@ -217,7 +230,7 @@ HELD_ROUNDS: Final = 1.0
 
 
 class Delivery(NamedTuple):
-    """One arrival of a message."""
+    """When and how one copy of a simulated message reaches its receiver."""
 
     at_s: float
     corrupted: bool
@@ -227,7 +240,10 @@ class Delivery(NamedTuple):
 
 
 class Fate(NamedTuple):
-    """The faults that affect one message, or one vector with all its chunks."""
+    """The random faults chosen for a simulated message: loss, duplication, delay and reordering.
+
+    All chunks of one transfer of network weights share the same faults.
+    """
 
     copies: int
     """The number of arrivals: 0 if the message is lost, 2 if it is duplicated."""
@@ -241,7 +257,7 @@ UNHARMED: Final = Fate(copies=1, late_s=0.0, overtakes=False)
 
 @dataclass(frozen=True, kw_only=True)
 class Rates:
-    """The probability of each fault, per message or vector."""
+    """The probabilities of link faults, per message or per whole transfer of network weights."""
 
     loss: float = 0.0
     duplication: float = 0.0
@@ -252,7 +268,7 @@ class Rates:
 
 
 class Links:
-    """Latency, bandwidth and faults of all links."""
+    """The simulated latency, bandwidth and message faults of all links between nodes."""
 
     def __init__(
         self, config: VirtualConfig, overlay: Overlay, *, seed: int, round_s: float
@@ -283,15 +299,15 @@ class Links:
     def passage(
         self, sender: str, receiver: str, size_bytes: int, now: float, *, vector: str | None
     ) -> list[Delivery]:
-        """Returns the arrivals of a message sent now: none if lost, two if duplicated.
+        """Simulates sending a message, and returns its deliveries: none if lost, two if duplicated.
 
-        A lost message still occupies the sender's line.
+        A lost message still uses the sender's bandwidth.
 
         Args:
-            size_bytes: the size of all frames, at least 1.
-            now: never less than in the previous call.
-            vector: identifies the vector of a chunk; `None` for other messages, which
-                `delay_rounds` does not affect.
+            size_bytes: the size of the message, at least 1.
+            now: the current time, never less than in the previous call.
+            vector: if the message is a chunk of network weights, the id of that transfer; otherwise
+                `None`. Only such chunks are delayed by `virtual.delay_rounds`.
         Raises:
             OverlayError: if latency or bandwidth is given per edge, and the nodes have no edge.
         """
@@ -303,12 +319,12 @@ class Links:
         return [self._delivery(ends, size_bytes, bits, now, fate) for _ in range(fate.copies)]
 
     def forget(self, ends: Ends, now: float) -> None:
-        """Frees the state of a closed connection. Its next vector draws new faults."""
+        """Frees the memory kept for the connection between two nodes (`ends`) once it is closed."""
         self._vectors.pop(ends, None)
         self._capacity.forget(ends, now)
 
     def be_calm(self) -> None:
-        """Turns all faults off. A vector that is partly sent keeps its faults."""
+        """Turns off all link faults. A transfer of weights that has begun keeps its faults."""
         self._rates, self._is_calm = Rates(), True
 
     def _fate(self, ends: Ends, vector: str | None) -> Fate:

@@ -45,7 +45,7 @@ HELLO_BYTES: Final = 300
 
 
 class Copy(NamedTuple):
-    """A chunk of a duplicated vector."""
+    """The second copy of a chunk of network weights, when a simulated fault duplicates it."""
 
     frames: Frames
     delivery: Delivery
@@ -53,7 +53,7 @@ class Copy(NamedTuple):
 
 @dataclass(slots=True)
 class Lane:
-    """One direction of a session."""
+    """One direction of an established simulated connection, with its messages in flight."""
 
     ends: tuple[str, str]
     """Sender and receiver."""
@@ -99,7 +99,10 @@ class Passage(msgspec.Struct):
 
 @dataclass(slots=True, eq=False)
 class Connection:
-    """A node's queue for one neighbor, and the current session."""
+    """A node's simulated outgoing connection to one neighbor, which persists across reconnects.
+
+    It holds the send queue and, while the connection is established, the current `Session`.
+    """
 
     caller: str
     callee: str
@@ -119,14 +122,14 @@ class Connection:
     """The scheduled action that continues a vector if no flow-control credit arrives."""
 
     def begins(self, vector: QueuedVector) -> None:
-        """Notes that a chunk of this vector is sent."""
+        """Records that a chunk of the weights `vector` is being sent, and counts new transfers."""
         if vector is not self.under_way:
             self.under_way = vector
             self.begun += 1
 
 
 class Backlog(NamedTuple):
-    """The load of a connection."""
+    """How many messages and transfers of weights are queued or in flight on a connection."""
 
     messages: int
     """Queued messages, without vectors."""
@@ -137,7 +140,7 @@ class Backlog(NamedTuple):
 
 
 class WireNodes(Protocol):
-    """The part of `World` that the network uses."""
+    """What the simulated network needs from the nodes: their status, and event delivery."""
 
     def is_up(self, node: str) -> bool:
         """Returns whether the node's process exists, suspended or not."""
@@ -146,14 +149,15 @@ class WireNodes(Protocol):
         """Returns whether the node's process is frozen or asleep."""
 
     def tell(self, node: str, event: ev.Event) -> None:
-        """Delivers an event to a node, as soon as it is awake."""
+        """Delivers an event to a node: now, or when it wakes if its process is suspended."""
 
 
 class SimulatedWire:
-    """Simulates all connections of a run. `rng` draws corrupted bits and redial delays.
+    """Simulates all network connections between the nodes of a run.
 
-    With `forgets`, which partial views need, a closed connection is deleted. Otherwise it is kept
-    and dialed again when a partition heals; the draws of stored runs depend on that.
+    `rng` chooses corrupted bits and reconnection delays. With `forgets`, closed connections are
+    deleted, which is needed when nodes keep changing their neighbors. Otherwise they are kept and
+    redialed when a partition heals, which earlier runs rely on to replay exactly.
     """
 
     def __init__(
@@ -192,7 +196,10 @@ class SimulatedWire:
     # -- nodes come and go -------------------------------------------------------------------------
 
     def start(self, node: str) -> "Endpoint":
-        """Starts a node. It dials its neighbors, and they reach it at their next attempt."""
+        """Connects a starting node to its neighbors, and returns its interface to the network.
+
+        The neighbors' own connections to the node come up at their next reconnection attempt.
+        """
         endpoint = Endpoint(self, node)
         self._tallies[node] = endpoint.tallies
         for connection in self._own[node]:
@@ -204,7 +211,11 @@ class SimulatedWire:
         return endpoint
 
     def crash(self, node: str) -> None:
-        """Ends a node. Its sent messages still arrive; callers notice unless partitioned off."""
+        """Closes the connections of a node whose process has ended.
+
+        Messages that it has already sent still arrive. Nodes connected to it are notified, except
+        those behind a network partition, which notice only later.
+        """
         for connection in self._own[node]:
             session = connection.session
             if session is not None:
@@ -237,7 +248,7 @@ class SimulatedWire:
             self._reach(connection)
 
     def part(self, side: frozenset[str]) -> None:
-        """Partitions these nodes from the others."""
+        """Starts a network partition that separates the nodes in `side` from all others."""
         self._parted.append(side)
         for connection in self._connections.values():
             if (connection.caller in side) != (connection.callee in side):
@@ -271,7 +282,11 @@ class SimulatedWire:
         return Backlog(len(outbox.items) - vectors + len(outbox.talk), vectors, flying)
 
     def spoiled_s(self, caller: str, callee: str) -> float:
-        """Returns when a connection last lost or corrupted a message; negative if never."""
+        """Returns the last time at which a connection was closed, or lost or corrupted a message.
+
+        The result is negative if that never happened, and the current time if the connection does
+        not exist.
+        """
         connection = self._connections.get((caller, callee))
         return self._timeline.now if connection is None else connection.spoiled_s
 
@@ -332,7 +347,10 @@ class SimulatedWire:
             connection.dialling = self._timeline.after(delay_s, partial(self._try, connection))
 
     def _try(self, connection: Connection) -> None:
-        """Attempts to connect. An unreachable callee is dialed again when it returns."""
+        """Makes one attempt to establish a connection.
+
+        If the other node is down or unreachable, the next attempt is made when it comes back.
+        """
         connection.dialling = None
         caller, callee = connection.caller, connection.callee
         both_up = self._ends.is_up(caller) and self._ends.is_up(callee)
@@ -363,7 +381,7 @@ class SimulatedWire:
         self._pump(connection)
 
     def _listen(self, connection: Connection) -> None:
-        """Starts the timeout of a connection that has fallen silent."""
+        """Starts the heartbeat timeout that closes a connection unless its ends regain contact."""
         session = connection.session
         if session is not None and connection.silence is None:
             connection.silence = self._timeline.after(
@@ -371,7 +389,7 @@ class SimulatedWire:
             )
 
     def _reach(self, connection: Connection) -> None:
-        """Delivers stuck messages after an outage, and redials a connection that was cut."""
+        """Delivers the messages held up by a suspension or partition, and reconnects if needed."""
         session = connection.session
         for lane in (session.forward, session.back) if session is not None else ():
             if self._passes(*lane.ends):
@@ -396,7 +414,10 @@ class SimulatedWire:
             self._down(connection, session)
 
     def _down(self, connection: Connection, session: Session) -> None:
-        """Tells the caller that a session is over, and redials."""
+        """Tells the node that opened `connection` that it has broken, and schedules a reconnect.
+
+        Does nothing if `session` is no longer the connection's current one.
+        """
         if connection.session is not session:
             return
         self._close(session.back)
@@ -417,7 +438,7 @@ class SimulatedWire:
         self._empty(lane)
 
     def _empty(self, lane: Lane) -> None:
-        """Drops the stuck messages."""
+        """Drops the messages on `lane` that were waiting for a suspension or partition to end."""
         self.messages_lost += len(lane.stuck)
         lane.stuck.clear()
 
@@ -427,27 +448,33 @@ class SimulatedWire:
     # -- messages ----------------------------------------------------------------------------------
 
     def send(self, caller: str, callee: str, message: Message) -> None:
-        """Queues a message on a node's own connection."""
+        """Queues a message on the connection that node `caller` has opened to node `callee`."""
         connection = self._connections[caller, callee]
         post(message, connection.outbox, self._tallies[caller])
         self._pump(connection)
 
     def send_vector(self, caller: str, callee: str, vector: QueuedVector) -> str | None:
-        """Queues a vector; returns the exchange id of the vector it replaced, if any."""
+        """Queues network weights for sending from node `caller` to node `callee`.
+
+        If they replace older weights that were still queued, returns the id of that older transfer.
+        """
         connection = self._connections[caller, callee]
         replaced = connection.outbox.push_vector(vector)
         self._pump(connection)
         return replaced
 
     def credit(self, caller: str, callee: str, answer: Credit | VectorAck) -> None:
-        """Passes the callee's acknowledgment of a chunk or vector to the caller's queue."""
+        """Tells `caller`'s send queue that `callee` has acknowledged data, so it can go on."""
         connection = self._connections.get((caller, callee))
         if connection is not None:
             connection.outbox.credit(answer, self._timeline.now)
             self._pump(connection)
 
     def reply(self, callee: str, route: bytes, frames: Frames) -> bool:
-        """Answers a caller. Returns `False` if it is gone or its queue is full."""
+        """Sends a reply from node `callee` back over the incoming connection with the id `route`.
+
+        Returns `False`, and drops the reply, if that connection is gone or full.
+        """
         session = self._routes.get(route)
         if session is None or session.callee != callee or not self._has_room(session.back):
             self._lose(session)
@@ -456,7 +483,7 @@ class SimulatedWire:
         return True
 
     def forget(self, caller: str, callee: str) -> None:
-        """Empties a queue whose connection is gone."""
+        """Discards everything that node `caller` has queued for sending to node `callee`."""
         if (connection := self._connections.get((caller, callee))) is not None:
             connection.outbox = Outbox()
 
@@ -484,7 +511,7 @@ class SimulatedWire:
                 self._put_chunk(session, str(connection.begun), frames)
 
     def _await_credit(self, connection: Connection) -> None:
-        """Schedules the time at which a vector continues without credit."""
+        """Sets a timeout after which a transfer stalled by flow control continues anyway."""
         resumes_s = connection.outbox.resumes_s
         if resumes_s is not None and connection.resuming is None:
             resume = partial(self._resume_vector, connection)
@@ -495,12 +522,15 @@ class SimulatedWire:
         self._pump(connection)
 
     def _put(self, session: Session, lane: Lane, frames: Frames) -> None:
-        """Hands a message to the links: it arrives once, twice, or never."""
+        """Sends a message over the simulated link, on which it may be lost or duplicated."""
         for delivery in self._passages(session, lane, frames, None):
             self._launch(session, lane, frames, delivery)
 
     def _put_chunk(self, session: Session, vector: str, frames: Frames) -> None:
-        """Hands a chunk to the links, which treat all chunks of a vector alike."""
+        """Sends one chunk of the transfer of network weights with the id `vector`.
+
+        The chunks of a transfer are all lost, delayed or duplicated together.
+        """
         lane = session.forward
         if vector != lane.vector:
             lane.vector, lane.vector_s = vector, 0.0
@@ -597,13 +627,13 @@ class SimulatedWire:
 
 
 def _is_last(frames: Frames) -> bool:
-    """Returns whether this chunk completes its vector."""
+    """Returns whether the encoded message `frames` is the last chunk of a transfer of weights."""
     message, _ = decode(frames)
     return isinstance(message, Chunk) and message.is_last
 
 
 class Endpoint:
-    """The network access of one node process. It implements the host's `Wire`."""
+    """One node's interface to the simulated network, used in place of real sockets (`Wire`)."""
 
     def __init__(self, network: SimulatedWire, node: str) -> None:
         self._network, self._node = network, node

@@ -30,9 +30,10 @@ def resume(
     on_progress: Callable[[Progress], None] = lambda progress: None,
     on_interrupt: Callable[[], None] = lambda: None,
 ) -> Finished:
-    """Resumes a run by replaying it from the start. The arguments are those of `simulate`.
+    """Resumes a virtual-time simulation by running it again from the start with the same seed.
 
-    The replay replaces the old run, unless it is interrupted at an earlier virtual time.
+    The new results replace those in `directory`, unless the new run is interrupted before it gets
+    as far as the old one. The other arguments are those of `simulate`.
     """
     if config.privacy.is_on:
         check_budget(prepared(config, data_dir), directory)
@@ -51,7 +52,7 @@ def resume(
 
 
 def _replace(directory: RunDirectory, new: Path) -> None:
-    """Replaces a run's files with the replay's.
+    """Replaces the files in a run directory with those of its rerun, which are in the folder `new`.
 
     The old summary is removed first and the new one is moved last, because a run without a summary
     counts as stopped.
@@ -87,19 +88,18 @@ SHOWN_CHARACTERS: Final = 160
 
 
 def first_play(path: Path) -> tuple[RunConfig, str]:
-    """Returns the configuration and the name of the run to replay.
+    """Reads the configuration and name of the run in the folder `path`, in order to replay it.
 
     Raises:
-        RecordError, ConfigError: unless it is an uninterrupted run in virtual time.
+        RecordError, ConfigError: unless it is an uninterrupted simulation in virtual time.
     """
     directory = RunDirectory.open(path)
     about: dict[str, Any] = directory.read_run_toml().get(RUN_TABLE, {})
     if about.get("clock") != "virtual":
         raise ConfigError(
-            message="cannot replay this run: it did not use virtual time",
+            message="cannot replay this run: it was not simulated in virtual time",
             at=str(directory.run_toml),
-            hint="only runs of `p2pgan simulate --clock virtual` can be replayed; "
-            "repeat others with the same seed",
+            hint="run it again with the same seed; only `--clock virtual` runs can be replayed",
         )
     if directory.summary.is_file() and directory.read_summary().get("interrupted"):
         raise ConfigError(
@@ -119,12 +119,12 @@ def first_play(path: Path) -> tuple[RunConfig, str]:
 def check_same(
     first: RunDirectory, second: RunDirectory, on_drift: Callable[[int], None] | None = None
 ) -> int:
-    """Compares two logs record by record; returns the number of records.
+    """Checks that a run and its replay have equal logs, and returns the number of records.
 
     Args:
-        on_drift: if given, tolerates another processor's rounding, which training amplifies. If the
-            first difference is within `ROUNDING`, this is called with that record's number, and
-            from there on the `COMPUTED` fields are not compared.
+        on_drift: if given, rounding differences between processors are tolerated. If the logs first
+            differ by less than `ROUNDING`, it is called with that record's number. Training
+            amplifies such differences, so losses and scores are not compared from then on.
     Raises:
         RecordError: at the first record that differs.
     """
@@ -138,11 +138,9 @@ def check_same(
                 continue
         if one != other:
             raise RecordError(
-                expected=_short(one),
-                got=_short(other),
+                message=f"the replay logged {_short(other)} where the run logged {_short(one)}",
                 at=f"{second.events}, record {count}",
-                hint="the replay differs from the run; check that the version, commit, data and "
-                f"thread count match {first.run_toml}",
+                hint=f"check that version, commit, data and thread count match {first.run_toml}",
             )
     return count
 
@@ -160,7 +158,7 @@ def _is_near(one: Any, other: Any) -> bool:
 
 
 def _lines(directory: RunDirectory) -> Iterator[dict[str, Any]]:
-    """Yields the records without the fields that may differ in a replay."""
+    """Yields a run's log records without fields, like wall-clock time, that differ in a replay."""
     try:
         for chunk in iter(Lines(directory.events).take, None):
             for record in _decoder.decode_lines(chunk.lines):
@@ -172,7 +170,11 @@ def _lines(directory: RunDirectory) -> Iterator[dict[str, Any]]:
 
 
 def _without_machine(record: dict[str, Any]) -> dict[str, Any]:
-    """Returns the first record without machine and version details, with defaults filled in."""
+    """Returns a log's `run_started` record without details of the computer and software version.
+
+    Settings that the record lacks get their defaults, so that logs of different versions compare
+    equal.
+    """
     config = msgspec.to_builtins(config_from(as_replayed(record["config"]), at="run_started"))
     config.pop("engine")
     config.pop("start_from")

@@ -24,7 +24,7 @@ PORTS: Final = 65_535
 
 
 def addresses_of(nodes: Iterable[str]) -> dict[str, str]:
-    """Returns placeholder addresses, which give membership messages their real length."""
+    """Returns a made-up TCP address for each node, so that messages have realistic sizes."""
     return {
         node: f"tcp://10.0.0.{1 + number // PORTS}:{1 + number % PORTS}"
         for number, node in enumerate(nodes)
@@ -32,10 +32,10 @@ def addresses_of(nodes: Iterable[str]) -> dict[str, str]:
 
 
 class CohortNodes:
-    """The nodes of a gossip run, as rows of one cohort.
+    """Builds the simulated nodes of a gossip run, whose networks are all in one batched trainer.
 
-    The cohort outlives a crash. A restart resets the node's row, streams and optimizers to its
-    checkpoint, or to their initial state if it has none.
+    That trainer (`cohort`) outlives a node's crash. So a restart resets the node's weights, random
+    generators and optimizers to its checkpoint, or to their initial state if it has none.
     """
 
     def __init__(
@@ -68,7 +68,7 @@ class CohortNodes:
 
 
 def _known_members(plan: RunPlan) -> KnownMembers | None:
-    """Returns the member list that all peers share; `None` without failure detection."""
+    """Returns the initial member list that all peers share; `None` if failure detection is off."""
     config = plan.config.membership
     if timing_of(config, "off") is None:
         return None
@@ -77,13 +77,13 @@ def _known_members(plan: RunPlan) -> KnownMembers | None:
 
 
 def _simulated(settings: NodeSettings) -> NodeSettings:
-    """Disables self-scoring and timed checkpoints, since the simulator scores the peers."""
+    """Turns off a node's own scoring, which the simulator does for it, and timed checkpoints."""
     assert isinstance(settings, PeerSettings)
     return replace(settings, is_scored=lambda round_: False, checkpoint_s=0.0)
 
 
 class CoordinatedNodes:
-    """A coordinator and its workers, each with its own networks.
+    """Builds a simulated coordinator and its workers, each of which holds its own networks.
 
     A worker that restarts begins anew; the coordinator resumes from its checkpoint.
     """

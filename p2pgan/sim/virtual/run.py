@@ -93,7 +93,7 @@ def simulate(
     on_interrupt: Callable[[], None] = lambda: None,
     name: str | None = None,
 ) -> Finished:
-    """Runs a configuration in virtual time. On an interrupt (Ctrl-C), all nodes save and stop.
+    """Runs `config` as a discrete-event simulation. On Ctrl-C, all nodes save and stop.
 
     Args:
         out: the run directory; `None`: a new one under `runs/`.
@@ -150,7 +150,7 @@ def _simulate(
 
 
 def prepared(config: RunConfig, data_dir: Path) -> RunPlan:
-    """Returns the run plan of a configuration, with its preset resolved.
+    """Prepares `config` for a discrete-event simulation, expanding `virtual.preset` into settings.
 
     Raises:
         P2PGanError: if it cannot run in virtual time.
@@ -166,6 +166,7 @@ def prepared(config: RunConfig, data_dir: Path) -> RunPlan:
             expected=f"less than `virtual.duration_s` ({config.virtual.duration_s:g} s)",
             got=f"`{config.virtual.calm_s:g}`",
             at="virtual.calm_s",
+            hint="shorten this fault-free period at the end of the run, or lengthen the run",
         )
     round_s = plan.exchange_every * config.virtual.iteration_s
     virtual = resolved(config.virtual, config.seed, round_s)
@@ -173,7 +174,9 @@ def prepared(config: RunConfig, data_dir: Path) -> RunPlan:
 
 
 def physics_of(design: RunPlan, overlay: Overlay) -> Physics:
-    """Returns the speeds, links and faults of a run. `overlay` includes the coordinator.
+    """Builds a run's simulated environment: machine speeds, network links and planned faults.
+
+    `overlay` must include the coordinator, if there is one.
 
     Raises:
         ConfigError, OverlayError: for a bad file of speeds or sessions, or missing edge attributes.
@@ -192,14 +195,18 @@ def physics_of(design: RunPlan, overlay: Overlay) -> Physics:
 
 
 def horizon_s(design: RunPlan, iteration_s: Mapping[str, float]) -> float:
-    """Returns a run's end time: `duration_s`, or about when the slowest machine finishes."""
+    """Returns the simulated time at which a run is expected to end.
+
+    That is `virtual.duration_s` if set. Otherwise it is the time that the slowest node needs for
+    all iterations, given each node's seconds per iteration in `iteration_s`.
+    """
     config = design.config
     return config.virtual.duration_s or config.iterations * max(iteration_s.values())
 
 
 @dataclass(eq=False)
 class VirtualRun:
-    """A run in virtual time: the simulated nodes with their checks, scoring and log."""
+    """A discrete-event simulation of a run: its nodes, invariant checks, scoring and log."""
 
     design: RunPlan
     overlay: Overlay
@@ -253,7 +260,10 @@ class VirtualRun:
         self._looked_s = 0.0
 
     def _node_factory(self) -> tuple[Trainees | None, NodeFactory]:
-        """Returns the shared cohort (`None` with a coordinator) and the node factory."""
+        """Returns the batched trainer that all nodes share, and the object that builds each node.
+
+        The trainer is `None` in a run with a coordinator, whose nodes train separately.
+        """
         design = self.design
         if design.algorithm.has_coordinator:
             return None, CoordinatedNodes(design, self.overlay, self.directory, self.name)
@@ -266,7 +276,7 @@ class VirtualRun:
         return cohort, CohortNodes(design, cohort, self.directory, self.name)
 
     def _checked(self, cohort: Trainees | None) -> Checkers | None:
-        """Returns the checks of a gossip run. Runs with a coordinator have none."""
+        """Builds the invariant checks of a gossip run; `None` if the run has a coordinator."""
         if cohort is None:
             return None
         return Checkers(
@@ -297,7 +307,7 @@ class VirtualRun:
         return horizon_s(self.design, self.physics.iteration_s)
 
     def plan(self) -> None:
-        """Schedules the scorings, the fault-free final period and the end of the run."""
+        """Schedules the periodic scoring, the time at which link faults stop, and the run's end."""
         config, timeline = self.design.config.virtual, self.world.timeline
         self._plan_look()
         if config.calm_s:
@@ -372,7 +382,7 @@ class VirtualRun:
         return [node for node, member in self.world.members.items() if member.ended is not None]
 
     def told(self) -> dict[str, Any]:
-        """Returns the `virtual` table of the summary."""
+        """Returns simulation statistics, such as faults and lost messages, for the summary."""
         world = self.world
         return {
             "duration_s": world.timeline.now,
@@ -388,10 +398,10 @@ class VirtualRun:
     # -- scoring -----------------------------------------------------------------------------------
 
     def _plan_look(self) -> None:
-        """Schedules the next scoring of peers; a coordinator scores itself.
+        """Schedules the next scoring of the nodes' generators, unless a coordinator scores its own.
 
-        Lost messages can prolong a run without bound, so past the horizon the default interval
-        doubles each time.
+        Lost messages can prolong a run without bound. So once the run is past its expected end, the
+        default interval doubles each time.
         """
         now, every_s = self.world.timeline.now, self.design.config.virtual.score_every_s
         if every_s is None:
@@ -406,7 +416,7 @@ class VirtualRun:
         self._plan_look()
 
     def look(self) -> None:
-        """Logs the scores of a sample of nodes, and the consensus distance of all nodes."""
+        """Logs the scores of some nodes' generators, and how far all nodes' weights are apart."""
         begun_s = time.monotonic()
         networks_of = self._honest_networks()
         scored = self._with_running_means(networks_of)
@@ -423,7 +433,7 @@ class VirtualRun:
         self._looked_s += time.monotonic() - begun_s
 
     def _look_at_end(self) -> None:
-        """Logs the final consensus, and scores the checkpoints of nodes that stopped early."""
+        """Scores the checkpoints of nodes that stopped early, and logs how far nodes disagree."""
         begun_s, design = time.monotonic(), self.design
         has_hub = self._cohort is None
         networks_of = {} if has_hub else self._honest_networks()
@@ -480,7 +490,8 @@ class VirtualRun:
                 self._write(saved, node, state.clock)
 
     def _honest_networks(self) -> dict[str, dict[Net, Tensor]]:
-        """Returns the networks of all honest nodes that are not lost, in the run's order."""
+        """Returns the current weights by node, leaving out attackers and crashed or unstarted
+        nodes."""
         members = {node: self.world.members[node] for node in self.design.honest}
         networks = {node: member.vectors(self.design) for node, member in members.items()}
         return {node: vectors for node, vectors in networks.items() if vectors}
@@ -488,7 +499,7 @@ class VirtualRun:
     def _with_running_means(
         self, networks_of: dict[str, dict[Net, Tensor]]
     ) -> dict[str, dict[Net, Tensor]]:
-        """Returns the networks to score. With `train.ema`, generators are moving averages."""
+        """Returns `networks_of` with each generator replaced by its EMA, if `train.ema` is on."""
         config, cohort = self.design.config, self._cohort
         if cohort is None or not config.train.ema or config.revision == 1:
             return networks_of

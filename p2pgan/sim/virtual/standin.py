@@ -45,7 +45,7 @@ PULL: Final = 0.01
 
 
 def stand_in_model() -> Model:
-    """Returns a minimal generator and discriminator, of 12 and 5 values."""
+    """Returns a tiny dummy GAN (12 and 5 parameters), for simulating the protocol without data."""
     return Model(
         name="stand-in",
         latent=2,
@@ -60,10 +60,11 @@ def stand_in_model() -> Model:
 
 @dataclass(frozen=True)
 class StandIn(RunPlan):
-    """A run whose nodes have numbers in place of networks.
+    """The plan of a run that tests only the protocol: nodes hold a few numbers, not real networks.
 
-    Every node has its own optimum, which stands for its shard. A generator's score is its distance
-    from the mean of all optima, which the nodes can reach together but not alone.
+    Instead of data, every node has a random target vector (its optimum) that training approaches. A
+    generator's score is its distance from the mean of all targets, which the nodes can reach
+    together but not alone.
     """
 
     statistics: bool = False
@@ -74,7 +75,7 @@ class StandIn(RunPlan):
         return f"stand-in-{identity(self.algorithm.name)}-{self.config.final}"
 
     def moments(self, net: Net) -> str:
-        """Returns `stay`: stand-ins have no optimizer, so no moments are sent."""
+        """Returns `stay`, which means that no Adam moments are sent: dummy training has none."""
         del net
         return "stay"
 
@@ -83,7 +84,7 @@ class StandIn(RunPlan):
 
     @property
     def first_vectors(self) -> Mapping[Net, Tensor]:
-        """Vectors of ones, which match the scale of the optima."""
+        """The initial weights of each dummy network: all ones, to match the targets' scale."""
         return {net: torch.ones(self.exchanged_size(net)) for net in NETS}
 
     @property
@@ -98,7 +99,10 @@ class StandIn(RunPlan):
         return Scores(fid=0.0, ms=1.0, samples=0)
 
     def counted(self, node: str) -> int | None:
-        """Returns a made-up shard size between 10 and 10,000, if the run uses sizes."""
+        """Returns a made-up image count (10 to 10,000) for a node, to weight it in averages.
+
+        The result is `None` if the run does not weight nodes by image count.
+        """
         if not self.counts_samples:
             return None
         return int(10 ** stream(self.config.seed, f"{node} images", "stand-in").uniform(1, 4))
@@ -114,7 +118,7 @@ class StandIn(RunPlan):
         return stream(self.config.seed, f"{node} sums", "stand-in").bytes(self.sums_bytes)
 
     def optimum(self, node: str, net: Net) -> Tensor:
-        """Returns the vector `(P,)` that a node's training approaches."""
+        """Returns the random target that dummy training moves a node's network `net` toward."""
         rng = stream(self.config.seed, f"{node} {net}", "stand-in")
         return torch.from_numpy(rng.normal(size=self.exchanged_size(net)).astype(np.float32))
 
@@ -134,7 +138,8 @@ class StandIn(RunPlan):
         return float((vector_P - self.optimum(judge, "G")).norm())
 
     def merit(self, net: Net, vector_P: Tensor, own: Mapping[Net, Tensor], node: str) -> float:
-        """Returns the inverse of the vector's distance from the node's optimum."""
+        """Scores the dummy weights `vector_P` as 1 over their distance from `node`'s training
+        target."""
         del own
         return 1 / max(1e-9, float((vector_P - self.optimum(node, net)).norm()))
 
@@ -144,9 +149,9 @@ class StandIn(RunPlan):
 
 
 class StandInCohort:
-    """`Trainees` whose values move toward their optima, or stay fixed.
+    """A dummy trainer that moves each node's weights toward a fixed target, or leaves them as is.
 
-    Each node starts at its optimum, so that mixing has a visible effect.
+    Each node starts at its own target, so that averaging has a visible effect.
     """
 
     def __init__(self, design: StandIn) -> None:
@@ -173,26 +178,26 @@ class StandInCohort:
         return losses
 
     def forget(self, nodes: Collection[int] | None = None, nets: Collection[Net] = NETS) -> None:
-        """Does nothing, since stand-ins have no optimizer."""
+        """Does nothing, since dummy training has no optimizer state to reset."""
 
     def replay(self, nodes: Collection[int]) -> None:
-        """Does nothing, since stand-ins have no replay buffer."""
+        """Does nothing, since dummy training has no replay buffer."""
 
     def pack(self, node: int, round_: int) -> bytes:
-        """Returns black images of the real size."""
+        """Returns all-zero data of the same size as a real message of generated images."""
         del node, round_
         return bytes(self._images_bytes)
 
     def take(self, node: int, images: bytes) -> None:
-        """Discards the images."""
+        """Discards images received from a neighbor, since dummy training does not use them."""
 
     def remember(self, node: int) -> Memory:
-        """Returns an empty state, since stand-ins have no random stream or optimizer."""
+        """Returns an empty state, since dummy training has no random generator or optimizer."""
         del node
         return Memory()
 
     def recall(self, node: int, memory: Memory) -> None:
-        """Does nothing, since stand-ins have no state to restore."""
+        """Does nothing, since dummy training has no state to restore."""
 
 
 def stand_in(config: RunConfig) -> StandIn:

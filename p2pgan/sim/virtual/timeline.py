@@ -50,9 +50,10 @@ class Timeline:
         return self.at(self.now + delay_s, action)
 
     def look(self, delay_s: float, action: Action) -> None:
-        """Schedules an action that only observes, if any other kind of action is pending.
+        """Schedules an observer, such as periodic scoring, to run after `delay_s` seconds.
 
-        Otherwise repeated observations would keep the run going forever.
+        It is not scheduled if only other observers are pending, because observers that reschedule
+        themselves would otherwise keep the simulation going forever.
         """
         looks = []
         while self.next_s is not None and self._heap[0][2].is_look:
@@ -87,10 +88,11 @@ class Timeline:
 
 @dataclass
 class Timers(MutableMapping[str, float]):
-    """A state machine's timers, by name. A timer is removed when it fires.
+    """A simulated node's timers, as a mapping from name to expiry time. Fired timers are removed.
 
-    No timer fires while `is_held` is set. A message handled before the release can still cancel
-    one, as in a daemon that wakes and reads its sockets first.
+    No timer fires while `is_held` is set, as when the node's process is suspended. A message
+    handled before `release` can still cancel an expired timer, just as a real node that wakes up
+    reads its sockets first.
     """
 
     timeline: Timeline
@@ -120,7 +122,7 @@ class Timers(MutableMapping[str, float]):
         return len(self._set)
 
     def release(self) -> None:
-        """Ends the hold, and fires expired timers in order."""
+        """Lets timers fire again after a suspension, and fires those that expired meanwhile."""
         self.is_held = False
         while self._over and not self.is_held:
             self._fire(self._over[0])

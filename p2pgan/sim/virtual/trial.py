@@ -60,7 +60,7 @@ FINALS: Final = (*("none",) * 6, "agree", "average")
 
 @dataclass(frozen=True, kw_only=True)
 class TrialResult:
-    """A trial that passed all checks."""
+    """The outcome of a randomized fault-injection test that passed all invariant checks."""
 
     trace: str
     """A digest of all events, which is the same for the same seed."""
@@ -74,13 +74,15 @@ class TrialResult:
 def trial(
     seed: int, nodes: int = NODES, *, watched: bool = False, statistics: bool = False
 ) -> TrialResult:
-    """Runs the trial of one seed to its end.
+    """Runs one randomized fault-injection test: a gossip simulation with all invariants checked.
 
     Args:
-        watched: turns failure detection on, which then causes most events.
-        statistics: nodes add up statistics of their test images.
+        seed: determines the algorithm, overlay, settings and faults.
+        nodes: the number of nodes.
+        watched: turns on failure detection, whose probes then cause most events.
+        statistics: makes the nodes also compute a secure sum of made-up image statistics.
     Raises:
-        CheckFailed: with the command that replays the seed.
+        CheckFailed: if an invariant is violated. It names the command that repeats the test.
     """
     config = drawn(seed, nodes, watched=watched)
     with tempfile.TemporaryDirectory(prefix="p2pgan-trial-") as folder:
@@ -100,7 +102,10 @@ def trial(
 
 
 def drawn(seed: int, nodes: int = NODES, *, watched: bool = False) -> RunConfig:
-    """Returns the configuration that `trial` runs for a seed."""
+    """Returns the random configuration of the fault-injection test (`trial`) with this `seed`.
+
+    `watched` turns on failure detection.
+    """
     rng = stream(seed, EVERYONE, "trial")
     virtual = VirtualConfig(
         train=_one_of(("none", "gradient-free"), rng),
@@ -144,7 +149,7 @@ def drawn(seed: int, nodes: int = NODES, *, watched: bool = False) -> RunConfig:
 
 
 def command(seed: int, nodes: int, *, watched: bool, statistics: bool) -> str:
-    """Returns the command that replays a `trial`."""
+    """Returns the shell command that repeats one randomized fault-injection test (`trial`)."""
     flags = " --watched" * watched + " --statistics" * statistics
     return f"python -m tools.dst --seed {seed} --nodes {nodes}{flags}"
 
@@ -156,12 +161,13 @@ def _one_of(choices: Sequence[Choice], rng: np.random.Generator) -> Choice:
 def checked_run(
     config: RunConfig, folder: Path, replay: str = "", *, statistics: bool = False
 ) -> VirtualRun:
-    """Builds a run of stand-ins with all checks and no log.
+    """Builds a simulation with dummy networks, all invariant checks on, and no log.
 
     Args:
-        config: a configuration whose preset is resolved.
+        config: a configuration whose `virtual.preset` is already expanded into settings.
         folder: an empty folder for checkpoints.
-        replay: the command that replays the run; empty for the command of a `trial`.
+        replay: the shell command to show if a check fails; by default, one that calls `trial`.
+        statistics: makes the nodes also compute a secure sum of made-up image statistics.
     """
     plan = replace(stand_in(config), statistics=statistics)
     watched = config.membership.preset != "auto"
@@ -179,9 +185,9 @@ def checked_run(
 
 
 def _physics(design: StandIn) -> Physics:
-    """Returns the links, outages and speeds of a trial.
+    """Builds the simulated links, faults and machine speeds of a fault-injection test.
 
-    Speeds are relative to their mean, or the fastest class of machines would dominate.
+    Speeds are divided by their mean, or the fastest machines would cause most of the events.
     """
     config, seed, nodes = design.config.virtual, design.config.seed, design.nodes
     machines = speeds(config, nodes, stream(seed, EVERYONE, "machines"))
@@ -207,7 +213,7 @@ AFTERMATH_S: Final = 40.0
 
 @dataclass(frozen=True, kw_only=True)
 class SwapTrialResult:
-    """A swap trial that passed all checks."""
+    """The outcome of a passed test in which a node was killed while swapping discriminators."""
 
     killed: str
     partner: str
@@ -221,7 +227,7 @@ class SwapTrialResult:
 
 
 def drawn_swaps(seed: int) -> RunConfig:
-    """Returns the configuration that `swap_trial` runs for a seed.
+    """Returns a random `gossip-swap` configuration for `swap_trial`, which kills a node mid-swap.
 
     Messages take up to a third of an iteration, so that a swap is nearly always under way. In half
     of the seeds they are also lost, duplicated and reordered.
@@ -253,10 +259,11 @@ def drawn_swaps(seed: int) -> RunConfig:
 
 
 def swap_trial(seed: int) -> SwapTrialResult:
-    """Kills a node in the middle of a swap; every survivor must keep a discriminator of its own.
+    """Tests `gossip-swap` by killing a simulated node while it swaps discriminators with another.
 
     Raises:
-        CheckFailed: if a discriminator is doubled, or more than one is lost.
+        CheckFailed: if two survivors end up with the same discriminator, or more than one
+            discriminator is lost.
     """
     replay = f"python -m tools.dst --swaps --seed {seed}"
     rng = stream(seed, EVERYONE, "faults")
@@ -281,7 +288,7 @@ def swap_trial(seed: int) -> SwapTrialResult:
             raise CheckFailed(
                 expected="exactly one discriminator to be lost with the killed node",
                 got=", ".join(f"`{origin}`" for origin in lost),
-                at=f"seed {seed}, in which `{killed}` was killed amid a swap with `{partner}`",
+                at=f"seed {seed}, in which `{killed}` was killed during a swap with `{partner}`",
                 hint=f"replay it with `{replay}`",
             )
         world.stop()
@@ -298,7 +305,7 @@ def swap_trial(seed: int) -> SwapTrialResult:
 
 
 def _play(world: World, until_s: float) -> int:
-    """Runs until `until_s`. Returns how often a node's discriminator changed."""
+    """Simulates until time `until_s`; returns how often a node got a different discriminator."""
     moves = 0
     held: dict[str, str] = {}
     while world.timeline.now < until_s and world.step():
@@ -314,5 +321,5 @@ def _held(world: World, node: str) -> Held:
 
 
 def _swapping(world: World) -> list[str]:
-    """Returns the nodes that are in the middle of a swap."""
+    """Returns the nodes that are in the middle of swapping discriminators with a neighbor."""
     return [node for node in world.living if _held(world, node).partner]

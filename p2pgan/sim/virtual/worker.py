@@ -32,19 +32,22 @@ LossPair = tuple[float | None, float | None]
 
 
 class Computer(Protocol):
-    """Computes trainings: `one_by_one`, or the result of `together`."""
+    """A function that trains several simulated nodes, either one by one or in a batch."""
 
     def __call__(self, orders: Sequence[tuple[NodeWork, int]]) -> Sequence[LossPair]:
-        """Trains each work for its number of iterations; returns the losses."""
+        """Trains each `(node, iterations)` in `orders`; returns each node's G and D loss."""
 
 
 def one_by_one(orders: Sequence[tuple[NodeWork, int]]) -> Sequence[LossPair]:
-    """Trains each work separately."""
+    """Trains each `(node, iterations)` in `orders` separately; returns each node's G and D loss."""
     return [work.train(iterations) for work, iterations in orders]
 
 
 def together(cohort: Trainees) -> Computer:
-    """Returns a `Computer` that trains all rows with equal iteration counts in one call."""
+    """Returns a function that trains several nodes in batches, using the shared trainer `cohort`.
+
+    Nodes that need the same number of iterations are trained in one call.
+    """
 
     def compute(orders: Sequence[tuple[NodeWork, int]]) -> Sequence[LossPair]:
         losses: list[LossPair] = [(None, None)] * len(orders)
@@ -67,7 +70,7 @@ def together(cohort: Trainees) -> Computer:
 
 @dataclass(slots=True, eq=False)
 class Training:
-    """A `Train` instruction that has started."""
+    """A node's round of training that has begun in simulated time, and may be computed later."""
 
     work: NodeWork
     iterations: int
@@ -79,7 +82,7 @@ class Training:
 
 @dataclass(slots=True, eq=False)
 class Task:
-    """A job that takes virtual time."""
+    """A node's running job, such as training, and the scheduled action that completes it."""
 
     begun_s: float
     due: Due
@@ -89,7 +92,11 @@ class Task:
 
 
 class TrainingQueue:
-    """Trainings that have begun and are not yet computed. `until_s` is the planned stop."""
+    """Delays computing the nodes' training rounds, so that several can be computed in one batch.
+
+    A round waits here from its simulated start until some node's result is needed. `until_s` is the
+    time at which the simulation is planned to stop.
+    """
 
     def __init__(self, compute: Computer, until_s: float = math.inf) -> None:
         self._compute, self._until_s = compute, until_s
@@ -109,13 +116,16 @@ class TrainingQueue:
         self._waiting[training] = None
 
     def drop(self, training: Training) -> None:
-        """Removes a training that is over, or whose node is gone."""
+        """Forgets a training round because it has ended or its node has crashed."""
         self._waiting.pop(training, None)
         if isinstance(training.work, CohortWork):
             self.means_before.pop(training.work.row.place, None)
 
     def losses_of(self, training: Training) -> LossPair:
-        """Returns a due training's losses, computed in a batch with all others that will finish."""
+        """Returns the losses of a training round that ends now, and computes it if necessary.
+
+        All other waiting rounds that are certain to finish are computed in the same batch.
+        """
         if training.losses is None:
             ready = [one for one in self._waiting if one is training or one.ends_s <= self._until_s]
             for one in ready:
@@ -134,12 +144,17 @@ class TrainingQueue:
 
 
 class VirtualWorker:
-    """The `Worker` of a host. Training and MD-GAN's steps take time; other jobs are instant.
+    """Runs one node's jobs in simulated time, in place of a real node's `Worker`.
+
+    Training and MD-GAN's steps take simulated time; all other jobs finish instantly.
 
     Args:
-        outcome: a callback for a job's result. Its second argument says whether `give` has already
-            returned.
-        standstills_s: start times of the outages that will pause it, ascending.
+        together: the queue that batches the training of all nodes.
+        work: the object that computes this node's jobs.
+        iteration_s: the simulated seconds per training iteration.
+        outcome: called with each job's result, and with `True` if the job finished later rather
+            than during the call to `give`.
+        standstills_s: the start times of the planned faults that will pause this node, ascending.
     """
 
     def __init__(
@@ -172,7 +187,11 @@ class VirtualWorker:
                 self._outcome(perform(self._work, job), False)
 
     def stop_training(self) -> None:
-        """Ends the training at its current iteration. An already computed one counts in full."""
+        """Cuts the current training round short, keeping the iterations that fit in the time so
+        far.
+
+        If the round has already been computed as part of a batch, it counts in full.
+        """
         task, training = self._task, self._training
         if task is None or training is None:
             return
@@ -188,7 +207,7 @@ class VirtualWorker:
         self._foresee()
 
     def hold(self) -> None:
-        """Pauses the work."""
+        """Pauses the node's current and future jobs in simulated time, until `go_on` is called."""
         if self._stood_s is None:
             self._stood_s = self._timeline.now
             if self._task is not None:
@@ -196,7 +215,7 @@ class VirtualWorker:
                 self._foresee()
 
     def go_on(self) -> None:
-        """Ends the pause, which delays the current task by its length."""
+        """Resumes after `hold`. The current job finishes later by the length of the pause."""
         if self._stood_s is None:
             return
         stood_s, self._stood_s = self._timeline.now - self._stood_s, None
@@ -207,7 +226,7 @@ class VirtualWorker:
             self._foresee()
 
     def vanish(self) -> None:
-        """Cancels the work of a process that is gone."""
+        """Cancels the current job, because the node's simulated process has ended or crashed."""
         if self._task is not None:
             self._task.due.call_off()
         if self._training is not None:
@@ -223,7 +242,10 @@ class VirtualWorker:
         self._foresee()
 
     def _foresee(self) -> None:
-        """Updates `Training.ends_s`."""
+        """Updates the predicted end time of the current training round.
+
+        It is set to infinity if the node is paused, or will be before the round ends.
+        """
         task, training, planned = self._task, self._training, self._standstills_s
         if task is None or training is None:
             return
@@ -233,7 +255,7 @@ class VirtualWorker:
         training.ends_s = task.due.at_s if is_certain else math.inf
 
     def _end(self) -> float:
-        """Ends the task; returns its duration."""
+        """Clears the current job, and returns how many simulated seconds it took."""
         task, self._task = self._task, None
         assert task is not None
         return self._timeline.now - task.begun_s

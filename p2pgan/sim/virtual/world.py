@@ -51,7 +51,10 @@ INCARNATIONS_MAX: Final = 2**32
 
 @dataclass(frozen=True, kw_only=True)
 class Role:
-    """The parts of a node (`NodeParts`), with its `NodeWork` already built."""
+    """The components of a simulated node, chiefly its protocol state machine and its trainer.
+
+    It mirrors `NodeParts`, except that `work`, which does the training, is already built.
+    """
 
     machine: Machine
     work: NodeWork
@@ -77,10 +80,14 @@ class Role:
 
 
 class NodeFactory(Protocol):
-    """Assembles every incarnation of every node."""
+    """Builds the components of a simulated node each time that it starts or restarts."""
 
     def role(self, node: str, boot: str, write: Callable[[Path, bytes], None]) -> Role:
-        """Returns the parts of a starting node. `write` saves a file to its simulated disk."""
+        """Builds the state machine and trainer of a node that is starting.
+
+        `boot` is the id of this process start, and `write` saves a file to the node's simulated
+        disk.
+        """
 
 
 class MachineStep(Value, frozen=True, kw_only=True):
@@ -98,7 +105,7 @@ Watch = Callable[[MachineStep], None]
 
 @dataclass(frozen=True, kw_only=True)
 class Observers:
-    """Callbacks through which the log and the checks observe a world."""
+    """Callbacks through which logging and invariant checks observe the simulated nodes."""
 
     record: Callable[[str, do.Record], None] = lambda node, record: None
     watch: Watch = lambda step: None
@@ -110,7 +117,7 @@ class Observers:
 
 @dataclass(frozen=True, kw_only=True)
 class Physics:
-    """The links, outages and machine speeds of a world."""
+    """The environment of a simulation: network links, planned faults and machine speeds."""
 
     links: Links
     outages: Sequence[Outage]
@@ -124,7 +131,7 @@ class Physics:
 
 
 class ObservedMachine:
-    """A state machine whose steps are reported to the observers."""
+    """Wraps a node's protocol state machine, to report each event and response to `Observers`."""
 
     def __init__(self, machine: Machine, member: "VirtualNode", surfaces: Observers) -> None:
         self._machine, self._member, self._observers = machine, member, surfaces
@@ -148,7 +155,7 @@ class ObservedMachine:
 
 @dataclass(slots=True, eq=False)
 class VirtualNode:
-    """A simulated node across all its incarnations (process starts)."""
+    """The simulator's state for one node, which persists across its crashes and restarts."""
 
     node: str
     incarnation: int = 0
@@ -172,18 +179,21 @@ class VirtualNode:
     """The networks that the node held when it ended."""
 
     def statistics(self) -> PeerMachineStatistics:
-        """Returns the counters of the latest incarnation. The node must have started."""
+        """Returns the node's protocol statistics since its latest start. It must have started."""
         assert self.machine is not None
         return self.machine.statistics()
 
     @property
     def position(self) -> Position:
-        """The progress of the latest incarnation. The node must have started."""
+        """The node's current round, iteration count and logical clock. It must have started."""
         assert self.machine is not None
         return self.machine.position
 
     def vectors(self, design: RunPlan) -> dict[Net, Tensor]:
-        """Returns the networks `(P,)` after the latest job; empty before it or after a crash."""
+        """Returns the node's flattened weights by network, as of its latest finished job.
+
+        The result is empty if the node has no weights yet or has crashed.
+        """
         snapshot = self.host.snapshot if self.host is not None else self.left
         return {
             net: torch.frombuffer(
@@ -268,11 +278,11 @@ class World:
 
     @property
     def living(self) -> list[str]:
-        """Nodes whose process runs or will wake."""
+        """The nodes whose process is running, or is suspended only temporarily."""
         return list(self._running)
 
     def is_living(self, node: str) -> bool:
-        """Returns whether a node is in `living`."""
+        """Returns whether a node's process is running, or is suspended only temporarily."""
         return node in self._running
 
     def iteration_s(self, node: str) -> float:
@@ -342,7 +352,11 @@ class World:
         self.tell(node, ev.Started())
 
     def _outcome(self, member: VirtualNode, done: JobDone, is_new: bool) -> None:
-        """Delivers a job's result. If `is_new`, the host is idle and must be woken."""
+        """Passes the result of a finished job, such as training, to the node `member`.
+
+        `is_new` means that the job finished while the node was idle, so the node must be woken to
+        handle the result.
+        """
         assert member.host is not None
         member.host.take(done)
         if is_new:

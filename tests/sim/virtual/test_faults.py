@@ -239,9 +239,9 @@ def test_a_trace_begins_when_a_node_comes(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("lines", "message"),
     [
-        ("0,0,9\n", "no line for `1` - at virtual.sessions"),
-        ("0,0,9\n1,5,5\n", "an `off_s` after it, got `5` and `5` - at virtual.sessions: .*line 3"),
-        ("0,0,9\n1,-1,5\n", "an `on_s` of 0 or more"),
+        ("0,0,9\n", "no line for node `1` - at virtual.sessions"),
+        ("0,0,9\n1,5,5\n", "`off_s`, got `5` and `5` - at virtual.sessions: .*line 3"),
+        ("0,0,9\n1,-1,5\n", "`on_s` of 0 or more"),
         (
             "0,0,9\n1,1,5\n0,8,10\n",
             "`0` overlap.* 8 s.* 9 s - .*line 4",

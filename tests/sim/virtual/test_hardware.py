@@ -81,7 +81,7 @@ def test_speeds_come_from_a_file(tmp_path: Path) -> None:
         ("0,1\n1,0\n", "expected a speed above 0, got `0` - at virtual.speeds: .*: line 3"),
         ("0,1\n1,-2\n", "expected a speed above 0, got `-2`"),
         ("0,1\n0,1\n1,1\n", "`0` .* twice - at .*: line 3"),
-        ("0,1\n", "no line for `1` - at virtual.speeds"),
+        ("0,1\n", "no line for node `1` - at virtual.speeds"),
     ],
 )
 def test_a_wrong_file_is_refused(tmp_path: Path, lines: str, message: str) -> None:

@@ -71,8 +71,7 @@ def test_a_record_that_differs_is_named(pair: tuple[RunDirectory, RunDirectory])
     with pytest.raises(RecordError) as caught:
         check_same(first, second)
     assert caught.value.at == f"{second.events}, record 21"
-    assert str(changed["time_s"]) in caught.value.got
-    assert caught.value.got != caught.value.expected
+    assert str(changed["time_s"]) in caught.value.message
     assert str(first.run_toml) in caught.value.hint
 
 

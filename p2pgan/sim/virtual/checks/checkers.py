@@ -47,7 +47,7 @@ STANDARD: Final[tuple[Callable[[Ground], Invariant], ...]] = (
 def invariants_of(
     plan: RunPlan, cohort: Trainees, directory: RunDirectory
 ) -> Iterator[Callable[[Ground], Invariant]]:
-    """Yields the invariants beyond `STANDARD` that hold in this run."""
+    """Yields constructors of the invariant checks that apply to this run, besides `STANDARD`."""
     trade, is_honest = plan.algorithm.traits.trade, not plan.attackers
     yield partial(LoadableCheckpoints, directory=directory)
     # Recomputing every mixture is cheap only for stand-ins.
@@ -62,7 +62,7 @@ def invariants_of(
 
 
 class Handlers:
-    """The handlers of several invariants, indexed by event, instruction and record type."""
+    """Dispatches a node's events, instructions and log records to the invariant checks."""
 
     def __init__(self, invariants: Iterable[Invariant] = ()) -> None:
         self._sees: dict[type[ev.Event], list[See]] = {}
@@ -77,7 +77,7 @@ class Handlers:
                 self._orders.setdefault(order, []).append(obey)
 
     def watch(self, moment: MachineStep) -> None:
-        """Calls the handlers of a step's event, then those of its instructions."""
+        """Passes an event that a node handled, then its resulting instructions, to their checks."""
         for see in self._sees.get(type(moment.event), ()):
             see(moment)
         if not (self._orders or self._reads):
@@ -91,13 +91,13 @@ class Handlers:
 
 
 class Checkers:
-    """All checks of one world.
+    """Checks the protocol's invariants while a simulation runs.
 
     Args:
-        replay: the command that replays the run.
+        replay: the shell command that repeats the run, shown when a check fails.
         calm_s: the time from which links are free of faults.
-        invariants: checked in addition to `STANDARD`.
-        followed: the nodes whose local invariants are checked; `None`: all.
+        invariants: constructors of the checks to run in addition to `STANDARD`.
+        followed: the nodes on which per-node invariants are checked; `None` for all.
     """
 
     def __init__(
@@ -120,7 +120,7 @@ class Checkers:
         self._sweeps = 0
 
     def attach(self, world: World) -> None:
-        """Starts to observe a world that has not run yet."""
+        """Sets up the invariant checks for the simulation `world`, which must not have run yet."""
         self._ground = Ground(
             world=world,
             design=self._design,
@@ -135,7 +135,7 @@ class Checkers:
         world.timeline.after(SWEEP_S, self._look)
 
     def watch(self, moment: MachineStep) -> None:
-        """Checks one step of a state machine.
+        """Checks the invariants after a node has handled one event.
 
         Raises:
             CheckFailed: if an invariant is violated.
@@ -160,13 +160,13 @@ class Checkers:
         self._ground.fail(moment.node, expected="the state machine to handle the event", got=got)
 
     def injected(self, outage: Outage, what: str) -> None:
-        """Takes note of an outage that begins or ends."""
+        """Records that a simulated fault `begins` or `ends`, or that a late node `joins`."""
         assert self._ground is not None
         self._weather.injected(self._ground.now, outage, what)
         self.story.befell(self._ground.now, outage, what)
 
     def _look(self) -> None:
-        """Sweeps, and schedules the next sweep."""
+        """Runs the periodic invariant checks, and schedules their next run."""
         assert self._ground is not None
         self._sweeps += 1
         follows_all = len(self._followed) == len(self._design.nodes)
@@ -177,7 +177,7 @@ class Checkers:
         self._ground.world.timeline.look(SWEEP_S, self._look)
 
     def finish(self) -> None:
-        """Checks that all nodes have left.
+        """Checks that every node has stopped by the end of the simulation.
 
         Raises:
             CheckFailed: if one still runs.

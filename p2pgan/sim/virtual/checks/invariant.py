@@ -18,9 +18,10 @@ from p2pgan.sim.virtual.world import MachineStep, VirtualNode, World
 
 
 class OutageHistory:
-    """Tracks outages: the protocol's time limits hold only while a node is undisturbed.
+    """Tracks when simulated faults last affected each node, for the checks of time limits.
 
-    `calm_s` is the time from which links are free of faults, and may be infinite.
+    The protocol's time limits hold only while a node has no fault. `calm_s` is the time from which
+    links are free of faults, and may be infinite.
     """
 
     def __init__(self, nodes: Iterable[str], calm_s: float) -> None:
@@ -31,7 +32,7 @@ class OutageHistory:
         self._healed_s = 0.0
 
     def injected(self, now: float, outage: Outage, what: str) -> None:
-        """Records that an outage has begun or ended, or that a node has joined."""
+        """Records that a simulated fault `begins` or `ends`, or that a late node `joins`."""
         for node in outage.nodes:
             self._since_s[node] = now
         change = {"begins": 1, "ends": -1}.get(what, 0)
@@ -47,11 +48,14 @@ class OutageHistory:
         self._since_s[node] = now
 
     def since_s(self, node: str) -> float:
-        """Returns the time since which a node is undisturbed; infinite during an outage."""
+        """Returns the time since which a node has had no fault, start or stop.
+
+        It is infinite while a fault other than a crash or partition is in progress at the node.
+        """
         return math.inf if self._lasting[node] else self._since_s[node]
 
     def last_s(self, node: str) -> float:
-        """Returns the latest start or end of a node's process or of one of its outages."""
+        """Returns the last time that a node started or stopped, or a fault began or ended at it."""
         return self._since_s[node]
 
     def whole_since_s(self) -> float:
@@ -70,7 +74,10 @@ Obey = Callable[[MachineStep, Any], None]
 
 
 def handlers(by_body: Mapping[type[schema.Body], Obey]) -> Mapping[str, Read]:
-    """Adapts handlers that take a record's typed body for use in `Invariant.records`."""
+    """Converts `{record class: check}` into the `{record kind: check}` of `Invariant.records`.
+
+    Each given check is then called with the log record's typed body instead of the whole record.
+    """
 
     def read(handler: Obey) -> Read:
         return lambda step, record: handler(step, record.body)
@@ -99,7 +106,7 @@ class Ground:
         return self.world.members[node]
 
     def peer(self, node: str) -> PeerMachine:
-        """Returns the state machine of a node that has started."""
+        """Returns the protocol state machine of a gossip node, which must have started."""
         machine = self.member(node).machine
         assert isinstance(machine, PeerMachine)
         return machine
@@ -109,7 +116,7 @@ class Ground:
         return self.now - max(self.weather.whole_since_s(), self.weather.calm_since_s())
 
     def followed_living(self) -> list[str]:
-        """Returns the followed nodes whose process runs or will wake."""
+        """Returns the nodes that per-node checks cover, without those that are down or stopped."""
         return [node for node in self.followed if self.world.is_living(node)]
 
     def is_awake(self, node: str) -> bool:
@@ -117,7 +124,10 @@ class Ground:
         return self.world.is_up(node) and not self.world.is_suspended(node)
 
     def quiet_s(self, *nodes: str) -> float:
-        """Returns how long these nodes have been undisturbed; negative during an outage."""
+        """Returns the seconds since any of `nodes` last had a simulated fault, started or stopped.
+
+        The result is negative while a fault is in progress at one of them.
+        """
         return self.now - max(map(self.weather.since_s, nodes))
 
     def fail(self, node: str, *, expected: str, got: str) -> NoReturn:
@@ -134,7 +144,11 @@ class Ground:
 
 
 class Invariant:
-    """A property that holds under all faults. Subclasses name the handlers that check it."""
+    """Base class for a property of the protocol that must hold under all simulated faults.
+
+    Subclasses check it in `sweep`, or in the callbacks that `events`, `orders` and `records`
+    return.
+    """
 
     IS_LOCAL: ClassVar[bool] = False
     """Whether the invariant can be checked on a sample of nodes. If so, its handlers get only the
@@ -145,16 +159,19 @@ class Invariant:
         self.ground = ground
 
     def events(self) -> Mapping[type[ev.Event], See]:
-        """Returns handlers by event type. They run before the instructions' handlers."""
+        """Returns the checks to call when a node handles an event, by event type.
+
+        They run before the checks of the instructions that the event causes.
+        """
         return {}
 
     def orders(self) -> Mapping[type[do.Instruction], Obey]:
-        """Returns handlers by instruction type."""
+        """Returns the checks to call when a node's state machine issues an instruction, by type."""
         return {}
 
     def records(self) -> Mapping[str, Read]:
-        """Returns handlers by record kind."""
+        """Returns the checks to call when a node writes a log record, by kind of record."""
         return {}
 
     def sweep(self) -> None:
-        """Checks the whole cluster, every few virtual seconds."""
+        """Checks the invariant across the nodes. It is called every few simulated seconds."""

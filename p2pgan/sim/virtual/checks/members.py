@@ -28,9 +28,10 @@ LEAVES: Final = frozenset({Phase.SAVING, Phase.LEAVING, Phase.CLOSED})
 
 
 class LinksHeal(Invariant):
-    """Checks that links between long undisturbed nodes are ready exactly if the peer is awake.
+    """Checks that, long after the last fault, a node is connected to exactly its running neighbors.
 
-    Nodes that are about to leave are exempt, and partial views do not keep the overlay's edges.
+    Nodes that are shutting down are exempt. So are runs in which nodes keep changing their
+    neighbors (partial views).
     """
 
     def __init__(self, ground: Ground) -> None:
@@ -66,7 +67,7 @@ class LinksHeal(Invariant):
 
 
 def is_leaving(ground: Ground, node: str) -> bool:
-    """Returns whether a process is shutting down, which takes a few seconds."""
+    """Returns whether `node` is shutting down, which takes a few simulated seconds."""
     machine = ground.member(node).machine
     return machine is not None and ground.world.is_up(node) and machine.phase in LEAVES
 
@@ -81,10 +82,10 @@ NEWS_S: Final = 30.0
 
 
 class MemberTablesHeal(Invariant):
-    """Checks that member tables converge after the last fault.
+    """Checks that every node's list of members becomes correct some time after the last fault.
 
-    With failure detection, every node must eventually list exactly the awake nodes of its component
-    as alive.
+    With failure detection on, a node must list a member of its connected component as alive exactly
+    if that member is running and not suspended.
     """
 
     def __init__(self, ground: Ground) -> None:
@@ -105,7 +106,7 @@ class MemberTablesHeal(Invariant):
                     self._check(node, component)
 
     def _is_settled(self, node: str, settled_s: float) -> bool:
-        """Returns whether a node has been up, or down, for longer than `settled_s`."""
+        """Returns whether a node has been up, or down, for more than `settled_s` seconds."""
         ground = self.ground
         if ground.is_awake(node):
             return ground.quiet_s(node) > settled_s and not is_leaving(ground, node)
@@ -136,18 +137,21 @@ class MemberTablesHeal(Invariant):
 
 
 def settled_s(timing: Timing) -> float:
-    """Returns the longest time for links to heal and for all member tables to agree."""
+    """Returns the seconds that nodes get after a fault to reconnect and agree on who is alive."""
     return HEALED_S + SUSPICIONS * timing.suspicion * timing.probe_s + NEWS_S
 
 
 def has_views(design: RunPlan) -> bool:
-    """Returns whether the nodes of a run in virtual time have partial views."""
+    """Returns whether each simulated node knows only a changing subset of the other nodes.
+
+    Such a subset is called a partial view, and needs failure detection to be on.
+    """
     is_watched = timing_of(design.config.membership, "off") is not None
     return is_watched and has_partial_views(design)
 
 
 def active_views(world: World) -> dict[str, set[str]]:
-    """Returns the neighbors of each awake node, whatever the state of their links."""
+    """Returns the current neighbors of each running, unsuspended node, connected or not."""
     views = {}
     for node in world.living:
         if not world.is_suspended(node):
@@ -157,7 +161,10 @@ def active_views(world: World) -> dict[str, set[str]]:
 
 
 def pieces(views: Mapping[str, Collection[str]]) -> int:
-    """Returns the number of connected components, counting only edges that both ends have."""
+    """Counts the connected components of the graph `views`, which maps nodes to their neighbors.
+
+    An edge counts only if both of its nodes list each other.
+    """
     unseen, count = set(views), 0
     while unseen:
         count += 1
@@ -170,11 +177,11 @@ def pieces(views: Mapping[str, Collection[str]]) -> int:
 
 
 class PartialViewsHeal(Invariant):
-    """Checks that partial views stay within their sizes and heal after the last fault.
+    """Checks runs in which each node knows only a changing subset of the others (a partial view).
 
-    Healed views are symmetric, hold only awake nodes, and connect all of those.
-
-    Views keep changing, so a flaw counts only if two sweeps in a row see it.
+    The subsets must stay within their size limits. Some time after the last fault, neighbors must
+    list each other, list only running nodes, and form a connected graph. Since neighbors keep
+    changing, a flaw counts only if two periodic checks in a row see it.
     """
 
     def __init__(self, ground: Ground) -> None:
@@ -209,11 +216,11 @@ class PartialViewsHeal(Invariant):
     def _found(self) -> set[tuple[str, str, str]]:
         views = active_views(self.ground.world)
         flaws = {
-            (node, "symmetric views of awake nodes", f"a one-sided edge to `{peer}`")
+            (node, "running nodes to list each other as neighbors", f"a one-sided edge to `{peer}`")
             for node, peers in views.items()
             for peer in peers
             if node not in views.get(peer, ())
         }
         if (count := pieces(views)) > 1:
-            flaws.add((min(views), "connected views", f"{count} components"))
+            flaws.add((min(views), "a connected overlay", f"{count} components"))
         return flaws

@@ -35,7 +35,7 @@ WORK_DONE: Final = (
 
 
 class BoundedWaits(Invariant):
-    """Checks that an awake node ends every phase within its training time or timeout."""
+    """Checks that no running node is stuck in a protocol phase beyond that phase's time limit."""
 
     IS_LOCAL = True
 
@@ -88,12 +88,12 @@ class BoundedWaits(Invariant):
         if alone_s > wait_s:
             self.ground.fail(
                 node,
-                expected=f"the last step to begin within {wait_s:.3f} s of the last iteration",
+                expected=f"the `final` step to begin within {wait_s:.3f} s of the last iteration",
                 got=f"a node still waiting although none has trained for {alone_s:.3f} s",
             )
 
     def _limit_s(self, node: str, phase: Phase) -> float:
-        """Returns how long a phase may last without progress."""
+        """Returns the seconds that `node` may stay in a protocol `phase` without progress."""
         design, daemon = self.ground.design, self.ground.design.config.daemon
         match phase:
             case Phase.GATHERING:
@@ -114,7 +114,7 @@ class BoundedWaits(Invariant):
 
 
 def waited_s_of_all(ground: Ground) -> float:
-    """Returns how long the whole cluster has been undisturbed."""
+    """Returns the seconds since the last partition, or any node's last fault, start or stop."""
     whole_s = ground.now - ground.weather.whole_since_s()
     return min(whole_s, ground.quiet_s(*ground.design.nodes))
 
@@ -135,7 +135,7 @@ DOUBLED: Final = 2
 
 
 class BoundedMemory(Invariant):
-    """Checks that held vectors and queues are bounded by the number of neighbors."""
+    """Checks that a node's stored received weights and its send queues stay within fixed limits."""
 
     IS_LOCAL = True
 
@@ -158,7 +158,7 @@ class BoundedMemory(Invariant):
         if machine.held_bytes > limit:
             self.ground.fail(
                 step.node,
-                expected=f"at most {limit} bytes of vectors from {neighbors} neighbors",
+                expected=f"at most {limit} bytes of weights held from {neighbors} neighbors",
                 got=f"{machine.held_bytes}",
             )
 
@@ -206,7 +206,7 @@ class LoadableCheckpoints(Invariant):
             self._check(step.node, Path(step.event.path))
 
     def _former(self, step: MachineStep) -> None:
-        """Checks the existing checkpoint, if any."""
+        """Checks that the node's checkpoint file, if it has one, can be loaded."""
         path = self._directory.checkpoint(step.node)
         if path.is_file():
             self._check(step.node, path)
@@ -219,11 +219,10 @@ class LoadableCheckpoints(Invariant):
 
 
 class UniqueDiscriminators(Invariant):
-    """Checks that no two nodes hold the same discriminator.
+    """Checks that swapping never leaves two nodes with the same discriminator.
 
-    The exception is a node that wrongly considered its swap partner dead.
-
-    Every node starts and ends with one, so this also shows that only a crash loses any.
+    A duplicate is allowed only if a node wrongly considered its swap partner dead. Every node
+    always holds one discriminator, so this also shows that only crashes lose any.
     """
 
     def __init__(self, ground: Ground) -> None:
@@ -235,7 +234,7 @@ class UniqueDiscriminators(Invariant):
         return handlers({schema.PeerLost: self._loses, schema.VectorMixed: self._takes})
 
     def _loses(self, step: MachineStep, record: schema.PeerLost) -> None:
-        """Exempts the discriminators of two living nodes that lose contact."""
+        """Allows duplicates of two nodes' discriminators if one wrongly deems the other dead."""
         peer = record.peer
         if record.reason == "silent" and self.ground.world.is_up(peer):
             self._parted |= {

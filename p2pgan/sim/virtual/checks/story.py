@@ -33,7 +33,7 @@ _SMALL: Final = (
 
 
 class Story:
-    """The latest events of every node, with its instructions and outages."""
+    """Keeps each node's recent events, responses and faults, to print when an invariant fails."""
 
     def __init__(self) -> None:
         self._lines: dict[str, deque[tuple[Any, ...]]] = {}
@@ -44,7 +44,7 @@ class Story:
         self._of(moment.node).append(line)
 
     def befell(self, now: float, outage: Outage, what: str) -> None:
-        """Adds the start or end of an outage to its nodes' histories."""
+        """Adds a line such as "crash begins" to the history of every node that `outage` affects."""
         for node in outage.nodes:
             self._of(node).append((now, f"{outage.kind} {what}"))
 
@@ -61,11 +61,11 @@ class Story:
 
 
 class Trace:
-    """A digest of all events in order, equal for equal seeds.
+    """A hash of all events of a simulation, to verify that the same seed gives the same run.
 
-    It covers times, nodes and exchanges, but no parameters, whose last digits depend on the number
-    of threads. Events depend on those only through a vote (`final = "agree"`) or the refusal of
-    diverged networks.
+    It covers times, nodes and message types, but not network weights, whose last digits depend on
+    the number of threads. Weights influence events only through the final vote (`final = "agree"`)
+    or the rejection of diverged networks.
     """
 
     def __init__(self) -> None:
@@ -96,7 +96,7 @@ class Trace:
 
 
 def _what(event: ev.Event) -> str:
-    """Returns the detail that distinguishes an event from others of its type."""
+    """Returns a short text, such as a timer's name, that tells `event` from others of its type."""
     if type(event) is ev.Received or type(event) is ev.Answered:
         message = event.message
         if type(message) is Chunk or type(message) is VectorAck:

@@ -25,10 +25,10 @@ from p2pgan.types import NETS, SUMMANDS_MIN, Net
 
 
 class CommonSums(Invariant):
-    """Checks that every total of statistics is the exact sum of at least `SUMMANDS_MIN` nodes.
+    """Checks the secure sums with which nodes pool statistics of their test images.
 
-    No node is in two different totals, whose difference would reveal a smaller group, and no node
-    announces two keys.
+    Every sum must be exact and include at least `SUMMANDS_MIN` nodes. No node may be in two
+    different sums, whose difference would reveal a smaller group, or reveal two unmasking keys.
     """
 
     def __init__(self, ground: Ground) -> None:
@@ -58,14 +58,14 @@ class CommonSums(Invariant):
                 known = self._rosters.setdefault(node, total.nodes)
                 if known != total.nodes:
                     got = f"`{node}` in the sums of {known} and of {total.nodes}"
-                    self._fail(step, "every node in one sum", got)
+                    self._fail(step, "every node to be in only one secure sum", got)
 
     def _tells(self, step: MachineStep, order: do.Send) -> None:
         for row in order.message.rows if isinstance(order.message, Summing) else ():
             if row.key:
                 known = self._keys.setdefault(row.node, (row.roster, row.key))
                 if known != (row.roster, row.key):
-                    self._fail(step, f"one key of `{row.node}`", "a second one")
+                    self._fail(step, f"one unmasking key from `{row.node}`", "a second one")
 
     def _fail(self, step: MachineStep, expected: str, got: str) -> None:
         self.ground.fail(step.node, expected=expected, got=got)
@@ -89,7 +89,7 @@ EXACT: Final = 1e-9
 
 @dataclass(slots=True, kw_only=True)
 class Piece:
-    """A piece of push-sum mass, tracked from its first sending until it is mixed."""
+    """The share of push-sum mass that a node sends in one message, tracked until it is merged."""
 
     sender: str
     receiver: str
@@ -101,10 +101,11 @@ class Piece:
 
 
 class Masses(Invariant):
-    """Checks that push-sum conserves mass, except for what a node holds when it dies.
+    """Checks that push-sum conserves its total mass, except for what a node holds when it dies.
 
-    A piece is merged by one node, in its next mixing. Its sender forgets it only once another node
-    has it. Between undisturbed nodes no piece stays in doubt.
+    Each share of mass that is sent must be merged by exactly one node, in that node's next merge.
+    The sender may forget it only once another node has it. Without faults, the sender must learn in
+    time whether it was accepted.
     """
 
     def __init__(self, ground: Ground, cohort: Trainees) -> None:
@@ -154,7 +155,11 @@ class Masses(Invariant):
     # -- nodes -------------------------------------------------------------------------------------
 
     def _numbers(self, node: str) -> Amount:
-        """Returns a node's amount per unit of weight."""
+        """Returns the vector that, multiplied by a node's push-sum weight, gives its mass.
+
+        It is 1, followed by the node's network parameters if training is off, since only then is
+        their weighted sum conserved too.
+        """
         row = self._rows[node]
         parts = (
             [self._vectors[net][row].numpy(force=True) for net in self._nets]
@@ -164,7 +169,8 @@ class Masses(Invariant):
         return np.concatenate([[1.0], *parts]).astype(np.float64)
 
     def _begins(self, step: MachineStep) -> None:
-        """Replaces a restarted node's lost mass with the mass of its new incarnation."""
+        """Updates the expected total mass when a node starts: its old mass is lost, and new is
+        added."""
         node = step.node
         for exchange, piece in list(self._pieces.items()):
             if piece.holder == node:
@@ -199,7 +205,7 @@ class Masses(Invariant):
         if left:
             self.ground.fail(
                 step.node,
-                expected="a round to mix all pieces that had arrived when its training ended",
+                expected="a round to merge all push-sum mass received before its training ended",
                 got=f"`{min(left)}` left over",
             )
 
@@ -224,7 +230,7 @@ class Masses(Invariant):
         if piece is None or piece.holder:
             self.ground.fail(
                 step.node,
-                expected="a piece of mass to be accepted once",
+                expected="each push-sum message to be accepted once",
                 got=f"`{exchange}`, which {piece.holder if piece else 'no node'} has",
             )
         piece.holder = step.node
@@ -243,7 +249,7 @@ class Masses(Invariant):
         elif step.node == piece.holder and self.ground.peer(step.node).phase not in LEAVES:
             self.ground.fail(
                 step.node,
-                expected="every accepted piece of mass to be mixed",
+                expected="every accepted push-sum message to be merged",
                 got=f"`{exchange}` dropped: `{reason}`",
             )
 
@@ -251,7 +257,7 @@ class Masses(Invariant):
         if piece.holder:
             self.ground.fail(
                 piece.sender,
-                expected="a piece to come back only if it was refused",
+                expected="push-sum mass to return to its sender only if it was refused",
                 got=f"`{exchange}`, `{reason}`, which `{piece.holder}` has taken",
             )
         piece.holder = piece.sender
@@ -267,7 +273,7 @@ class Masses(Invariant):
             if piece is None or held != arrival.weight:
                 self.ground.fail(
                     step.node,
-                    expected=f"a weight of {held} for `{arrival.exchange}`, which it has",
+                    expected=f"a push-sum weight of {held} for message `{arrival.exchange}`",
                     got=f"{arrival.weight}",
                 )
             taken[arrival.exchange] = piece
@@ -282,14 +288,15 @@ class Masses(Invariant):
         if (is_open and not has_other) or (piece.holder == step.node and not is_mixed):
             self.ground.fail(
                 step.node,
-                expected="a piece to be forgotten once another has it, or it is mixed",
+                expected="push-sum mass to be kept until it is merged or another node has it",
                 got=f"`{order.exchange}`, which no node has",
             )
 
     # -- the whole ---------------------------------------------------------------------------------
 
     def sweep(self) -> None:
-        """Checks the total, and pieces that are long in doubt."""
+        """Checks that the total push-sum mass is as expected, and that no sent share goes
+        unanswered."""
         amounts = [*self._own.values(), *(piece.amount for piece in self._pieces.values())]
         error = np.abs(np.sum(amounts, 0) - self._all)
         if error[0] > EXACT or error.max() > self._rounding:
@@ -310,7 +317,7 @@ class Masses(Invariant):
         if waited_s > DECIDED_S and LEAVES.isdisjoint(ground.peer(node).phase for node in both):
             ground.fail(
                 piece.sender,
-                expected=f"an answer about a piece within {DECIDED_S:.0f} s",
+                expected=f"an answer to a push-sum message within {DECIDED_S:.0f} s",
                 got=f"`{exchange}` unanswered for {waited_s:.3f} s without any outage",
             )
 
@@ -322,7 +329,7 @@ TOLERANCE: Final = 1e-5
 
 
 class Begun(NamedTuple):
-    """A mixing under way, and the node's vectors before it."""
+    """A merge of received networks that a node has begun, and the node's weights before it."""
 
     mix: do.Mix
     """The instruction, completed with the vectors that the host keeps."""
@@ -330,10 +337,10 @@ class Begun(NamedTuple):
 
 
 class Mixtures(Invariant):
-    """Checks that mixing gives the weighted mean, plus half of each pairwise difference.
+    """Recomputes every merge of received networks, and checks that the node got the same result.
 
-    The mean lies within the range of the inputs, and the logged weights are those that the state
-    machine asked for.
+    The result must be the weighted mean of the inputs, plus half the difference for a two-way
+    (pairwise) exchange. The logged shares must be those that the node's state machine asked for.
     """
 
     IS_LOCAL = True
@@ -380,10 +387,10 @@ class Mixtures(Invariant):
             self._check(step.node, net, inputs, [1 - sum(weights), *weights], moved)
 
     def _own_weight(self, mix: do.Mix, parts: list[MixedArrival]) -> float:
-        """Returns the weight of the node's own networks in a mix.
+        """Returns how much a node's own network counts when merged with the received `parts`.
 
-        In a swap, a node keeps the share `swap.kept` of its network, or none if its vector was
-        refused and comes back.
+        In a swap, a node keeps the fraction `swap.kept` of its network. It keeps none if the
+        partner refused the swap, so that the node takes back what it had sent.
         """
         swapped = [one for one in parts if one.arrival.purpose == "swap"]
         if not swapped:

@@ -21,7 +21,7 @@ REJECTIONS: Final = frozenset({*FAULTS, "overtaken", "incomplete"})
 
 @dataclass(slots=True)
 class Sent:
-    """A vector that was sent and is not yet acknowledged."""
+    """A transfer of network weights that was sent to `peer` and is not yet acknowledged."""
 
     peer: str
     sent_s: float
@@ -30,7 +30,7 @@ class Sent:
 
 
 class Life:
-    """The vectors and peers of one incarnation."""
+    """What one node has sent and accepted, and which peers it has met, since its latest start."""
 
     __slots__ = ("held", "incarnation", "latest", "met", "sent")
 
@@ -47,10 +47,10 @@ class Life:
 
 
 class DeliveredOnce(Invariant):
-    """Checks that every vector is sent, accepted and mixed once, and none by an old process.
+    """Checks that each transfer of network weights is sent, accepted and merged at most once.
 
-    A vector is acknowledged exactly if it is accepted. A node that leaves in good order has
-    accounted for all its vectors.
+    None may be accepted from a process that is known to have restarted since. A transfer is
+    acknowledged exactly if it is accepted. A node that shuts down cleanly must leave none open.
     """
 
     IS_LOCAL = True
@@ -103,7 +103,7 @@ class DeliveredOnce(Invariant):
         if incarnation < met.get(peer, 0):
             self.ground.fail(
                 step.node,
-                expected="no handshake with an older incarnation of a peer",
+                expected="no handshake with a peer's process from before its restart",
                 got=f"incarnation {incarnation} of `{peer}` after {met[peer]}",
             )
         met[peer] = incarnation
@@ -117,7 +117,9 @@ class DeliveredOnce(Invariant):
         sender, incarnation, _ = parsed(exchange)
         if (sender, incarnation) != (step.node, step.incarnation) or exchange in life.sent:
             self.ground.fail(
-                step.node, expected="a new exchange id of its own", got=f"`{exchange}`"
+                step.node,
+                expected="each sent network to get a new id in the sender's name",
+                got=f"`{exchange}`",
             )
         life.sent[exchange] = Sent(record.peer, step.now)
 
@@ -135,7 +137,10 @@ class DeliveredOnce(Invariant):
         del life.sent[ack.exchange]
 
     def sweep(self) -> None:
-        """Checks that no vector is unanswered on an idle, intact link between awake nodes."""
+        """Checks that sent weights were acknowledged, if both nodes run and their link is idle.
+
+        Links that have lost or corrupted a message since the sending are exempt.
+        """
         network = self.ground.world.network
         for node, life in self._lives.items():
             if not life.sent or not self.ground.is_awake(node):
@@ -188,7 +193,7 @@ class DeliveredOnce(Invariant):
                 return
         self.ground.fail(
             step.node,
-            expected="every accepted vector to be acknowledged at once",
+            expected="every accepted network to be acknowledged at once",
             got=f"no acknowledgment of `{exchange}`",
         )
 
@@ -199,7 +204,7 @@ class DeliveredOnce(Invariant):
         if exchange not in held:
             self.ground.fail(
                 step.node,
-                expected="every accepted vector to be mixed, judged or dropped once",
+                expected="every accepted network to be merged, scored or dropped once",
                 got=f"`{schema.kind_of(type(record))}` of `{exchange}`, which is not held",
             )
         held.discard(exchange)
@@ -221,13 +226,13 @@ class DeliveredOnce(Invariant):
         if left:
             self.ground.fail(
                 step.node,
-                expected="a node that leaves to have accounted for every vector",
+                expected="a node to finish or drop every transfer before it stops",
                 got=f"`{left[0]}` and {len(left) - 1} others still open",
             )
 
 
 def parsed(exchange: str) -> tuple[str, int, int]:
-    """Returns the sender, incarnation and number of an exchange id."""
+    """Splits a weight transfer's id into its sender, the sender's start count and a counter."""
     sender, boot, number = exchange.rsplit(".", 2)
     return sender, int(boot, 16), int(number)
 

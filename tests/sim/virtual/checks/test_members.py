@@ -49,7 +49,7 @@ def test_partial_views_outlast_crashes_late_joins_and_partitions(tmp_path: Path)
     recorded.play()
 
 
-@pytest.mark.parametrize(("forget", "flaw"), [("01", "connected"), ("0", "symmetric")])
+@pytest.mark.parametrize(("forget", "flaw"), [("01", "connected"), ("0", "each other")])
 def test_partial_views_that_stay_wrong_are_found(tmp_path: Path, forget: str, flaw: str) -> None:
     recorded = Recorded(tmp_path, nodes=2, overlay="complete", membership=VIEWS, virtual=CALM)
     recorded.until(200.0)

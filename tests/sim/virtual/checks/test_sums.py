@@ -98,9 +98,9 @@ def drifting(patch: pytest.MonkeyPatch) -> None:
     ("broken", "complaint"),
     [
         (too_heavy, "weight of 3.000000000"),
-        (kept_back, "a round to mix all pieces"),
-        (merged_twice, "a weight of 0.0 for"),
-        (forgotten, "a piece to be forgotten once another has it"),
+        (kept_back, "a round to merge all"),
+        (merged_twice, "weight of 0.0 for"),
+        (forgotten, "to be kept until"),
         (superseded, "dropped: `superseded`"),
     ],
     ids=lambda value: getattr(value, "__name__", ""),
@@ -127,7 +127,7 @@ def test_the_weighted_numbers_are_summed_too(
 
 def test_a_piece_does_not_stay_in_doubt(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Exchanges, "acknowledged", lambda self, peer, ack: None)
-    with pytest.raises(CheckFailed, match="an answer about a piece within"):
+    with pytest.raises(CheckFailed, match="an answer to a push-sum message"):
         recorded(tmp_path, virtual={"duration_s": 900.0, "calm_s": 890.0}).play()
 
 
