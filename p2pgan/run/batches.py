@@ -27,7 +27,10 @@ from p2pgan.seeds import NoiseSource, SecretStream, stream
 
 
 class PrivateBatches:
-    """Poisson-sampled batches of some nodes, with their DP-SGD terms."""
+    """Draws Poisson-sampled batches of real images for DP-SGD, for several nodes at once.
+
+    Each batch carries the clipping bound and noise source that its training step must use.
+    """
 
     STATE = ("streams",)
 
@@ -41,8 +44,11 @@ class PrivateBatches:
         *,
         is_secret: bool = False,
     ) -> None:
-        """Unless `is_secret`, batches and noise come from `seed`, so anyone who knows the seed can
-        subtract the noise."""
+        """Creates a sampler for each node in `shards`, which maps node ids to image indices.
+
+        With `is_secret`, batches and noise come from a cryptographic generator. Otherwise they come
+        from `seed`, so anyone who knows the seed can subtract the noise.
+        """
         assert config.batch_size is not None
         self._privacy, self._batch = config.privacy, config.batch_size
         self._images = torch.from_numpy(dataset.images).to(device)
@@ -64,7 +70,10 @@ class PrivateBatches:
         self._noise = [noise for _, noise in sources]
 
     def __call__(self, nodes: Sequence[int], count: int) -> Iterator[Batch]:
-        """Yields `count` batches for these nodes (by index), padded to the largest batch."""
+        """Yields `count` batches, each with one row of images for every node index in `nodes`.
+
+        Poisson samples differ in size, so shorter rows are padded and the padding is masked out.
+        """
         for _ in range(count):
             drawn = [self.samplers[node].next() for node in nodes]
             index_NB = np.full((len(drawn), max(map(len, drawn))), -1)
@@ -87,7 +96,7 @@ class PrivateBatches:
 
 @dataclass(frozen=True)
 class PrivacyCost:
-    """The privacy cost of a run's iterations, by the size of a shard."""
+    """Computes the ε that DP training spends, given a node's image count and its iterations."""
 
     privacy: PrivacyConfig
     batch: int
@@ -100,7 +109,11 @@ class PrivacyCost:
 
     @classmethod
     def of(cls, config: RunConfig, *, is_split: bool | None = None) -> "PrivacyCost":
-        """Returns the cost model of a configuration whose batch size is resolved."""
+        """Builds the ε calculator for `config`, whose `batch_size` must be set.
+
+        `is_split` says whether all discriminator steps of an iteration reuse one batch, as in
+        MD-GAN. If it is `None`, the configured algorithm decides.
+        """
         assert config.batch_size is not None
         if is_split is None:
             is_split = system_of(config).steps_per_batch > 1
@@ -108,10 +121,10 @@ class PrivacyCost:
         return cls(config.privacy, config.batch_size, steps, is_split, is_once)
 
     def spending(self, shard: int, iterations: int) -> "optional.privacy.Spending":
-        """Returns the privacy spending of `iterations` iterations on a shard of `shard` images.
+        """Returns the noise, sampling rate and step count from which ε is computed.
 
-        L steps on the same batch reveal as much as one step with noise `σ / √L`, which is the noise
-        of their mean.
+        They describe `iterations` iterations at a node with `shard` images. If L discriminator
+        steps reuse one batch, they count as one step with noise `σ / √L`, the noise of their mean.
         """
         noise, rate = self.privacy.noise, self.batch / shard
         if self.is_once:
@@ -126,7 +139,10 @@ class PrivacyCost:
         return optional.privacy.epsilon([self.spending(shard, iterations)], self.privacy.delta)
 
     def noise(self, shard: int, iterations: int) -> float:
-        """Returns the noise σ at which `iterations` iterations cost `privacy.epsilon`."""
+        """Returns the noise multiplier σ at which training spends exactly `privacy.epsilon`.
+
+        The training is `iterations` iterations at a node with `shard` images.
+        """
         assert self.privacy.epsilon is not None
         rate, delta = self.batch / shard, self.privacy.delta
         if self.is_once:
@@ -140,12 +156,16 @@ class PrivacyCost:
 
 
 def with_noise(config: RunConfig, shard: int, *, is_split: bool | None = None) -> RunConfig:
-    """Replaces `privacy.epsilon`, if it is set, by the noise that achieves it, and a budget.
+    """Returns `config` with its target `privacy.epsilon` converted to a `privacy.noise`.
+
+    The target also becomes `privacy.budget`, unless a budget is set. Without a target, `config` is
+    returned unchanged.
 
     Args:
-        config: a configuration whose batch size is resolved.
-        shard: the size of the smallest shard.
-        is_split: as in `PrivacyCost`; `None`: derived from the algorithm.
+        config: a configuration whose `batch_size` is set.
+        shard: the number of images at the node that has the fewest.
+        is_split: whether an iteration reuses one batch, as in MD-GAN; `None`: as the algorithm
+            does.
     Raises:
         ConfigError: if no amount of noise achieves that ε.
     """
@@ -170,8 +190,10 @@ _ON_GPU_BYTES_MAX = 2**30
 
 
 class ShardBatches:
-    """Real batches for a cohort. Each node has its own sampler over one shared copy of the
-    images."""
+    """Draws batches of real images for several nodes that train in one process.
+
+    Each node has its own sampler of indices into one shared copy of the images.
+    """
 
     STATE = ("samplers",)
 
@@ -185,7 +207,7 @@ class ShardBatches:
         self._pixels_at_once = PIXELS_AT_ONCE * (GPU_AT_ONCE if device.type == "cuda" else 1)
 
     def __call__(self, nodes: Sequence[int], count: int) -> Iterator[Batch]:
-        """Yields `count` batches for these nodes (by index)."""
+        """Yields `count` batches, each with one row of images for every node index in `nodes`."""
         for start in range(0, count, BATCHES_AT_ONCE):
             taken = min(BATCHES_AT_ONCE, count - start)
             index_KNB = np.stack([self.samplers[node].take(taken) for node in nodes], 1)
@@ -207,11 +229,12 @@ RealBatches = ShardBatches | PrivateBatches
 
 
 def over_budget(cost: float, config: RunConfig) -> ConfigError:
-    """Returns the error for a run whose iterations cost more than its budget."""
+    """Returns the error for a run that would spend ε = `cost`, more than `privacy.budget`."""
     needed, budget = f"{cost + 0.005:.2f}", config.privacy.budget
     granted = "none is set" if budget is None else f"it is {budget:g}"
     return ConfigError(
-        message=f"{config.iterations:,} iterations need a budget of ε = {needed}, but {granted}",
+        message=f"{config.iterations:,} iterations need a privacy budget of ε = {needed}, "
+        f"but {granted}",
         at="privacy.budget",
-        hint=f"grant it with `--set privacy.budget={needed}`, or run fewer iterations",
+        hint=f"allow it with `--set privacy.budget={needed}`, or run fewer iterations",
     )

@@ -61,11 +61,11 @@ _PARENTS["asynchronous"] = "federated"
 
 
 class Refusal(NamedTuple):
-    """A combination of settings that is rejected for some kinds of algorithms.
+    """A rule that rejects one combination of settings for some kinds of algorithms.
 
-    `expected` names the allowed values, and may give the reason after "because". In all texts,
-    `{name}` is the algorithm, `{default}` the rejected key's default, and `{config...}` any
-    setting.
+    `when` is the condition, in the notation of `p2pgan.run.components`. `expected` names the
+    allowed values, and may give the reason after "because". The texts are format strings: `{name}`
+    is the algorithm, `{default}` the rejected key's default, and `{config.KEY}` any setting.
     """
 
     kinds: Set[AlgorithmKind]
@@ -82,16 +82,21 @@ class Refusal(NamedTuple):
         return not chosen.kinds.isdisjoint(self.kinds)
 
     def refused(self, config: RunConfig, clock: Clock | None = None) -> list[str]:
-        """Returns the keys that meet the first condition, or none unless all conditions hold."""
+        """Returns the configuration keys that this rule rejects in `config`, or an empty list.
+
+        The rule applies if all conditions in `when` hold. The keys are those that meet its first
+        condition.
+        """
         return next(iter(_met(self.when, config, clock)), [])
 
 
 def check(config: RunConfig, clock: Clock | None, chosen: Algorithm | None = None) -> None:
-    """Rejects settings that cannot be combined.
+    """Raises an error if `config` has settings that cannot be combined.
 
     Args:
-        clock: what runs the nodes; `None` checks only what holds under every clock.
-        chosen: the algorithm, if an overlay's schedule has changed it.
+        clock: how the nodes are run (`lockstep`, `virtual`, `daemons`, ...); `None` checks only the
+            conflicts that do not depend on that.
+        chosen: the algorithm to check with; `None`: the one that `config` names.
     Raises:
         ConfigError: for the first conflict, with both settings and the reason.
     """
@@ -99,16 +104,20 @@ def check(config: RunConfig, clock: Clock | None, chosen: Algorithm | None = Non
 
 
 def conflicts(config: RunConfig, clock: Clock | None, chosen: Algorithm) -> set[tuple[int, str]]:
-    """Returns the number of each row of `ROWS` that refuses the settings, with the refused key."""
+    """Returns all conflicts between the settings in `config`, without raising an error.
+
+    Each is a pair: the index in `ROWS` of the rule that is violated, and the key that it rejects.
+    """
     concerned = ((place, row) for place, row in enumerate(ROWS) if row.concerns(chosen))
     return {(place, key) for place, row in concerned for key in row.refused(config, clock)}
 
 
 def idle(config: RunConfig, clock: Clock | None, given: Collection[str]) -> dict[str, list[str]]:
-    """Returns the given keys that have no effect on a run, by the reason.
+    """Finds the keys that the user set (`given`) but that have no effect on the run.
 
-    A key that is set to its default is not reported. An overlay file always has an effect, since it
-    lists the nodes. Without a `clock`, only keys that the algorithm never reads are returned.
+    The result maps each reason to its keys. Keys at their default value are not reported, nor is an
+    overlay file, which always lists the nodes. `clock` says how the nodes are run; if it is `None`,
+    only keys that the algorithm never reads are reported.
     """
     chosen, by_reason = algorithm(config.algorithm), defaultdict(list)
     unread = chosen.unread(config) - {"fl.secure"}
@@ -124,7 +133,10 @@ def idle(config: RunConfig, clock: Clock | None, given: Collection[str]) -> dict
 
 
 def _absent_readers(key: str, config: RunConfig, clock: Clock, chosen: Algorithm) -> list[str]:
-    """Returns the titles of the components that would read a key, if none of them is on."""
+    """Returns the names of the features that use the setting `key`, if all of them are off.
+
+    The list is empty if one of them is on, or if the setting belongs to no particular feature.
+    """
     for name in [key[: end.end()] for end in re.finditer("[._]|$", key)]:
         readers = [one for one in components.COMPONENTS if name in one.reads.split()]
         if readers and not any(
@@ -137,7 +149,7 @@ def _absent_readers(key: str, config: RunConfig, clock: Clock, chosen: Algorithm
 def refuse(
     rows: Iterable[Refusal], config: RunConfig, chosen: Algorithm, clock: Clock | None = None
 ) -> None:
-    """Raises the `ConfigError` of the first row that holds."""
+    """Raises a `ConfigError` for the first rule in `rows` that `config` violates, if any."""
     for row in rows:
         if not row.concerns(chosen) or not (met := _met(row.when, config, clock)):
             continue
@@ -163,7 +175,10 @@ def refuse(
 
 
 def _other_algorithms(config: RunConfig, clock: Clock | None, key: str, others: list[str]) -> str:
-    """Returns a hint with the algorithms that accept the settings, if the algorithm is at fault."""
+    """Returns a hint that lists the algorithms under which `config` has no conflicts.
+
+    `key` and `others` are the conflicting keys. The hint is empty unless `algorithm` is among them.
+    """
     names = [
         f"`{name}`"
         for name, one in ALGORITHMS.items()
@@ -174,12 +189,16 @@ def _other_algorithms(config: RunConfig, clock: Clock | None, key: str, others: 
 
 
 def key_of(term: str) -> str:
-    """Returns the key that one term of a condition tests."""
+    """Returns the configuration key that a test refers to: `final` for `final=agree`."""
     return re.split("[!=>]", term)[0]
 
 
 def _met(when: str, config: RunConfig, clock: Clock | None) -> list[list[str]]:
-    """Returns the keys that meet each condition, or nothing unless all conditions hold."""
+    """Evaluates `when`, a condition such as `a or b & c=1`, against the settings.
+
+    If it holds, returns one list for each part between `&`, with the keys whose tests passed.
+    Otherwise returns an empty list.
+    """
     met = []
     for condition in when.split(" & "):
         keys = [key_of(term) for term in condition.split(" or ") if _holds(term, config, clock)]
@@ -201,10 +220,10 @@ def _holds(term: str, config: RunConfig, clock: Clock | None) -> bool:
 
 
 def _text(config: RunConfig, key: str, clock: Clock | None = None) -> str:
-    """Returns a key's value as a user writes it.
+    """Returns the value of the setting `key` as text, spelled as a user would type it.
 
-    `robust.discriminator=same` gives `mean`, so that a shared rule is reported only under
-    `robust.generator`.
+    `robust.discriminator=same` gives `mean`, so that a rule that both networks share is reported
+    only once, under `robust.generator`.
     """
     if key in _PSEUDO_KEYS:
         return str(clock) if key == "clock" else task_of(config.model)
@@ -222,7 +241,7 @@ def _setting(config: RunConfig, key: str, clock: Clock | None) -> str:
 
 
 def kinds_of(component: Component) -> Set[AlgorithmKind]:
-    """Returns the algorithms that have a component."""
+    """Returns the kinds of algorithms to which a feature (`component`) applies."""
     key = key_of(component.when.split()[0])
     return component.kinds or {
         family
@@ -232,7 +251,11 @@ def kinds_of(component: Component) -> Set[AlgorithmKind]:
 
 
 def _derived() -> Iterator[Refusal]:
-    """Yields a row for each component that needs a property and each that loses it."""
+    """Yields a rejection rule for each pair of features that cannot be combined.
+
+    Two features conflict if one needs a property, such as seeing each update separately, that the
+    other takes away.
+    """
     for name, wanted in components.PROPERTIES.items():
         losers = [
             (one, kinds_of(one)) for one in components.COMPONENTS if name in one.loses.split()
@@ -252,7 +275,7 @@ def _derived() -> Iterator[Refusal]:
                     yield Refusal(both, when, expected, hint, reason=reason)
 
 
-_EITHER: Final = "leave one of the two out"
+_EITHER: Final = "remove one of the two settings"
 _JUDGED: Final = "`judges.rule={config.judges.rule}`"
 _FIXED: Final = "`exchange.draw=push` uses the overlay's edges without its schedule"
 
@@ -281,7 +304,7 @@ _WRITTEN: Final = (
             "use `hinge`, `nonsaturating` or `relativistic`"),
     Refusal({"feedback", "split"}, "train.loss!=nonsaturating|minimax & judges.rule=odds|forgiving",
             f"`nonsaturating` or `minimax` because {_JUDGED} needs logits that are log odds",
-            "`forgiver-first` works with any loss"),
+            "set `judges.rule=forgiver-first`, which works with any loss"),
     Refusal({"average", "feedback"}, _rule("centred-clipping*"),
             "another rule because in gossip each node clips around its own weights",
             "use `clipped-gossip`"),
@@ -293,7 +316,7 @@ _WRITTEN: Final = (
     Refusal({"split"}, "robust.discriminator",
             "`mean` because `md-gan` never combines its discriminators"),
     Refusal({"split"}, "robust.generator=median|trimmed-mean:* & md.share",
-            "a rule on whole vectors because `md.share` leaves most values unsent",
+            "a rule that is not coordinate-wise because `md.share` leaves most values unsent",
             "use `geometric-median`, or `md.share=1`"),
     Refusal({"federated"}, "exchange.weighting=samples",
             "`auto` because this key applies to `gossip`, not to `{name}`",
@@ -325,7 +348,7 @@ _WRITTEN: Final = (
             "another attack because all workers of `{name}` share one model"),
     Refusal({"split"}, "attack.kind=little|free-rider",
             "another attack because workers of `md-gan` see only their own feedback",
-            "`sign-flip`, `scaled` and `noise` work with `md-gan`"),
+            "use `sign-flip`, `scaled` or `noise`"),
     Refusal(HEARING, "attack.kind & final=agree",
             "`none` because attacks on the votes of `final=agree` are not simulated",
             "leave out `--final`"),
@@ -354,9 +377,9 @@ _WRITTEN: Final = (
             "`{default}` because a `Task` has its own optimizers and batches",
             "set it in the task"),
     Refusal(ALL, "train.augment or robust.score_gate or score.discriminators & task=autograd",
-            "`{default}` because the discriminator takes labels or judges patches"),
+            "`{default}` because the discriminator takes labels or rates image patches"),
     Refusal(ALL, "train.precision & model=own-*|mixture-* or privacy.noise or privacy.epsilon or "
-            "algorithm=md-gan|gossip-feedback", "`float32` because this run supports no other",
+            "algorithm=md-gan|gossip-feedback", "`float32` because this run does not support it",
             "your own networks can use `torch.autocast` themselves"),
     Refusal(ALL, "batch_size=1 & task=sites",
             "2 or more because the model compares a batch's images",

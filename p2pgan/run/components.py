@@ -82,7 +82,11 @@ REMEDIES: Final = {
 
 
 class Component(NamedTuple):
-    """A feature of a run. Properties and keys are separated by spaces."""
+    """An optional feature of a run, declared so that conflicts with others can be derived.
+
+    `needs` names the `PROPERTIES` that the feature requires, and `loses` those that it takes away
+    from the run. These two and `reads` are lists separated by spaces.
+    """
 
     title: str
     when: str

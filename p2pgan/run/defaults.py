@@ -54,7 +54,7 @@ from p2pgan.run.systems import System, system_of
 from p2pgan.types import NETS
 
 Shell = Literal["all nodes", "one node"]
-"""Whether a command starts all nodes (`simulate`, `up`) or only one (`node start`)."""
+"""Whether a command starts all nodes of a run (`simulate`, `up`) or only one (`node start`)."""
 
 
 DIGITS: Final = tuple("0123456789")
@@ -97,7 +97,10 @@ SINGLE: Final = {"train.beta1": 0.9, "score.samples": 10_000}
 
 
 class Found(NamedTuple):
-    """A default that is computed for each run. `text` describes it on the reference page."""
+    """A placeholder in the table of defaults, for a value that is computed for each run.
+
+    `text` describes that value in the documentation.
+    """
 
     text: str
 
@@ -109,7 +112,10 @@ _PENALTY: Final = Found(f"{GAMMA} up to 28 x 28, and in proportion to the pixels
 
 
 class _Row(NamedTuple):
-    """Settings for the runs that have all traits in `when` and none in `unless`; see `_traits`."""
+    """Default `values` for the runs that have all traits in `when` and none in `unless`.
+
+    A trait is a label such as "own images" or "many nodes"; `_traits` computes them.
+    """
 
     when: tuple[str, ...]
     values: Mapping[str, Any]
@@ -163,8 +169,13 @@ _PAIRED: Final = (
 def best_settings(
     config: RunConfig, given: Collection[str], shell: Shell, data_dir: Path
 ) -> dict[str, Any]:
-    """Returns the best known values of the keys that are not `given`.
+    """Returns tuned default values, by dotted key, for the settings that the user left unset.
 
+    Args:
+        config: the user's configuration.
+        given: the keys that the user has set.
+        shell: whether the command starts all nodes of the run or only one.
+        data_dir: the folder of the data sets.
     Raises:
         P2PGanError: if the model, the algorithm or the images do not exist.
     """
@@ -203,7 +214,11 @@ def best_settings(
 
 
 def _for_privacy(config: RunConfig, given: Collection[str], data_dir: Path) -> dict[str, Any]:
-    """Returns the settings of a private mixture model, or none if the user's imply a DP-SGD GAN."""
+    """Returns the defaults for a run with a target ε, which train a mixture model instead of a GAN.
+
+    The result is empty if the keys that the user set (`given`) only make sense for a GAN, which is
+    then trained by DP-SGD.
+    """
     of_gans = ("model", "batch_size", "privacy.clip", "train.", "exchange_epochs", "virtual.train")
     if any(key.startswith(of_gans) and key != "train.conditional" for key in given):
         return {}
@@ -261,7 +276,11 @@ def _is_untuned(config: RunConfig) -> bool:
 
 
 def _traits(config: RunConfig, sites: list[Survey]) -> set[str]:
-    """Returns the traits by which rows select a run, including its model, algorithm and loss."""
+    """Returns the labels that describe a run, such as "own images" or "many nodes".
+
+    They decide which rows of the defaults `TABLE` apply. The names of the run's model, algorithm
+    and loss are included. `sites` has the image shape and labels of each of the user's data sets.
+    """
     name, chosen = with_model(config).model or "", algorithm(config.algorithm)
     is_own, labels = "model" in own_code(config), sum((site.labels for site in sites), Counter())
     are_classes = 2 <= len(labels) <= min(_CLASSES_MAX, labels.total() / _CLASS_IMAGES_MIN)
@@ -291,7 +310,10 @@ def _traits(config: RunConfig, sites: list[Survey]) -> set[str]:
 
 
 def _has_other_draw(config: RunConfig) -> bool:
-    """Whether the user or the overlay's schedule says who sends to whom."""
+    """Whether gossip partners are chosen in some other way than by random pushes.
+
+    That is so if `exchange.draw` names another way, or the overlay has a schedule of partners.
+    """
     with suppress(OverlayError):  # preparing the run reports it
         if config.exchange.draw == "auto" and config.overlay != "complete":
             return schedule_of(system_of(config).overlay(), config.seed) is not None
@@ -299,7 +321,10 @@ def _has_other_draw(config: RunConfig) -> bool:
 
 
 def _resolved(value: Found, config: RunConfig, sites: list[Survey], data_dir: Path) -> Any:
-    """Computes a `Found` default for this run; `None` or empty if there is nothing to set."""
+    """Computes the default that the placeholder `value` stands for, from the run and its images.
+
+    Returns `None` or an empty list if the setting should stay unset.
+    """
     shapes, pair = [site.shape for site in sites], model(with_model(config).model or "")
     if value == _PENALTY:
         return round(GAMMA * max(1, pair.image_shape[1] / 28) ** 2, 1)
@@ -315,15 +340,19 @@ def _resolved(value: Found, config: RunConfig, sites: list[Survey], data_dir: Pa
 
 
 def _conflicts(config: RunConfig) -> set[tuple[int, str]]:
-    """Returns the rows that reject a configuration under every clock that could run it."""
+    """Returns the conflicts between settings that hold however the nodes are run.
+
+    Each is the index of a rule in `compatibility.ROWS`, with the key that it rejects.
+    """
     clock: Clock | None = "daemons" if config.membership.views == "partial" else None
     return compatibility.conflicts(config, clock, algorithm(config.algorithm))
 
 
 def _held_back(config: RunConfig, shell: Shell) -> set[object]:
-    """Returns the keys and models for which `node start` keeps the plain defaults.
+    """Returns the keys and models whose tuned defaults `p2pgan node start` must not apply.
 
-    The node can then connect to a node of the previous release that was given the same options.
+    Without them, the node can still connect to a node of the previous release that was given the
+    same options. The set is empty if one command starts all nodes.
     """
     chosen = algorithm(config.algorithm)
     if shell == "all nodes":
@@ -346,7 +375,7 @@ def _held_back(config: RunConfig, shell: Shell) -> set[object]:
 
 
 def _surveys(config: RunConfig, data_dir: Path) -> list[Survey]:
-    """Returns a quick survey (shape and labels) of each readable set of the user's images."""
+    """Returns the image shape and class labels of each of the user's readable data sets."""
     kind, path = kind_of(config.dataset), config.dataset.partition(":")[2]
     if (given := held_images(config)) is not None:
         places = [*given.sites.values()]
@@ -362,9 +391,10 @@ def _surveys(config: RunConfig, data_dir: Path) -> list[Survey]:
 
 
 def _of_start(config: RunConfig) -> dict[str, Any]:
-    """Returns the built-in model of `start_from`, and its class settings.
+    """Returns the `model` and class settings that match the checkpoint named by `start_from`.
 
-    The class settings come from the checkpoint's `run.toml`, or else are inferred from its layout.
+    The class settings come from the `run.toml` of the run that saved the checkpoint, or else are
+    inferred from its network layout. The result is empty unless the model is a built-in one.
     """
     path = Path(config.start_from or "").expanduser()
     about = about_of(path) if config.start_from else None

@@ -36,7 +36,11 @@ class Trial(NamedTuple):
 
 
 def trials(device: str) -> Iterator[Trial]:
-    """Yields the result of each model; raises a `ConfigError` if there is no such device."""
+    """Trains a few test models on `device` and on the CPU, and yields a comparison for each.
+
+    Raises:
+        ConfigError: if there is no such device.
+    """
     for name, precision in _TRIALS:
         change_P, per_s = _trained(name, device, {"train.precision": precision})
         wanted_P, cpu_per_s = _trained(name, "cpu", {})
@@ -45,7 +49,10 @@ def trials(device: str) -> Iterator[Trial]:
 
 
 def _trained(name: str, device: str, more: dict[str, str]) -> tuple[Tensor, float]:
-    """Returns the generator's change over the first steps, and then the iterations per second."""
+    """Trains the model `name` for a few steps on random images, with the extra settings `more`.
+
+    Returns the change in the generator's flat weights, and the speed in iterations per second.
+    """
     pair = model(name)
     images = np.random.default_rng(0).integers(256, size=(200, *pair.image_shape), dtype=np.uint8)
     held = hold({"": [ArrayPart(images, ())]})

@@ -44,16 +44,16 @@ from p2pgan.user_code import identity, is_own
 
 @dataclass(frozen=True)
 class Experiment(RunPlan):
-    """A prepared run.
+    """A run that is ready to train: its resolved settings, model, overlay and loaded images.
 
-    `shards` maps each node to the positions of its training images; for pooled algorithms the one
-    node holds them all.
+    `shards` maps each node id to the indices of its training images in `dataset`. In centralized
+    training, a single node has them all.
     """
 
     dataset: Dataset
     shards: Mapping[str, np.ndarray]
     whole: Dataset
-    """The data set before `images` reduces it to `dataset`."""
+    """The full data set. `dataset` is a subset of it if the setting `images` limits the count."""
     tests: Mapping[str, np.ndarray] = field(default_factory=dict, kw_only=True)
     """Positions of test images that only one node has; empty: all nodes share them."""
     secret: int | None = field(default=None, repr=False)
@@ -65,7 +65,7 @@ class Experiment(RunPlan):
 
     @property
     def architecture(self) -> str:
-        """A short hash of what peers must have in common to exchange vectors."""
+        """A short hash of the model, algorithm and formats, which must match between peers."""
         config = self.config
         agreed: tuple[object, ...] = (
             config.train.conditional,  # the same vectors, but other latents
@@ -115,7 +115,7 @@ class Experiment(RunPlan):
 
     @property
     def machine(self) -> Hardware:
-        """The hardware that a simulation may use."""
+        """The threads, device type and precision with which a simulation trains."""
         engine = self.config.engine
         return Hardware(
             threads=self.threads,
@@ -126,12 +126,11 @@ class Experiment(RunPlan):
         )
 
     def exchanged_size(self, net: Net) -> int:
-        """Returns the number of values that are sent for a network of P values.
+        """Returns how many numbers a node sends for the generator or the discriminator (`net`).
 
-        It is P, plus 2P if Adam's moments are sent, plus P for the update with `train.tracking`.
-
-        The moments of buffers are always 0. They are sent anyway, so that moments have the same
-        layout as weights; they are a few values in a thousand.
+        A network of P values sends P, plus 2P if Adam's moments are sent, plus P for its latest
+        update with `train.tracking`. Buffers such as batch-norm statistics have zero moments, which
+        are sent anyway so that moments have the same layout as weights.
         """
         parts = (3 if self.moments(net) == "travel" else 1) + self.config.train.tracking
         return parts * self.model.networks[net].size
@@ -142,7 +141,9 @@ class Experiment(RunPlan):
 
     @cached_property
     def given_vectors(self) -> Mapping[Net, Tensor]:
-        """The networks of `start_from`, with the generator's moving average if it has one.
+        """The flat weights of each network in the checkpoint `start_from`; empty if it is unset.
+
+        If the checkpoint has a moving average of the generator, that is used as the generator.
 
         Raises:
             CheckpointError: if they cannot be read, are of another model, or have diverged.
@@ -153,7 +154,7 @@ class Experiment(RunPlan):
         try:
             saved = load(path, self.model)
         except CheckpointError as error:
-            hint = "name a file such as RUN/nodes/0/best.safetensors"
+            hint = "give the path of a checkpoint file, such as RUN/nodes/0/best.safetensors"
             if about_of(path) is not None:
                 hint = "copy `model`, `classes` and `train.conditional` from its run's `run.toml`"
             raise error.changed(at=f"--from {path}", hint=hint) from None
@@ -169,18 +170,18 @@ class Experiment(RunPlan):
 
     @cached_property
     def random_vectors(self) -> Mapping[Net, Tensor]:
-        """The randomly initialized networks."""
+        """Randomly initialized flat weights of each network, drawn from the run's seed."""
         rng = stream(self.config.seed, EVERYONE, "initial-weights")
         init = self.config.train.init
         return {net: self.model.networks[net].initial_vector(rng, init) for net in NETS}
 
     def initial_rows(self, nodes: int) -> dict[Net, Tensor]:
-        """Returns the state of each network before the first iteration, equal for all N nodes.
+        """Returns the initial training state of each network: a matrix of `nodes` equal rows.
 
-        A row starts with the `exchanged_size` values: the weights, then zeros for any moments that
-        are sent and for the update of `train.tracking`. Then follow P zero corrections with
-        `train.tracking`, a copy of the weights with `train.proximal`, and, for the generator with
-        `train.ema`, another copy as its moving average.
+        A row holds, in this order: the flat weights; zeros for Adam's moments, if they are sent;
+        zeros for the update and the correction of `train.tracking`; a copy of the weights for
+        `train.proximal`; and another copy as the generator's moving average for `train.ema`. Parts
+        whose setting is off are left out.
         """
         initial = self.first_vectors
         rows = {net: torch.zeros(1, self.exchanged_size(net)) for net in NETS}
@@ -202,14 +203,15 @@ class Experiment(RunPlan):
         rows: dict[Net, Tensor] | None = None,
         asking: "optional.judges.Asking | None" = None,
     ) -> Cohort:
-        """Returns a cohort of these nodes before its first iteration.
+        """Returns a new `Cohort`, which trains the networks of several nodes in batched steps.
 
         Args:
             nodes: the ids of the nodes.
-            threads: CPU threads to train on; `None`: those of the machine.
-            rows: the state from `initial_rows`, which is modified in place; `None`: a new one.
-            asking: how the nodes judge each other's images, if they do. They then train as one
-                block.
+            threads: CPU threads to train on; `None`: as configured for the run.
+            rows: the state from `initial_rows`, which training modifies in place; `None`: a new
+                one.
+            asking: for `gossip-feedback`, how the nodes get feedback from each other's
+                discriminators. All nodes are then trained in one batched computation.
         """
         machine = self.machine
         if asking is not None:
@@ -236,7 +238,7 @@ class Experiment(RunPlan):
         )
 
     def _task(self, nodes: Sequence[str]) -> Task | None:
-        """Returns the training task of these nodes, or `None` for the cohort's built-in step."""
+        """Returns the special training step that the model needs; `None` for the standard one."""
         if self.model.step == "own":
             return optional.own_step.step_of(self, nodes)
         if self.model.step:
@@ -267,7 +269,7 @@ class Experiment(RunPlan):
         )
 
     def _release(self, node: str) -> Tensor:
-        """Fits a node's mixture to its images, with noise."""
+        """Fits a mixture model to a node's images with DP noise, and returns its values."""
         data, shard, model = self.lessons, self.shards[node], self.model
         shape = optional.mixture.MixtureGenerator(
             *model.image_shape[:2], model.classes, model.sites[1]
@@ -286,7 +288,10 @@ class Experiment(RunPlan):
         )
 
     def _stores(self, nodes: Sequence[str]) -> Stores | None:
-        """Returns these nodes' stores of generated images, or `None` if they learn from none."""
+        """Returns each node's buffer of generated images that its discriminator is shown as real.
+
+        Returns `None` unless the run uses replay or `gossip-samples`.
+        """
         config, sent = self.config, self.algorithm.images_sent(self.config)
         if not (sent or self.replays):
             return None
@@ -311,7 +316,7 @@ class Experiment(RunPlan):
 
     @cached_property
     def lessons(self) -> Dataset:
-        """The training data: `dataset` with the attackers' shards poisoned."""
+        """The data that nodes train on: `dataset`, with any simulated data poisoning applied."""
         kind = self.config.attack.kind
         if kind not in DATA_KINDS:
             return self.dataset
@@ -319,7 +324,7 @@ class Experiment(RunPlan):
         return poisoned(self.dataset, shards, kind, self.config.seed)
 
     def batches(self, nodes: Sequence[str]) -> "RealBatches":
-        """Returns new streams of real batches for these nodes."""
+        """Returns a new source of real training batches for `nodes`; Poisson-sampled under DP."""
         config, seed = self.config, self.config.seed
         assert config.batch_size is not None
         if config.privacy.is_on:
@@ -340,7 +345,11 @@ class Experiment(RunPlan):
         return ShardBatches(self.lessons, samplers, self.device)
 
     def epsilon(self, iterations: int, node: str | None = None) -> float | None:
-        """See `RunPlan.epsilon`. Without a node, returns the largest ε: the smallest shard's."""
+        """Returns the ε that `node` spends in `iterations`; by default the largest of any node.
+
+        Returns `None` without differential privacy, or if no node is named and some nodes' image
+        counts are private.
+        """
         if not self.config.privacy.is_on:
             return None
         sizes = [self.size_of(each) for each in self.nodes] if node is None else []
@@ -349,7 +358,7 @@ class Experiment(RunPlan):
         return self.price.epsilon(min(map(self.units, [node] if node else self.shards)), iterations)
 
     def units(self, node: str) -> int:
-        """Returns the number of images, or patients, that privacy protects at a node."""
+        """Returns a node's number of privacy units: its patients if known, else its images."""
         return len(np.unique(self.dataset.patients_of(self.shards[node])))
 
     def size_of(self, node: str) -> int | None:
@@ -359,11 +368,11 @@ class Experiment(RunPlan):
 
     @property
     def price(self) -> PrivacyCost:
-        """The model that computes the privacy cost of this run's iterations."""
+        """The calculator of the ε that this run spends under differential privacy."""
         return PrivacyCost.of(self.config)
 
     def latents(self, nodes: Sequence[str]) -> LatentSource:
-        """Returns new streams of latents for these nodes."""
+        """Returns a new seeded source of the generator's random inputs for each of `nodes`."""
         seed = self.config.seed
         streams = [
             LatentStreams(
@@ -382,7 +391,7 @@ class Experiment(RunPlan):
 
     @cached_property
     def scoring(self) -> Scoring:
-        """The run's scoring, to which the `RunPlan` methods below delegate."""
+        """The object that computes this run's metrics, such as FID, for its kind of model."""
         kind = optional.single.LossScoring if self.model.objective else Scoring
         if self.model.step == "own":
             own = optional.own_step

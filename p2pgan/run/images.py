@@ -50,16 +50,16 @@ Say = Callable[[str], None]
 
 
 def unheard(line: str) -> None:
-    """A `Say` callback that discards its message."""
+    """Discards `line`. It is the default for callbacks that show messages to the user."""
 
 
 @dataclass(frozen=True, eq=False)
 class RunImages:
-    """All images that this process holds, and which node each belongs to."""
+    """The images that this process has loaded, with the indices that belong to each node."""
 
     dataset: Dataset
     whole: Dataset
-    """The data set before `images` reduces it to `dataset`."""
+    """The full data set. `dataset` is a subset of it if the setting `images` limits the count."""
     classes: tuple[str, ...] = ()
     """Class names by label, for a node's own or in-memory images."""
     sites: Mapping[str, tuple[Indices, Indices | None]] = field(default_factory=dict)
@@ -75,7 +75,7 @@ def picture_shape(inputs: tuple[int, ...]) -> tuple[int, int, int]:
 
 
 def has_own(config: RunConfig) -> bool:
-    """Whether nodes bring images of their own."""
+    """Whether each node has a separate data set, rather than a shard of a common one."""
     return config.data is not None or kind_of(config.dataset) in (OWN, SITES)
 
 
@@ -87,9 +87,10 @@ def has_secrets(config: RunConfig) -> bool:
 
 @contextmanager
 def _reading(config: RunConfig) -> Iterator[None]:
-    """Applies the run's rules for reading images within this context.
+    """Within this context, image loaders use the run's options for cropping, labels and caching.
 
-    With differential privacy, each image is decoded independently of the others.
+    With differential privacy, each image is decoded independently of the others. Running out of
+    memory raises a `DataError`.
     """
     site, rules = config.site, optional.image_rules
     is_held = optional.memory.is_held(config.data or config.dataset.removeprefix(f"{SITES}:"))
@@ -136,16 +137,18 @@ def held_images(config: RunConfig) -> "optional.memory.MemoryImages | None":
 def shared_images(
     config: RunConfig, shape: tuple[int, int, int], data_dir: Path, say: Say = unheard
 ) -> RunImages:
-    """Loads the data set that is split into shards. A folder's images are fitted to `shape`.
+    """Loads the one data set that will be split among the nodes.
+
+    Images from a folder are resized to `shape`. `say` receives notes for the user.
 
     Raises:
-        DataError: if it is missing, damaged, or has fewer images than `images` asks for.
+        DataError: if the data set is missing, damaged, or smaller than the setting `images`.
     """
     is_labelled = config.dataset in DATASETS and config.site.labels
     check(
         not is_labelled,
         "--labels",
-        "your own images (a built-in data set takes no table of labels)",
+        "your own images, since a built-in data set cannot take a label file",
         config.dataset,
     )
     classes: tuple[str, ...] = ()
@@ -186,7 +189,10 @@ def shared_images(
 
 
 def tell_of_shard(dataset: Dataset, shard: Indices, say: Say) -> None:
-    """Warns that a node trains on only its shard of a folder, which may be its private one."""
+    """Tells the user if a node trains on only a part (`shard`) of a `folder:` data set.
+
+    The user may have meant the whole folder as this node's private data.
+    """
     if dataset.name == FOLDER and len(shard) < len(dataset.images):
         say(
             f"this node trains on {len(shard):,} of {len(dataset.images):,} images: `folder:` is "
@@ -195,11 +201,13 @@ def tell_of_shard(dataset: Dataset, shard: Indices, say: Say) -> None:
 
 
 def for_scores(config: RunConfig, shape: tuple[int, int, int], say: Say) -> RunImages:
-    """Loads a coordinator's own test images, if any, in a run whose workers have their own data.
+    """Loads the images that a coordinator scores against, when its workers' data are private.
+
+    If the coordinator was given no images, the result is an empty data set.
 
     Raises:
-        ConfigError: if the run is conditional but `classes` is empty; or as `own_images`.
-        DataError: as `own_images`.
+        ConfigError: if a conditional run has no `classes`, or a setting needs a common data set.
+        DataError: if the images cannot be read.
     """
     if config.data is not None or kind_of(config.dataset) == SITES:
         images = own_images(config, shape, say)
@@ -207,9 +215,9 @@ def for_scores(config: RunConfig, shape: tuple[int, int, int], say: Say) -> RunI
     check_apart(config)
     if config.train.conditional and not config.classes:
         raise ConfigError(
-            message="a coordinator without images needs the class names of a conditional run",
+            message="the run is conditional, but the coordinator does not know the class names",
             at="classes",
-            hint='set e.g. `classes = ["covid", "normal"]` in the settings or the overlay file',
+            hint='list them in the settings or the overlay file, as in `classes = ["a", "b"]`',
         )
     scores = "does not score"
     if config.score.shared:
@@ -262,7 +270,7 @@ def _read_own(config: RunConfig, wanted: "optional.own_images.ImageSpec", say: S
     raise ConfigError(
         message="this node has no images of its own to train on",
         at="--data",
-        hint="give them, such as `--data ./scans`; only a coordinator needs none",
+        hint="give the path of its images, such as `--data ./scans`",
     )
 
 
@@ -288,19 +296,20 @@ def _one_held(
 
 
 def _joined(config: RunConfig, sites: "Mapping[str, optional.own_images.OwnImages]") -> RunImages:
-    """Concatenates the images of all sites, and records each site's positions."""
+    """Joins the data sets of all sites into one, and records which indices belong to each site."""
     owns = list(sites.values())
     classes = max((own.classes for own in owns), key=len)
     for own in owns:
         _check_classes(config, own)
     data = [own.dataset for own in owns]
     forms = {
-        f"{d.images.shape[1:]} to {d.training_targets.shape[1:]}, {d.training_targets.dtype}"
+        f"inputs {d.images.shape[1:]} with targets {d.training_targets.shape[1:]} of "
+        f"{d.training_targets.dtype}"
         for d in data
     }
     if len(forms) > 1 or len({d.targets is None for d in data}) > 1:
-        got = " and ".join(sorted(forms))
-        raise DataError(expected="inputs and targets of one kind at all nodes", got=got, at="data")
+        message = f"the nodes' data differ in shape or type: {' versus '.join(sorted(forms))}"
+        raise DataError(message=message, at="data", hint="convert all nodes' data to one format")
     images, labels = (_stacked([getattr(d, part) for d in data]) for part in _TRAINING)
     tests, test_labels = (_stacked([getattr(d, part) for d in data]) for part in _TESTS)
     whole = Dataset(SITES, images, labels, tests, test_labels, classes=max(1, len(classes)))
@@ -334,7 +343,7 @@ _TESTS = ("test_images", "test_labels")
 
 
 def by_node(images: RunImages, nodes: tuple[str, ...], *, at: str) -> RunImages:
-    """Assigns the sites to the overlay's nodes.
+    """Returns `images` with each site's data assigned to one node of the overlay.
 
     Args:
         images: the images of a run in which each node has its own.
@@ -350,8 +359,8 @@ def by_node(images: RunImages, nodes: tuple[str, ...], *, at: str) -> RunImages:
     if len(sites) != len(nodes):
         is_list = optional.memory.is_held(at.removeprefix(f"{SITES}:"))
         raise DataError(
-            expected=f"{'images' if is_list else 'a subfolder'} for each of {len(nodes)} nodes",
-            got=f"{len(sites)}",
+            message=f"the run has {len(nodes)} nodes, but the number of "
+            f"{'data sets given' if is_list else 'site folders'} is {len(sites)}",
             at="data" if is_list else at,
             hint="leave out `--nodes`, or use an overlay with one node per site",
         )
@@ -359,7 +368,7 @@ def by_node(images: RunImages, nodes: tuple[str, ...], *, at: str) -> RunImages:
 
 
 def dealt(sites: Mapping[str, Site], nodes: tuple[str, ...]) -> dict[str, Site]:
-    """Assigns a site to each node: by name if all names match, else in order."""
+    """Maps each node id to one value of `sites`: by name if all names match, else in order."""
     by_name = {composed(name): site for name, site in sites.items()}
     if by_name.keys() != {*map(composed, nodes)}:
         return dict(zip(nodes, sites.values(), strict=True))
@@ -367,7 +376,11 @@ def dealt(sites: Mapping[str, Site], nodes: tuple[str, ...]) -> dict[str, Site]:
 
 
 def numbered(images: RunImages, outputs: int) -> RunImages:
-    """Maps numeric class names to the same outputs of a classifier, even if a node lacks some."""
+    """Relabels images whose class names are numbers, so that the class "3" gets the label 3.
+
+    Labels then match a classifier's `outputs` even at a node that lacks some classes. If any name
+    is not a number below `outputs`, the images are returned unchanged.
+    """
     names, data = images.classes, images.dataset
     if not names or not all(name.isdecimal() and int(name) < outputs for name in names):
         return images
@@ -379,7 +392,11 @@ def numbered(images: RunImages, outputs: int) -> RunImages:
 
 
 def named(config: RunConfig, images: RunImages, say: Say) -> RunConfig:
-    """Returns the configuration that peers may see: with class names, without the `data` path."""
+    """Returns `config` in the form that may be shared with other nodes.
+
+    The private `data` path is removed, and `classes` is filled in from `images` if training uses
+    labels.
+    """
     if config.data is not None and config.uses_labels and not config.classes:
         names = ", ".join(f"`{name}`" for name in images.classes)
         say(f"the class names are sent to other nodes, so that all use the same classes: {names}")
@@ -400,10 +417,12 @@ def named(config: RunConfig, images: RunImages, say: Say) -> RunConfig:
 
 
 def check_small(config: RunConfig, shards: Mapping[str, Indices], say: Say) -> None:
-    """Warns of shards that a discriminator would memorize, or that are smaller than a batch.
+    """Warns through `say` about nodes with very few training images.
+
+    A node has too few if a discriminator would memorize them, or if they do not fill a batch.
 
     Raises:
-        DataError: for less than a batch, with differential privacy.
+        DataError: if a node has less than one batch and differential privacy is on.
     """
     batch, is_alone = config.batch_size or 1, kind_of(config.dataset) == OWN
     for node, shard in [*shards.items()][: 1 if is_alone else None]:
@@ -419,8 +438,8 @@ def check_small(config: RunConfig, shards: Mapping[str, Indices], say: Say) -> N
             continue
         if config.privacy.is_on:
             raise DataError(
-                expected=f"at least {batch} images, one batch, with `privacy`",
-                got=f"{len(shard)}{whose}",
+                message=f"differential privacy needs at least one batch of {batch} images per "
+                f"node, but there are only {len(shard)} images{whose}",
                 at="--batch-size",
                 hint="use a smaller batch size",
             )
@@ -442,7 +461,10 @@ def _check_classes(config: RunConfig, own: "optional.own_images.OwnImages") -> N
 
 
 def check_apart(config: RunConfig) -> None:
-    """Raises a `ConfigError` for settings that need all images in one place."""
+    """Rejects `partition`, `images` and `exchange_epochs`, which need one common data set.
+
+    It is called for runs in which each node has its own images.
+    """
     usual = RunConfig()
     for key, hint in (
         ("partition", "leave it out; each node trains on all of its own images"),
@@ -452,7 +474,7 @@ def check_apart(config: RunConfig) -> None:
         value = getattr(config, key)
         if value != getattr(usual, key):
             raise ConfigError(
-                message=f"cannot use `{key}={value}` when nodes have images of their own",
+                message=f"cannot use `{key}={value}` when each node has its own data set",
                 at=f"--{key.replace('_', '-')}",
                 hint=hint,
             )
@@ -470,7 +492,9 @@ def site_names(config: RunConfig, nodes: tuple[str, ...]) -> dict[str, str]:
 
 
 def place_of(config: RunConfig, nodes: tuple[str, ...], node: str) -> str | None:
-    """Returns the path of one node's images in `sites:PATH`, or `None` if it has none.
+    """Returns the path of the images of `node` in a run with `dataset=sites:PATH`.
+
+    Returns `None` for other kinds of data sets, or if `node` is not among `nodes`.
 
     Raises:
         DataError: if the folder no longer exists.

@@ -34,7 +34,10 @@ from p2pgan.types import COORDINATOR
 
 @dataclass(frozen=True)
 class Parties:
-    """The generator and discriminators of an MD-GAN run. `slot` numbers a discriminator from 0."""
+    """Builds the one generator and the several discriminators of an MD-GAN run.
+
+    Discriminators move between workers, so each is identified by an index from 0, its `slot`.
+    """
 
     experiment: Experiment
 
@@ -44,20 +47,21 @@ class Parties:
 
     @property
     def discriminators(self) -> int:
-        """n, the number of discriminators."""
+        """The number of discriminators in the run."""
         return self.experiment.round_nodes
 
     @property
     def batches(self) -> int:
-        """The number of batches generated per iteration (k)."""
+        """The number of image batches that the generator makes per iteration (k in MD-GAN)."""
         if self.judge_together:
             return 2
         return batch_count(self.config.md.batches, self.discriminators, self.config.md.logarithm)
 
     def batches_of(self, slot: int) -> tuple[int, int]:
-        """Returns the indices of the batches that a discriminator judges and learns from.
+        """Returns the indices of the two generated batches that discriminator `slot` receives.
 
-        With `judge_together`, they are the same for all discriminators.
+        It gives feedback on the first and trains on the second. Unless `judges.rule` is `mean`, all
+        discriminators get the same two.
         """
         return (0, 1) if self.judge_together else batches_of(slot, self.batches)
 
@@ -68,21 +72,24 @@ class Parties:
 
     @cached_property
     def kinds(self) -> tuple[Model, ...]:
-        """The models whose discriminators are assigned to slots in turn."""
+        """The models that supply discriminator architectures: `md.models`, or the run's model.
+
+        Discriminators cycle through them by index.
+        """
         return tuple(for_classes(model(name), self.config) for name in self.config.md.models) or (
             self.experiment.model,
         )
 
     def model(self, slot: int) -> Model:
-        """Returns the model of the discriminator in this slot."""
+        """Returns the model that supplies the architecture of discriminator number `slot`."""
         return self.kinds[slot % len(self.kinds)]
 
     def network(self, slot: int) -> Network:
-        """Returns the architecture of the discriminator in this slot."""
+        """Returns the architecture of discriminator number `slot`."""
         return self.model(slot).discriminator
 
     def draws(self) -> np.random.Generator:
-        """Returns a new random stream for placing and moving the discriminators."""
+        """Returns a new seeded RNG that decides which worker holds which discriminator."""
         return stream(self.config.seed, COORDINATOR, "moves")
 
     @property
@@ -92,12 +99,17 @@ class Parties:
         return (self.config.batch_size, *self.experiment.model.image_shape)
 
     def generator_row(self) -> Tensor:
-        """Returns the initial generator, `(1, P)`, followed by a copy with `train.ema`."""
+        """Returns the generator's initial flat weights, as a matrix with one row.
+
+        With `train.ema`, the row also holds a second copy as the moving average.
+        """
         return self.experiment.initial_rows(1)["G"]
 
     def source(self, row_1E: Tensor) -> Source:
-        """Returns the generator's side of training, with the weights in `row_1E` and new
-        streams."""
+        """Returns the coordinator's trainer, which generates batches and learns from feedback.
+
+        `row_1E` holds the generator's weights, as `generator_row` returns them.
+        """
         config = self.config.train
         player = Player(
             self.experiment.model.generator,
@@ -110,7 +122,10 @@ class Parties:
         return Source(player, latents, self.batch_shape[0], self.config.md.staleness)
 
     def discriminator_row(self, slot: int) -> Tensor:
-        """Returns an initial discriminator followed by its zero Adam moments, `(1, 3P)`."""
+        """Returns the initial state of discriminator number `slot`, as a `(1, 3P)` matrix.
+
+        The row holds its P flat weights, followed by zeros for Adam's two moments.
+        """
         node = str(slot) if self.config.md.initial == "different" else EVERYONE
         rng = stream(self.config.seed, node, "discriminators")
         vector_P = self.network(slot).initial_vector(rng, self.config.train.init)
@@ -120,17 +135,23 @@ class Parties:
         return row[None].to(self.experiment.device)
 
     def critics(self, network: Network, rows_NE: Tensor) -> Critics:
-        """Returns trainable discriminators of one architecture, from `discriminator_row` rows."""
+        """Returns a trainer for several discriminators with the architecture `network`.
+
+        `rows_NE` has one row of weights and Adam moments for each, as from `discriminator_row`.
+        """
         player = Player(network, rows_NE, adam_of(self.config.train, self.experiment.model, "D"))
         player.load()
         return Critics(self.game, player)
 
     def real(self, workers: Sequence[str]) -> RealBatches:
-        """Returns new streams of the workers' real batches."""
+        """Returns a new source of batches of real images for each of `workers`."""
         return self.experiment.batches(workers)
 
     def proportions(self, workers: Sequence[str]) -> LatentSource:
-        """Returns new streams of the workers' interpolation factors for gradient penalties."""
+        """Returns each worker's seeded source of the random factors for a gradient penalty.
+
+        The factors interpolate between real and generated images.
+        """
         return self.experiment.latents(workers)
 
     @property
@@ -140,7 +161,10 @@ class Parties:
 
     @property
     def judge_together(self) -> bool:
-        """Whether discriminators also send their logits, which `judges.rule` combines."""
+        """Whether all discriminators rate the same batch and also send their logits.
+
+        That is so for every `judges.rule` but `mean`, since those rules combine the logits.
+        """
         return self.config.judges.rule != "mean"
 
     def step(
@@ -150,9 +174,15 @@ class Parties:
         feedback: Mapping[int, Opinion],
         reminder: Reminder | None = None,
     ) -> None:
-        """Updates the generator with the feedback on the batches `sent`; both are keyed by slot.
+        """Updates the generator with the discriminators' feedback.
 
         Asynchronous runs take one step per feedback, in order. Other runs take one combined step.
+
+        Args:
+            source: the generator's trainer.
+            sent: the batches that each discriminator received, by its index.
+            feedback: each discriminator's gradient with respect to those images, by its index.
+            reminder: an optional loss term against forgetting what lost workers taught.
         """
         slots = list(feedback) if self.config.md.asynchronous else list(feedback)[:1]
         for slot in slots:
@@ -168,10 +198,12 @@ class Parties:
             source.learn(batches, gradient)
 
     def combined(self, feedback: Mapping[int, Opinion]) -> Tensor:
-        """Combines all feedback on each batch into the generator's gradient, `(K, B, C, H, W)`.
+        """Merges the discriminators' feedback into one gradient per generated batch.
 
         Args:
-            feedback: each slot's feedback on its batch, in order.
+            feedback: each discriminator's gradient with respect to the images, by its index.
+        Returns:
+            A tensor `(K, B, C, H, W)`, for K batches of B images.
         """
         if self.judge_together:
             weights_J = torch.tensor([self._weight(slot) for slot in feedback])
@@ -184,7 +216,10 @@ class Parties:
         return combined(gradients, judged_of, self.batches, self._merge)
 
     def _weight(self, slot: int) -> float:
-        """Returns a discriminator's weight: the size of its shard, or 1 if discriminators move."""
+        """Returns how much the feedback of discriminator number `slot` counts.
+
+        It is the image count of its worker, or 1 if discriminators move between workers.
+        """
         if self.config.md.moves:
             return 1.0
         return float(len(self.experiment.shards[self._first_places[slot]]))
@@ -215,7 +250,7 @@ class Parties:
 
 @dataclass(frozen=True)
 class Payloads:
-    """The layout of a run's payloads."""
+    """Encodes and decodes MD-GAN's messages: generated batches, and feedback on them."""
 
     shape: tuple[int, int, int, int]
     """The shape of a batch, `(B, C, H, W)`."""
@@ -236,7 +271,7 @@ class Payloads:
 
     @property
     def values(self) -> int:
-        """The number of values in a batch of images."""
+        """The number of pixel values in one batch of images, `B * C * H * W`."""
         return math.prod(self.shape)
 
     @property
@@ -255,7 +290,7 @@ class Payloads:
 
     @property
     def feedback_bytes(self) -> int:
-        """Size of a discriminator's answer."""
+        """The size in bytes of a discriminator's feedback on one batch."""
         values = self.values if self.share == 1 else 2 * kept_values(self.values, self.share)
         return WORD_BYTES * (self.logit_values + values)
 
@@ -278,7 +313,10 @@ class Payloads:
         return _restored(*_rounded(images)) if self.has_bytes else images
 
     def batch_values(self, data: bytes, device: torch.device | str = "cpu") -> Tensor:
-        """Decodes two batches to a flat tensor: the image values and then the labels of each."""
+        """Decodes a message of two generated batches into one flat tensor.
+
+        The tensor holds the first batch's pixels and labels, followed by those of the second.
+        """
         values = numbers(data, device)
         if not self.has_bytes:
             return values
@@ -288,12 +326,18 @@ class Payloads:
         return torch.cat([images, labels], 1).flatten()
 
     def batches(self, data: bytes, device: torch.device) -> tuple[Fakes, Fakes]:
-        """Decodes the batches to learn from and to judge, `(1, B, C, H, W)` each."""
+        """Decodes a message into the two generated batches that a discriminator receives.
+
+        It trains on the first and gives feedback on the second. Each is `(1, B, C, H, W)`.
+        """
         learnt, judged = self.batch_values(data, device).chunk(2)
         return self._fakes(learnt), self._fakes(judged)
 
     def feedback(self, opinion: Opinion) -> bytes:
-        """Encodes a discriminator's feedback, or its largest values."""
+        """Encodes a discriminator's gradient with respect to the images, after any logits.
+
+        If `md.share` is below 1, only the largest values and their indices are included.
+        """
         logits = b"" if opinion.logits_B is None else words(opinion.logits_B)
         if self.share == 1:
             return logits + words(opinion.gradient)
@@ -301,10 +345,10 @@ class Payloads:
         return logits + words(values) + words(positions)
 
     def received(self, data: bytes, device: torch.device) -> Opinion:
-        """Decodes a feedback, with 0 for values that were not sent.
+        """Decodes a discriminator's feedback message. Gradient values that were not sent are 0.
 
         Raises:
-            RemoteProtocolError: if the positions are not increasing integers within the batch.
+            RemoteProtocolError: if the indices of a sparse gradient are unsorted or out of range.
         """
         logits_B, values = numbers(data, device).tensor_split([self.logit_values])
         return Opinion(self._gradient(values), logits_B if self.logits else None)
@@ -317,7 +361,8 @@ class Payloads:
         is_whole = bool((positions == raw_positions).all()) and bool((positions.diff() > 0).all())
         if not (is_whole and int(positions[0]) >= 0 and int(positions[-1]) < self.values):
             raise RemoteProtocolError(
-                message=f"the feedback's positions are not increasing integers below {self.values}",
+                message="a worker sent a malformed sparse gradient: its indices must be increasing "
+                f"integers below {self.values}",
                 at="feedback",
             )
         return dense(kept, positions, self.shape)
@@ -332,10 +377,10 @@ class Payloads:
 
 
 def _rounded(images: Tensor) -> tuple[Tensor, Tensor]:
-    """Quantizes batches `(..., B, C, H, W)` to 256 levels; returns their scales and bytes.
+    """Quantizes batches `(..., B, C, H, W)` to bytes; returns each batch's scale, and the bytes.
 
-    The scale is 1 for images in [-1, 1], which then get the levels of real images. Otherwise it is
-    the largest magnitude, so nothing is clipped and a diverged batch stays non-finite.
+    The scale is 1 for images in [-1, 1], so that they are quantized like real images. Otherwise it
+    is the largest magnitude, so nothing is clipped and a diverged batch stays non-finite.
     """
     scales = images.abs().amax((-4, -3, -2, -1), keepdim=True).clamp_(min=1.0)
     levels = (images / scales).add_(1.0).mul_(127.5).round_().nan_to_num_(0.0)
@@ -348,6 +393,9 @@ def _restored(scales: Tensor, pixels: Tensor) -> Tensor:
 
 
 def discriminator_bytes(parties: Parties, slot: int) -> int:
-    """Returns the size of a moving discriminator, with its moments if they are sent."""
+    """Returns the bytes sent when discriminator number `slot` moves to another worker.
+
+    They include Adam's moments if `md.moments` is `travel`.
+    """
     travels = parties.config.md.moments == "travel"
     return WORD_BYTES * parties.network(slot).size * (3 if travels else 1)

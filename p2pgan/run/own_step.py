@@ -26,11 +26,14 @@ from p2pgan.user_code import blamed
 
 
 def streams_of(config: RunConfig, nodes: tuple[str, ...]) -> dict[str, Stream]:
-    """Returns each node's examples, if a program has handed over data sets or loaders."""
+    """Returns each node's source of training examples for a user's `Task`.
+
+    The result is empty unless the calling program passed data sets or loaders as `data`.
+    """
     given = held_images(config)
     streams = dict(given.streams) if given else {}
     if streams.keys() == {""} and config.data is None:
-        check(config.partition == "iid", "partition", "`iid`, or a list of data", config.partition)
+        check(config.partition == "iid", "partition", "`iid` for a `Task`", config.partition)
         check(
             config.images is None,
             "images",
@@ -40,12 +43,13 @@ def streams_of(config: RunConfig, nodes: tuple[str, ...]) -> dict[str, Stream]:
         return dict(zip(nodes, streams[""].shared_by(len(nodes)), strict=True))
     if streams.keys() == {""}:
         return dict.fromkeys(nodes, streams[""])
-    check(len(streams) in (0, len(nodes)), "data", f"data for {len(nodes)} nodes", len(streams))
+    expected = f"{len(nodes)} data sets, one per node"
+    check(len(streams) in (0, len(nodes)), "data", expected, len(streams))
     return dealt(streams, nodes) if streams else {}
 
 
 def step_of(plan: Experiment, nodes: Sequence[str]) -> OwnStep:
-    """Returns the training step of these nodes."""
+    """Returns the object that trains `nodes` by calling the `step` of the user's `Task`."""
     (layer,), batch = cast(TaskNetwork, plan.model.generator).layers, plan.config.batch_size or 1
     loaders = {node: plan.streams[node].loader(batch) if plan.streams else None for node in nodes}
     return OwnStep(
@@ -74,7 +78,11 @@ def _batches(scoring: Scoring, task: Task, node: str, *, is_held_out: bool) -> I
 def _metrics(
     scoring: Scoring, vector_P: Tensor, node: str, *, is_held_out: bool = True
 ) -> dict[str, float]:
-    """Returns the mean metrics of `evaluate`, or else of `step` on a temporary copy."""
+    """Returns the metrics of a user's `Task` with the flat weights `vector_P`, by name.
+
+    Each is the mean over batches of the node's held-out data or, without `is_held_out`, its
+    training data. They come from the task's `evaluate`, or else from `step` on a temporary copy.
+    """
     network, by_name = (
         cast(TaskNetwork, scoring.plan.model.generator),
         defaultdict[str, list[float]](list),
@@ -101,13 +109,13 @@ def _metrics(
 
 
 def _loss_in(metrics: Mapping[str, float], place: str) -> float:
-    check(bool(metrics), place, "a loss from `evaluate` or `step`, to score the task by", None)
+    check(bool(metrics), place, "the task's `evaluate` or `step` to return a loss", None)
     loss = metrics.get("loss", next(iter(metrics.values())))
     return loss if math.isfinite(loss) else math.nan
 
 
 class SampleScoring(Scoring):
-    """Scores a task that generates images like a generator, and also by its own metrics."""
+    """Scores a user's `Task` that generates images: by FID, and by its `evaluate` if it has one."""
 
     def score(self, vector_P: Tensor, node: str, shared: Reference | None = None) -> Scores:
         scores = super().score(vector_P, node, shared)
@@ -117,7 +125,10 @@ class SampleScoring(Scoring):
 
 
 class MetricScoring(LossScoring):
-    """Scores a task that generates no images by its metric `loss`, or else its first metric."""
+    """Scores a user's `Task` that generates no images, by a metric that the task reports.
+
+    It uses the metric named `loss`, or else the first one.
+    """
 
     def score(self, vector_P: Tensor, node: str, shared: Reference | None = None) -> Scores:
         del shared

@@ -39,7 +39,10 @@ sent, so they need several rounds even on a complete overlay."""
 
 @dataclass(frozen=True)
 class RunPlan(ABC):
-    """A prepared run without its data. All dependent fields of `config` are resolved."""
+    """Describes a run's nodes, rounds and message formats, without holding any images.
+
+    Settings that depend on others, such as the batch size, are already filled in in `config`.
+    """
 
     config: RunConfig
     algorithm: Algorithm
@@ -49,16 +52,16 @@ class RunPlan(ABC):
     @property
     @abstractmethod
     def architecture(self) -> str:
-        """A short hash of what peers must have in common to exchange vectors."""
+        """A short hash of the model, algorithm and formats, which must match between peers."""
 
     @abstractmethod
     def exchanged_size(self, net: Net) -> int:
-        """Returns the number of values that are sent for a network."""
+        """Returns how many numbers a node sends for the generator or the discriminator (`net`)."""
 
     @property
     @abstractmethod
     def first_vectors(self) -> Mapping[Net, Tensor]:
-        """The initial networks of all nodes, `(P,)` each."""
+        """The flat weights of each network with which all nodes begin."""
 
     @property
     @abstractmethod
@@ -68,7 +71,7 @@ class RunPlan(ABC):
     @property
     @abstractmethod
     def scorer_name(self) -> str:
-        """The name of the scorer."""
+        """The name of the feature network that scores, such as FID, are computed with."""
 
     @abstractmethod
     def score_real(self) -> Scores:
@@ -76,11 +79,14 @@ class RunPlan(ABC):
 
     @abstractmethod
     def score(self, vector_P: Tensor, node: str, everybody: Reference | None = None) -> Scores:
-        """Scores a node's generator. `everybody` is the reference that all nodes share."""
+        """Scores a node's generator, given as the flat weights `vector_P`, against test images.
+
+        `everybody` holds the pooled feature statistics of all nodes' test images, for a second FID.
+        """
 
     @property
     def counts_samples(self) -> bool:
-        """Whether a node's weight in a mean is its number of images."""
+        """Whether averaging weights each node by its number of training images."""
         wanted = self.config.exchange.weighting
         if wanted == "auto":
             has_own = self.config.dataset.partition(":")[0] in (OWN, SITES)
@@ -89,13 +95,13 @@ class RunPlan(ABC):
         return wanted == "samples"
 
     def counted(self, node: str) -> int | None:
-        """Returns the image count that weights a node, or `None` for uniform weights."""
+        """Returns a node's weight in averages: its image count, or `None` if all count equally."""
         del node
         return None
 
     @property
     def sums_bytes(self) -> int:
-        """Size of the statistics that a node shares of its test images; 0 if none are shared."""
+        """The size of the test images' feature statistics that a node shares; 0 if none."""
         return 0
 
     def gives_sums(self, node: str) -> bool:
@@ -104,32 +110,43 @@ class RunPlan(ABC):
         return False
 
     def sums(self, node: str) -> bytes:
-        """Returns the statistics of a node's test images, encoded for summing."""
+        """Returns the feature statistics of a node's test images, in a form that can be added."""
         raise AssertionError(f"`{node}` shares none")
 
     def everybody(
         self, totals: Iterable[tuple[int, bytes]]
     ) -> "optional.sums.SharedReference | None":
-        """Builds the shared reference from summed statistics and the node count of each sum."""
+        """Combines nodes' feature statistics into the reference for an FID over all their images.
+
+        Each entry of `totals` is a number of nodes and the encoded sum of their statistics.
+        """
         del totals
         return None
 
     @abstractmethod
     def samples(self, vector_P: Tensor, node: str) -> Tensor | None:
-        """Returns images `(K, C, H, W)` from fixed latents, or `None` if the node saves none."""
+        """Generates a node's preview images `(K, C, H, W)` from the flat weights `vector_P`.
+
+        The latents are the same at every call. Returns `None` if this node saves no previews.
+        """
 
     @abstractmethod
     def judge(self, vector_P: Tensor, judge: str) -> float:
-        """Returns the vote of node `judge` on another node's generator; lower is better."""
+        """Rates another node's generator (`vector_P`) on the data of the node `judge`.
+
+        Lower is better. With `final=agree`, nodes use these ratings to pick the best generator.
+        """
 
     @abstractmethod
     def merit(self, net: Net, vector_P: Tensor, own: Mapping[Net, Tensor], node: str) -> float:
-        """Returns a cheap score of a network on a node's shard: at least 0, and higher is better.
+        """Quickly rates a network on a node's training images, to detect harmful received ones.
+
+        The rating is at least 0, and higher is better.
 
         Args:
-            net: which network it is.
-            vector_P: the weights to score, the node's own or received ones.
-            own: both networks of the node.
+            net: whether it is the generator (`G`) or the discriminator (`D`).
+            vector_P: the flat weights to rate, the node's own or received ones.
+            own: the flat weights of both of the node's own networks.
             node: the node whose images are used.
         """
 
@@ -139,7 +156,10 @@ class RunPlan(ABC):
 
     @property
     def images_told(self) -> str:
-        """The image shape for the handshake; empty unless nodes bring their own images."""
+        """The image shape, such as `3 x 64 x 64`, that peers compare when they connect.
+
+        It is empty unless each node has its own data set.
+        """
         has_own = self.config.dataset == OWN
         return " x ".join(map(str, self.model.image_shape)) if has_own else ""
 
@@ -150,7 +170,7 @@ class RunPlan(ABC):
 
     @property
     def classes_told(self) -> str:
-        """A hash of the class names for the handshake; empty for unconditional runs."""
+        """A hash of the class names, which peers compare when they connect; empty if unused."""
         if not (self.class_names and self.config.uses_labels):
             return ""
         names = repr(self.class_names).encode()
@@ -158,7 +178,10 @@ class RunPlan(ABC):
 
     @cached_property
     def size_table(self) -> SizeTable | None:
-        """The layout of the site sizes in a site model's generator; `None` for other models."""
+        """Gives access to the table, inside the generator's weights, of each site's image counts.
+
+        Only models that generate images per site have such a table; for others this is `None`.
+        """
         shape, is_trusting = self.model.sites, self.config.robust.is_trusting
         if not shape:
             return None
@@ -168,15 +191,20 @@ class RunPlan(ABC):
         return replace(table, slots={**table.slots, **own})
 
     def for_site(self, generator_P: Tensor, node: str) -> Tensor:
-        """Returns the generator restricted to a node's site, if the model has site codes."""
+        """Returns generator weights that produce only images like those of one node's site.
+
+        Models that do not tell sites apart are returned unchanged.
+        """
         return generator_P if self.size_table is None else self.size_table.only(generator_P, node)
 
     def mixing(
         self, net: Net, own_P: Tensor, arrivals: Mapping[str, Tensor]
     ) -> AbstractContextManager[None]:
-        """Returns the context in which received vectors are mixed into a node's network.
+        """Returns a context manager to wrap the mixing of received weights into `own_P`.
 
-        With a robust rule, it protects a site model's size table against forged entries.
+        Some generators store each site's image counts among their weights. Under robust
+        aggregation, the context lets each sender in `arrivals` change only its own counts. In all
+        other cases it does nothing.
         """
         table = self.size_table if net == "G" else None
         return (
@@ -209,23 +237,23 @@ class RunPlan(ABC):
 
     @property
     def generators(self) -> tuple[str, ...]:
-        """The members that train a generator."""
+        """The ids of the nodes that train a generator; in MD-GAN, only the coordinator."""
         return self.system.generators(self.nodes)
 
     @cached_property
     def attackers(self) -> frozenset[str]:
-        """The hostile members; none if the algorithm exchanges nothing."""
+        """The ids of the simulated attackers; empty if the algorithm exchanges nothing."""
         if self.config.attack.kind == "none" or not self.algorithm.reads("attack.kind"):
             return frozenset()
         return optional.attacks.attackers(self.config.attack, self.nodes, self.config.seed)
 
     @cached_property
     def idle(self) -> frozenset[str]:
-        """The free riders, which only pretend to train."""
+        """The ids of the simulated attackers that only pretend to train (`free-rider`)."""
         return self.attackers if self.config.attack.kind == "free-rider" else frozenset()
 
     def liar(self, node: str) -> "optional.attacks.Liar | None":
-        """Returns the attacker that forges a node's updates, or `None` for an honest node."""
+        """Returns the object that falsifies what `node` sends; `None` if the node is honest."""
         config = self.config
         return (
             optional.attacks.Liar(config.attack, node, config.seed)
@@ -235,7 +263,7 @@ class RunPlan(ABC):
 
     @cached_property
     def honest(self) -> tuple[str, ...]:
-        """The nodes whose scores count, in the run's order."""
+        """The ids of the nodes that are not simulated attackers, in overlay order."""
         return tuple(node for node in self.nodes if node not in self.attackers)
 
     @property
@@ -244,7 +272,10 @@ class RunPlan(ABC):
         return self.config.engine.threads or cores()
 
     def moments(self, net: Net) -> str:
-        """Returns whether a network's Adam moments `stay`, `reset` or `travel` at an exchange."""
+        """Returns what happens to a network's Adam moments when its weights are exchanged.
+
+        They `stay` on the node, are `reset` to 0, or `travel` with the weights.
+        """
         return self.algorithm.moments(net, self.config)
 
     def period(self, net: Net) -> int:
@@ -253,7 +284,7 @@ class RunPlan(ABC):
 
     @cached_property
     def own_exchange(self) -> OwnExchange:
-        """The adapter that calls a user's `draw` and `mix` functions."""
+        """Calls a custom algorithm's functions for choosing partners and mixing weights."""
         assert self.algorithm.own is not None
         rows = zip(self.nodes, self.overlay.neighbor_indices(), strict=True)
         first = {node: tuple(self.nodes[i] for i in sorted(around)) for node, around in rows}
@@ -263,7 +294,7 @@ class RunPlan(ABC):
 
     @property
     def sends_apart(self) -> bool:
-        """Whether a built-in draw sends a node's two networks to different neighbors."""
+        """Whether a node avoids sending its generator and discriminator to the same neighbor."""
         return self.algorithm.sends_apart(self.config)
 
     def exchanged(self, round_: int) -> tuple[Net, ...]:
@@ -291,7 +322,7 @@ class RunPlan(ABC):
 
     @cached_property
     def sparse(self) -> "Mapping[Net, optional.sparse.SparseCodec]":
-        """The codec of each network's changes; empty without `codec.sparse`."""
+        """The sparse encoder of weight changes for each network; empty without `codec.sparse`."""
         share_and_rank, bits = self.algorithm.sparse(self.config), self.config.codec.bits
         return {
             net: optional.sparse.SparseCodec(
@@ -302,7 +333,10 @@ class RunPlan(ABC):
         }
 
     def copies(self, nets: Iterable[Net]) -> "optional.copies.Copies":
-        """Returns a peer's new reference copies for sparse gossip of one group of networks."""
+        """Returns a new store of the last weights that a node and each neighbor both know.
+
+        Sparse gossip sends only changes relative to them. `nets` are the networks sent together.
+        """
         codecs = [(self.codecs[net], self.sparse[net]) for net in nets]
         return optional.copies.Copies(codecs, self.config.codec.copies)
 
@@ -312,7 +346,7 @@ class RunPlan(ABC):
 
     @property
     def is_plain(self) -> bool:
-        """Whether networks travel as complete float32 vectors."""
+        """Whether networks are sent in full as float32, without any compression."""
         is_whole = not self.sparse and not self.sends_changes
         return is_whole and all(codec.is_plain for codec in self.codecs.values())
 
@@ -328,7 +362,7 @@ class RunPlan(ABC):
 
     @property
     def replays(self) -> bool:
-        """Whether a node refills its store from its own generator after every exchange."""
+        """Whether a node generates images after each exchange, to train on them as real ones."""
         return bool(self.config.replay.share and self.algorithm.mixed)
 
     @property
@@ -339,12 +373,16 @@ class RunPlan(ABC):
 
     @property
     def rounds_alone(self) -> int:
-        """The round after which generated images are first sent."""
+        """The rounds that `gossip-samples` nodes train alone before they first send images."""
         return self.algorithm.rounds_alone(self.config)
 
     @cached_property
     def rehearsed_rounds(self) -> int:
-        """The number of rounds in the last step of asynchronous nodes, found by a dry run."""
+        """The gossip rounds that unsynchronized nodes spend on `final` after training.
+
+        In that phase they average their networks or agree on the best. The number comes from
+        simulating the phase on the overlay.
+        """
         rounds = (
             optional.last_step.averaging_rounds
             if self.config.final == "average"
@@ -357,7 +395,7 @@ class RunPlan(ABC):
         return max(rehearsed, _AVERAGING_MIN) if is_lagging else rehearsed
 
     def is_scored(self, round_: int) -> bool:
-        """Whether scores are due after that round (counted from 1); always after the last."""
+        """Whether generators are scored after `round_` (counted from 1). The last always is."""
         every = self.config.score.every
         if every is None:
             every = max(1, round(self.rounds / self.config.score.times))
@@ -365,7 +403,7 @@ class RunPlan(ABC):
 
 
 def model_of(config: RunConfig) -> Model:
-    """Returns a resolved configuration's model, with one output per class if it is conditional.
+    """Returns the model that `config` names, sized for its classes if the run is conditional.
 
     Raises:
         ConfigError: if there is no such model.
@@ -374,7 +412,10 @@ def model_of(config: RunConfig) -> Model:
 
 
 def for_classes(pair: Model, config: RunConfig) -> Model:
-    """Returns the model with one output per named class, if the run is conditional."""
+    """Returns the GAN `pair` adapted to the number of `config.classes`.
+
+    It is unchanged unless the run is conditional and names its classes.
+    """
     is_named = config.train.conditional and config.classes
     return pair.with_classes(len(config.classes)) if is_named else pair
 
@@ -389,10 +430,10 @@ def overlay_of(config: RunConfig, chosen: Algorithm) -> Overlay:
 
 
 def classes_of(overlay: str) -> tuple[str, ...]:
-    """Returns the classes that an overlay file names for all its nodes, if any.
+    """Returns the class names that an overlay file declares for the run; empty if there are none.
 
     Args:
-        overlay: as in the configuration.
+        overlay: the value of the setting `overlay`: a file, or a graph family such as `ring`.
     Raises:
         OverlayError: if `classes` is not a list of distinct names.
     """
@@ -403,6 +444,8 @@ def classes_of(overlay: str) -> tuple[str, ...]:
     is_list = isinstance(named, list) and all(isinstance(name, str) and name for name in named)
     if not is_list or len({*named}) < len(named):
         raise OverlayError(
-            expected="a list of distinct names", got=f"`{named}`", at=f"`classes` in `{overlay}`"
+            expected="a list of distinct class names",
+            got=f"`{named}`",
+            at=f"`classes` in `{overlay}`",
         )
     return tuple(named)

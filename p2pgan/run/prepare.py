@@ -68,15 +68,15 @@ def prepare(
     is_coordinator: bool = False,
     clock: Clock | None = None,
 ) -> Experiment:
-    """Builds the experiment that a configuration describes.
+    """Checks a configuration, loads its images, and returns the run ready to train.
 
     Args:
-        config: the configuration, whose unset fields are resolved here. The result never contains
+        config: the configuration, whose unset fields are filled in here. The result never contains
             the path of a node's own images.
-        data_dir: folder of the data sets.
-        say: receives notes on a node's own images, for their owner only.
-        is_coordinator: whether it is for a coordinator, which needs no images.
-        clock: what will run the nodes; `None` if the run is only read.
+        data_dir: the folder of the data sets.
+        say: receives notes about a node's own images, to show only to their owner.
+        is_coordinator: whether this process is a coordinator, which needs no images.
+        clock: how the nodes will be run, such as `lockstep`; `None` if nothing will be trained.
     Raises:
         ConfigError, OverlayError, DataError: if the configuration cannot be run.
     """
@@ -85,7 +85,7 @@ def prepare(
     config = with_model(config)
     pair = model(config.model or "")
     side = pair.image_shape[-1]
-    check(config.size in (None, side), "size", f"{side}, the size of `{pair.name}`", config.size)
+    check(config.size in (None, side), "size", f"{side}, the image size of the model", config.size)
     compatibility.check(config, clock)  # before any image is read
     batch_size = config.batch_size or pair.batch_size
     config = msgspec.structs.replace(config, batch_size=batch_size)
@@ -130,7 +130,10 @@ def prepare(
 
 
 def _resolved_training(config: RunConfig, chosen: Algorithm, pair: Model) -> TrainConfig:
-    """Returns the training settings, with the learning rates that the model's name omits."""
+    """Returns `config.train` with the learning rates of a user's model or single network filled in.
+
+    Gradient tracking and FedProx are turned off if the algorithm does not average networks.
+    """
     train = config.train
     if pair.step == "own":  # a `Task` has its own optimizers
         return train
@@ -151,18 +154,22 @@ def _resolved_training(config: RunConfig, chosen: Algorithm, pair: Model) -> Tra
 def _with_privacy(
     config: RunConfig, pair: Model, data: Dataset, shards: list[Indices]
 ) -> RunConfig:
-    """Returns a private run's settings with the noise resolved, unless there are no shards."""
+    """Checks the differential-privacy settings, and converts a target ε to a noise level.
+
+    The noise is set for the smallest of `shards`, which hold each node's image indices. Without
+    shards, as at a coordinator, `config` is returned unchanged.
+    """
     check_privacy(config, pair)
     if is_mixture(pair.name) and not algorithm(config.algorithm).is_pooled:
         most, nodes = pair.sites[1], config.nodes or 0
-        check(nodes <= most, "--nodes", f"at most {most} with `{pair.name}`", nodes)
+        check(nodes <= most, "--nodes", f"at most {most} nodes for the model `{pair.name}`", nodes)
     if not shards:
         return config
     units, batch = min(len(np.unique(data.patients_of(one))) for one in shards), config.batch_size
     check(
         (batch or 0) <= units,
         "--batch-size",
-        f"at most {units}, the images or patients of the smallest shard",
+        f"a batch size of at most {units}, the fewest images (or patients) that any node has",
         batch,
     )
     given, config = config.privacy, with_noise(config, units)
@@ -187,7 +194,7 @@ def prepare_all(
         raise ConfigError(
             message=f"`data` holds one node's images, but there are {len(experiment.nodes)} nodes",
             at="data",
-            hint="use `--dataset sites:PATH` (a subfolder per node) or `folder:PATH` (shards)",
+            hint="to split one folder among all nodes, use `--dataset folder:PATH` instead",
         )
     return experiment
 
@@ -216,10 +223,10 @@ def with_model(config: RunConfig) -> RunConfig:
         return msgspec.structs.replace(config, model=pair.name, score=score)
     if given is not None and pair.outline and (others := given.shapes - {pair.image_shape}):
         raise ConfigError(
-            expected=f"a generator of images of {min(others)}, as in `data`",
-            got=f"one of {pair.image_shape}",
+            message=f"the generator makes images of shape {pair.image_shape}, but those in `data` "
+            f"have shape {min(others)}",
             at=pair.place,
-            hint="resize the images; `p2pgan.Model(G, D, image_shape=...)` shapes a flat output",
+            hint="resize the images or, if the output is flat, set `image_shape` in `p2pgan.Model`",
         )
     conditional = config.train.conditional or pair.needs_labels
     train = msgspec.structs.replace(config.train, conditional=conditional)
@@ -227,10 +234,10 @@ def with_model(config: RunConfig) -> RunConfig:
 
 
 def _with_classes(config: RunConfig) -> RunConfig:
-    """Fills in `classes` from the overlay file, or else from the user's model.
+    """Returns `config` with `classes` filled in from the overlay file or the user's model.
 
-    The model's class numbers are used if a node's labels are numbers, since it may lack some
-    classes.
+    If a node's labels are numbers, the model gives the class count, because the node may lack
+    images of some classes.
     """
     classes = config.classes or classes_of(config.overlay)
     given, pair = held_images(config), model(config.model or "")
@@ -241,7 +248,11 @@ def _with_classes(config: RunConfig) -> RunConfig:
 
 
 def _tell_of_sharing(experiment: Experiment, say: Say, *, is_alone: bool) -> None:
-    """Explains why nodes share no statistics. `is_alone` means that this process is one node."""
+    """Tells the user if nodes cannot pool statistics of their test images for a common FID.
+
+    That happens with too many nodes or too few test images. `is_alone` means that this process runs
+    only one node.
+    """
     is_shared = experiment.config.score.shared and experiment.model.objective is None
     is_shared = is_shared and not experiment.scoring.has_all_sites
     if not experiment.tests or not is_shared or len(experiment.nodes) < 2:
@@ -277,7 +288,7 @@ def _from_shared(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say)
     assert config.batch_size is not None
     check_fits(pair, images.dataset, config, config.batch_size)
     is_blind = config.partition.partition(":")[0] in ("iid", "quantity")
-    expected = "`iid` or `quantity:ALPHA` (the targets are not classes)"
+    expected = "`iid` or `quantity:ALPHA`, since the data have no classes to split by"
     check(is_blind or images.dataset.targets is None, "--partition", expected, config.partition)
     check_enough(config, images.dataset, config.batch_size)
     overlay = overlay_of(config, chosen)
@@ -289,11 +300,11 @@ def _from_shared(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say)
             None,
             False,
         )
-        hint = "with privacy, give each site a folder of its own: `--dataset sites:PATH`"
+        hint = "give each node its own subfolder, and use `--dataset sites:PATH`"
         if not is_plain:
             message = (
-                "a private run cannot use `partition`, `images` or `site.together` on a shared "
-                "folder, because one image could then change the shards of others"
+                "with differential privacy, a folder that is split among nodes cannot use "
+                "`partition`, `images` or `site.together`, as one image could affect others' shards"
             )
             raise ConfigError(message=message, at=config.dataset, hint=hint)
         draws = drawn_by_content(images.dataset.images, b"shard") * len(shards)
@@ -304,7 +315,7 @@ def _from_shared(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say)
 
 
 def _from_own(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say) -> Gathered:
-    """Loads each node's own images."""
+    """Loads a separate data set for each node; returns the settings, overlay and images."""
     del data_dir
     batch_size = config.batch_size or 1
     config = _with_classes(config)
@@ -349,15 +360,15 @@ def _for_coordinator(config: RunConfig, chosen: Algorithm, data_dir: Path, say: 
 
 
 def with_worker(experiment: Experiment, node: str, since: int) -> Experiment:
-    """Returns the experiment with a shard for a worker that joined a run with a coordinator.
+    """Returns `experiment` with training images for a worker that joined after the start.
 
-    A worker with its own images keeps them. Otherwise the data set is cut anew for the larger
-    number of workers, and it takes the last shard, which overlaps those of the others.
+    A worker with its own images keeps them. Otherwise the data set is split again for the larger
+    number of workers, and the new worker takes the last shard, which overlaps the others' shards.
 
     Args:
         experiment: the experiment as the run began.
-        node: the newcomer.
-        since: its position among the workers that joined later, from 1.
+        node: the id of the new worker.
+        since: 1 for the first worker that joined late, 2 for the second, and so on.
     Raises:
         DataError: if the shard has less than a batch.
     """
@@ -377,7 +388,10 @@ def with_worker(experiment: Experiment, node: str, since: int) -> Experiment:
 
 
 def _exchange_every(config: RunConfig, batch_size: int, shards: Sequence[np.ndarray]) -> int:
-    """Returns the iterations per round. Epochs use the mean shard size, so all nodes agree."""
+    """Returns the number of iterations between two exchanges.
+
+    `exchange_epochs` is converted using the mean shard size, so that all nodes get the same number.
+    """
     if config.exchange_epochs is None:
         return config.exchange_every or algorithm(config.algorithm).usual_period
     mean_size = sum(len(shard) for shard in shards) / len(shards)
@@ -389,7 +403,9 @@ def device_of(config: RunConfig) -> str:
     if config.device.startswith("cuda"):
         if int(config.device.partition(":")[2] or 0) >= count:
             message = f"PyTorch finds {count or 'no'} CUDA GPU{'s' * (count > 1)} on this machine"
-            hint = "GPUs are numbered from 0; " * bool(count) + "`--device cpu` runs anywhere"
+            hint = (
+                "GPUs are numbered from 0; " * bool(count) + "use `--device cpu` to run without one"
+            )
             raise ConfigError(message=message, at=f"--device {config.device}", hint=hint)
         return config.device
     return "cuda" if count else "cpu"

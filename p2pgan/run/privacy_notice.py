@@ -26,7 +26,10 @@ _OUTLOOKS: Final = (
 
 
 def notice(plan: Experiment, node: str | None = None) -> list[str]:
-    """Returns lines with the privacy guarantee of one node or all, and the expected quality."""
+    """Returns lines that tell the user a run's (ε, δ) guarantee and what image quality to expect.
+
+    They cover `node`, or by default all nodes. Without differential privacy there are none.
+    """
     config, nodes = plan.config, [node] if node else [*plan.shards]
     if not config.privacy.is_on or not plan.shards.keys() >= {*nodes} or not nodes:
         return []

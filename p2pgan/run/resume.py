@@ -26,7 +26,11 @@ def stored_config(directory: RunDirectory) -> RunConfig:
 
 
 def extended(config: RunConfig, total: int) -> RunConfig:
-    """Returns the configuration with `total` iterations. `gossip-samples` keeps its solo phase."""
+    """Returns `config` with its iterations raised to `total`; it never shortens a run.
+
+    For `gossip-samples`, `replay.alone` is rescaled so that the initial phase without exchanges
+    keeps its number of rounds.
+    """
     if total <= config.iterations:
         return config
     replay, every = config.replay, config.exchange_every or 1
@@ -39,7 +43,9 @@ def extended(config: RunConfig, total: int) -> RunConfig:
 
 
 def check_budget(plan: RunPlan, directory: RunDirectory, node: str | None = None) -> None:
-    """Checks that the privacy budget covers a longer run, which costs more at the same noise.
+    """Checks that `privacy.budget` covers all iterations of a resumed or extended run.
+
+    The noise stays the same, so more iterations spend more ε. `node` limits the check to one node.
 
     Raises:
         ConfigError: if `privacy.budget` is too small.
@@ -55,7 +61,9 @@ def check_budget(plan: RunPlan, directory: RunDirectory, node: str | None = None
 
 
 def extend_daemons(plan: RunPlan, directory: RunDirectory, node: str | None = None) -> None:
-    """Writes a new total into the `run.toml` of daemons that resume.
+    """Stores a raised iteration count in `run.toml`, when networked nodes resume a run.
+
+    Nothing is written unless `plan` has more iterations than the stored run.
 
     Raises:
         ConfigError: if the run cannot be extended.
@@ -66,16 +74,16 @@ def extend_daemons(plan: RunPlan, directory: RunDirectory, node: str | None = No
         return
     if not plan.system.can_extend(before):
         raise ConfigError(
-            message=f"a coordinator can only extend a run of whole rounds, but this one has "
-            f"{before:,} iterations in rounds of {every}",
+            message=f"cannot extend this run: with a coordinator, its iterations ({before:,}) must "
+            f"be a multiple of `exchange_every` ({every})",
             at=str(directory.run_toml),
-            hint="begin a new run with its networks: `--from CHECKPOINT`",
+            hint="start a new run from this run's weights with `--from CHECKPOINT`",
         )
     store(plan.config, directory, KEYS)
 
 
 def store(config: RunConfig, directory: RunDirectory, keys: Iterable[str]) -> bool:
-    """Writes the values of some keys into `run.toml`, and returns whether any changed."""
+    """Copies the values of `keys` from `config` into `run.toml`; returns whether any changed."""
     before = stored_config(directory)
     values = {key: value_of(config, key) for key in keys}
     changes = [nested(k, v) for k, v in values.items() if v not in (None, value_of(before, k))]

@@ -8,9 +8,10 @@ from p2pgan.run.plan import RunPlan
 
 
 class Round:
-    """The steps between exchanging and training, for consecutive rows of a cohort.
+    """Does the bookkeeping before and after each round of local training, for some nodes.
 
-    Lockstep has one instance for all rows, and an asynchronous node has one for its own row.
+    `cohort` holds the networks of several nodes, one per row, and `rows` selects the nodes. A
+    lockstep simulation uses one instance for all nodes; an asynchronous node has its own.
     """
 
     STATE = ("tracked",)
@@ -25,11 +26,15 @@ class Round:
         """Gradient tracking of each network; empty without `train.tracking`."""
 
     def start(self, finished: int, replaying: Collection[int]) -> None:
-        """Resets Adam, refills replay stores, and updates corrections and anchors, as configured.
+        """Prepares the nodes for a round of training, after an exchange.
+
+        Depending on the settings, it resets Adam's moments, generates new images for replay,
+        updates gradient tracking, and saves the weights that FedProx pulls toward.
 
         Args:
             finished: the number of completed rounds, including their exchanges.
-            replaying: rows that train in this round and have trained before.
+            replaying: the row indices of the nodes that train in this round and have trained
+                before.
         """
         plan, cohort = self._plan, self._cohort
         exchanged = plan.exchanged(finished)
@@ -43,6 +48,6 @@ class Round:
             cohort.anchors[net][self._slice].copy_(cohort.vectors[net][self._slice])
 
     def end(self, iterations: int) -> None:
-        """Prepares the rows for sending, `iterations` iterations after `start`."""
+        """Updates gradient tracking after a round of `iterations` steps, before the exchange."""
         for tracking in self.tracked.values():
             tracking.arrive(iterations)

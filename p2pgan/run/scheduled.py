@@ -17,17 +17,17 @@ from p2pgan.run import compatibility
 
 
 class ScheduledGossip:
-    """Draws partners and mixes vectors by an overlay's schedule."""
+    """Gossip in which the overlay's schedule fixes each round's partners and mixing weights."""
 
     def __init__(self, schedule: Schedule, overlay: Overlay) -> None:
         self._schedule, self._nodes, self._graph = schedule, overlay.nodes, overlay.graph
         self._place = {node: index for index, node in enumerate(overlay.nodes)}
 
     def draw(self, at: own.Exchange) -> list[str]:
-        """Returns the peers that a node sends to in this round.
+        """Returns the ids of the peers that the node `at.node` sends to in round `at.round`.
 
-        Links that the schedule lacks, to new nodes or around dead ones, are used as often as a
-        random push would use them.
+        They are the scheduled ones. In addition, a neighbor that the schedule does not know, such
+        as a node that joined late, is included with probability 1 / number of neighbors.
         """
         due = self._schedule.at(at.round).get(self._place.get(at.node, -1), ())
         new = [peer for peer in at.neighbors if not self._graph.has_edge(at.node, peer)]
@@ -35,10 +35,10 @@ class ScheduledGossip:
         return [*(self._nodes[index] for index in due), *drawn]
 
     def mix(self, at: own.Exchange, own_P: Tensor, arrivals: Sequence[own.Arrival]) -> Tensor:
-        """Mixes each received vector with the schedule's weight for the round it was sent in.
+        """Returns the weighted average of a node's parameters (`own_P`) and the received ones.
 
-        If the weights sum to more than 1, because several rounds overlap, they are scaled down to
-        1.
+        Each received network gets the mixing weight that the schedule gives for the round in which
+        it was sent. If these sum to more than 1, because rounds overlap, they are rescaled to 1.
         """
         shares = [self._share(at.node, arrival) for arrival in arrivals]
         mixed_P, total = own_P.clone(), max(1.0, sum(shares))
@@ -54,7 +54,9 @@ class ScheduledGossip:
 def with_schedule(
     config: RunConfig, chosen: Algorithm, overlay: Overlay
 ) -> tuple[RunConfig, Algorithm]:
-    """Returns settings and an algorithm that follow the overlay's schedule, if it applies.
+    """Adapts the settings and algorithm to an overlay that prescribes each round's partners.
+
+    Both are returned unchanged if the overlay has no such schedule or the run does not use it.
 
     Raises:
         ConfigError, OverlayError: if the settings conflict with the schedule, or it is missing or
@@ -66,7 +68,7 @@ def with_schedule(
     schedule = schedule_of(overlay, config.seed)
     if schedule is None:
         if draw == "schedule":
-            expected = "an overlay with a schedule, such as `one-peer-exponential`"
+            expected = "an overlay with a schedule of partners, such as `one-peer-exponential`"
             raise ConfigError(expected=expected, got=f"`{overlay.name}`", at="exchange.draw")
         return config, chosen
     exchange = msgspec.structs.replace(config.exchange, draw="schedule")

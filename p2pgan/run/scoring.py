@@ -51,12 +51,12 @@ def scores_record(
     """Returns the log record of a generator's scores.
 
     Args:
-        scores: what was measured.
-        shared: the reference of `scores.fid_all`.
+        scores: the measured scores.
+        shared: the pooled statistics of all nodes' test images that `scores.fid_all` is based on.
         iterations: the number of iterations that the node has trained.
         epsilon: the privacy budget spent, if there is one.
-        round_: the number of finished rounds. A node's state machine fills in this and `after`.
-        after: the kind of last step, if the scores were taken after it.
+        round_: the number of finished rounds.
+        after: `average` or `agree`, if the scores were taken after that final phase of the run.
     """
     return schema.Scores(
         round=round_,
@@ -74,15 +74,15 @@ def scores_record(
 
 
 def as_logged(body: schema.Scores, plan: RunPlan) -> schema.Scores:
-    """Returns the record to log, which is an `Evaluated` record for a single network."""
+    """Returns the scores `body` for the log; for a non-GAN network, as an `Evaluated` record."""
     return schema.Evaluated(**asdict(body)) if plan.model.objective else body
 
 
 @dataclass(frozen=True, kw_only=True, eq=False, repr=False)
 class Scoring:
-    """Computes the metrics of one run, on the data of its `Experiment`.
+    """Computes FID and the other metrics of a run's networks, against the run's real images.
 
-    The scorer and the statistics of real images are computed at first use, and kept.
+    The feature network and the statistics of real images are computed at first use, and cached.
     """
 
     plan: RunPlan
@@ -113,7 +113,11 @@ class Scoring:
     # FID and MS.
 
     def score(self, vector_P: Tensor, node: str, shared: Reference | None = None) -> Scores:
-        """Scores a node's generator, also against the shared reference if one is given."""
+        """Scores a node's generator (flat weights `vector_P`) against the node's test images.
+
+        If `shared`, the pooled statistics of all nodes' test images, is given, the result also has
+        the FID against those.
+        """
         rng = stream(self._seed, node, "scores")
         own = self.reference_of(node) if self.can_score else shared
         if self.dataset.name != OWN or not (self.plan.config.score.all_sites and self.shards):
@@ -128,7 +132,11 @@ class Scoring:
     def score_images(
         self, images_KCHW: Tensor, real: Reference | None = None, shared: Reference | None = None
     ) -> Scores:
-        """Scores images in [-1, 1] against `real` (default: `reference`); NaN if not finite."""
+        """Computes FID and Inception score (MS) of images in [-1, 1]; NaN if any is not finite.
+
+        `real` holds the feature statistics to compare with, by default those of the run's test
+        images. `shared` holds those of all nodes' test images, for a second FID.
+        """
         if not images_KCHW.isfinite().all():
             return Scores(fid=math.nan, ms=math.nan, samples=len(images_KCHW))
         return score(self.scorer, real or self.reference, images_KCHW, shared)
@@ -139,20 +147,27 @@ class Scoring:
         return score(self.scorer, self.reference, self.real_images(self._samples))
 
     def real_images(self, count: int) -> Tensor:
-        """Returns a fixed sample of all training images, including those that `images` omits."""
+        """Returns up to `count` random training images, the same at every call.
+
+        They come from the whole data set, even if the setting `images` limits training to a subset.
+        """
         return _choose(self.whole.images, count, stream(self._seed, EVERYONE, "sample"))
 
     def part_of_all(self, vector_P: Tensor, node: str, count: int) -> Tensor:
-        """Returns a node's images for the combined sample of all generators."""
+        """Generates `count` images from the flat generator weights `vector_P`.
+
+        The latents are seeded by `node`, so images from several nodes can be pooled into one
+        sample.
+        """
         return self._generated(vector_P, count, stream(self._seed, node, "together"))
 
     @cached_property
     def reference(self) -> Reference:
-        """Statistics of as many test images as are generated, as in the thesis."""
+        """The feature statistics of up to `score.samples` test images, which FID compares with."""
         return self._reference(self.dataset.test_images)
 
     def reference_of(self, node: str) -> Reference:
-        """Returns the statistics of a node's own test images, or else of the common ones."""
+        """Returns the feature statistics of a node's own test images, or else the common ones."""
         if node not in self.tests or self.has_all_sites:
             return self.reference
         if node not in self._test_references:
@@ -169,7 +184,7 @@ class Scoring:
 
     @property
     def sums_bytes(self) -> int:
-        """Size of a node's statistics; 0 if none are shared."""
+        """The size of the test images' feature statistics that a node shares; 0 if none."""
         if not (self.plan.config.score.shared and self.dataset.name in (OWN, SITES)):
             return 0
         size = 0 if self.has_all_sites else optional.sums.bytes_of(self.scorer.features)
@@ -180,10 +195,10 @@ class Scoring:
         return len(self.tests.get(node, ())) >= optional.sums.images_min(self.scorer.features)
 
     def sums(self, node: str) -> bytes:
-        """Returns the statistics of a node's test images.
+        """Returns the feature statistics of a node's test images, in a form that can be added.
 
-        With differential privacy, they cost a test image the same ε that the whole training costs a
-        training image.
+        With differential privacy they are noised, so that test images get the same (ε, δ) guarantee
+        as training images.
         """
         config = self.plan.config
         chosen = stream(self._seed, node, "test-images").permutation(self.tests[node])[
@@ -204,7 +219,10 @@ class Scoring:
 
     @cached_property
     def shared_reference(self) -> "optional.sums.SharedReference | None":
-        """The sum of all nodes' statistics, if this process has enough of their test images."""
+        """The pooled feature statistics of all simulated sites' test images, for a common FID.
+
+        It is `None` if the run does not pool statistics, or too few sites have enough test images.
+        """
         if self.dataset.name != SITES or not self.plan.config.score.shared or self.has_all_sites:
             return None
         givers = [node for node in self.plan.nodes if self.gives_sums(node)]
@@ -217,9 +235,9 @@ class Scoring:
     # Metrics on a node's own shard.
 
     def vote(self, vector_P: Tensor, voter: str) -> float:
-        """Returns a generator's FID against the voter's shard, or infinity if it has diverged.
+        """Returns a generator's FID against the training images of `voter`; infinity if diverged.
 
-        The generator must be another node's, since one trained on that shard would be favored.
+        The generator must be another node's, since one trained on those images would be favored.
         """
         rng = stream(self._seed, voter, "judgement")
         # Draw even if the reference is cached, because the latents follow in the same stream.
@@ -232,7 +250,11 @@ class Scoring:
         return score(self.scorer, self._shard_references[voter], images_KCHW).fid
 
     def merit(self, net: Net, vector_P: Tensor, own: Mapping[Net, Tensor], node: str) -> float:
-        """See `RunPlan.merit`."""
+        """Quickly rates the flat weights `vector_P` of `net` on a node's training images.
+
+        Higher is better. `own` holds the node's own networks. Nodes use the rating to reject
+        harmful received networks.
+        """
         rng = stream(self._seed, node, "merits")
         chosen = _choose(self.dataset.images, merit.IMAGES, rng, self.shards[node])
         if net == "D":
@@ -269,36 +291,40 @@ class Scoring:
 
     @cached_property
     def sampled_nodes(self) -> Sequence[str]:
-        """The nodes that save images during the run."""
+        """The nodes that save preview images from their generators during the run."""
         config = self.plan.config.samples
         return spread_out(self._honest_generators, config.nodes) if config.images else ()
 
     def samples(self, vector_P: Tensor, node: str) -> Tensor | None:
-        """See `RunPlan.samples`. A coordinator stands for all its workers."""
+        """Generates a node's preview images from fixed latents; `None` if it saves no previews.
+
+        A coordinator saves previews if any node is set to.
+        """
         if not (self.sampled_nodes if node == COORDINATOR else node in self.sampled_nodes):
             return None
         return self._generated(vector_P, self.plan.config.samples.images, sample_noise(self._seed))
 
     @property
     def measured_nodes(self) -> list[str]:
-        """The nodes whose quality is measured at the end."""
+        """The nodes whose generators get the full quality evaluation at the end of the run."""
         return spread_out(self._honest_generators, self.plan.config.score.final_nodes)
 
     def quality(self, vector_P: Tensor, node: str) -> Quality:
-        """Returns the quality of a node's generator, measured on `score.final_samples` images."""
+        """Computes FID, precision, recall and more from `score.final_samples` generated images."""
         count, rng = self.plan.config.score.final_samples, stream(self._seed, node, "quality")
         return self.yardstick.quality(self._generated(vector_P, count, rng))
 
     def quality_real(self) -> Quality:
-        """Returns the quality of training images, as a baseline for a perfect generator.
+        """Returns the quality metrics of real training images, as a perfect generator's baseline.
 
-        `nearest` is measured on test images, because they are not copies of training images.
+        The distance to the nearest training image is measured on test images instead, since it
+        would be 0 for training images.
         """
         return self.yardstick.real(self.real_images(self.plan.config.score.final_samples))
 
     @cached_property
     def yardstick(self) -> Yardstick:
-        """The real data that `quality` compares with: test images, and all training images."""
+        """The evaluator that compares images with the run's test and training images."""
         data, rng = self.dataset, stream(self._seed, EVERYONE, "quality")
         counts = np.bincount(data.labels, minlength=data.classes)
         return Yardstick(
@@ -327,17 +353,17 @@ class Scoring:
 
 
 def sample_noise(seed: int) -> np.random.Generator:
-    """Returns the latent stream of saved samples, which is equal for all nodes and rounds."""
+    """Returns the RNG for the latents of preview images, equal for all nodes and rounds."""
     return stream(seed, EVERYONE, "saved-samples")
 
 
 def _choose(
     images_u8: np.ndarray, count: int, rng: np.random.Generator, among: np.ndarray | None = None
 ) -> Tensor:
-    """Draws up to `count` images without replacement, as floats, from the indices `among`.
+    """Draws up to `count` images without replacement, and returns them as floats.
 
-    They stay in the order drawn, so that any first part of them is a fair sample:
-    the first half of MNIST's test images is cleaner than the second.
+    `among` limits the draw to some indices. The images stay in random order, so that any prefix is
+    a fair sample even if the data set is sorted.
     """
     chosen = rng.permutation(len(images_u8) if among is None else among)[:count]
     return torch.from_numpy(to_float(images_u8[chosen]))

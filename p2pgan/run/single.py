@@ -26,7 +26,7 @@ TRIED: Final = 7
 
 
 def check_examples(model: Model, data: Dataset) -> None:
-    """Refuses inputs of another shape, and targets that the loss would misread."""
+    """Raises a `DataError` if the inputs or targets do not fit a non-GAN model and its loss."""
     objective, shape, wanted = model.objective, data.images.shape[1:], model.image_shape
     assert objective is not None
     if not len(data.images) or model.step:
@@ -36,45 +36,47 @@ def check_examples(model: Model, data: Dataset) -> None:
         raise DataError(expected=expected, got=got, at=f"data, with {model.place}", hint=hint)
 
     if wanted not in (shape, (math.prod(shape),)):
-        hint = f"`p2pgan.Learner(module, input_shape={shape})`" if model.outline else ""
-        refuse(f"inputs of {wanted}, for `{model.name}`", f"{shape}", hint)
+        hint = f"pass `input_shape={shape}` to `p2pgan.Learner`" if model.outline else ""
+        refuse(f"inputs of shape {wanted} for `{model.name}`", f"shape {shape}", hint)
     if data.targets is None and data.classes < 2 and not data.class_names:
         refuse("labels or targets", "images without classes", "give each class a subfolder")
     if objective.classifies and data.targets is not None:
-        hint = "other targets need a loss, such as `p2pgan.Learner(module, loss=nn.MSELoss())`"
+        hint = "for regression, pass a loss, as in `p2pgan.Learner(module, loss=nn.MSELoss())`"
         refuse("an integer label of 0 or more for each example", "other targets", hint)
     if objective.classifies and data.classes > objective.outputs[0]:
-        refuse(f"at most {objective.outputs[0]} classes, one per output", f"{data.classes}")
+        refuse(f"at most {objective.outputs[0]} classes, one per network output", f"{data.classes}")
     targets = torch.from_numpy(data.training_targets[np.arange(TRIED) % len(data.images)])
     outputs = torch.full((TRIED, *objective.outputs), 0.5)
     is_squeezed = outputs.shape != targets.shape and outputs.numel() == targets.numel()
     if is_squeezed and not objective.classifies:
-        hint = "a loss would compare each output with all targets; reshape one of the two"
-        refuse(
-            f"targets of {objective.outputs}, like the outputs", f"{tuple(targets.shape[1:])}", hint
-        )
+        hint = "reshape the targets or the outputs; the loss would otherwise broadcast them"
+        got = f"shape {tuple(targets.shape[1:])}"
+        refuse(f"targets of shape {objective.outputs}, like the network's outputs", got, hint)
     objective.gradient(outputs[None], targets[None])
 
 
 class LossScoring(Scoring):
-    """Scores a single network: its mean loss is stored as `fid`, and its accuracy as `ms`."""
+    """Scores a non-GAN network, such as a classifier, by its mean loss and its accuracy.
+
+    The result reuses the fields for GANs: `fid` holds the loss, and `ms` the accuracy.
+    """
 
     def score(self, vector_P: Tensor, node: str, shared: Reference | None = None) -> Scores:
-        """Scores on the node's test examples if it has any, else on the common ones."""
+        """Returns loss and accuracy on the node's own test examples, or else the common ones."""
         data = self.dataset
         own = self.tests.get(node, np.arange(len(data.test_images)))
         chosen = stream(self._seed, EVERYONE, "scores").permutation(own)[: self._samples]
         return self._tested(vector_P, data.test_images[chosen], data.held_out_targets[chosen])
 
     def vote(self, vector_P: Tensor, voter: str) -> float:
-        """Returns the loss on the voter's shard, or infinity if the network has diverged."""
+        """Returns a network's loss on the training data of `voter`; infinity if it has diverged."""
         chosen = stream(self._seed, voter, "judgement").permutation(self.shards[voter])
         chosen, data = chosen[:JUDGED_IMAGES], self.dataset
         loss = self._tested(vector_P, data.images[chosen], data.training_targets[chosen]).fid
         return loss if math.isfinite(loss) else math.inf
 
     def merit(self, net: Net, vector_P: Tensor, own: Mapping[Net, Tensor], node: str) -> float:
-        """Returns the inverse of the loss on the node's shard."""
+        """Rates a network by 1 / its loss on the node's training data, so higher is better."""
         if net == "D":
             return 1.0
         loss = self.vote(vector_P, node)
@@ -82,7 +84,7 @@ class LossScoring(Scoring):
 
     @cached_property
     def real_scores(self) -> Scores:
-        """NaN scores with the number of test examples: a single network has no ideal score."""
+        """A placeholder with NaN scores, since only GANs have a baseline from real images."""
         return Scores(math.nan, math.nan, min(self._samples, len(self.dataset.test_images)))
 
     @property

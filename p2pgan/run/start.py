@@ -31,13 +31,13 @@ SLOW_SCORERS: Final = ("inception", "resnet18", "dinov2")
 
 
 def begin(design: RunPlan, out: Path | None, overlay: Overlay, **about: Any) -> RunDirectory:
-    """Creates a run directory with its configuration and overlay.
+    """Creates a run directory, and writes the run's configuration and overlay into it.
 
     Args:
         design: the plan of the run.
         out: the directory; `None`: a new one under `runs/`.
-        overlay: the overlay to save, with addresses where nodes are daemons.
-        about: more entries for the `[run]` table of `run.toml`, such as the clock.
+        overlay: the overlay to save, with the nodes' addresses if they are separate processes.
+        about: more entries for the `[run]` table of `run.toml`, such as the kind of simulator.
     Raises:
         RecordError: if the directory is not empty or cannot be written.
     """
@@ -62,16 +62,16 @@ def begin(design: RunPlan, out: Path | None, overlay: Overlay, **about: Any) -> 
 
 
 def start_of(plan: RunPlan) -> Checkpoint | None:
-    """Returns the `start_from` networks, which a run stores a copy of; `None` if it is unset.
+    """Returns the initial weights that `start_from` names, or `None` if that setting is unset.
 
     Raises:
-        P2PGanError: if the run cannot begin with them.
+        P2PGanError: if the checkpoint cannot be read or does not fit the run.
     """
     if plan.config.start_from is None:
         return None
     if not isinstance(plan, Experiment):
         raise ConfigError(
-            message="a run of stand-ins has no networks to load a checkpoint into", at="--from"
+            message="a checkpoint can only be loaded with `virtual.train=networks`", at="--from"
         )
     return Checkpoint(vectors=plan.given_vectors, run="", node="", iterations=0)
 
@@ -79,7 +79,11 @@ def start_of(plan: RunPlan) -> Checkpoint | None:
 def run_started(
     config: RunConfig, time: Literal["virtual"] | None = None, *, is_anew: bool = False
 ) -> RunStarted:
-    """Returns the first record of a log, or of a restart that found nothing to resume from."""
+    """Returns the record that opens a log, with the settings, versions and git commit.
+
+    `time` marks a simulation in virtual time. `is_anew` marks a restart that found no checkpoint
+    and so trains from the beginning.
+    """
     return RunStarted(
         config=msgspec.to_builtins(without_places(config)),
         versions=versions(),
@@ -127,9 +131,10 @@ def first_record(
     node: str | None = None,
     is_anew: bool = False,
 ) -> RunStarted:
-    """Returns `run_started` with the shards and the FID of real images, where privacy allows.
+    """Returns the record that opens a log, with the settings and facts about the data.
 
-    `node` is the daemon that writes the log; `None` for a simulation of all nodes.
+    Where privacy allows, it includes each node's image and class counts and the FID of real images.
+    `node` is the node that writes the log; `None` for a simulation of all nodes.
     """
     record = run_started(plan.config, time, is_anew=is_anew)
     if not isinstance(plan, Experiment):
@@ -161,7 +166,10 @@ def _shard(experiment: Experiment, node: str) -> Shard:
 
 
 def _real_fid(experiment: Experiment, nodes: Sequence[str]) -> float:
-    """Returns the FID of real images against the same test images as the generators."""
+    """Returns the FID that real training images get, as a baseline for the generators' FID.
+
+    If `nodes` have test images of their own, it is the mean over those nodes.
+    """
     scored = [node for node in nodes if node in experiment.generators and node in experiment.tests]
     if not scored:
         return experiment.score_real().fid

@@ -30,7 +30,7 @@ Nodes = tuple[str, ...]
 
 
 class Quorum(NamedTuple):
-    """The number of vectors that a coordinator combines, and a description of their source."""
+    """How many updates a coordinator aggregates at once, and whose they are, worded for errors."""
 
     size: int
     source: str
@@ -38,7 +38,10 @@ class Quorum(NamedTuple):
 
 @dataclass(frozen=True)
 class System:
-    """Equal peers on an overlay, each with both networks. Subclasses override what differs."""
+    """Describes who trains what in a run. This base class is for equal peers that gossip.
+
+    Subclasses cover centralized training, FL-GAN and MD-GAN.
+    """
 
     config: RunConfig
 
@@ -50,15 +53,19 @@ class System:
     """The moving average that `run.defaults` sets for new runs, unless a coordinator averages."""
 
     def overlay(self) -> Overlay:
-        """Returns the overlay of the nodes with shards, or raises `OverlayError`."""
+        """Returns the graph of the nodes that hold data, without any coordinator.
+
+        Raises:
+            OverlayError: if the configured overlay cannot be built.
+        """
         return self._resolved(self.config.nodes, allow_disconnected=self.config.allow_disconnected)
 
     def with_hubs(self, overlay: Overlay) -> Overlay:
-        """Returns the overlay of all members, given that of the nodes with shards."""
+        """Returns `overlay` with the coordinator added, if the algorithm has one."""
         return overlay
 
     def without_hubs(self, overlay: Overlay) -> Overlay:
-        """Returns the overlay of the initial nodes with shards, given that of all members."""
+        """Returns `overlay` reduced to the data-holding nodes that the run begins with."""
         return overlay
 
     @property
@@ -72,7 +79,7 @@ class System:
         return self.config.partition
 
     def separate_sites(self, sites: Mapping[str, Site]) -> Mapping[str, Site]:
-        """Returns the sites that each get their own node; none if the images are pooled."""
+        """Returns the sites that each become a node: all, or none in centralized training."""
         return sites
 
     def round_nodes(self, nodes: int) -> int:
@@ -80,42 +87,48 @@ class System:
         return nodes
 
     def generators(self, nodes: Nodes) -> Nodes:
-        """Returns the members that train a generator."""
+        """Returns the ids of the nodes that train a generator, given those that hold data."""
         return nodes
 
     def peers(self, nodes: Iterable[str]) -> Nodes:
-        """Returns the nodes that have their own model, as opposed to a coordinator's workers."""
+        """Returns those of `nodes` that keep their own model; none if there is a coordinator."""
         return tuple(nodes)
 
     def owners(self, nodes: Iterable[str]) -> Nodes:
-        """Returns the members whose models are the run's result.
+        """Returns the nodes whose models are the run's result: the coordinator, or else `nodes`.
 
-        Among daemons, only they score, count the run's iterations and resume from checkpoints.
+        In a networked run, only they compute scores, count iterations and resume from checkpoints.
         """
         return (*self.hubs, *self.peers(nodes))
 
     def is_owner(self, node: str) -> bool:
-        """Whether a member is among the `owners`."""
+        """Whether the node's model is a result of the run. That of a worker is not."""
         return node in self.owners([node])
 
     def quorum(self, nodes: int) -> Quorum | None:
-        """Returns the vectors that a robust rule combines; `None` if gossip decides their
-        number."""
+        """Returns how many updates the coordinator aggregates at once, given `nodes` workers.
+
+        Returns `None` if there is no coordinator.
+        """
         del nodes
         return None
 
     def traffic(self, networks: tuple[int, int], kinds: Mapping[str, Tally]) -> tuple[int, int]:
-        """Returns the training's messages and bytes, from the totals for networks and by kind."""
+        """Returns the number of messages and of bytes that count as training traffic.
+
+        `networks` has these two totals for messages that carry weights, and `kinds` has totals for
+        each kind of message.
+        """
         del kinds
         return networks
 
     def can_extend(self, iterations: int) -> bool:
-        """Returns whether daemons that finished after `iterations` can be trained further."""
+        """Whether a networked run that finished after `iterations` can be resumed with more."""
         del iterations
         return True
 
     def agreed(self, data_name: str, nodes: Nodes) -> tuple[object, ...]:
-        """Returns the values that the handshake compares besides the layout of vectors."""
+        """Returns the values, besides the model, that must match when two nodes connect."""
         del data_name, nodes
         return ()
 
@@ -126,7 +139,7 @@ class System:
 
     @property
     def step_gain(self) -> float:
-        """The factor by which a round can amplify the change that local training makes."""
+        """The factor by which a coordinator's step size and momentum can amplify an update."""
         return 1.0
 
     @property
@@ -165,7 +178,7 @@ class Centralised(System):
 
 
 class Star(System):
-    """Workers around a coordinator, which owns the only model."""
+    """A run in which workers connect only to a coordinator, which owns the only model."""
 
     hubs = (COORDINATOR,)
 
@@ -177,7 +190,10 @@ class Star(System):
         return super().overlay()
 
     def with_hubs(self, overlay: Overlay) -> Overlay:
-        """Returns the star, with the coordinator's address and key from the overlay file."""
+        """Returns a star of the workers in `overlay` around the coordinator.
+
+        The coordinator's address and public key come from the overlay file, if it lists them.
+        """
         listed = self._resolved(None, allow_disconnected=True)
         about = listed.graph.nodes[COORDINATOR] if COORDINATOR in listed.nodes else None
         return overlay.with_hub(COORDINATOR, about)
@@ -194,7 +210,10 @@ class Star(System):
         return iterations % (self.config.exchange_every or 1) == 0
 
     def agreed(self, data_name: str, nodes: Nodes) -> tuple[object, ...]:
-        """Returns nearly all settings, since the workers train one shared model."""
+        """Returns the values that must match when a worker connects to the coordinator.
+
+        They are the data set's name, the node ids and nearly all settings.
+        """
         common = common_settings(self.config).items()
         return data_name, nodes, sorted(s for s in common if s[0] not in OWN_WITH_COORDINATOR)
 
@@ -248,7 +267,7 @@ class MdGan(Star):
         return Quorum(discriminators // batches, "discriminators that judge the same batch")
 
     def traffic(self, networks: tuple[int, int], kinds: Mapping[str, Tally]) -> tuple[int, int]:
-        """Returns the totals of all vectors, including batches and feedback."""
+        """Returns the total messages and bytes of batches, feedback and moved discriminators."""
         del networks
         sent = vectors_of(kinds)
         return sent.messages, sent.payload_bytes
@@ -272,7 +291,9 @@ _SYSTEMS: Final[Mapping[Family, type[System]]] = {
 
 
 def system_of(config: RunConfig, chosen: Algorithm | None = None) -> System:
-    """Returns the system of a run. A user's algorithm need not be loaded for that.
+    """Returns the `System` that says who trains what under the configured algorithm.
+
+    A user's custom algorithm always counts as gossip among peers, so its code need not be loaded.
 
     Raises:
         ConfigError: for an unknown algorithm.

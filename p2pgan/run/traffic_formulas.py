@@ -33,7 +33,7 @@ WITH_MOMENTS = 3
 
 @dataclass(frozen=True, kw_only=True)
 class RunExtent:
-    """How far a run has come."""
+    """The iterations and rounds that a run has completed, from which its traffic is predicted."""
 
     iterations: int
     """The coordinator's iterations, or the most of any node (I)."""
@@ -49,9 +49,10 @@ class RunExtent:
 
 
 class Communication(msgspec.Struct, frozen=True, kw_only=True):
-    """Table 5.4 for a run without faults: the size and the number of each kind of transfer.
+    """The predicted size and number of each kind of transfer in a run without faults.
 
     `None` means that the algorithm has no such transfer. C is the coordinator, and W one worker.
+    The fields follow table 5.4 of Hardy's thesis (2019).
     """
 
     coordinator_sends: int | None = None
@@ -77,13 +78,14 @@ class Communication(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def predict(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
-    """Predicts the traffic of a run's training so far, by kind of message.
+    """Predicts the messages and bytes that a run's training has sent so far, by kind of message.
 
-    The formulas do not cover lost workers, or messages that are repeated or wasted.
+    The formulas do not cover lost workers, or messages that are repeated or wasted. The result is
+    empty for runs whose traffic has no formula, such as those with sparse compression.
 
     Args:
-        config: resolved, as in `run.toml`. The result is empty if `_formulas` has none for it.
-        made: how far the run has come.
+        config: the full configuration, as stored in `run.toml`.
+        made: the iterations and rounds completed so far.
     Raises:
         ConfigError: for an unknown algorithm or model.
     """
@@ -93,10 +95,12 @@ def predict(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
 
 
 def communication(config: RunConfig) -> Communication:
-    """Returns the size and the number of each kind of transfer in a configured run.
+    """Predicts the size and the number of each kind of transfer in a whole run.
+
+    If the run's traffic has no formula, all sizes in the result are `None`.
 
     Args:
-        config: resolved, as in `run.toml`; empty without formulas.
+        config: the full configuration, as stored in `run.toml`.
     Raises:
         ConfigError: for an unknown algorithm or model.
     """
@@ -104,14 +108,21 @@ def communication(config: RunConfig) -> Communication:
 
 
 class _Formulas(NamedTuple):
-    """The formulas of an algorithm family: for one transfer, and for the totals by message kind."""
+    """The functions that predict the traffic of one family of algorithms.
+
+    `each` gives the size of single transfers, and `sent` the totals by kind of message.
+    """
 
     each: Callable[[RunConfig, int], Communication] = lambda config, rounds: Communication()
     sent: tuple[Callable[[RunConfig, RunExtent], dict[str, Prediction]], ...] = ()
 
 
 def _formulas(config: RunConfig) -> _Formulas:
-    """Returns a run's formulas; none for custom draws, sent changes or unknown network sizes."""
+    """Returns the functions that predict the traffic of the configured algorithm.
+
+    They predict nothing if partners are chosen by custom code or a schedule, if weight changes are
+    sent instead of weights, or if the model's size is unknown.
+    """
     if is_own(config.algorithm):
         return _Formulas()
     chosen, name = algorithm(config.algorithm), config.model
@@ -164,11 +175,11 @@ def _each_feedback(config: RunConfig, rounds: int) -> Communication:
 
 
 def _split(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
-    """Predicts MD-GAN's traffic.
+    """Predicts MD-GAN's traffic, by kind of message.
 
-    Per iteration, each discriminator receives `2bd` values and returns `bd`. Per round but the
-    last, each discriminator moves `|θ|` values. An asynchronous iteration counts as n feedback
-    messages too.
+    In each iteration, every discriminator receives two batches of images and returns one batch of
+    gradients; asynchronous runs are counted the same way. After each round but the last, every
+    discriminator moves to another worker.
     """
     count = config.md.discriminators or _nodes(config)
     answers = made.iterations * count
@@ -187,7 +198,7 @@ def _split(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
 
 
 def _federated(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
-    """Predicts FL-GAN's traffic: `|θ| + |λ|` each way, per round and selected worker."""
+    """Predicts FL-GAN's traffic: each round, both networks go to each selected worker and back."""
     chosen, size = _chosen(config), _exchanged_bytes(config, ("G", "D"))
     asked = min(_nodes(config), math.ceil(round(config.fl.over_selection * chosen, 6)))
     messages = made.most_rounds * (asked if made.is_networked else chosen)
@@ -198,11 +209,12 @@ def _federated(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
 
 
 def _masked(rounds: int, asked: int, chosen: int, size: int) -> dict[str, Prediction]:
-    """Predicts the masked updates of K chosen workers, and the messages of secure aggregation.
+    """Predicts the traffic of secure aggregation, by kind of message.
 
-    Every asked worker sends 80 bytes of keys. A chosen one sends 48 bytes of sealed shares for each
-    other one, and reveals K shares of 16 bytes. It receives the keys, its shares and the list of
-    survivors. Every entry of a table has a 4-byte index.
+    In each round, `asked` workers send 80 bytes of keys, and `chosen` of them send a masked update
+    of `size` bytes. A chosen worker also sends 48 bytes of encrypted secret shares for each other
+    one, and later reveals `chosen` shares of 16 bytes. It receives the keys, its shares and the
+    list of surviving workers. Every entry in these lists has a 4-byte index.
     """
     others = (4 + 48) * (chosen - 1)
     relayed = (4 + 80) * chosen + others + 4 * chosen
@@ -218,7 +230,7 @@ def _masked(rounds: int, asked: int, chosen: int, size: int) -> dict[str, Predic
 
 
 def _gossip(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
-    """Predicts an upper bound for gossip: each round, each node sends to all possible partners."""
+    """Predicts an upper bound on gossip traffic, assuming that no node ever skips a send."""
     rule = algorithm(config.algorithm)
     pushes = made.is_networked or config.exchange.draw == "push" or config.exchange.probability < 1
     pushes = pushes or (rule.traits.carries_weights and config.exchange.draw == "auto")
@@ -229,9 +241,10 @@ def _gossip(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
 
 
 def _pairs(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
-    """Predicts pairwise exchanges: per round, a node asks once and answers once.
+    """Predicts an upper bound on the traffic of pairwise averaging.
 
-    In lockstep, it does only one of the two.
+    Per round, a networked node sends its weights once as a request and once as a reply. In a
+    lockstep simulation, it does only one of the two.
     """
     rounds, size = sum(made.rounds.values()), _exchanged_bytes(config, ("G", "D"))
     each = rounds if made.is_networked else rounds // 2
@@ -254,9 +267,10 @@ def _askings(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
 
 
 def _asked_bytes(config: RunConfig) -> dict[str, int]:
-    """Returns a node's bytes per iteration of `gossip-feedback`, by kind.
+    """Returns the bytes that a `gossip-feedback` node sends per iteration, by kind of message.
 
-    It sends `bd` values to each neighbor that it asks, and as many answers of `b (d + 1)` values.
+    It sends a batch of generated images to `judges.asked` neighbors. It also returns as many
+    feedback messages, each with a gradient and a logit per image.
     """
     batch, values = config.batch_size or 0, math.prod(model_of(config).image_shape)
     each = BYTES_PER_VALUE * config.judges.asked * batch
@@ -264,7 +278,10 @@ def _asked_bytes(config: RunConfig) -> dict[str, int]:
 
 
 def _images(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
-    """Predicts `gossip-samples`: one set of images per round and node, after the solo phase."""
+    """Predicts an upper bound on the traffic of `gossip-samples`.
+
+    After an initial phase of training alone, each node sends generated images in every round.
+    """
     sending = sum(max(0, rounds - _silent(config)) for rounds in made.rounds.values())
     pushes = made.is_networked or config.exchange.draw == "push" or config.exchange.probability < 1
     messages = sending * (config.exchange.fanout if pushes else 1)
@@ -288,29 +305,31 @@ _FORMULAS: Final[Mapping[Family, _Formulas]] = {
 
 
 def _silent(config: RunConfig) -> int:
-    """Returns the number of initial rounds that send nothing: all solo rounds but the last."""
+    """Returns the number of rounds at the start of `gossip-samples` in which nothing is sent."""
     alone = math.ceil(config.replay.alone * config.iterations / (config.exchange_every or 1))
     return max(0, alone - 1)
 
 
 def _images_bytes(config: RunConfig) -> int:
-    """Returns the size of a set of images: 8 bytes of origin, and a byte per value and label.
+    """Returns the size of one `gossip-samples` message of generated images.
 
-    The labels are padded to whole words.
+    It has an 8-byte id of the node that made them, a byte per label (padded to a multiple of 4),
+    and a byte per pixel value.
     """
     count, values = config.replay.images, math.prod(model_of(config).image_shape)
     return 8 + BYTES_PER_VALUE * math.ceil(count / BYTES_PER_VALUE) + count * values
 
 
 def _periods(made: RunExtent, every: int) -> int:
-    """Returns how often, over all nodes, an action was due that recurs every `every` rounds."""
+    """Returns how often an action that recurs every `every` rounds was due, summed over nodes."""
     return sum(rounds // every for rounds in made.rounds.values())
 
 
 def _batches_bytes(config: RunConfig) -> int:
-    """Returns the size of two batches (`2bd`), with labels in a conditional run.
+    """Returns the size of the two generated batches that an MD-GAN worker gets per iteration.
 
-    With `md.images=bytes`, a batch's images are a scale and whole words of four values.
+    Labels are included in a conditional run. With `md.images=bytes`, each batch has a float32 scale
+    and a byte per pixel value, padded to a multiple of 4.
     """
     batch = config.batch_size or 0
     words = batch * math.prod(model_of(config).image_shape)
@@ -320,9 +339,10 @@ def _batches_bytes(config: RunConfig) -> int:
 
 
 def _feedback_bytes(config: RunConfig) -> int:
-    """Returns the size of one feedback: `bd` values, or the kept values and their positions.
+    """Returns the size of an MD-GAN worker's feedback: its gradient for one batch of images.
 
-    Discriminators that judge together send `b` logits as well.
+    With `md.share` below 1, only the largest values and their indices count. With any `judges.rule`
+    but `mean`, a logit per image is added.
     """
     values = (config.batch_size or 0) * math.prod(model_of(config).image_shape)
     if config.md.share < 1:
@@ -334,7 +354,7 @@ def _feedback_bytes(config: RunConfig) -> int:
 
 
 def _moved_bytes(config: RunConfig) -> list[int]:
-    """Returns the size `|θ|` of each discriminator, with its moments if they are sent."""
+    """Returns the bytes sent when each MD-GAN discriminator moves, with any Adam moments."""
     names = config.md.models or (config.model or "",)
     sizes = [for_classes(model(name), config).discriminator.size for name in names]
     times = WITH_MOMENTS if config.md.moments == "travel" else 1
@@ -343,7 +363,10 @@ def _moved_bytes(config: RunConfig) -> list[int]:
 
 
 def _exchanged_bytes(config: RunConfig, group: tuple[str, ...]) -> int:
-    """Returns the size of these networks with any moments; with β₁ = 0 the first is not sent."""
+    """Returns the encoded size of the networks in `group` (`G`, `D`), with any Adam moments.
+
+    Adam's first moment is not sent if `train.beta1` is 0.
+    """
     rule = algorithm(config.algorithm)
     total = 0
     for net, network in model_of(config).networks.items():
@@ -358,7 +381,10 @@ def _exchanged_bytes(config: RunConfig, group: tuple[str, ...]) -> int:
 
 
 def _second_moments_bytes(config: RunConfig, network: Network) -> int:
-    """Returns the size of Adam's second moments: all values, or row and column means."""
+    """Returns the encoded size of a network's second moments in Adam.
+
+    With `codec.factored`, only the row and column means of each weight matrix are sent.
+    """
     if not config.codec.factored:
         return _written_bytes(config, network.size)
     total = 0
@@ -371,7 +397,10 @@ def _second_moments_bytes(config: RunConfig, network: Network) -> int:
 
 
 def _written_bytes(config: RunConfig, values: int) -> int:
-    """Returns the encoded size of values, in whole words. Each 128 `int8` values share a scale."""
+    """Returns the size of `values` numbers in `codec.format`, padded to a multiple of 4 bytes.
+
+    With `int8`, every 128 numbers also have a float32 scale.
+    """
     each = {"float32": 4, "bfloat16": 2, "int8": 1}[config.codec.format]
     shared = math.ceil(values / 128) if config.codec.format == "int8" else 0
     return 4 * (shared + math.ceil(each * values / 4))

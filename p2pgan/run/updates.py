@@ -25,7 +25,7 @@ Vectors = Mapping[Net, Tensor]
 
 
 class Update(NamedTuple):
-    """A decoded update."""
+    """What a worker sends its coordinator after training: each network's change, and a loss."""
 
     changes: Vectors
     loss: float
@@ -33,7 +33,10 @@ class Update(NamedTuple):
 
 
 class UpdateWriter:
-    """Encodes one worker's updates, with error feedback if that is configured."""
+    """Encodes the weight changes that one worker sends to its coordinator.
+
+    With `codec.feedback`, each message's compression error is added to the next one.
+    """
 
     STATE = ("_left",)
 
@@ -43,7 +46,10 @@ class UpdateWriter:
         """The compression error of the last update, `(T,)` for each network."""
 
     def __call__(self, own: Vectors, base: Vectors, loss: float = 0.0) -> bytes:
-        """Encodes the change from the coordinator's model `base` to the worker's `own`."""
+        """Encodes the difference between the worker's weights `own` and the received `base`.
+
+        `loss` is appended for `fl.fairness`.
+        """
         plan, parts = self._plan, []
         for net in NETS:
             trained = plan.model.networks[net].parameters
@@ -58,7 +64,7 @@ class UpdateWriter:
 
 
 def read_update(plan: RunPlan, data: bytes) -> Update:
-    """Decodes an update, or raises `ValueError` if it is malformed."""
+    """Decodes a worker's weight changes and loss; raises `ValueError` if they are malformed."""
     *parts, loss = parted(data, len(NETS) + 1)
     if len(loss) != LOSS.size:
         raise ValueError("no loss")
@@ -73,7 +79,7 @@ def _decoded(plan: RunPlan, net: Net, data: bytes) -> Tensor:
 
 
 def most_update_bytes(plan: RunPlan) -> int:
-    """Returns the maximum size of an encoded update."""
+    """Returns the maximum size in bytes of a worker's encoded weight changes and loss."""
     sizes = [plan.sparse[net].most_bytes if plan.sparse else plan.codecs[net].bytes for net in NETS]
     return sum(WORD_BYTES + size for size in (*sizes, LOSS.size))
 
@@ -89,7 +95,7 @@ def parameter_servers(plan: RunPlan, models: Vectors) -> dict[Net, ParameterServ
 
 
 def applied(plan: RunPlan, updates: Sequence[Update], net: Net, model_P: Tensor) -> list[Tensor]:
-    """Returns each worker's network: the coordinator's `model_P` with that worker's changes."""
+    """Returns one weight vector per update: `model_P` with that worker's changes to `net` added."""
     trained = plan.model.networks[net].parameters
     return [changed(model_P, one.changes[net].to(model_P), trained) for one in updates]
 
@@ -97,7 +103,11 @@ def applied(plan: RunPlan, updates: Sequence[Update], net: Net, model_P: Tensor)
 def push(
     servers: Mapping[Net, ParameterServer], worker: str, update: Update, version: int
 ) -> float:
-    """Applies an asynchronous update to both networks, and returns its staleness factor."""
+    """Applies a worker's asynchronous update to the parameter servers of both networks.
+
+    `version` is the model version that the worker started from. Returns the factor by which the
+    update was scaled down for being late.
+    """
     factors = [
         server.push(worker, update.changes[net].to(server.model_P), version)
         for net, server in servers.items()

@@ -57,21 +57,21 @@ def check_settings(
 
 
 def check_exchange(config: RunConfig, chosen: Algorithm, overlay: Overlay) -> None:
-    """Refuses robust rules and attackers that do not fit the overlay."""
+    """Checks that robust aggregation and simulated attacks are possible on this overlay."""
     check_rules(config, chosen, len(overlay.nodes))
     check_members(config, chosen, overlay.nodes)
     check_arrivals(config, chosen, overlay)
 
 
 def check_buffer(config: RunConfig, chosen: Algorithm) -> None:
-    """Refuses a resolved configuration in which the coordinator would never make a step."""
+    """Rejects an `fl.buffer` so large that the whole run's updates would never fill it."""
     updates = (config.nodes or 1) * -(-config.iterations // (config.exchange_every or 1))
     if chosen.staleness and 0 < updates < config.fl.buffer:
         raise ConfigError(
-            expected=f"at most {updates}, the number of updates in the whole run",
-            got=f"`{config.fl.buffer}`",
+            message=f"the coordinator would never train: it waits for {config.fl.buffer} updates "
+            f"per step, but the whole run has only {updates}",
             at="fl.buffer",
-            hint="the coordinator makes a step only when the buffer is full",
+            hint=f"set `fl.buffer` to at most {updates}",
         )
 
 
@@ -80,66 +80,65 @@ def check_fits(pair: Model, dataset: Dataset, config: RunConfig, batch_size: int
         optional.single.check_examples(pair, dataset)
     elif pair.image_shape != dataset.image_shape:
         raise ConfigError(
-            expected=f"a model for images of {dataset.image_shape}",
-            got=f"`{pair.name}`, for {pair.image_shape}",
+            expected=f"a model for images of shape {dataset.image_shape}",
+            got=f"`{pair.name}`, which is for shape {pair.image_shape}",
             at=pair.place,
-            hint=f"`{USUAL_MODEL[dataset.name]}` is the usual model of `{dataset.name}`",
+            hint=f"try `{USUAL_MODEL[dataset.name]}`, the default model for `{dataset.name}`",
         )
     if config.train.conditional and not pair.classes:
         raise ConfigError(
-            expected="a model with class outputs",
-            got=f"`{pair.name}`, which has none",
+            message=f"conditional training needs class outputs, but `{pair.name}` has none",
             at="train.conditional",
-            hint="see `p2pgan.Model(G, D, classes=10)`"
+            hint="give your model's number of classes, as in `p2pgan.Model(G, D, classes=10)`"
             if pair.outline
-            else "`mlp-mnist`, `cnn-mnist` and `cnn-cifar10` have them",
+            else "use a model that has them, such as `mlp-mnist`, `cnn-mnist` or `cnn-cifar10`",
         )
     if config.train.conditional and dataset.classes > pair.classes:
         raise ConfigError(
-            expected=f"names for all {dataset.classes} classes of `{dataset.name}`",
-            got=f"{pair.classes}",
+            message=f"the data has {dataset.classes} classes, but the model only {pair.classes}",
+            hint="list the names of all classes in the setting `classes`",
             at="classes, with `train.conditional`",
         )
     if config.train.projection and (pair.outline or loss(config.train.loss).penalty):
         raise ConfigError(
-            expected="a built-in model, and a loss without a gradient penalty",
-            got=f"`{pair.name}` with `{config.train.loss}`",
+            message="a projection discriminator needs a built-in model and a loss without a "
+            f"gradient penalty, but this run uses `{pair.name}` with `{config.train.loss}`",
             at="train.projection",
             hint="set `train.projection=false` to use a classifying discriminator (ACGAN)",
         )
     batch_min = max(network.batch_min for network in pair.networks.values())
     if batch_size < batch_min:
         raise ConfigError(
-            expected=f"batches of at least {batch_min} images, for batch norm",
+            expected=f"a batch size of at least {batch_min}, since the model uses batch norm",
             got=f"`{batch_size}`",
             at="--batch-size",
         )
 
 
 def check_scorer(scorer: Scorer, dataset: Dataset) -> None:
-    """Rejects a scorer for another image shape, before any training time is spent."""
+    """Raises a `ConfigError` if the scorer's network takes another image shape than the data's."""
     if scorer.image_shape not in (None, dataset.image_shape):
         raise ConfigError(
-            expected=f"a scorer of images of {dataset.image_shape}",
-            got=f"`{scorer.name}`, of {scorer.image_shape}",
+            message=f"the network that computes FID, `{scorer.name}`, takes images of shape "
+            f"{scorer.image_shape}, but the data has shape {dataset.image_shape}",
             at="score.scorer",
-            hint=f"`{dataset.name}` is the scorer of that data set",
+            hint="leave `score.scorer` unset to use one that fits the data",
         )
 
 
 def check_enough(config: RunConfig, dataset: Dataset, batch_size: int) -> None:
-    """Refuses far too many nodes before an overlay of all of them is made."""
+    """Raises a `DataError` if the data set is too small to give every node one batch."""
     most = len(dataset.images) // batch_size
     if most == 0:
         raise DataError(
-            expected=f"at most {len(dataset.images)}, the number of images in `{dataset.name}`",
+            expected=f"a batch size of at most {len(dataset.images)}, the size of the data set",
             got=f"`{batch_size}`",
             at="--batch-size",
         )
     if (system_of(config).shards or 0) > most:
         raise DataError(
-            expected=f"at most {most} nodes, for {len(dataset.images)} images and batches of "
-            f"{batch_size}",
+            expected=f"at most {most} nodes, so that each gets a batch of {batch_size} from the "
+            f"{len(dataset.images)} images",
             got=f"`{config.nodes}`",
             at="--nodes",
             hint="use fewer nodes or a smaller `--batch-size`",
@@ -147,11 +146,11 @@ def check_enough(config: RunConfig, dataset: Dataset, batch_size: int) -> None:
 
 
 def check_judges(config: RunConfig, overlay: Overlay, shards: Sequence[np.ndarray]) -> None:
-    """Refuses shards too small for the votes of `final=agree`."""
+    """Raises a `DataError` if a node has too few images to rate generators for `final=agree`."""
     sizes = [len(shard) for shard in shards]
     if config.final == "agree" and len(sizes) > 1 and min(sizes) < JUDGED_IMAGES_MIN:
         raise DataError(
-            expected=f"at least {JUDGED_IMAGES_MIN} images in every shard, to vote with",
+            expected=f"at least {JUDGED_IMAGES_MIN} images per node, to rate the generators on",
             got=f"`{min(sizes)}`",
             at=f"node {overlay.nodes[sizes.index(min(sizes))]}, with `final=agree`",
             hint="use fewer nodes, a more even `--partition` or another `--final`",
@@ -159,7 +158,7 @@ def check_judges(config: RunConfig, overlay: Overlay, shards: Sequence[np.ndarra
 
 
 def check_secure(config: RunConfig, chosen: Algorithm, workers: int) -> None:
-    """Refuses settings under which secure aggregation is impossible or hides nothing."""
+    """Rejects secure aggregation (`fl.secure`) with too few workers per round to hide updates."""
     check(config, None, chosen)
     made_of = system_of(config, chosen).round_nodes(workers)
     if config.fl.secure and made_of < MASKED_MIN:
@@ -188,28 +187,29 @@ def check_parties(config: RunConfig, pair: Model, workers: int, batch_size: int)
             expected=f"at most {discriminators} batches, one per discriminator",
             got=f"`{batches}`",
             at="md.batches",
-            hint="`md.batches=log` chooses a number that fits",
+            hint="set `md.batches=log` to choose a number that fits",
         )
     for other in _other_models(config):
         if (other.image_shape, other.classes) != (pair.image_shape, pair.classes):
             raise ConfigError(
-                expected=f"discriminators for images of {pair.image_shape} and {pair.classes} "
+                expected=f"a model for images of shape {pair.image_shape} with {pair.classes} "
                 "classes",
-                got=f"`{other.name}`, for {other.image_shape} and {other.classes}",
+                got=f"`{other.name}`, for shape {other.image_shape} with {other.classes} classes",
                 at="md.models",
             )
     values = batch_size * math.prod(pair.image_shape)
     if config.md.share < 1 and values > POSITIONS_MAX:
         raise ConfigError(
-            expected=f"batches of at most {POSITIONS_MAX} values (positions are sent as float32)",
-            got=f"`{values}`",
+            message=f"a batch has {values:,} pixel values, but sparse feedback can index at most "
+            f"{POSITIONS_MAX:,}, because its indices are sent as float32",
             at="md.share",
             hint="use a smaller `--batch-size`, or `md.share=1`",
         )
     lose_every = config.coordinator.lose_every
     if lose_every and lose_every * workers < config.iterations:
         raise ConfigError(
-            expected=f"at least {-(-config.iterations // workers)}, so that a worker is left",
+            expected=f"at least {-(-config.iterations // workers)} iterations between simulated "
+            "worker failures, so that one worker lasts to the end",
             got=f"`{lose_every}`",
             at="coordinator.lose_every",
             hint="use fewer `--iterations`, or more `--nodes`",
@@ -217,7 +217,11 @@ def check_parties(config: RunConfig, pair: Model, workers: int, batch_size: int)
 
 
 def _other_models(config: RunConfig) -> list[Model]:
-    """Returns the models of `md.models`, which accepts only built-in names."""
+    """Returns the models that `md.models` names for MD-GAN's discriminators.
+
+    Raises:
+        ConfigError: if a name is not that of a built-in model.
+    """
     for name in config.md.models:
         if name not in MODELS:
             raise unknown_name(ConfigError, "a model", name, MODELS, "md.models")
@@ -225,7 +229,10 @@ def _other_models(config: RunConfig) -> list[Model]:
 
 
 def check_together(config: RunConfig, chosen: Algorithm, pair: Model) -> None:
-    """Refuses settings under which the logits of several discriminators cannot be combined."""
+    """Rejects discriminators whose logit for an image depends on the rest of the batch.
+
+    The check applies only to runs that combine several discriminators' logits image by image.
+    """
     check(config, None, chosen)
     if chosen.reads("judges.asked"):
         where, others = f"`{chosen.name}`", []
@@ -235,13 +242,13 @@ def check_together(config: RunConfig, chosen: Algorithm, pair: Model) -> None:
         return
     for own in (pair, *others):
         if own.discriminator.couples_samples:
-            expected = f"a model whose discriminator looks at each image alone, with {where}"
-            hint = "`mlp-digits`, `mlp-mnist` and `cnn-mnist-ch4` have one"
+            expected = f"a discriminator that rates each image independently, as {where} requires"
+            hint = "use a model such as `mlp-digits`, `mlp-mnist` or `cnn-mnist-ch4`"
             _refuse("--model", own.name, expected, hint)
 
 
 def check_rules(config: RunConfig, chosen: Algorithm, nodes: int) -> None:
-    """Refuses a robust rule of a coordinator that would get too few vectors to resist anything."""
+    """Rejects a robust aggregation rule if the coordinator gets too few updates for it to work."""
     check(config, None, chosen)
     quorum = system_of(config, chosen).quorum(nodes)
     for key, text in _robust_rules(config).items() if quorum else ():
@@ -260,13 +267,13 @@ def check_rules(config: RunConfig, chosen: Algorithm, nodes: int) -> None:
 
 
 def _robust_rules(config: RunConfig) -> dict[str, str]:
-    """Returns the mixing rules other than `mean`, by key."""
+    """Returns the configured robust aggregation rules by setting key, leaving out plain `mean`."""
     texts = dict(config.robust.rule(net) for net in NETS)
     return {key: text for key, text in texts.items() if rule_text(text, key).name != "mean"}
 
 
 def check_members(config: RunConfig, chosen: Algorithm, nodes: Sequence[str]) -> None:
-    """Refuses unknown attackers, and so many that no honest node is left."""
+    """Checks that the simulated attackers are nodes of the run, and that one node stays honest."""
     check(config, None, chosen)
     attack = config.attack
     if attack.kind == "none" or not chosen.reads("attack.kind"):
@@ -275,21 +282,21 @@ def check_members(config: RunConfig, chosen: Algorithm, nodes: Sequence[str]) ->
     if count >= len(nodes):
         key = "attack.members" if attack.members else "attack.nodes"
         _refuse(
-            key, str(count), f"fewer than {len(nodes)}, so that at least one node is honest", ""
+            key, str(count), f"fewer than {len(nodes)} attackers, so that one node is honest", ""
         )
     if strangers := ", ".join(sorted(set(attack.members) - set(nodes))):
         _refuse("attack.members", strangers, "ids of the run's nodes", "")
 
 
 def check_arrivals(config: RunConfig, chosen: Algorithm, overlay: Overlay) -> None:
-    """Rejects robust rules that need more vectors than a node receives in a round."""
+    """Rejects a robust aggregation rule that needs more networks than a peer gets per round."""
     check(config, None, chosen)
     if not chosen.reads("exchange.fanout"):
         return
     exchange, degree = config.exchange, max(map(len, overlay.neighbor_indices()))
     hint = (
         "set `exchange.draw=push` and `exchange.fanout={}` on an overlay with that many "
-        "neighbors, or use `clipped-gossip`, which needs only one vector"
+        "neighbors, or use the rule `clipped-gossip`, which needs only one"
     )
     for net in NETS:
         _check_arrivals(
@@ -298,16 +305,23 @@ def check_arrivals(config: RunConfig, chosen: Algorithm, overlay: Overlay) -> No
 
 
 def check_own_draw(plan: RunPlan) -> None:
-    """Tries a user's draw on the first rounds of all nodes; an error names file and line."""
+    """Tests a user's function for choosing gossip partners on the first rounds of all nodes.
+
+    Raises:
+        ConfigError: if the function fails, or gives nodes too few networks for the robust rule.
+    """
     rounds = range(1, min(plan.rounds, TRIED_ROUNDS) + 1)
     for nets in plan.algorithm.own_drawn:
         most = max(len(heard) for i in rounds for heard in plan.own_exchange.arrivals(i, nets))
         for net in nets if most else ():
-            _check_arrivals(plan.config, net, most, "draw {} neighbors, or use `clipped-gossip`")
+            _check_arrivals(plan.config, net, most, "send to {} peers, or use `clipped-gossip`")
 
 
 def _check_arrivals(config: RunConfig, net: Net, arrivals: int, hint: str) -> None:
-    """Checks one network's rule. `{}` in the hint becomes the number of vectors that it needs."""
+    """Raises a `ConfigError` if `arrivals` networks per round are too few for a robust rule.
+
+    The rule is the one configured for `net`. `{}` in `hint` is replaced by the number needed.
+    """
     key, text = config.robust.rule(net)
     rule = (
         None
@@ -317,8 +331,8 @@ def _check_arrivals(config: RunConfig, net: Net, arrivals: int, hint: str) -> No
     needed = 0 if rule is None else rows_min(rule) - 1
     if arrivals < needed:
         raise ConfigError(
-            message=f"this rule needs at least {needed} received vectors in a round to outvote an "
-            f"attacker, but a node receives about {arrivals}",
+            message=f"this aggregation rule needs weights from at least {needed} neighbors per "
+            f"round to outvote an attacker, but a node receives about {arrivals}",
             at=f"{key}, with `{text}`",
             hint=hint.format(needed),
         )
@@ -329,7 +343,10 @@ def _refuse(key: str, text: str, expected: str, hint: str) -> NoReturn:
 
 
 def check_privacy(config: RunConfig, pair: Model) -> None:
-    """Refuses settings that would leak images past DP-SGD, or a missing Opacus."""
+    """Rejects models and losses for which DP-SGD cannot clip each image's gradient.
+
+    It also checks that Opacus is installed.
+    """
     check(config, None)
     if is_mixture(pair.name):
         return

@@ -109,7 +109,7 @@ def test_no_default_clashes_with_other_settings():
 
 def test_too_few_names_of_classes_are_refused():
     config = config_from({"classes": ["a", "b"], "train": {"conditional": True}}, at="test")
-    with pytest.raises(ConfigError, match="names for all 10 classes"):
+    with pytest.raises(ConfigError, match="has 10 classes"):
         prepare(config, Path("nowhere"))
 
 

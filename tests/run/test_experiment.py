@@ -201,13 +201,13 @@ def test_fewer_images_are_dealt_to_all_nodes() -> None:
 def test_too_many_nodes_are_refused_before_an_overlay_is_made() -> None:
     """A complete overlay of a billion nodes would never be finished."""
     text = complaint(DataError, nodes=10**9)
-    assert "at most 100 nodes, for 1600 images and batches of 16" in text
+    assert "at most 100 nodes, so that each gets a batch of 16" in text
     assert len(experiment(nodes=100).shards) == 100
 
 
 def test_a_batch_larger_than_the_data_blames_the_batch() -> None:
     text = complaint(DataError, nodes=2, batch_size=1601)
-    assert "`digits`, got `1601` - at --batch-size" in text
+    assert "got `1601` - at --batch-size" in text
 
 
 def test_a_shard_too_small_for_a_batch() -> None:
@@ -234,13 +234,13 @@ def test_unknown_names_come_with_the_nearest(settings: dict[str, Any], nearest: 
 
 def test_a_model_of_other_images() -> None:
     text = complaint(ConfigError, model="mlp-mnist")
-    assert "got `mlp-mnist`, for (1, 28, 28) - at --model" in text
-    assert "`mlp-digits` is the usual model" in text
+    assert "(1, 28, 28) - at --model" in text
+    assert "try `mlp-digits`" in text
 
 
 def test_a_scorer_of_other_images() -> None:
     text = complaint(ConfigError, score=ScoreConfig(scorer="mnist"))
-    assert "`mnist`, of (1, 28, 28) - at score.scorer" in text
+    assert " - at score.scorer" in text
 
 
 def test_batch_norm_needs_more_than_one_image() -> None:
@@ -248,7 +248,7 @@ def test_batch_norm_needs_more_than_one_image() -> None:
     if not (data_dir / "mnist").is_dir():
         pytest.skip("no `mnist` in P2PGAN_DATA_DIR")
     config = RunConfig(dataset="mnist", model="cnn-mnist-ch4", nodes=2, batch_size=1)
-    with pytest.raises(ConfigError, match=r"at least 2 images, for batch norm.*--batch-size"):
+    with pytest.raises(ConfigError, match=r"at least 2, .*batch norm.*--batch-size"):
         prepare(config, data_dir)
 
 

@@ -140,7 +140,7 @@ def test_a_shard_smaller_than_a_batch_is_told_of(sites: Path) -> None:
     assert len(batch.images[0].unique(dim=0)) == len(experiment.shards["0"])
     private = PrivacyConfig(noise=1.0)
     settings = config(data=str(sites / "c"), nodes=3, batch_size=64, privacy=private)
-    assert "one batch, with `privacy`" in complaint(DataError, settings)
+    assert "at least one batch" in complaint(DataError, settings)
 
 
 def test_own_images_count_by_their_number_in_a_plain_mean(sites: Path) -> None:
@@ -165,7 +165,7 @@ def test_what_needs_all_images_in_one_place_is_refused(sites: Path) -> None:
     assert "--partition" in complaint(ConfigError, config(dataset=place, partition="by-class"))
     assert "--images" in complaint(ConfigError, config(dataset=place, images=10))
     assert "--exchange-every" in complaint(ConfigError, config(dataset=place, exchange_epochs=1.0))
-    assert "a subfolder for each of 5 nodes" in complaint(DataError, config(dataset=place, nodes=5))
+    assert "has 5 nodes" in complaint(DataError, config(dataset=place, nodes=5))
     assert "--data" in complaint(ConfigError, config(dataset="own"))
 
 

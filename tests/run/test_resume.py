@@ -17,6 +17,6 @@ def test_nodes_train_alone_as_long_as_before(tmp_path):
 def test_a_coordinator_with_a_short_last_round_is_refused(tmp_path):
     first = prepare(RunConfig(algorithm="fl-gan", nodes=2, iterations=30), tmp_path)
     directory = begin(first, tmp_path / "run", first.overlay)
-    with pytest.raises(ConfigError, match="whole rounds"):
+    with pytest.raises(ConfigError, match="multiple of `exchange_every`"):
         extend_daemons(prepare(extended(first.config, 60), tmp_path), directory)
     assert stored_config(directory).iterations == 30

@@ -167,7 +167,7 @@ def test_shards_of_one_image_do_where_nobody_judges(final: Any, nodes: int) -> N
 
 def test_a_shard_that_nobody_can_judge_on_is_refused_before_the_training() -> None:
     text = complaint(DataError, final="agree", nodes=51, images=100, batch_size=1)
-    assert "expected at least 2 images in every shard, to vote with, got `1`" in text
+    assert "at least 2 images per node" in text
     assert "at node 49, with `final=agree`" in text
 
 

@@ -60,8 +60,8 @@ def test_sgd_has_no_moments_to_send():
 @pytest.mark.parametrize(
     ("outputs", "loss", "targets", "told"),
     [
-        (1, nn.MSELoss(), torch.rand(60), "each output with all targets"),
-        (2, None, torch.rand(60), "a label for each example"),
+        (1, nn.MSELoss(), torch.rand(60), "broadcast"),
+        (2, None, torch.rand(60), "an integer label"),
         (2, None, torch.arange(60) % 3, "at most 2 classes"),
     ],
 )

@@ -186,7 +186,7 @@ CLIPPED = RobustConfig(generator="clipped-gossip")
             {"robust": FEEDBACK, "md": SplitConfig(asynchronous=True)},
             r"`md.asynchronous=true`",
         ),
-        ("md-gan", {"robust": FEEDBACK, "md": SplitConfig(share=0.1)}, r"whole vectors"),
+        ("md-gan", {"robust": FEEDBACK, "md": SplitConfig(share=0.1)}, "coordinate-wise"),
     ],
 )
 def test_rules_that_would_not_protect(name: str, settings: dict[str, Any], expected: str) -> None:
@@ -233,7 +233,7 @@ def test_a_rule_that_never_has_enough_to_choose_from(
 ) -> None:
     config = RunConfig(robust=RobustConfig(generator=rule), exchange=exchange)
     overlay = resolve(family, 10, stream(0, "", "overlay"), allow_disconnected=False)
-    with pytest.raises(ConfigError, match=f"at least {needed} received vectors"):
+    with pytest.raises(ConfigError, match=f"at least {needed} neighbors"):
         check_arrivals(config, algorithm("gossip"), overlay)
 
 
@@ -380,7 +380,7 @@ def test_whoever_learns_from_poison_may_send_images() -> None:
     ("name", "settings", "expected"),
     [
         ("mlp-mnist", {"train": TrainConfig(conditional=True)}, "train.conditional"),
-        ("cnn-mnist", {}, "looks at each image alone"),
+        ("cnn-mnist", {}, "each image independently"),
         ("mlp-digits", {"train": TrainConfig(loss="wgan-gp")}, "log odds"),
         ("mlp-digits", {"attack": AttackConfig(kind="noise")}, "attack.kind"),
         ("mlp-digits", {"md": SplitConfig(asynchronous=True)}, "md.asynchronous"),
@@ -403,7 +403,7 @@ def test_neighbors_always_judge_together() -> None:
     config, feedback = RunConfig(), algorithm("gossip-feedback")
     for kind in ("none", "one-class"):
         check_together(RunConfig(attack=AttackConfig(kind=kind)), feedback, DIGITS)
-    with pytest.raises(ConfigError, match="looks at each image alone, with `gossip-feedback`"):
+    with pytest.raises(ConfigError, match="each image independently, as `gossip-feedback`"):
         check_together(config, feedback, model("cnn-mnist"))
 
 
@@ -444,9 +444,7 @@ def test_own_networks_are_no_further_discriminators_and_have_no_dropout_with_pri
     name = admit("model", (generator, nn.Sequential(nn.Dropout(), nn.Linear(64, 1))))
     with pytest.raises(ConfigError, match=r"a model.*md\.models"):
         check_parties(RunConfig(md=SplitConfig(models=(name,))), DIGITS, 4, 16)
-    with pytest.raises(
-        ConfigError, match=rf"dropout.*{Path(__file__).name}:\d+, with `privacy`"
-    ):
+    with pytest.raises(ConfigError, match=rf"dropout.*{Path(__file__).name}:\d+, with `privacy`"):
         check_privacy(RunConfig(), model(name))
 
 

@@ -51,13 +51,15 @@ _sources: dict[str, tuple[str, str]] = {}
 
 
 def admit(key: str, value: Any) -> Any:
-    """Loads a value that is or names code, and returns its own name. Others are unchanged.
+    """Loads and registers user code given as a setting, and returns the name that stands for it.
+
+    The name has the form `own-LABEL-DIGEST`. A value that is not code is returned unchanged.
 
     Args:
         key: a configuration key, such as `model` or `train.loss`.
-        value: a built-in name, a source or an object.
+        value: a built-in name, a reference such as `FILE.py:NAME`, or a Python object.
     Raises:
-        ConfigError: with file and line, if the code cannot be loaded or is of another kind.
+        ConfigError: with file and line, if the code cannot be loaded or does not suit `key`.
     """
     if key == "overlay" and isinstance(value, str) and ".py:" in value:
         from p2pgan.overlay.resolve import keep, overlay_of_graph
@@ -79,7 +81,10 @@ def admit(key: str, value: Any) -> Any:
 
 
 def admitted(tables: Mapping[str, Any], above: str = "") -> dict[str, Any]:
-    """Applies `admit` to nested settings. `above` is the dotted prefix of their keys."""
+    """Returns nested settings with all user code loaded and replaced by its registered name.
+
+    `above` is the dotted prefix of the keys in `tables`, such as `train.`.
+    """
     return {
         key: admitted(value, f"{above}{key}.")
         if isinstance(value, Mapping)
@@ -89,5 +94,8 @@ def admitted(tables: Mapping[str, Any], above: str = "") -> dict[str, Any]:
 
 
 def sources_of(settings: Mapping[str, Any]) -> tuple[tuple[str, str], ...]:
-    """Returns the key and source of the code in flat settings, for a child process to `admit`."""
+    """Returns (key, `FILE.py:NAME`) for each setting that refers to loaded user code.
+
+    A child process needs these to load the same code. `settings` has dotted keys.
+    """
     return tuple(source for name, source in _sources.items() if name in settings.values())

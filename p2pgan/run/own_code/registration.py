@@ -19,7 +19,7 @@ Value = TypeVar("Value", Algorithm, Rule, Loss)
 
 
 def register_algorithm(code: Brought) -> str:
-    """Checks and registers a `p2pgan.Algorithm`, and returns its own name.
+    """Checks and registers a user's `p2pgan.Algorithm`; returns its name, `own-LABEL-DIGEST`.
 
     Raises:
         ConfigError: with file and line, for another type or a function with the wrong signature.
@@ -33,7 +33,10 @@ def register_algorithm(code: Brought) -> str:
 
 
 def register_rule(code: Brought) -> str:
-    """Registers a `p2pgan.Rule` or a plain function, like `register_algorithm`."""
+    """Checks and registers a user's aggregation rule; returns its name, `own-LABEL-DIGEST`.
+
+    The rule is a `p2pgan.Rule` or a plain function.
+    """
     if callable(code.value):
         code = code._replace(value=Rule(code.value))
     own = _instance(code, Rule, "function")
@@ -44,7 +47,7 @@ def register_rule(code: Brought) -> str:
 
 
 def register_loss(code: Brought) -> str:
-    """Registers a `p2pgan.Loss`, like `register_algorithm`. `differentiated` may raise too."""
+    """Checks and registers a user's `p2pgan.Loss`; returns its name, `own-LABEL-DIGEST`."""
     own = _instance(code, Loss, "real=..., fake=..., generator=...")
     _check_functions(code, dict.fromkeys(("real", "fake", "generator"), "logits"))
     _check_functions(code, {"penalty": "discriminator, real, fake, uniform"}, optional=True)
@@ -59,16 +62,20 @@ def _instance(code: Brought, kind: type[Value], arguments: str) -> Value:
             expected=f"a `p2pgan.{kind.__name__}`",
             got=f"a value of type `{type(code.value).__name__}`",
             at=code.place,
-            hint=f"write `mine = p2pgan.{kind.__name__}({arguments})`, and name `mine`",
+            hint=f"define `mine = p2pgan.{kind.__name__}({arguments})`, and pass `FILE.py:mine`",
         )
     _check_field(code, "name", "text", fits=isinstance(code.value.name, str))
     return code.value
 
 
 def _check_functions(code: Brought, wanted: Mapping[str, str], *, optional: bool = False) -> None:
-    """Rejects fields that are not functions with the wanted arguments."""
+    """Raises a `ConfigError` unless fields of the user's object have the right signatures.
+
+    `wanted` maps each field's name to the arguments that its function must accept. With `optional`,
+    a field may also be `None`.
+    """
     for field, arguments in wanted.items():
-        function, expected = getattr(code.value, field), f"a function of `({arguments})`"
+        function, expected = getattr(code.value, field), f"a function that takes `({arguments})`"
         if function is None and optional:
             continue
         _check_field(code, field, expected, fits=callable(function))
@@ -79,8 +86,8 @@ def _check_functions(code: Brought, wanted: Mapping[str, str], *, optional: bool
             continue
         except TypeError:
             raise ConfigError(
-                expected=f"{expected} as `{field}`",
-                got=f"a function of `({', '.join(signature.parameters)})`",
+                expected=f"`{field}` to be {expected}",
+                got=f"one that takes `({', '.join(signature.parameters)})`",
                 at=defined_at(function) or code.place,
             ) from None
 
@@ -93,7 +100,7 @@ def _check_count(code: Brought, field: str) -> None:
 def _check_field(code: Brought, field: str, expected: str, *, fits: bool) -> None:
     if not fits:
         got = described(getattr(code.value, field))
-        raise ConfigError(expected=f"{expected} as `{field}`", got=got, at=code.place)
+        raise ConfigError(expected=f"`{field}` to be {expected}", got=got, at=code.place)
 
 
 def _name(code: Brought, *parts: object) -> str:

@@ -44,7 +44,7 @@ _PLANTED_MAX, _PLANTING_STEPS, _PLANTING_S = 16, 400, 20.0
 
 
 class Auditor:
-    """Holds the samples of one generator, and a site's training and held-out images."""
+    """Measures the quality and privacy leakage of a generator against one site's real images."""
 
     def __init__(self, sampler: Sampler, data: Dataset, scorer: Scorer, count: int) -> None:
         self._sampler, self._data, self._scorer = sampler, data, scorer
@@ -78,9 +78,11 @@ class Auditor:
         )
 
     def quality(self, names: tuple[str, ...]) -> Iterator[Row]:
-        """Yields precision and recall by class, of samples and of as many training images.
+        """Yields one row per class with the precision and recall of the generated images.
 
-        An unconditional sample gets the class of its nearest training image.
+        Both are measured against held-out images, and the row has the same figures for training
+        images as a baseline. `names` are the class names. An image from an unconditional generator
+        gets the class of its nearest training image.
         """
         samples_KF, training_MF, tests_MF = self._features.values()
         labels_M = torch.from_numpy(self._data.labels[self._described])
@@ -108,7 +110,10 @@ class Auditor:
             }
 
     def worth(self) -> dict[str, Estimate] | None:
-        """Returns the test accuracy after training on own images, on samples, and on both."""
+        """Returns the test accuracy of classifiers trained on real, generated and both images.
+
+        Returns `None` if there is only one class, or the generator cannot be asked for each class.
+        """
         data, cpu = self._data, torch.device("cpu")
         if len(np.unique(data.labels)) < 2 or self._asked is None:
             return None
@@ -130,13 +135,19 @@ class Auditor:
 
     @cached_property
     def nearest(self) -> dict[str, tuple[Tensor, Tensor]]:
-        """The distances in pixels to the nearest of all training images, and their indices."""
+        """The nearest training image of each generated (`samples`) and held-out (`tests`) image.
+
+        Each value holds the pixel distances, and the indices of those training images.
+        """
         among = thumbnails(self._data.images)
         looked_up = {name: self._images[name][:_LOOKED_UP] for name in ("samples", "tests")}
         return {name: pixel_distances(thumbnails(one), among) for name, one in looked_up.items()}
 
     def copies(self) -> dict[str, Copies]:
-        """Counts the samples that are nearer to a training image than held-out images are."""
+        """Counts the generated images that are suspiciously close to a training image.
+
+        Held-out images set the threshold. There is one count for pixels and one for features.
+        """
         samples_KF, training_MF, tests_MF = self._features.values()
         samples_K, tests_M = (
             torch.cdist(one, training_MF).amin(1) for one in (samples_KF, tests_MF)
@@ -152,7 +163,11 @@ class Auditor:
         return are_held_out(self.nearest["tests"][0])
 
     def attacks_on_samples(self) -> Iterator[tuple[str, Attack, Attack]]:
-        """Yields each nearest-sample membership attack, and its control with a planted leak."""
+        """Runs membership-inference attacks that use the distance to the nearest generated image.
+
+        Yields a name, the attack's result, and a control result. For the control, noisy training
+        images are added to the generated ones, to show whether the attack can detect a leak.
+        """
         members, is_control = self._images["training"][self._members], self._are_controls.numpy()
         leaked = members[: max(1, int(_PLANTED_SHARE * len(members)))]
         leaked = (
@@ -182,9 +197,11 @@ class Auditor:
 def attack_on_discriminator(
     plan: Experiment, node: str, vector_P: Tensor
 ) -> tuple[Attack, Attack | None]:
-    """Runs a membership attack on a node's discriminator, using its scores of images.
+    """Runs a membership-inference attack on a node's discriminator (flat weights `vector_P`).
 
-    Returns the attack, and a control in which a copy was first trained on a few held-out images.
+    Returns the attack's result and a control result. For the control, a copy of the discriminator
+    is overfitted to a few held-out images, to show whether the attack can detect a leak. The
+    control is `None` if there are too few held-out images.
     """
     data, rng = plan.dataset, stream(plan.config.seed, node, "audit")
     members = data.images[rng.permutation(plan.shards[node])[:_DESCRIBED]]

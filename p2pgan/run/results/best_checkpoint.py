@@ -19,10 +19,11 @@ BEST: Final = "best.safetensors"
 
 
 def keep_if_best(plan: RunPlan, last: Path, networks: Checkpoint, fid: float | None) -> None:
-    """Saves networks beside the checkpoint `last` if they have the node's best FID so far.
+    """Saves `networks` as the node's `best.safetensors` if `fid` is its lowest FID so far.
 
-    A collapsed generator is never saved. The file holds its own score, so the comparison survives a
-    restart. It is not flushed to disk, and a failed write does not stop training.
+    `last` is the path of the node's latest checkpoint, in the same folder. A collapsed generator is
+    never saved. The file holds its own score, so the comparison survives a restart. It is not
+    flushed to disk, and a failed write does not stop training.
     """
     if fid is None or not math.isfinite(fid) or not isinstance(plan, Experiment):
         return
@@ -42,15 +43,21 @@ def keep_if_best(plan: RunPlan, last: Path, networks: Checkpoint, fid: float | N
 
 
 def _keep_before_divergence(plan: RunPlan, directory: RunDirectory) -> None:
-    """Makes the last checkpoint the best one of each node that has none, so that diverged
-    networks do not replace the only finite ones."""
+    """Renames each node's latest checkpoint to `best.safetensors`, unless that file exists.
+
+    This keeps the only finite weights from being overwritten by diverged ones.
+    """
     for last in map(directory.checkpoint, plan.generators):
         if last.is_file() and not last.with_name(BEST).exists():
             last.rename(last.with_name(BEST))
 
 
 def best_summary(plan: RunPlan, directory: RunDirectory) -> dict[str, Any] | None:
-    """Returns the summary's `best`: the best checkpoint of any honest node, or `None`."""
+    """Describes the run's checkpoint with the lowest FID, for `summary.json`.
+
+    Returns its node, FID, iterations and path, or `None` if there is none. Simulated attackers are
+    left out.
+    """
     paths = {n: directory.checkpoint(n).with_name(BEST) for n in (COORDINATOR, *plan.honest)}
     kept = {node: rated for node, path in paths.items() if (rated := _kept(plan, path))}
     if not kept:
@@ -62,7 +69,10 @@ def best_summary(plan: RunPlan, directory: RunDirectory) -> dict[str, Any] | Non
 
 
 def _kept(plan: RunPlan, path: Path) -> tuple[float, CheckpointHeader] | None:
-    """Returns a checkpoint's FID and header, if it was scored with the run's current settings."""
+    """Returns the FID and header stored in the checkpoint at `path`.
+
+    Returns `None` if it has no FID, or one from another scorer or sample count than the run's.
+    """
     about = about_of(path)
     if about is None or not isinstance(rating := about.rating, Rating):
         return None

@@ -21,7 +21,7 @@ from p2pgan.user_code import is_own
 
 @dataclass(frozen=True)
 class ChosenNode:
-    """A chosen node, with its latest logged scores up to its checkpoint."""
+    """The node whose saved generator is used for sampling or export, with its logged scores."""
 
     node: str
     among: int
@@ -57,10 +57,11 @@ class ChosenNode:
 
 
 def taken(run: Run, node: str | None) -> ChosenNode:
-    """Returns the named node, or else the one whose generator has the lowest FID.
+    """Chooses the node whose generator to use: `node` if given, else the one with the lowest FID.
 
-    The shared FID is used if all nodes have one, since one node's own test images may be easier
-    than another's. A collapsed generator is chosen only if there is no other, with a warning.
+    The FID against all nodes' test images is used if every node has one, since one node's own test
+    images may be easier than another's. A collapsed generator is chosen only if there is no other,
+    with a warning.
 
     Raises:
         RecordError: if no node has saved networks, or several have and the log has no scores.
@@ -69,8 +70,8 @@ def taken(run: Run, node: str | None) -> ChosenNode:
     saved = _saved(run) if node is None else [node]
     if run.kept == "personal":
         if len(saved) > 1:
-            hint = "name a node with `--node`"
-            message = "personal networks have no best node, since each is for its own data"
+            hint = "choose a node with `--node`"
+            message = "cannot choose a best node, since each was fine-tuned on different data"
             raise ConfigError(message=message, at="--node", hint=hint)
         return ChosenNode(saved[0], 1, None, None, 0, run.config.scorer)
     best_at = {each: run.checkpoint(each).iterations for each in saved if run.kept == "best"}
@@ -104,11 +105,14 @@ def _collapsed(run: Run) -> set[str]:
 
 
 def ensemble(run: Run) -> list[str]:
-    """Returns all honest nodes with a usable saved generator, and reports the others.
+    """Returns the nodes whose saved generators can be sampled together.
+
+    Nodes that saved nothing, are simulated attackers or have diverged are left out, and the user is
+    told.
 
     Raises:
         RecordError: if no node has saved networks.
-        CheckpointError: if none is left.
+        CheckpointError: if all nodes are left out.
     """
     config, saved = run.config, _saved(run)
     is_attacked = is_own(config.algorithm) or algorithm(config.algorithm).reads("attack.kind")
@@ -123,7 +127,7 @@ def ensemble(run: Run) -> list[str]:
             run.say(printable(f"left out ({reason}): {', '.join(nodes)}"))
     unfit = {node for nodes in left_out.values() for node in nodes}
     if unfit.issuperset(saved):
-        message = "no honest node has a usable generator"
+        message = "no generator is usable: each has diverged or belongs to a simulated attacker"
         raise CheckpointError(message=message, at=str(run.directory.path))
     return [node for node in saved if node not in unfit]
 
@@ -135,7 +139,10 @@ def _saved(run: Run) -> list[str]:
 
 
 def _scores_at(run: Run, iterations: Mapping[str, int]) -> dict[str, Scores]:
-    """Returns each node's scores at the given iteration; the best, if there are several."""
+    """Returns each node's logged scores at the iteration that `iterations` gives for it.
+
+    If a node was scored several times at that iteration, the lowest FID is taken.
+    """
     by_node: dict[str, Scores] = {}
     for record in skimmed(run.directory) if run.directory.event_files() else ():
         node, body = record.node, record.body
@@ -149,7 +156,7 @@ def _rank(score: Scores) -> list[float]:
 
 
 def _scores(run: Run, nodes: Sequence[str]) -> dict[str, Scores]:
-    """Returns each node's latest scores up to its checkpoint."""
+    """Returns each node's last scores that were logged no later than its saved checkpoint."""
     latest = LatestScores()
     for record in skimmed(run.directory) if run.directory.event_files() else ():
         latest.add(record)

@@ -41,7 +41,11 @@ def _spacing(images_KCHW: Tensor) -> float:
 def failure(
     plan: Experiment, vector_P: Tensor, node: str, iterations: int
 ) -> Literal["collapsed", "diverged", ""]:
-    """Returns "collapsed" or "diverged" for a failed generator, and "" for a healthy one."""
+    """Checks whether a node's generator (flat weights `vector_P`) has failed.
+
+    Returns "diverged" if its images are not finite, "collapsed" if they are nearly all alike, and
+    otherwise "". `iterations` is how long it has trained; short runs are judged more leniently.
+    """
     measure, count = variety, VARIETY_IMAGES
     if plan.model.sites:
         measure, count = _spacing, 4 * VARIETY_IMAGES

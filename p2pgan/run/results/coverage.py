@@ -21,12 +21,12 @@ _TESTS_MAX: Final = 600
 
 
 def site_coverage(plan: Experiment, generator_P: Tensor) -> list[dict[str, Any]]:
-    """Returns a row of coverage metrics for each site.
+    """Measures how well a generator covers each site's images; returns one row per site.
 
-    `coverage` is the fraction of the site's test images that have a sample at least as near as
-    their third-nearest test image (Naeem et al. 2020). `real_coverage` is the same with training
-    images as samples. `share` is the fraction of samples whose nearest test image is the site's,
-    and `due` is the site's fraction of the training images.
+    `coverage` is the fraction of the site's test images that have a generated image at least as
+    near as their third-nearest test image (Naeem et al. 2020). `real_coverage` is the same with
+    training images in place of generated ones. `share` is the fraction of generated images whose
+    nearest test image is from this site, and `due` is the site's fraction of all training images.
     """
     scoring, count = plan.scoring, plan.config.score.samples
 

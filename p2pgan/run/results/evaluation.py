@@ -30,7 +30,7 @@ SHOWN: Final = 12
 
 @dataclass(frozen=True, kw_only=True)
 class Utility:
-    """The results of two classifiers on the same real test images."""
+    """The test accuracies of a classifier trained on generated images and one trained on real."""
 
     generated: Accuracy
     """Accuracy after training on generated images alone."""
@@ -46,7 +46,9 @@ class Utility:
 
 
 def utility(sampler: Sampler, data: Dataset, count: int | None, device: torch.device) -> Utility:
-    """Trains and tests both classifiers. A generated image's label is the class that was asked for.
+    """Trains one classifier on generated images and one on real images, and tests both.
+
+    A generated image is labeled with the class that the generator was asked for.
 
     Args:
         sampler: a sampler of conditional generators.
@@ -62,11 +64,11 @@ def utility(sampler: Sampler, data: Dataset, count: int | None, device: torch.de
     classes, present = data.classes, len(np.unique(data.labels))
     if present < 2 or classes > len(sampler.class_names):
         raise DataError(
-            message="the data has only one class; at least two are required"
+            message="the data has only one class, but training a classifier needs at least two"
             if present < 2
-            else f"the data has {classes} classes, but the run only {len(sampler.class_names)}",
+            else f"the data has {classes} classes, the generator only {len(sampler.class_names)}",
             at="--data",
-            hint="name a folder with a subfolder for each class",
+            hint="give `--data` a folder with one subfolder for each class of the run",
         )
     count = count or min(len(data.images), SAMPLES_MAX)
     if count < present:
@@ -90,7 +92,7 @@ def utility(sampler: Sampler, data: Dataset, count: int | None, device: torch.de
 
 
 def synthetic_set(sampler: Sampler, like: Labels, count: int) -> tuple[ImagesU8, Labels]:
-    """Generates images, rounded to bytes, with the class distribution of the labels `like`."""
+    """Generates `count` uint8 images and their labels, with the class proportions of `like`."""
     labels = np.sort(like)[(2 * np.arange(count) + 1) * len(like) // (2 * count)]
     images, filled = np.empty((count, *sampler.model.image_shape), np.uint8), 0
     for _, part in sampler.labelled(dict(enumerate(np.bincount(labels).tolist()))):
@@ -109,7 +111,10 @@ class NearestImages:
     """Indices into the training images."""
 
     def closest(self, training: ImagesU8) -> tuple[Floats, Floats]:
-        """Returns up to `SHOWN` images and their distinct neighbors, closest pairs first."""
+        """Returns the images that are nearest to a training image, and those training images.
+
+        There are at most `SHOWN` pairs, closest first, and no training image appears twice.
+        """
         order = self.distances.argsort(stable=True).numpy()
         firsts = np.unique(self.places[order], return_index=True)[1]
         shown = order[np.sort(firsts)[:SHOWN]]
@@ -138,7 +143,7 @@ class Memorisation:
 def memorisation(
     sampler: Sampler, data: Dataset, count: int | None, device: torch.device
 ) -> Memorisation:
-    """Looks for the nearest training images of generated images and of test images.
+    """Finds the nearest training image of generated and of held-out images, to detect copying.
 
     Args:
         sampler: the generators.

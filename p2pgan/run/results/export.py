@@ -40,7 +40,11 @@ NAME_BYTES_MAX: Final = 200
 
 
 def shares(names: tuple[str, ...], count: int, label: int | None) -> Shares:
-    """Splits `count` evenly over the named classes, or gives all of it to `label`."""
+    """Returns how many of `count` images to generate for each class index.
+
+    They are split evenly over the classes in `names`, unless `label` selects one class. Without
+    classes, the only key is `None`.
+    """
     if label is not None or not names:
         return {label: count}
     return dict(enumerate(even_shares(count, len(names))))
@@ -67,14 +71,15 @@ def _names_folder(name: str) -> bool:
 
 
 def write_folder(sampler: Sampler, wanted: Shares, out: Path, made: Callable[[int], None]) -> None:
-    """Writes generated images into `out` in batches, and reports each batch's size to `made`.
+    """Writes generated images as PNG files into the folder `out`, with a subfolder per class.
 
-    A new folder appears only once it is complete. In a non-empty folder, files of the same names
-    are replaced and others are kept.
+    `wanted` gives the number of images per class, and `made` is called with the size of each
+    finished batch. A new folder appears only once it is complete. In a non-empty folder, files of
+    the same names are replaced and others are kept.
 
     Raises:
         CheckpointError: if a generator has diverged.
-        RecordError: if the disk refuses.
+        RecordError: if a file cannot be written.
     """
     digits = len(str(max(wanted.values()) - 1))
     names = folder_names(sampler.class_names)
@@ -95,7 +100,11 @@ def _write(path: Path, image_CHW: np.ndarray) -> None:
 
 @contextmanager
 def _place(out: Path) -> Iterator[Path]:
-    """Yields the folder to write to: a temporary one that becomes `out`, or a non-empty `out`."""
+    """Yields the folder into which to write the files meant for `out`.
+
+    If `out` is missing or empty, that is a temporary folder, which is renamed to `out` on success.
+    Otherwise it is `out` itself.
+    """
     if not out.exists() or not any(out.iterdir()):
         with made_whole(out, RecordError, outlasts_power_cut=False) as folder:
             yield folder
@@ -121,9 +130,9 @@ class Export:
 
 
 def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Export:
-    """Encodes a generator in the format of `out`'s suffix, without writing it.
+    """Encodes the generator of the node `taken` in the format of `out`'s suffix, in memory.
 
-    `found` is the result of the check for copies, which goes into the metadata.
+    `found` says how many generated images nearly copy training images; it goes into the metadata.
 
     Raises:
         CheckpointError: if the node has no generator, or one that has diverged.
@@ -132,8 +141,8 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
     checkpoint, config = run.checkpoint(taken.node), run.config
     task = getattr(run.model.generator.layers[0], "task", None)
     if task is not None and out.suffix != ".safetensors" and not has(task, "sample"):
-        message, hint = "the task has no `sample` to export", "`.safetensors` holds its weights"
-        raise ConfigError(message=message, at=str(out), hint=hint)
+        message = "a `Task` without a `sample` method cannot be exported in this format"
+        raise ConfigError(message=message, at=str(out), hint="export it as a `.safetensors` file")
     generator = plain_generator(
         run.model, checkpoint.generator, conditional=config.train.conditional
     )
@@ -182,12 +191,16 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
 
 
 def digest_of(generator_P: Tensor) -> str:
-    """Returns the SHA-256 of a generator's values, by which studies and audits name it."""
+    """Returns the SHA-256 of a generator's flat weights, which identifies it in reports."""
     return hashlib.sha256(words(generator_P)).hexdigest()
 
 
 def privacy_of(run: Run) -> dict[str, Any] | None:
-    """Returns the guarantee of the nodes in this run directory; `None` if there is none."""
+    """Returns a run's differential-privacy guarantee, or `None` if it was not private.
+
+    It has the largest ε of the nodes in the run directory, δ, the protected unit (image or
+    patient), and a list of what is not covered.
+    """
     privacy, ledgers = run.config.privacy, run.directory.path.glob("nodes/*/privacy.json")
     if not privacy.is_on:
         return None
@@ -234,7 +247,7 @@ def training_images(
             raise DataError(
                 message="the path of the node's training images is not known on this machine",
                 at="--data",
-                hint="give it, such as `--data ./scans`",
+                hint="give the path, such as `--data ./scans`",
             )
     if place is not None:
         own = RunConfig(

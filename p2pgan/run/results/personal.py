@@ -27,7 +27,7 @@ from p2pgan.types import COORDINATOR
 def personalise(
     run: Run, data_dir: Path, iterations: int, rate: float | None, data: str | None
 ) -> dict[str, Any]:
-    """Trains, saves and scores the personal networks of all nodes on this machine.
+    """Fine-tunes a finished run's networks on each local node's data, then saves and scores them.
 
     Args:
         run: the run to start from: its coordinator's checkpoint if there is one, else each node's.
@@ -86,9 +86,10 @@ def personalise(
 
 
 def own_tests(experiment: Experiment, node: str) -> Indices:
-    """Returns the node's test indices.
+    """Returns the indices of the test images on which a node's fine-tuned networks are scored.
 
-    A shared test set is subsampled to match the node's class distribution.
+    If the node has no test images of its own, the common test set is subsampled to match the class
+    distribution of the node's training images.
     """
     if node in experiment.tests:
         return experiment.tests[node]
@@ -99,8 +100,8 @@ def own_tests(experiment: Experiment, node: str) -> Indices:
     scale = min((len(places) / count for places, count in pairs if count), default=0)
     chosen = np.concatenate([places[: round(scale * count)] for places, count in pairs])
     if len(chosen) < 2:
-        expected = "two or more test images of its classes"
-        raise ConfigError(expected=expected, got=f"{len(chosen)}", at=f"node `{node}`")
+        message = "cannot score this node: fewer than 2 test images match its training classes"
+        raise ConfigError(message=message, at=f"node `{node}`")
     return chosen
 
 
@@ -108,12 +109,12 @@ def _nodes(run: Run, data: str | None) -> list[str]:
     """Returns the nodes whose networks and images are on this machine."""
     config, at = run.config, str(run.directory.path)
     if config.privacy.is_on:
-        hint = "further training would spend more ε than the run has accounted for"
-        raise ConfigError(message="cannot personalize a private run", at=at, hint=hint)
+        message = "cannot fine-tune a differentially private run: that would spend more than its ε"
+        raise ConfigError(message=message, at=at)
     is_split = config.algorithm in ALGORITHMS and ALGORITHMS[config.algorithm].is_split
     if is_split or config.virtual.train != "networks":
-        got = f"`{config.algorithm}`" if is_split else "stand-ins"
-        message = f"cannot personalize a run of {got}: its nodes have no complete networks"
+        got = config.algorithm if is_split else f"virtual.train={config.virtual.train}"
+        message = f"cannot fine-tune a run with `{got}`: its nodes have no generator of their own"
         raise ConfigError(message=message, at=at)
     known = dict.fromkeys([*run.overlay.nodes, *run.saved_nodes])
     members = [node for node in known if node != COORDINATOR]

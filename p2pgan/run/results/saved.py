@@ -47,7 +47,7 @@ from p2pgan.user_code import identity, is_own, one_line
 
 @dataclass(frozen=True)
 class SampleStrip:
-    """Images in one row of a PNG file."""
+    """A PNG of `count` generated images side by side, made after `iterations` of training."""
 
     png: bytes
     count: int
@@ -55,10 +55,12 @@ class SampleStrip:
 
 
 def kept_samples(run_toml: Path, checkpoints: list[Path], iterations: float) -> SampleStrip | None:
-    """Generates the fixed-latent samples of the newest checkpoint with at most `iterations`.
+    """Generates preview images from the newest checkpoint trained for at most `iterations`.
+
+    The latents are the same at every call. `run_toml` is the run's settings file.
 
     Returns:
-        `None` if no checkpoint has a readable generator. A user's networks are never loaded.
+        `None` if none of `checkpoints` has a readable generator. User code is never loaded.
     """
     known = [(about.iterations, about.sha256, p) for p in checkpoints if (about := about_of(p))]
     for made_at, digest, path in sorted(known, reverse=True):
@@ -117,9 +119,10 @@ class Run:
         """Opens the run in a directory.
 
         Args:
-            path: the directory.
-            model: the own name of the user's copy of the run's networks. Generating images needs
-                it; logs and scores do not.
+            path: the run directory.
+            model: if the run trained the user's own networks, the name under which the user has
+                loaded them again (`own-LABEL-DIGEST`). Generating images needs it; reading logs
+                does not.
         Raises:
             RecordError: if the path is not a run directory.
             ConfigError: if `run.toml` is invalid, or the user has not loaded `model`.
@@ -136,7 +139,7 @@ class Run:
         if identity(run.model.name) != identity(config.model or ""):
             if run.model.outline and is_own(config.model or "") and run.saved_nodes:
                 run.checkpoint(run.saved_nodes[0])  # raises with the details of the difference
-            expected = f"the run's networks, `{one_line(config.model or '')}`"
+            expected = f"the model that the run trained, `{one_line(config.model or '')}`"
             raise CheckpointError(expected=expected, got=f"`{run.model.name}`", at=run.model.place)
         return run
 
@@ -160,7 +163,7 @@ class Run:
         return last if self.kept == "last" else last.with_name(f"{self.kept}.safetensors")
 
     def scored_by(self, scorer: str) -> "Run":
-        """Returns the same run with another scorer."""
+        """Returns a copy of this run that computes scores with the feature network `scorer`."""
         score = msgspec.structs.replace(self.config.score, scorer=scorer)
         return replace(self, config=msgspec.structs.replace(self.config, score=score))
 
@@ -184,16 +187,16 @@ class Run:
 
     @cached_property
     def study(self) -> dict[str, Any] | None:
-        """A site's last known study status (digest, members, shares); `None` for other runs."""
+        """The last saved status of the multi-site study that this run is part of, or `None`."""
         with suppress(OSError, msgspec.DecodeError):
             return msgspec.json.decode(self.directory.study_status.read_bytes(), type=dict)
         return None
 
     def check_generates(self) -> None:
-        """Raises a `ConfigError` for a run of a single network."""
+        """Raises a `ConfigError` if the run trained a non-GAN network, which makes no images."""
         if self.is_single:
             raise ConfigError(
-                message="this run trained a single network, which generates no images",
+                message="this run trained a single network, not a GAN, so it generates no images",
                 at=str(self.directory.path),
                 hint="use `score`, `export` or `run.network()` instead",
             )
@@ -204,7 +207,10 @@ class Run:
 
     @property
     def _overlay_file(self) -> Path:
-        """The run's overlay file, or on a newcomer's machine the latest that it received."""
+        """The path of the run's overlay file.
+
+        A node that joined late has no such file, so the newest overlay that it received is used.
+        """
         first = self.directory.overlay_json
         later = () if first.is_file() else self.directory.path.glob(f"nodes/*/{first.name}")
         return max(later, key=lambda path: path.stat().st_mtime_ns, default=first)
@@ -223,7 +229,7 @@ class Run:
 
     @property
     def unsaved_nodes(self) -> list[str]:
-        """Nodes that have trained a generator of the run and not saved it, in overlay order."""
+        """The nodes without a checkpoint, in overlay order; empty if a coordinator has one."""
         saved = self.saved_nodes
         if saved == [COORDINATOR]:
             return []
@@ -254,19 +260,23 @@ class Run:
         return known or tuple(map(str, range(self.model.classes)))
 
     def module(self, node: str) -> nn.Module:
-        """Returns a node's generator in eval mode; for own networks, a copy of the user's module.
+        """Returns a node's saved generator as a PyTorch module in eval mode.
+
+        If the run trained the user's own networks, it is a copy of the user's module.
 
         Raises:
-            as `checkpoint`.
+            RecordError, CheckpointError: if the node is unknown or its checkpoint cannot be read.
         """
         vector_P, conditional = self.checkpoint(node).generator, self.config.train.conditional
         return plain_generator(self.model, vector_P, conditional=conditional).native
 
     def images(self, node: str, count: int, seed: int, label: int | None = None) -> np.ndarray:
-        """Returns `count` images `(K, C, H, W)` in [-1, 1] from a node, optionally of one class.
+        """Generates `count` images `(K, C, H, W)` in [-1, 1] with a node's saved generator.
+
+        If `label` is given, all images are of that class.
 
         Raises:
-            as `checkpoint`.
+            RecordError, CheckpointError: if the node is unknown or its checkpoint cannot be read.
         """
         return self.sampler([node], seed).images(count, label)
 
@@ -284,10 +294,13 @@ class Run:
         return prepare(config, data_dir).scoring.real_images(count).numpy()
 
     def sampler(self, nodes: Sequence[str], seed: int, truncation: float = 1.0) -> Sampler:
-        """Returns a sampler of these nodes' generators.
+        """Returns an object that generates images with the saved generators of `nodes`.
+
+        `truncation` scales the latents; lower values give more typical, less varied images.
 
         Raises:
-            ConfigError: for a truncation outside [0, 1]; or as `checkpoint`.
+            ConfigError: if `truncation` is outside [0, 1].
+            RecordError, CheckpointError: if a node is unknown or its checkpoint cannot be read.
         """
         self.check_generates()
         is_factor = type(truncation) in (int, float) and 0 <= truncation <= 1
@@ -305,7 +318,7 @@ class Run:
     def scores(
         self, data_dir: Path, samples: int | None = None, data: str | None = None
     ) -> dict[str, Scores]:
-        """Scores every saved generator, on new samples from the run's scoring stream.
+        """Computes the scores, such as FID, of every saved generator, and returns them by node.
 
         Args:
             data_dir: folder of the data sets.
@@ -326,15 +339,16 @@ class Run:
     def quality(
         self, data_dir: Path, samples: int | None = None, data: str | None = None
     ) -> tuple[dict[str, Quality], dict[str, Any]]:
-        """Returns the quality of every saved generator, and the summary's `quality` for them.
+        """Measures FID, precision, recall and other quality metrics of every saved generator.
 
         Args:
-            data_dir: folder of the data sets.
-            samples: generated images each; `None`: as many as at the end of the run, or
-                `QUALITY_SAMPLES`.
-            data: as for `scores`.
+            data_dir: the folder of the data sets.
+            samples: images per generator; `None`: `score.final_samples`, or else 10,000.
+            data: the path of real images to compare with; `None`: those that each node had.
+        Returns:
+            The metrics by node, and their statistics over all nodes as `summary.json` stores them.
         Raises:
-            as `scores`.
+            RecordError, DataError, CheckpointError: if networks or images cannot be read.
         """
         self.check_generates()
         score = self.config.score
@@ -350,7 +364,11 @@ class Run:
     def prepared(
         self, data_dir: Path, score: ScoreConfig, data: str | None
     ) -> Callable[[str], Experiment]:
-        """Returns a function that rebuilds a node's experiment, with these score settings."""
+        """Returns a function that takes a node id and loads the `Experiment` for scoring it.
+
+        `score` replaces the run's score settings. `data` is the path of the real images to use;
+        `None` means those that the node trained on.
+        """
         if not self.saved_nodes:
             raise RecordError(
                 message="the run has no saved networks", at=str(self.directory.path / "nodes")
@@ -374,7 +392,7 @@ class Run:
                     raise ConfigError(
                         message=f"this machine has no real images to score `{node}` against",
                         at="--data",
-                        hint="give `--data PATH`, or read the scores with `p2pgan logs summary`",
+                        hint="give `--data PATH`, or see past scores with `p2pgan logs summary`",
                     )
                 return of_images(place)
             return of_images(data)
@@ -384,11 +402,12 @@ class Run:
     def draw_pictures(self) -> list[Path]:
         """Draws the run's figures into `pictures/`, and returns the paths of the PNG files.
 
-        They show samples of several nodes, score curves, the overlay and, if it was logged, the
-        discriminators' recognition of each class. Each is also saved as PDF and SVG.
+        They show samples of several nodes, score curves, the overlay and, if it was logged, how
+        well the discriminators tell real from generated images in each class. Each is also saved as
+        PDF and SVG.
 
         Raises:
-            RecordError: if the disk refuses.
+            RecordError: if a file cannot be written.
         """
         # Imported here, so that a run does not wait for matplotlib at its start.
         from p2pgan.inspect.run_figures import draw_run
@@ -400,11 +419,11 @@ class Run:
 
 
 def _not_kept(kept: str, at: Path) -> CheckpointError:
-    maker = "only a scored node saves" if kept == "best" else "`p2pgan personalise` creates"
+    maker = "train until a node is scored" if kept == "best" else "run `p2pgan personalise` first"
     return CheckpointError(
         message=f"there is no {kept} checkpoint (`{kept}.safetensors`)",
         at=str(at),
-        hint=f"{maker} one; `--checkpoint last` uses the latest",
+        hint=f"{maker}, or use `--checkpoint last`",
     )
 
 
@@ -412,6 +431,6 @@ def _make_folder(path: Path) -> None:
     try:
         path.mkdir(exist_ok=True)
     except OSError as error:
-        raise RecordError(
-            expected="a folder that can be made", got=error.strerror or str(error), at=str(path)
-        ) from None
+        why = error.strerror or str(error)
+        message = f"cannot create the folder: {why}"
+        raise RecordError(message=message, got=why, at=str(path)) from None

@@ -19,10 +19,16 @@ def score_and_keep(
     *,
     has_tests: bool = True,
 ) -> schema.Scores:
-    """Returns the record of a generator's scores, without its round; the caller logs it.
+    """Scores a node's generator, and saves its networks if they are its best so far.
 
-    The networks are saved beside the checkpoint `last` if they are the node's best so far. A node
-    without test images is judged by the shared statistics alone.
+    Args:
+        networks: the node's current weights.
+        last: the path of its latest checkpoint; the best one is saved in the same folder.
+        shared: the pooled statistics of all nodes' test images, if there are any.
+        epsilon: the privacy budget spent so far, for the record.
+        has_tests: whether the node has test images. If not, the FID against `shared` decides.
+    Returns:
+        The log record of the scores. The caller fills in the round and logs it.
     """
     measured = plan.score(networks.generator, networks.node, shared.real if shared else None)
     scores = scores_record(measured, shared, iterations=networks.iterations, epsilon=epsilon)

@@ -26,14 +26,17 @@ _COLUMNS, _SITES_MAX = 10, 6
 
 
 def draw_preview(plan: Experiment, directory: RunDirectory, generator_P: Tensor) -> Path:
-    """Replaces the picture of a generator's samples, and returns its path."""
+    """Writes a grid of generated images to the run's `preview.png`, and returns its path."""
     images_KCHW = plan.scoring.part_of_all(generator_P, EVERYONE, 4 * _COLUMNS)
     write_atomic(directory.path / _PREVIEW, png_sheet(images_KCHW.numpy(), _COLUMNS), RecordError)
     return directory.path / _PREVIEW
 
 
 def draw_comparison(plan: Experiment, directory: RunDirectory) -> None:
-    """Draws real images of each site, and below them the best node's images for that site."""
+    """Writes a picture with two rows per site: its real images, and generated ones like them.
+
+    The generated images come from the node with the best score.
+    """
     best = directory.read_summary()["best"]
     node = best["node"] if best else Run.open(directory.path).saved_nodes[0]
     generator_P = load(directory.checkpoint(node), plan.model).generator

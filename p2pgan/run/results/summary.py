@@ -37,7 +37,10 @@ _VERDICT = ("standing", "trend", "title", "tone", "detail", "remedy")
 
 
 def _failures(plan: RunPlan, directory: RunDirectory, iterations: int) -> dict[str, str]:
-    """Maps each honest node whose saved generator failed to `collapsed` or `diverged`."""
+    """Returns "collapsed" or "diverged" for each node whose saved generator has failed.
+
+    Simulated attackers are left out.
+    """
     if not isinstance(plan, Experiment):
         return {}
     hubs = [hub for hub in plan.system.hubs if directory.checkpoint(hub).is_file()]
@@ -76,7 +79,7 @@ def collapse_warnings(plan: RunPlan, directory: RunDirectory, iterations: int) -
 class Costs:
     """The seconds that a simulation spent on each activity, without start-up.
 
-    With several ranks, these are the first rank's times, including its waits for the others.
+    With several processes, these are the times of rank 0, including its waits for the others.
     """
 
     train_s: float = 0.0
@@ -94,7 +97,7 @@ NodeScores = Sequence[tuple[float | None, float | None]]
 
 @dataclass(frozen=True, kw_only=True)
 class Standing:
-    """The nodes' scores at one time."""
+    """A snapshot of all nodes' scores, and of how far their weights are apart."""
 
     scores: NodeScores
     consensus: Mapping[Net, float]
@@ -107,7 +110,10 @@ class Standing:
     """How well each node's discriminator knows each class, if that was measured."""
 
     def to_dict(self, samples: int) -> dict[str, Any]:
-        """Returns `scores`, `consensus` and `quality` of `summary.json`, without real images."""
+        """Returns the entries `scores`, `consensus` and `quality` for `summary.json`.
+
+        `samples` is the number of generated images that each score was computed on.
+        """
         rows = {node: asdict(quality) for node, quality in self.quality.items()}
         return {
             "scores": score_statistics(self.scores, samples, self.of_all),
@@ -118,7 +124,7 @@ class Standing:
 
 @dataclass(frozen=True, kw_only=True)
 class LastStep:
-    """The result of the last step (`final`) after training."""
+    """The result of the phase after training in which nodes average or agree on one model."""
 
     step: Literal["agree", "average"]
     rounds: int
@@ -132,7 +138,7 @@ class LastStep:
 
 @dataclass(frozen=True, kw_only=True)
 class Outcome:
-    """The results that a simulator, or a supervisor of daemons, has at the end of a run."""
+    """The totals and final scores of a finished run, from which `summary.json` is built."""
 
     rounds: int
     iterations: int
@@ -161,13 +167,14 @@ class Outcome:
 
 
 def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[str, Any]:
-    """Returns the content of `summary.json`.
+    """Returns the content of a finished run's `summary.json`.
 
-    `real` scores training images in place of generated ones, a bound for any generator; `together`
-    scores all generators as an `Ensemble`. `hostile` members are left out of `scores` and
-    `consensus`. `unheld` are classes in no shard. `unusable` names the nodes whose generators have
-    collapsed or diverged, and `sites` is `site_coverage`. `speed` has `Costs` in lockstep only,
-    since daemons train, send and log at the same time.
+    Some entries need explaining. `real` has the scores of real training images, the best that a
+    generator can expect. `together` scores a mix of all generators' images. `hostile` lists the
+    simulated attackers, which `scores` and `consensus` leave out. `unheld` lists classes that no
+    node has images of. `unusable` names the nodes whose generators collapsed or diverged. `sites`
+    says how well each site's images are covered. `speed` splits the time by activity only in
+    lockstep simulations.
     """
     config = design.config
     real, everybody = design.score_real(), Ensemble.of(design, directory)
@@ -222,7 +229,10 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
 def _sites(
     plan: RunPlan, directory: RunDirectory, best: Mapping[str, Any] | None, failed: Collection[str]
 ) -> list[dict[str, Any]] | None:
-    """Returns each site's coverage by the best node's last generator, if all sites are local."""
+    """Returns how well the best node's latest generator covers each site's test images.
+
+    Returns `None` if this process lacks some sites' images, or that node is among the `failed`.
+    """
     if not isinstance(plan, Experiment) or not plan.scoring.has_all_sites or best is None:
         return None
     path = directory.checkpoint(best["node"])
@@ -240,10 +250,10 @@ def _unheld(plan: RunPlan) -> list[int]:
 
 @dataclass(frozen=True)
 class Ensemble:
-    """All nodes' generators as one: an equal share of the images from each.
+    """Treats all nodes' generators as one, by taking an equal share of the images from each.
 
-    Where every node knows a part of the data, they may be far better together than any of them; a
-    method that exchanges something should do better than an ensemble of isolated nodes.
+    If every node knows only a part of the data, this mix may be far better than any one generator.
+    An algorithm that communicates should beat the ensemble of nodes that trained in isolation.
     """
 
     experiment: Experiment
@@ -252,7 +262,10 @@ class Ensemble:
 
     @classmethod
     def of(cls, design: RunPlan, directory: RunDirectory) -> "Ensemble | None":
-        """Returns the ensemble of honest peers with checkpoints, or `None` for fewer than two."""
+        """Returns the ensemble of a run's saved generators, or `None` if there are not several.
+
+        Simulated attackers and a coordinator's workers are left out.
+        """
         paths = {node: directory.checkpoint(node) for node in design.system.peers(design.honest)}
         saved = {node: path for node, path in paths.items() if path.is_file()}
         has_several = len(saved) > 1 and design.model.objective is None
@@ -304,7 +317,7 @@ def consensus_record(
     round_: int,
     iterations: int | None = None,
 ) -> schema.Consensus:
-    """Returns the log record of the nodes' distances from their mean.
+    """Returns the log record of how far the nodes' weights are from their mean.
 
     Args:
         nodes: the nodes that are included.
@@ -328,9 +341,10 @@ def consensus_record(
 def quality_summary(
     design: RunPlan, measured: Mapping[str, Quality], everybody: Ensemble | None = None
 ) -> dict[str, Any] | None:
-    """Returns the spread of each quality metric over the measured nodes, or `None` if none.
+    """Returns statistics of each quality metric over the nodes in `measured`; `None` if empty.
 
-    `real` has the metrics of real images, and `together` those of `everybody`, if it is given.
+    The entry `real` has the same metrics for real images. If `everybody` is given, `together` has
+    them for a mix of all generators' images.
     """
     if not measured:
         return None

@@ -39,14 +39,14 @@ def test_code_that_settings_name_is_not_loaded(key, tmp_path):
     ("key", "value", "said"),
     [
         ("algorithm", lambda at: [], "a `p2pgan.Algorithm`"),
-        ("algorithm", Algorithm(mix=lambda own: own), r"\(at, own, arrivals\)` as `mix`"),
-        ("algorithm", Algorithm(draw="push"), "as `draw`"),
-        ("algorithm", Algorithm(apart="no"), "as `apart`"),
+        ("algorithm", Algorithm(mix=lambda own: own), r"`mix`.*\(at, own, arrivals\)"),
+        ("algorithm", Algorithm(draw="push"), "`draw` to be"),
+        ("algorithm", Algorithm(apart="no"), "`apart` to be"),
         ("algorithm", Algorithm(exchange_every=0), "above 0"),
         ("algorithm", Algorithm(name=3), "text"),
         ("robust.generator", lambda vectors: vectors, "vectors, weights, centre"),
         ("robust.generator", Algorithm(), "a `p2pgan.Rule`"),
-        ("train.loss", Loss(real=None, fake=torch.neg, generator=torch.neg), "as `real`"),
+        ("train.loss", Loss(real=None, fake=torch.neg, generator=torch.neg), "`real` to be"),
     ],
 )
 def test_other_values_are_refused_with_file_and_line(key, value, said):

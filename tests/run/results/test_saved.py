@@ -128,7 +128,7 @@ def test_pictures_of_a_run_without_networks(copy: Path) -> None:
 
 def test_pictures_that_have_no_place(copy: Path) -> None:
     (copy / "pictures").write_text("a file")
-    with pytest.raises(RecordError, match="expected a folder that can be made"):
+    with pytest.raises(RecordError, match="cannot create the folder"):
         Run.open(copy).draw_pictures()
 
 
