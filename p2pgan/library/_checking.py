@@ -25,7 +25,10 @@ _ROWS_MIN, _ROWS_MAX = 4, 12
 
 
 def checked(sources: Sources, path: Path, sheet: Path, say: Say) -> dict[str, Any]:
-    """Reads the images, draws some of each class, and returns the counts and all remarks.
+    """Reads the images at `path` as a new run would, and returns a report on them.
+
+    The report has the image counts by class and all warnings. A picture with some images of each
+    class is written to `sheet`.
 
     Raises:
         P2PGanError: for any problem that would stop a run on these images.
@@ -63,7 +66,7 @@ def checked(sources: Sources, path: Path, sheet: Path, say: Say) -> dict[str, An
 
 
 def _draw(own: OwnImages, sheet: Path) -> None:
-    """Draws evenly spaced training images, in rows by class."""
+    """Writes a picture to `sheet` that shows some training images of each class, in rows."""
     data, names, rows = own.dataset, own.classes or ("images",), {}
     each = -(-_ROWS_MIN // len(names))
     for label, name in enumerate(names[:_ROWS_MAX]):
@@ -77,7 +80,7 @@ def _draw(own: OwnImages, sheet: Path) -> None:
 
 
 def report_lines(report: dict[str, Any]) -> list[str]:
-    """Returns a table of the image counts, and the image format that the model gets."""
+    """Formats the report of `p2pgan data check`: image counts by class, and the image size."""
     sizes, (channels, height, width) = report["images_by_patient"], report["shape"]
     header = ["training", "tests", *["patients in training", "patients in tests"] * bool(sizes)]
     rows = [*report["classes"].items(), ("all", report["all"])]

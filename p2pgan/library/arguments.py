@@ -27,7 +27,10 @@ Function = TypeVar("Function", bound=Callable[..., object])
 
 
 def with_settings(function: Function) -> Function:
-    """Lists the keys of `**settings` in the signature, as notebooks cannot complete `Unpack`."""
+    """Decorates a function so that its signature lists every setting as a keyword argument.
+
+    Notebooks can then complete the names, which they cannot do from `**settings: Unpack[...]`.
+    """
     signature = inspect.signature(function)
     *named, _ = signature.parameters.values()
     more = [
@@ -39,7 +42,7 @@ def with_settings(function: Function) -> Function:
 
 
 class Arguments(NamedTuple):
-    """The settings and images of one call."""
+    """The settings and in-memory images that were passed to a function such as `simulate`."""
 
     sources: Sources
     images: MemoryImages | None
@@ -58,12 +61,12 @@ class Arguments(NamedTuple):
 def read_arguments(
     settings: Mapping[str, Any], config: PathLike | None, *, is_own: bool = False
 ) -> Arguments:
-    """Converts keyword arguments to sources of settings and images in memory.
+    """Converts the keyword arguments of a function such as `simulate` to settings and images.
 
     Args:
         settings: values by configuration key; `None` counts as not given.
         config: a TOML file with more settings.
-        is_own: whether `data` belongs to one daemon rather than to all nodes.
+        is_own: whether the argument `data` is for a single node rather than for all nodes.
     Raises:
         P2PGanError: for settings, code, images or a graph that cannot be used.
     """
@@ -87,10 +90,11 @@ def read_arguments(
 def _with_data(
     name: Any, data: object, *, is_own: bool
 ) -> tuple[Any, dict[str, str], MemoryImages | None]:
-    """Returns the model's name, followed by the results of `settings_of`.
+    """Converts the argument `data` for the model `name`.
 
-    If the data are not images and the user's generator has unbounded output, the GAN is trained on
-    them as a `Task`.
+    Returns the model's name, the settings that refer to the data, and any images held in memory.
+    The name changes if the data are not images and the user's generator has unbounded output: the
+    GAN is then trained on the raw data as a `Task`.
     """
     if task_of(name) == "own" and is_streamed(data):
         return name, *streamed(data, model(name), is_own=is_own)

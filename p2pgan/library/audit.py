@@ -52,7 +52,10 @@ _VERDICTS: Final = {
 
 
 def audit(evaluation: Evaluation, out: Path, *, shows_real: bool = False) -> dict[str, Any]:
-    """Writes the report as HTML and JSON, stores the verdict for exports, and returns the data.
+    """Checks a generator for privacy leaks, and returns the report as a dictionary.
+
+    The report is written to `out` as HTML, and beside it as JSON. Its verdict is also stored in the
+    run directory, so that exports can include it. `shows_real` adds real images to the HTML.
 
     Raises:
         P2PGanError: if the site's images are not here, or a file cannot be written.
@@ -142,7 +145,10 @@ def _of_discriminator(evaluation: Evaluation, node: str) -> dict[str, Any]:
 
 
 def _what_left(run: Run, node: str) -> list[dict[str, Any]]:
-    """Returns the bytes that a node has sent, by receiver and kind, with the receiver's key."""
+    """Returns what a node has sent to others, according to its log.
+
+    Each row has the receiver, its public key, the kind of content and the number of bytes.
+    """
     sent, nets = Counter[tuple[str, str]](), {net for group in _groups(run) for net in group}
     logged, counted = Counter[str](), Counter[str]()
     # The coordinator has no images, so its audit covers what the workers sent.

@@ -30,7 +30,10 @@ class Forecast(NamedTuple):
 
     @classmethod
     def of(cls, experiment: Experiment, *, is_one_node: bool = False) -> "Forecast":
-        """Measures the training speed on temporary networks."""
+        """Estimates the time per iteration by briefly training a throwaway copy of one node.
+
+        With `is_one_node`, the estimate is for a machine that runs only one of the nodes.
+        """
         if is_mixture(experiment.model.name):
             return cls(experiment, 0.1 * len(experiment.nodes))
         cohort = experiment.cohort([next(iter(experiment.shards))], threads=1)
@@ -47,7 +50,10 @@ class Forecast(NamedTuple):
         return cls(experiment, spent_s / count * nodes / min(nodes, threads))
 
     def lines(self, iterations: int | None = None) -> list[str]:
-        """Describes the model, and the time and traffic of `iterations` (default: all)."""
+        """Returns lines for the user on the model and the expected time and traffic.
+
+        The estimates are for `iterations` iterations, by default those of the whole run.
+        """
         experiment, config = self.experiment, self.experiment.config
         iterations = iterations or config.iterations
         total_s, shape = iterations * self.iteration_s, experiment.model.image_shape
@@ -93,7 +99,10 @@ def survey_run(config: RunConfig, say: Say) -> Forecast:
 
 
 def brief(config: RunConfig, say: Say) -> None:
-    """Describes a new run before it starts. On built-in data, only a privacy notice is shown."""
+    """Tells the user, through `say`, a new run's image counts, model, expected time and traffic.
+
+    On a built-in data set, it shows only the privacy guarantee of a mixture model, if one is used.
+    """
     if config.virtual.train == "networks" and not is_built_in(config):
         for line in survey_run(config, lambda line: say(printable(line))).lines():
             say(line)

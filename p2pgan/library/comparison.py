@@ -80,7 +80,7 @@ class Comparison:
         }
 
     def plot(self, name: str | None = None) -> "Figure":
-        """Returns one of `figures` by name; by default the first, which has the score curves."""
+        """Returns the figure `name`, a key of `figures`; by default the score curves."""
         from p2pgan.library.figures import file_figure
 
         name = name or next(iter(self.figures), "scores")
@@ -177,7 +177,7 @@ def compare(
 def _axes(algorithms: object, nodes: object, seeds: object, vary: Mapping[str, Any]) -> GivenAxes:
     check(isinstance(vary, Mapping), "vary", "a dictionary of keys and their values", vary)
     if "data" in vary:
-        hint = "vary `dataset` over names, or make a comparison for each set of images"
+        hint = "vary `dataset` instead, or run a separate comparison for each set of images"
         raise ConfigError(
             message="`data` cannot vary between the runs of a comparison", at="vary", hint=hint
         )

@@ -30,7 +30,7 @@ from p2pgan.user_code import blamed
 
 
 class Stack(NamedTuple):
-    """Images in their original value range and layout, with optional labels."""
+    """An array of images as the user gave them, not yet rescaled, with optional labels."""
 
     images: npt.NDArray[Any]
     labels: npt.NDArray[Any] | None = None
@@ -39,7 +39,9 @@ class Stack(NamedTuple):
 
 
 def stack_of(value: object, at: str) -> Stack:
-    """Collects the images of an array, a tensor, an `(images, labels)` pair or a data set.
+    """Reads an array, a tensor, an `(images, labels)` pair or a data set into NumPy arrays.
+
+    `at` names the argument in errors.
 
     Raises:
         DataError: for anything else, and for items of different shapes or types.
@@ -61,7 +63,7 @@ def stack_of(value: object, at: str) -> Stack:
         expected="an array, a tensor, a `Dataset`, `(images, labels)`, a name or a path",
         got=f"`{type(value).__name__}`",
         at=at,
-        hint="pass `loader.dataset`, or write a `p2pgan.Task`"
+        hint="pass `loader.dataset` instead of the loader"
         if isinstance(value, DataLoader)
         else "to give each node its own data, pass a list of these",
     )
@@ -85,7 +87,7 @@ def _of_dataset(dataset: Any, at: str) -> Stack:
         image, *label = (_array(part).copy() for part in _parts(item, at))
         if images and (image.shape, image.dtype) != (images[0].shape, images[0].dtype):
             raise DataError(
-                expected=f"images like the first, {images[0].shape} {images[0].dtype}",
+                expected=f"the first image's shape and type, {images[0].shape} {images[0].dtype}",
                 got=f"{image.shape} {image.dtype}",
                 at=f"{at}, item {place}",
                 hint="give the data set a transform that resizes and converts them",
@@ -113,12 +115,17 @@ def _parts(item: Any, at: str) -> list[Any]:
     labels = [item[key] for key in LABELS if key in item]
     if len(images) != 1 or len(labels) > 1:
         got = ", ".join(f"`{key}`" for key in item)
-        raise DataError(expected="items with one `image`, and at most one `label`", got=got, at=at)
+        raise DataError(
+            expected="dict items with one `image` and at most one `label`", got=got, at=at
+        )
     return images + labels
 
 
 def _class_names(dataset: Any) -> tuple[str, ...]:
-    """Returns torchvision-style `classes`, unless a target transform changes the labels."""
+    """Returns a data set's class names from its `classes` attribute, as in torchvision.
+
+    The result is empty if it has no valid names, or a `target_transform` changes the labels.
+    """
     if isinstance(dataset, Subset):
         return _class_names(dataset.dataset)
     names = getattr(dataset, "classes", None)
@@ -150,7 +157,10 @@ def dataset(name: str) -> tuple[torch.Tensor, torch.Tensor, torch.Tensor, torch.
 
 
 def _examples(value: object, node: str) -> Examples | None:
-    """Returns unconverted examples for a user's single network, or `None` if they are images."""
+    """Reads one node's data as raw inputs and targets for a user's non-GAN network.
+
+    Returns `None` if the data should be read as images instead.
+    """
     at = place_of(node)
     if isinstance(value, str | os.PathLike):
         return read_examples(absolute(value))
@@ -168,12 +178,14 @@ def _examples(value: object, node: str) -> Examples | None:
 def settings_of(
     data: object, *, is_own: bool, is_exact: bool = False
 ) -> tuple[dict[str, str], MemoryImages | None]:
-    """Returns the settings for `data`, and any images in memory, which the caller must keep.
+    """Converts the argument `data` to settings that refer to it, and any images held in memory.
+
+    The settings are valid only as long as the caller keeps a reference to those images.
 
     Args:
         data: the user's argument.
-        is_own: whether images are those of one daemon, and not of all nodes.
-        is_exact: whether it is for a user's single network, which takes floats unconverted.
+        is_own: whether the data are for a single node rather than for all nodes.
+        is_exact: whether to keep floats as they are, for a user's non-GAN network.
     Raises:
         DataError: if the data are unreadable or ambiguous.
     """
@@ -186,8 +198,10 @@ def settings_of(
         return {"data" if is_own else "dataset": images.name}, images
     if is_own or not data:
         raise DataError(
-            expected="the images of this node alone" if is_own else "images for each node",
-            got=f"a `{type(data).__name__}` of {len(data)}",
+            expected="one node's images, as an array, a data set or a path"
+            if is_own
+            else "one set of images for each node",
+            got=f"a `{type(data).__name__}` of length {len(data)}",
             at="data",
         )
     sites = data.items() if isinstance(data, Mapping) else enumerate(data)
@@ -221,8 +235,8 @@ def _held(given: Mapping[str, Any], is_exact: bool) -> MemoryImages:
         node: examples for node in given if is_exact and (examples := _examples(given[node], node))
     }
     if exact and (others := given.keys() - exact.keys()):
-        expected = f"floats, as in {place_of(min(exact))}"
-        raise DataError(expected=expected, got="images", at=place_of(min(others)))
+        message = f"this node's data are images, but {place_of(min(exact))} holds numeric arrays"
+        raise DataError(message=message, at=place_of(min(others)), hint="use one format for all")
     if exact:
         return hold(exact)
     stacks = {
@@ -247,19 +261,19 @@ def _stack(value: object, node: str) -> Stack:
     is_single = len(shape) == 3 and bool({shape[0], shape[2]} & {*arrays.CHANNELS})
     if is_single or (node and len(shape) < 3):
         raise DataError(
-            expected="several images, each with a height and a width",
-            got=f"the shape {shape}",
+            expected="several images, such as an array of shape (N, C, H, W)",
+            got=f"shape {shape}",
             at=at,
-            hint="a list holds one set of images per node; join single images with `torch.stack`, "
-            "and pass labels as `(images, labels)`",
+            hint="a list is read as one data set per node, so join single images with "
+            "`torch.stack`, and pass labels in a tuple `(images, labels)`",
         )
     return stack._replace(images=arrays.channels_first(stack.images, at))
 
 
 def _common_ends(stacks: Mapping[str, Stack]) -> dict[str, tuple[float, float]]:
-    """Returns, for each site, the lowest and highest value among all sites of its dtype.
+    """Returns the minimum and maximum pixel value by which to rescale each site's images.
 
-    These sites share one scale, so that a dark site stays darker than the others.
+    Sites of the same dtype get the same pair, so that a dark site stays darker than the others.
     """
     ends = {node: arrays.ends_of(stack.images, place_of(node)) for node, stack in stacks.items()}
     types = {node: stack.images.dtype for node, stack in stacks.items()}
@@ -270,7 +284,7 @@ def _common_ends(stacks: Mapping[str, Stack]) -> dict[str, tuple[float, float]]:
         odd = [node for node in nodes if ranges[node] != ranges[nodes[0]]]
         if odd and kind.kind == "f":
             raise DataError(
-                expected=f"values in the range of {place_of(nodes[0])}, {_text(ends[nodes[0]])}",
+                expected=f"pixels scaled as in {place_of(nodes[0])} ({_text(ends[nodes[0]])})",
                 got=_text(ends[odd[0]]),
                 at=place_of(odd[0]),
                 hint="scale the images of all nodes to 0 … 1",
@@ -286,7 +300,7 @@ def _range(ends: tuple[float, float], kind: np.dtype[Any], at: str) -> tuple[flo
     except DataError as error:
         raise error.changed(at=at, hint=SCALE_HINT) from None
     if kind != np.uint8 and 1 < ends[1] < DARK:
-        expected = "values in 0 … 1, -1 … 1 or 0 … 255 that use most of the range"
+        expected = "pixel values that span most of 0 … 1, -1 … 1 or 0 … 255"
         raise DataError(expected=expected, got=_text(ends), at=at, hint=SCALE_HINT)
     if PALE <= ends[0] < 0:
         warn(f"{at} has values in {_text(ends)}, and is read with -1 as black and 1 as white")

@@ -35,9 +35,11 @@ _PIXEL_COST: Final = "which needs no download but makes less realistic images in
 def open_settings(
     config: RunConfig, sources: Sources, shell: Shell, say: Say = warn
 ) -> dict[str, Any]:
-    """Returns the best values for the keys that no source sets; none for a stored `run.toml`.
+    """Returns tuned default values, by dotted key, for the settings that the user left unset.
 
-    It downloads the pretrained weights that these values need, and warns through `say` on failure.
+    The result is empty if the settings come from an earlier run's `run.toml`. Pretrained weights
+    that the defaults need are downloaded; if that fails, `say` gets a warning and a fallback is
+    used. `shell` says whether the command starts all nodes or only one.
     """
     if sources.file is not None and RUN_TABLE in read_tables(sources.file):
         return {}
@@ -55,7 +57,11 @@ def open_settings(
 
 
 def _with_weights(best: dict[str, Any], say: Say) -> dict[str, Any]:
-    """Returns the defaults, with fallbacks where pretrained weights cannot be downloaded."""
+    """Downloads the pretrained weights that the default settings `best` need.
+
+    Returns `best`, in which a model or scorer whose download failed is replaced by one that needs
+    no download.
+    """
     name = best.get("model", "")
     substitutes = (
         ("model", PROJECTED, resnet.WEIGHTS, name.replace(PROJECTED, PIXEL), _PIXEL_COST),
@@ -72,12 +78,15 @@ def _with_weights(best: dict[str, Any], say: Say) -> dict[str, Any]:
 
 
 def held_back(config: RunConfig, sources: Sources, best: Mapping[str, Any]) -> str:
-    """Returns advice that lists better options which `node start` does not apply, or "".
+    """Returns a tip that lists `--set` options for better images, or "" if there are none.
+
+    They are tuned defaults that `p2pgan node start` does not apply on its own, because all nodes
+    must agree on them.
 
     Args:
         config: the user's settings.
-        sources: where they come from.
-        best: the defaults that the node takes.
+        sources: where those settings come from.
+        best: the tuned defaults that the node does apply.
     """
     wanted = best_settings(config, flat(sources.given()), "all nodes", data_dir())
     keys = [key for key in wanted if wanted[key] != best.get(key)]
@@ -89,7 +98,7 @@ def held_back(config: RunConfig, sources: Sources, best: Mapping[str, Any]) -> s
 
 
 def fresh(config: RunConfig, sources: Sources, shell: Shell, say: Say = warn) -> RunConfig:
-    """Returns the configuration of a new run, with `open_settings` applied."""
+    """Returns `config` with tuned defaults filled in for the settings that the user left unset."""
     best = open_settings(config, sources, shell, say)
     is_open = config.samples == SamplesConfig() and "samples.nodes" not in flat(sources.given())
     if best and is_open and shell == "all nodes":
@@ -98,7 +107,10 @@ def fresh(config: RunConfig, sources: Sources, shell: Shell, say: Say = warn) ->
 
 
 def new_run_values(sources: Sources) -> dict[str, Any]:
-    """Returns, by key, the values of a new simulation that differ from the plain defaults."""
+    """Returns the settings that a new simulation would use, where they differ from `RunConfig()`.
+
+    They include both the user's values and the tuned defaults, by dotted key.
+    """
     config = with_model(fresh(sources.config(), sources, "all nodes"))
     chosen = {
         "batch_size": config.batch_size or model(config.model or "").batch_size,
@@ -113,9 +125,10 @@ def new_run_values(sources: Sources) -> dict[str, Any]:
 def fresh_base(
     base: RunConfig, grid: "Grid", sources: Sources, directory: "ComparisonDirectory"
 ) -> RunConfig:
-    """Returns a comparison's base settings with the defaults that suit all of its runs.
+    """Returns the settings common to a comparison's runs, with tuned defaults filled in.
 
-    An existing comparison keeps its stored defaults.
+    A tuned default is used only if it is the same for every run in `grid`. If `directory` already
+    holds a comparison, its stored values are kept.
     """
     from p2pgan.comparison.grid import plan
 

@@ -32,7 +32,11 @@ _ARRAYS: Final = ("images", "labels", "test_images", "test_labels")
 
 
 def scores_document(run: Run, samples: int | None, data: str | None) -> Document:
-    """Returns the FID and MS of every saved generator."""
+    """Returns the FID and Inception score (MS) of every saved generator, ready for JSON.
+
+    `samples` is the number of images per generator, and `data` the path of the real images to
+    compare with. `None` means as in the run.
+    """
     scores = run.scores(data_dir(), samples, data)
     taken = next(iter(scores.values())).samples
     statistics = score_statistics([(s.fid, s.ms) for s in scores.values()], taken)
@@ -48,7 +52,7 @@ def quality_document(run: Run, samples: int | None, data: str | None) -> Documen
 
 
 def check_samples(samples: object) -> None:
-    """Raises `ConfigError` unless `samples` is `None` or valid for `score --samples`."""
+    """Raises a `ConfigError` unless `samples` is `None` or an integer from 2 to `SAMPLES_MAX`."""
     is_right = samples is None or (type(samples) is int and 2 <= samples <= SAMPLES_MAX)
     check(is_right, "samples", f"a whole number from 2 to {SAMPLES_MAX:,}", samples)
 
@@ -76,10 +80,12 @@ class Evaluation:
         return {"nodes": self.choice.nodes, **asdict(accuracies)}
 
     def copies(self, picture: Path | None = None) -> Document:
-        """Counts generated images that nearly copy training images; `picture` shows the closest.
+        """Counts the generated images that nearly copy a training image.
+
+        If `picture` is given, the closest pairs are drawn into that file.
 
         Raises:
-            DataError: if the training images are not here.
+            DataError: if the training images are not on this machine.
         """
         if self.run.config.dataset == OWN and self.choice.nodes == [COORDINATOR] and not self.data:
             raise ConfigError(
@@ -128,7 +134,7 @@ class Evaluation:
 
     @property
     def _owners(self) -> list[str]:
-        """One node for each distinct set of real images that must be read."""
+        """The nodes whose real images must be loaded; one node for each distinct data set."""
         run, nodes = self.run, self.choice.nodes
         if self.data is not None or run.config.dataset != OWN:
             return nodes[:1]
@@ -140,7 +146,10 @@ class Evaluation:
 
 
 def _write_picture(found: Memorisation, path: Path) -> None:
-    """Writes a picture of the closest pairs to a file that only its owner can read."""
+    """Draws generated and held-out images above their nearest training images, as a PNG file.
+
+    The picture shows real images, so only the file's owner can read it.
+    """
     labels = ("generated", "nearest training image", "held out", "its nearest training image")
     rows = (*found.generated.closest(found.training), *found.tests.closest(found.training))
     copies = found.copies

@@ -50,11 +50,11 @@ class Choice:
 
 
 def choose(run: Run, node: str | None, *, everybody: bool) -> Choice:
-    """Selects the named node, all nodes (`everybody`), or else the node with the best score.
+    """Selects the generators to use: that of `node`, all (`everybody`), or else the best scored.
 
     Raises:
         ConfigError: if both `node` and `everybody` are given.
-        RecordError, CheckpointError: as `taken` and `ensemble`.
+        RecordError, CheckpointError: if the run has no usable saved generator.
     """
     run.check_generates()
     if everybody and node is not None:
@@ -87,7 +87,10 @@ def check_file(out: Path, suffix: str, at: str, *, force: bool) -> None:
 def interpolation(
     sampler: Sampler, count: int, latents: int, frames: int, label: int | None
 ) -> Iterator[Floats]:
-    """Checks the size of an animation, and returns the frames of `Sampler.interpolation`.
+    """Returns the frames of an animation that interpolates between random latents.
+
+    Each frame has `count` images, of the class `label` if it is given. The animation passes through
+    `latents` points, with `frames` frames from one to the next.
 
     Raises:
         ConfigError: before any frame is made, if a size is too small or the total too large.
@@ -101,13 +104,13 @@ def interpolation(
             expected=f"at most {most:,} images in all frames together",
             got=f"{latents * frames:,} frames of {count_text(count, 'image')}",
             at="--count",
-            hint="take fewer images, latents or frames",
+            hint="use fewer images per frame, fewer latents or fewer frames",
         )
     return sampler.interpolation(count, latents, frames, label)
 
 
 def write_gif(frames: Iterable[Floats], out: Path) -> None:
-    """Writes frames `(K, C, H, W)` as near-square grids, in an endless loop."""
+    """Writes a looping GIF to `out`. Each frame's images `(K, C, H, W)` are tiled into a grid."""
     grids = (tiles(images, math.ceil(math.sqrt(len(images)))) for images in frames)
     levels = (np.rint(255 * grid).astype(np.uint8) for grid in grids)
     write_atomic(out, gif(levels, FRAME_MS), RecordError)
@@ -130,7 +133,7 @@ def check_conditional(run: Run, at: str) -> None:
     run.check_generates()
     if not run.class_names:
         raise ConfigError(
-            message="this needs a conditional run, but the run was trained without class labels",
+            message="the generator was trained without labels, so it cannot generate a given class",
             at=at,
             hint="train on images with classes, with `--set train.conditional=true`",
         )
@@ -149,7 +152,10 @@ def label_of(run: Run, name: str) -> int:
 
 
 def check_export(out: Path, *, is_own: bool, force: bool) -> None:
-    """Rejects an unknown export format or existing files. `is_own` marks a user's model."""
+    """Rejects an export path with an unknown suffix, or whose files exist (unless `force`).
+
+    `is_own` says that the model is the user's own code, which affects the files that are written.
+    """
     if out.suffix not in KINDS:
         got = out.suffix or out.name
         raise unknown_name(ConfigError, "a file that ends in", got, KINDS, "--out")
@@ -180,7 +186,10 @@ def write_export(run: Run, node: str | None, out: Path, data: Path | None, say: 
 
 
 def _compared(run: Run, node: str, data: Path | None, say: Say) -> Copies | None:
-    """Counts near copies of training images among samples; `None` if the images are missing."""
+    """Checks whether a node's generator copies training images, and tells the user the result.
+
+    Returns the counts, or `None` if the training images are not on this machine.
+    """
     sampler = run.sampler([node], run.config.seed)
     try:
         images = training_images(run, node, data, data_dir(), say)

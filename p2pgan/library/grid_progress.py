@@ -24,9 +24,9 @@ GOES_ON = "run the same command to resume; the interrupted run restarts from the
 
 
 class GridProgress:
-    """Shows a line for each finished run and a progress bar for the current one.
+    """Shows a comparison's progress: a line for each finished run, and a bar for the current one.
 
-    The time left is estimated from node-iterations.
+    The time left is estimated from each run's number of nodes times its iterations.
     """
 
     def __init__(self, console: Console, tracking: Tracking | None = None) -> None:
@@ -128,7 +128,7 @@ def _node_iterations(planned: PlannedRun) -> int:
 def grid_progress(
     *, is_shown: bool = True, tracking: Tracking | None = None
 ) -> Iterator[GridProgress]:
-    """Yields the watcher that shows a comparison's progress."""
+    """Yields a `GridProgress` that shows a comparison's progress on stderr."""
     progress = GridProgress(Console(stderr=True, quiet=not is_shown), tracking)
     try:
         with reading_progress(progress._say):

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 def recipe_named(name: str | None) -> "Recipe | None":
-    """Returns the recipe of that name, or `None` if no name is given.
+    """Returns the recipe (a preset of settings for a comparison) `name`; `None` without a name.
 
     Raises:
         ConfigError: if there is none of that name.
@@ -31,7 +31,9 @@ def recipe_named(name: str | None) -> "Recipe | None":
 
 
 def recipe_layers(name: str | None) -> tuple[Layer, ...]:
-    """Returns a recipe's settings as the lowest configuration layer.
+    """Returns the settings of the recipe `name` as a layer that the user's settings override.
+
+    The result is empty if `name` is `None`.
 
     Raises:
         ConfigError: if there is none of that name.
@@ -41,7 +43,7 @@ def recipe_layers(name: str | None) -> tuple[Layer, ...]:
 
 
 def described(recipe: "Recipe") -> dict[str, Any]:
-    """Returns a recipe's entry in the list of recipes."""
+    """Returns a recipe's description and node count, for the list that the command line shows."""
     return {**recipe.about_it(), "simulated_nodes": usual_nodes(recipe.config)}
 
 
@@ -72,7 +74,10 @@ SEEDS_MAX = 1000
 
 
 class GivenAxes(NamedTuple):
-    """The axes that the user gave, which may name code to load. `None` means not given."""
+    """The values that the user asked a comparison to vary: algorithms, node counts, seeds, keys.
+
+    `None` means not given. Values may refer to user code that is not loaded yet.
+    """
 
     algorithms: Sequence[object] | None
     nodes: Sequence[int] | None
@@ -84,9 +89,11 @@ class GivenAxes(NamedTuple):
 def base_of(
     sources: Sources, named: "Recipe | None", directory: "ComparisonDirectory"
 ) -> "tuple[RunConfig, Grid | None]":
-    """Returns the base settings, and the axes of the recipe or existing comparison, if any.
+    """Returns the settings common to a comparison's runs, and its default grid of runs.
 
-    An existing comparison keeps its settings if the user gives only axes and machine settings.
+    The grid comes from the recipe `named` or from the comparison already in `directory`; it is
+    `None` if neither applies. An existing comparison keeps its stored settings if the user gives
+    only values to vary and settings that do not affect results.
 
     Raises:
         P2PGanError: if the settings or the existing comparison cannot be read.
@@ -112,13 +119,16 @@ def base_of(
 def grid_from(
     base: RunConfig, given: Mapping[str, Any], named: "Grid | None", axes: GivenAxes
 ) -> "Grid":
-    """Returns the grid. Each axis is as given, else from the single-run setting, else default.
+    """Returns the algorithms, node counts, seeds and other values that a comparison combines.
+
+    Each list comes from `axes` if it is given there, else from the user's single value (such as
+    `algorithm`), else from `named` or the default.
 
     Args:
-        base: the configuration.
-        given: the part of it that the user has set.
-        named: the axes of a recipe or of the existing comparison.
-        axes: the axes that the user gave.
+        base: the settings common to all runs.
+        given: those of the settings that the user has set.
+        named: the grid of a recipe or of the existing comparison, if any.
+        axes: the lists of values that the user gave.
     Raises:
         ConfigError: for code that cannot be loaded.
     """
@@ -152,7 +162,9 @@ def grid_from(
 
 
 def _admitted(key: str, values: Sequence[Any], variants: Container[str] = ()) -> tuple[Any, ...]:
-    """Returns the values of an axis, with user code loaded and replaced by its own name.
+    """Returns the `values` that a comparison tries for `key`, with any user code loaded.
+
+    Code is replaced by its registered name. Names in `variants`, which a recipe defines, are kept.
 
     Raises:
         ConfigError: if two values get the same name and would share one run.
@@ -164,7 +176,7 @@ def _admitted(key: str, values: Sequence[Any], variants: Container[str] = ()) ->
     own = [name for name in names if isinstance(name, str) and is_own(name)]
     if twice := [name for name in own if own.count(name) > 1]:
         raise ConfigError(
-            message=f"two values have the same name and structure: `{twice[0]}`",
+            message=f"two of the values to compare are indistinguishable: both are `{twice[0]}`",
             at=f"the axis `{key}`",
             hint="return each model from a function with a different name",
         )

@@ -139,7 +139,7 @@ class Node:
 
     @property
     def run(self) -> Run:
-        """The node's run, with the scores so far. It defaults to this node's last generator."""
+        """The node's results so far. Its methods use this node's latest generator by default."""
         return self._parts()[1]
 
     def status(self) -> dict[str, Any]:

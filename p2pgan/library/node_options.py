@@ -32,7 +32,10 @@ class NodeOptions(NamedTuple):
     data: str | None = None
 
     def named(self, config: "RunConfig") -> "NodeOptions":
-        """Returns a copy in which an unset id is the owner of the only key pair."""
+        """Returns a copy in which a missing `id` is taken from the folder `config.keys`.
+
+        That works if the folder holds exactly one key pair, which is named after its node.
+        """
         from p2pgan.daemon.network.keys import only_owner
 
         if self.id is not None or self.role is Role.coordinator or config.keys in ("auto", "none"):
@@ -40,14 +43,17 @@ class NodeOptions(NamedTuple):
         return self._replace(id=only_owner(Path(config.keys)))
 
     def resumed(self, directory: "RunDirectory") -> "NodeOptions":
-        """Returns a copy in which an unset id is the only node with a log in the directory."""
+        """Returns a copy in which a missing `id` is taken from the run directory to resume.
+
+        That works if exactly one node has a log there.
+        """
         logs = [log for log in directory.event_files() if log != directory.events]
         if self.id is not None or len(logs) != 1:
             return self
         return self._replace(id=logs[0].parent.name)
 
     def local(self, config: "RunConfig") -> "RunConfig":
-        """Returns the configuration with this node's images and HTTP address."""
+        """Returns `config` with the options `data` and `http` applied, where they are set."""
         from msgspec.structs import replace
 
         if self.data is not None:
@@ -57,7 +63,7 @@ class NodeOptions(NamedTuple):
         return replace(config, daemon=replace(config.daemon, http=self.http))
 
     def check_places(self, member: str | None) -> None:
-        """Checks the form of all addresses, before anything is made or bound.
+        """Checks the syntax of `--address`, `--advertise` and the `--join` address `member`.
 
         Raises:
             OverlayError: for a malformed address, naming its option.

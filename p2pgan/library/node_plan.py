@@ -41,19 +41,21 @@ from p2pgan.user_code import identity, is_own, one_line
 def plan_node(
     sources: Sources, options: NodeOptions, member: str | None, say: Say
 ) -> tuple[NodePlan, Experiment]:
-    """Plans a node and creates its run directory. The node does not listen yet.
+    """Prepares one networked node: resolves its settings, loads its images and creates its folder.
+
+    No socket is opened yet.
 
     Args:
         sources: the sources of its settings.
         options: its id, addresses and directory.
-        member: the address at which it joins a run; `None`: it is a node of the overlay.
+        member: the address of a running node to join; `None` if the overlay lists this node.
         say: receives messages for the user.
     Raises:
         P2PGanError: if it cannot run.
     """
     if options.run is not None and (options.run in ("", ".", "..") or {*"/\\"} & {*options.run}):
-        hint = "`--out` takes the path of the run directory"
-        raise ConfigError(expected="a name", got=f"`{options.run}`", at="--run", hint=hint)
+        hint = "give a plain name, or use `--out` to choose the run directory"
+        raise ConfigError(expected="a run name", got=f"`{options.run}`", at="--run", hint=hint)
     plan, experiment = (
         _plan(sources, options, say) if member is None else _joining(sources, member, options, say)
     )
@@ -65,7 +67,7 @@ def plan_node(
 
 
 def _plan(sources: Sources, options: NodeOptions, say: Say) -> tuple[NodePlan, Experiment]:
-    """Plans a node that the overlay lists."""
+    """Prepares a node that is listed in the overlay, as opposed to one that joins later."""
     config = options.local(sources.config())
     options = options.named(config)
     there = _run_there(sources, options) if options.resume else None
@@ -78,7 +80,7 @@ def _plan(sources: Sources, options: NodeOptions, say: Say) -> tuple[NodePlan, E
         raise ConfigError(
             message="the node's id is missing",
             at="--id",
-            hint="give `--id`, `--role coordinator`, or `--keys` with a single key pair",
+            hint="say which node of the overlay this is with `--id`",
         )
     data = config.data
     is_hub = COORDINATOR in (options.id, options.role)
@@ -129,7 +131,11 @@ def _plan(sources: Sources, options: NodeOptions, say: Say) -> tuple[NodePlan, E
 
 
 def _usual_name(experiment: Experiment, plain: RunConfig, best: Collection[str]) -> str:
-    """Returns a run name from the user's settings alone, so nodes with other defaults agree."""
+    """Returns the default name of a run, derived only from the settings that the user gave.
+
+    The keys in `best`, which got tuned defaults, are reset to their values in `plain` first. Nodes
+    that chose different defaults thus arrive at the same name.
+    """
     values = {key: value_of(plain, key) for key in best}
     if "model" in best:
         values["batch_size"] = plain.batch_size or model(plain.model or "").batch_size
@@ -138,7 +144,7 @@ def _usual_name(experiment: Experiment, plain: RunConfig, best: Collection[str])
 
 
 def _run_there(sources: Sources, options: NodeOptions) -> RunDirectory | None:
-    """Finds the run to resume. Returns `None` if its name must be derived from the settings.
+    """Returns the existing run directory that `--resume` refers to, or `None` if none is found.
 
     Raises:
         RecordError: if several runs could be meant.
@@ -150,7 +156,10 @@ def _run_there(sources: Sources, options: NodeOptions) -> RunDirectory | None:
 
 
 def _remember(run: Path, node: str, data: str, say: Say) -> None:
-    """Records the path of a node's images. A failed write only causes a warning."""
+    """Records where a node's images are, so that later commands on this run need no `--data`.
+
+    A failed write only causes a warning.
+    """
     if is_held(data):
         return
     try:
@@ -167,7 +176,10 @@ def _with_known_data(config: RunConfig, directory: RunDirectory, node: str | Non
 
 
 def _with_agreed_classes(config: RunConfig, options: NodeOptions) -> RunConfig:
-    """Returns the configuration with a running neighbor's classes, if it names none itself."""
+    """Returns `config` with the class names of a neighbor that is already running.
+
+    This applies only if the node trains on its own labeled images and `classes` is unset.
+    """
     if config.data is None or config.classes or options.id is None:
         return config
     if not with_model(config).uses_labels:
@@ -177,7 +189,10 @@ def _with_agreed_classes(config: RunConfig, options: NodeOptions) -> RunConfig:
 
 
 def _tell_left_out(experiment: Experiment, node: str, say: Say) -> None:
-    """Warns if a node trains on only a shard of a folder that may hold its private images."""
+    """Warns if a node trains on only its shard of a `folder:` data set.
+
+    The user may have meant the whole folder as this node's private data.
+    """
     shard, images = len(experiment.shards.get(node, ())), len(experiment.dataset.images)
     if experiment.dataset.name == "folder" and 0 < shard < images:
         say(
@@ -188,7 +203,7 @@ def _tell_left_out(experiment: Experiment, node: str, say: Say) -> None:
 
 
 def _check_came_early(options: NodeOptions) -> None:
-    """Refuses to resume a late joiner without `--join`.
+    """Raises a `ConfigError` if the node to resume joined its run late, and so needs `--join`.
 
     Raises:
         ConfigError: if the node joined after the run began.
@@ -199,19 +214,19 @@ def _check_came_early(options: NodeOptions) -> None:
         raise ConfigError(
             message=f"node `{options.id}` joined the run later, so it must join again to resume",
             at="--id",
-            hint="add `--join ADDRESS` of any member",
+            hint="add `--join ADDRESS`, with the address of any running node",
         )
 
 
 def _joining(
     sources: Sources, member: str, options: NodeOptions, say: Say
 ) -> tuple[NodePlan, Experiment]:
-    """Plans a node that joins a run under way."""
+    """Prepares a node that joins a run in progress, with settings from the address `member`."""
     if options.role is not Role.auto or options.run is not None:
         raise ConfigError(
             message="`--run` and `--role` cannot be used with `--join`",
             at="--join",
-            hint="leave them out; the member that you join supplies both",
+            hint="leave them out; the run that you join determines both",
         )
     if options.address is None:
         options = options._replace(address=joining.place_beside(member))
@@ -238,7 +253,7 @@ def _joining(
     except MissingDataError as error:
         if kind_of(config.dataset) != FOLDER or "dataset" in sources.given():
             raise
-        hint = "that path is the member's; give yours with `--dataset folder:PATH`"
+        hint = "this path came from the node you joined; give yours with `--dataset folder:PATH`"
         raise error.changed(hint=hint) from None
     if new.is_worker:
         experiment = with_worker(experiment, new.node, new.since)
@@ -264,7 +279,9 @@ def _joining(
 
 
 def _keys_to_join(config: RunConfig, options: NodeOptions) -> Keyring | None:
-    """Returns the keys of a joining node, if any. Its run directory may not exist yet.
+    """Returns the encryption keys with which a node contacts a run, or `None` if it has none.
+
+    It works before the node's run directory exists.
 
     Raises:
         ConfigError: if there is a key folder but the node's id is unknown.
@@ -278,14 +295,14 @@ def _keys_to_join(config: RunConfig, options: NodeOptions) -> Keyring | None:
         raise ConfigError(
             message="cannot tell which key pair belongs to this node",
             at=f"--id, --keys {folder}",
-            hint="give `--id`, or a folder with a single key pair, which "
-            f"`p2pgan keys new --out {shell_word(folder)}` creates",
+            hint="give the node's `--id`; if it has no key pair yet, create one with "
+            f"`p2pgan keys new --out {shell_word(folder)}`",
         )
     return Keyring(folder, options.id)
 
 
 def _warn_of_own_settings(given: Mapping[str, Any], say: Say) -> None:
-    """Warns if a newcomer overrides settings of the run."""
+    """Warns if the user of a joining node has set keys that override the run's settings."""
     local = {*LOCAL_KEYS, "dataset"}
     if own := keys_without_code({key: value for key, value in given.items() if key not in local}):
         names = ", ".join(f"`{key}`" for key in sorted(own))
@@ -293,14 +310,17 @@ def _warn_of_own_settings(given: Mapping[str, Any], say: Say) -> None:
 
 
 def _check_same_code(given: Mapping[str, Any], common: Mapping[str, Any]) -> None:
-    """Rejects user code that differs from the run's. Both mappings have dotted keys."""
+    """Raises a `ConfigError` if a joining node's custom code differs from the run's.
+
+    `given` has the node's settings and `common` the run's, both by dotted key.
+    """
     for key in sorted(given.keys() & CODE_KEYS):
         ours, theirs = str(given[key]), str(common.get(key))
         if (is_own(ours) or is_own(theirs)) and identity(ours) != identity(theirs):
             raise ConfigError(
                 message=f"your `{ours}` is not the same code as the run's `{one_line(theirs)}`",
                 at=f"--join, {key}",
-                hint="members would refuse it; ask one of them for the file",
+                hint="get the run's Python file from someone who already takes part",
             )
 
 
@@ -316,7 +336,5 @@ def _node_id(id: str | None, role: Role, nodes: Sequence[str]) -> str:
         raise unknown_name(ConfigError, "a node of the overlay", named, nodes, "--id")
     is_hub = named == COORDINATOR
     if role is not Role.auto and is_hub != (role is Role.coordinator):
-        raise ConfigError(
-            expected=f"a node that is a {role.value}", got=f"`{named}`", at="--id, --role"
-        )
+        raise ConfigError(expected=f"the id of a {role.value}", got=f"`{named}`", at="--id, --role")
     return named

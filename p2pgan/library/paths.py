@@ -14,7 +14,7 @@ PathLike = str | os.PathLike[str]
 def absolute(path: PathLike) -> Path:
     """Returns the absolute path, which stays valid if the working directory changes."""
     if path == "":
-        hint = "a variable may be unset; write `.` for the working directory"
+        hint = "check for an unset shell variable, or write `.` for the working directory"
         raise ConfigError(expected="a path", got="an empty one", at="data, or a PATH", hint=hint)
     return Path(path).expanduser().absolute()
 

@@ -45,7 +45,10 @@ class _Console(Console):
 
 
 class Bar(Progress):
-    """A progress bar between a description and metrics. In a notebook it needs no widgets."""
+    """A progress bar with a description on its left and metrics on its right.
+
+    It works in terminals, and in notebooks without ipywidgets.
+    """
 
     def __init__(self, console: Console, description: str) -> None:
         super().__init__(
@@ -161,7 +164,7 @@ class VirtualBar(Bar):
 
 
 class DaemonBar(Bar):
-    """A bar over the iterations of supervised daemons."""
+    """A progress bar over the iterations of the node processes that `p2pgan up` runs."""
 
     def __init__(self, console: Console) -> None:
         super().__init__(console, "starting")
@@ -185,7 +188,11 @@ def scores_text(
     has_range: bool = False,
     is_single: bool = False,
 ) -> str:
-    """Formats the nodes' mean scores, or how many diverged. `has_range` adds the FID range."""
+    """Formats the mean of several nodes' scores, or the number that diverged if any did.
+
+    `has_ms` includes the Inception score, and `has_range` the lowest and highest FID. `is_single`
+    shows loss and accuracy instead, for a non-GAN network.
+    """
     fid = mean_fid(one.fid for one in scores)
     if fid is None:
         return ""
@@ -220,7 +227,10 @@ STOPPING_ALL = "Stopping all nodes; Ctrl-C again stops at once."
 def round_progress(
     *, is_shown: bool = True, tracking: Tracking | None = None
 ) -> Iterator[tuple[Callable[[Simulation], None], Callable[[], None]]]:
-    """Yields the callbacks of a lockstep bar: after a round, and at an interrupt."""
+    """Shows a progress bar for a lockstep simulation, and yields two callbacks for it.
+
+    Call the first after each round, and the second when the user presses Ctrl-C.
+    """
     console = _Console(stderr=True, quiet=not is_shown)
 
     def on_interrupt() -> None:
@@ -241,7 +251,10 @@ def round_progress(
 def virtual_progress(
     *, is_shown: bool = True, tracking: Tracking | None = None
 ) -> Iterator[tuple[Callable[["virtual.Progress"], None], Callable[[], None]]]:
-    """Yields the callbacks of a bar over virtual time: on progress, and at an interrupt."""
+    """Shows a progress bar for a simulation in virtual time, and yields two callbacks for it.
+
+    Call the first with each progress report, and the second when the user presses Ctrl-C.
+    """
     console = _Console(stderr=True, quiet=not is_shown)
     bar = VirtualBar(console)
 
@@ -265,7 +278,7 @@ def print_line(console: Console, line: str) -> None:
 
 
 def split_line(costs: Mapping[str, float]) -> str:
-    """Formats the time spent per activity, from `Costs` as `summary.json` stores them."""
+    """Formats the seconds spent on training, exchanges, scores and logging as one line."""
     names = {
         "train_s": "training",
         "exchange_s": "exchanges",

@@ -53,7 +53,11 @@ class Resumed(NamedTuple):
 def resumed(
     path: Path, given: Mapping[str, Any], *, out: object, recipe: object, wanted_clock: str
 ) -> Resumed:
-    """Loads the simulation in a run directory, and applies the settings given now.
+    """Loads the settings of the simulation at `path`, in order to resume it.
+
+    `given` has the settings that the user passed now; only a few, such as `iterations`, may differ
+    from the stored ones. `out` and `recipe` must be `None`. `wanted_clock` is the simulator that
+    the user asked for.
 
     Raises:
         P2PGanError: if it is not a simulation, or a setting may not change on resume.
@@ -68,7 +72,7 @@ def resumed(
     directory = RunDirectory.open(path.resolve())
     if any(log != directory.events for log in directory.event_files()):
         hint = "resume it with `p2pgan up --resume` or `p2pgan node start --resume`"
-        raise ConfigError(message="this is a run of daemons, not a simulation", at=at, hint=hint)
+        raise ConfigError(message="this is a networked run, not a simulation", at=at, hint=hint)
     was, config = stored_config(directory), resumed_config(directory, given, has_its_overlay=True)
     changed = {key for key in flat(given) if value_of(config, key) != value_of(was, key)}
     if fixed := sorted(changed - {*LENGTH, *ROUNDING, *FREE}):
@@ -81,7 +85,8 @@ def resumed(
     clock = about.get("clock", "lockstep")
     # `lockstep` is the default, so the user may not have chosen it.
     if wanted_clock not in ("lockstep", clock):
-        raise ConfigError(expected=f"the run's clock, `{clock}`", got=f"`{wanted_clock}`", at=at)
+        message = f"the run began with `--clock {clock}`, so it cannot resume with `{wanted_clock}`"
+        raise ConfigError(message=message, at=at)
     check_clock(config, clock)
     if clock == "virtual":
         _check_no_shorter(was, config, at)
@@ -107,13 +112,16 @@ def resumed(
 
 
 def _check_no_shorter(was: RunConfig, config: RunConfig, at: str) -> None:
-    """Rejects a tighter limit (0 is none), because a resumed virtual run replaces the old one."""
+    """Rejects lowering `virtual.duration_s` or `score.patience` on resume; 0 means no limit.
+
+    A run in virtual time resumes by replaying from its start, so a shorter run would replace it.
+    """
     for key in ("virtual.duration_s", "score.patience"):
         before, now = value_of(was, key), value_of(config, key)
         if now and (not before or now < before):
             raise ConfigError(
-                expected=f"`{key}` of 0" + (f", or {before:g} or more" if before else ""),
-                got=f"`{now:g}`",
+                message=f"cannot tighten `{key}` from {before or 'no limit'} to {now:g} when "
+                "resuming: the stored run would be replaced by a shorter one",
                 at=at,
-                hint="resuming would replace the run with a shorter one; start a new run instead",
+                hint="leave the setting out, or start a new run",
             )

@@ -118,16 +118,16 @@ class Run:
 
     @property
     def latent(self) -> int:
-        """The size of the normal latent vector that `generator` takes."""
+        """The size of the standard-normal latent vector that the generator takes."""
         return self._saved.model.latent - len(self.classes)
 
     @property
     def scores(self) -> list[dict[str, Any]]:
         """One row for each time that a node was scored, ready for `pandas.DataFrame`.
 
-        Each has `node`, `time_s`, and the fields of the log's record `scores`: `round`,
-        `iterations`, `fid`, `ms`, `samples` and more. `None` stands for what does not apply. A
-        single network has `loss` and `accuracy` in the place of `fid` and `ms`.
+        Each has `node`, `time_s`, `round`, `iterations`, `fid`, `ms` (an Inception score),
+        `samples` and more. `None` stands for what does not apply. Runs of a non-GAN network have
+        `loss` and `accuracy` in place of `fid` and `ms`.
         """
         blank = {"ms": None} if self._saved.config.scorer in WITHOUT_CLASSES else {}
         names = [field.name for field in msgspec.structs.fields(Scores)]
@@ -161,10 +161,13 @@ class Run:
         return bool(self.summary.get("interrupted"))
 
     def at_checkpoint(self, checkpoint: Kept) -> "Run":
-        """Returns the same run with each node's `"last"`, `"best"` or `"personal"` checkpoint.
+        """Returns a view of this run that loads another checkpoint of each node.
+
+        `"last"` is the latest, `"best"` the one with the lowest FID, and `"personal"` the one that
+        `personalise` fine-tuned.
 
         Raises:
-            CheckpointError: if no node has saved a best checkpoint.
+            CheckpointError: if no node has that checkpoint.
         """
         return Run(self._saved.at_checkpoint(checkpoint), self._images, self._own)
 
@@ -184,9 +187,10 @@ class Run:
         return self._saved.module(self._node(node))
 
     def network(self, node: str | int | None = None) -> nn.Module:
-        """Returns a node's single network (default: `best`), on the CPU and in eval mode.
+        """Returns a node's trained non-GAN network, on the CPU and in eval mode.
 
-        It is a copy, which you can pass to `p2pgan.Learner` to train it further.
+        By default it is that of the best-scored node. It is a copy, which you can pass to
+        `p2pgan.Learner` to train it further.
         """
         is_single, model = self._saved.is_single, self._saved.config.model
         check(
@@ -200,9 +204,10 @@ class Run:
         return module
 
     def task(self, node: str | int | None = None) -> Any:
-        """Returns a copy of your `Task` with a node's shared tensors (default: `best`).
+        """Returns a copy of your `Task` with a node's trained weights, on the CPU and in eval mode.
 
-        It is on the CPU and in eval mode. Its `local` tensors have their initial values.
+        By default it is that of the best-scored node. Tensors that the task marks as `local` are
+        not saved, so they have their initial values.
         """
         network = self._saved.model.generator
         if not isinstance(network, TaskNetwork):
@@ -221,21 +226,21 @@ class Run:
         ):
             return task.discriminator
         if "D" not in saved.vectors or model.objective or model.sites or model.step == "own":
-            message = f"node `{saved.node}` has no discriminator of whole images"
+            message = f"node `{saved.node}` has saved no discriminator that works as a plain module"
             raise ConfigError(message=message, at="discriminator")
         return plain_discriminator(model, saved.vectors["D"])
 
     def personalise(
         self, iterations: int, *, learning_rate: float | None = None, data: Images | None = None
     ) -> dict[str, Any]:
-        """Fine-tunes each node on its own data, and returns the scores of `p2pgan personalise`.
+        """Fine-tunes each node's networks on its own data; returns the scores before and after.
 
-        The shared networks are kept. `at_checkpoint("personal")` gives the fine-tuned ones.
+        The original networks are kept. `at_checkpoint("personal")` gives the fine-tuned ones.
 
         Args:
             iterations: the number of iterations per node.
             learning_rate: by default the run's.
-            data: as for `score`.
+            data: a node's real images, or their path; by default the run's.
         """
         count, rate = plain("iterations", iterations), plain("learning_rate", learning_rate)
         with self._real(data) as place:
@@ -271,7 +276,7 @@ class Run:
             check(
                 options == (False, None, 1),
                 "sample",
-                "only `node` and `seed`, for a `Task`",
+                "no `everybody`, `label` or `truncation`, which a `Task` does not support",
                 options,
             )
             with seeded(seed), torch.no_grad():
@@ -313,7 +318,10 @@ class Run:
         force: bool = False,
         **options: Unpack[Sampling],
     ) -> Path:
-        """Writes `interpolate` as a GIF and returns its path. `force` overwrites a file."""
+        """Writes a looping GIF of a latent interpolation to `out`, and returns its path.
+
+        `force` overwrites an existing file. The other arguments are those of `interpolate`.
+        """
         generators.check_file(path := absolute(out), ".gif", "out", force=force)
         generators.write_gif(self._frames(count, latents, frames, options), path)
         return path
@@ -368,8 +376,9 @@ class Run:
     ) -> dict[str, Any]:
         """Checks whether the generator memorized training images, as `score --copies` does.
 
-        Of `["images"]` samples, `["near"]` are closer to a training image than 99 % of held-out
-        images are. `["many"]` is the verdict.
+        In the result, `images` is the number of generated images, and `near` counts those that are
+        closer to a training image than 99 % of held-out images are. `many` is true if that count
+        suggests memorization.
 
         Args:
             samples: generated images; by default up to 1,000.
@@ -409,11 +418,11 @@ class Run:
         return path
 
     def track(self, to: str | list[str], *, follow: bool = False) -> None:
-        """Sends scores and losses to trackers, as `p2pgan logs track` does.
+        """Sends the run's scores and losses to experiment trackers, as `p2pgan logs track` does.
 
         Args:
-            to: the trackers, like `track` of `simulate`. A run that a tracker already has is
-                continued.
+            to: `tensorboard[:FOLDER]`, `wandb[:PROJECT]`, `mlflow[:EXPERIMENT]`, or a list of them.
+                A run that a tracker already has is continued.
             follow: keep sending new records until the run ends.
         """
         from p2pgan.inspect.exports.live import Source, send, to_stderr
@@ -474,7 +483,7 @@ class Run:
         truncation: float = 1.0,
         seed: int = 0,
     ) -> tuple[Sampler, int | None]:
-        """Returns the sampler for the `Sampling` options, and the index of the class."""
+        """Returns an image sampler for the chosen nodes, and the class index of `label`, if any."""
         label, seed = plain("label", label), plain("seed", seed)
         if isinstance(label, int) and self.classes:
             last = len(self.classes) - 1
@@ -498,7 +507,11 @@ class Run:
 
     @contextmanager
     def _real(self, data: Images | None) -> Iterator[str | None]:
-        """Yields the path of a node's real images, or a temporary name for images in memory."""
+        """Yields a string by which settings can refer to the real images `data`.
+
+        It is their path, or for images in memory a name that is valid within this context. Without
+        `data`, it is the name of a `Node`'s own in-memory images, or else `None`.
+        """
         if data is None:
             has_own = self._saved.config.dataset == "own"
             yield self._images.name if self._images and has_own else None

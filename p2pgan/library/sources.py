@@ -53,7 +53,7 @@ class Sources:
         """Merges all sources into one configuration.
 
         Args:
-            beneath: further layers, above the defaults and below all others.
+            beneath: more settings, such as a recipe's, which override only the defaults.
         Raises:
             ConfigError: for an unknown key or an invalid value, naming its source.
         """
@@ -61,25 +61,27 @@ class Sources:
         return config_from(tables, at="configuration")
 
     def given(self) -> dict[str, Any]:
-        """Returns the user's settings as tables, without defaults and further layers.
+        """Returns only the settings that the user gave, as nested dictionaries.
 
         Raises:
-            ConfigError: as `config`.
+            ConfigError: for an unknown key or an invalid value, naming its source.
         """
         return _merged([tables for tables, _ in self._checked(())])
 
     def with_sites(self, paths: Sequence[PathLike]) -> "Sources":
-        """Returns a copy with each path as one site's images; unchanged if there are no paths."""
+        """Returns a copy whose `dataset` has one site for each of `paths`, if there are any."""
         for path in paths:
             if SITE_SEPARATOR in str(absolute(path)):
-                expected, hint = f"a path without `{SITE_SEPARATOR}`", "rename it, or link to it"
+                expected, hint = f"a path without `{SITE_SEPARATOR}`", "rename it, or use a symlink"
                 raise ConfigError(expected=expected, got=f"`{path}`", at="PATH", hint=hint)
         listed = "".join(f"{absolute(path)}{SITE_SEPARATOR}" for path in paths)
         return self._with_images(paths, f"sites:{listed}")
 
     def with_data(self, paths: Sequence[PathLike]) -> "Sources":
-        """Returns a copy with `--data`: one path is split into shards, several are one site
-        each."""
+        """Returns a copy whose `dataset` is set from the paths given with `--data`.
+
+        A single path is split among the nodes. With several, each path is one node's data.
+        """
         if len(paths) != 1:
             return self.with_sites(paths)
         return self._with_images(paths, f"folder:{absolute(paths[0])}")
@@ -117,13 +119,20 @@ class Sources:
         return keys and f"without effect in every run: {keys}"
 
     def tell_unread(self, config: RunConfig) -> None:
-        """Prints `unread` on stderr; under `torchrun` only the first process does."""
+        """Prints on stderr which of the user's settings have no effect on the run, if any.
+
+        Under `torchrun`, only rank 0 prints.
+        """
         if (line := self.unread(config)) and self.environment.get("RANK", "0") == "0":
             sys.stderr.write(f"{line}\n")
 
     @functools.cached_property
     def _typed(self) -> list[Layer]:
-        """The layers that the user gave directly, not through a file, with their code loaded."""
+        """The settings from the environment, options, `--set` and Python arguments, in that order.
+
+        Each comes with the name of its source. Only these sources may load user code; files may
+        not.
+        """
         layers = [
             (_environment_tables(self.environment), "environment"),
             ({k: v for k, v in self.options.items() if v is not None}, "options"),
@@ -194,7 +203,10 @@ def _assigned_tables(assignments: Sequence[str]) -> dict[str, Any]:
 
 
 def check_clock(config: RunConfig, clock: str) -> None:
-    """Refuses an unknown clock, and settings of virtual time in lockstep."""
+    """Raises a `ConfigError` unless `clock` names a simulator that can use these settings.
+
+    It must be `lockstep` or `virtual`, and `virtual.*` settings need `virtual`.
+    """
     if clock not in CLOCKS:
         raise unknown_name(ConfigError, "a clock", str(clock), CLOCKS, "--clock")
     if clock != "virtual" and config.virtual != VirtualConfig():

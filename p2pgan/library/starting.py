@@ -23,7 +23,9 @@ if TYPE_CHECKING:
 
 
 def new_config(config: RunConfig, sources: Sources, clock: Clock, say: Say) -> RunConfig:
-    """Returns the settings of a new run with its defaults, and names those without effect.
+    """Returns a new run's checked settings, with tuned defaults filled in.
+
+    `say` is told which of the user's settings have no effect. `clock` says how the nodes are run.
 
     Raises:
         ConfigError: if the settings are incompatible.
@@ -45,7 +47,11 @@ def run_lockstep(
     ranks: "Ranks | None" = None,
     watch: "Callable[[Simulation], None]" = lambda simulation: None,
 ) -> "Finished":
-    """Runs in lockstep, or resumes a `RunDirectory`; `watch` is called after every round."""
+    """Runs a simulation in which all nodes train in lockstep, with a progress bar.
+
+    `out` is the path for a new run, or a `RunDirectory` to resume. `watch` is called after every
+    round.
+    """
     from p2pgan.sim.lockstep.run import simulate
 
     with round_progress(is_shown=is_shown, tracking=tracking) as (on_round, on_interrupt):
@@ -64,7 +70,10 @@ def run_virtual(
     is_shown: bool = True,
     name: str | None = None,
 ) -> "Finished":
-    """Runs in virtual time, or resumes a `RunDirectory`."""
+    """Runs a simulation with modeled speeds, delays and faults, with a progress bar.
+
+    `out` is the path for a new run, or a `RunDirectory` to resume.
+    """
     from p2pgan.sim.virtual import replay, run
 
     with virtual_progress(is_shown=is_shown, tracking=tracking) as (on_progress, on_interrupt):

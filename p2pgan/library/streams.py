@@ -37,7 +37,11 @@ def is_streamed(data: object) -> bool:
 
 
 def streamed(data: object, model: Model, *, is_own: bool) -> tuple[dict[str, str], MemoryImages]:
-    """Returns the settings for a task's data, and the object that the caller must keep alive."""
+    """Registers the `data` of a user's `Task`, which is read batch by batch during training.
+
+    Returns the settings that refer to the data, and an object that the caller must keep for as long
+    as they are used. `is_own` says that the data are for a single node rather than for all.
+    """
     given: Mapping[Any, Any] = {"": data}
     if isinstance(data, list | Mapping) and not is_own:
         given = data if isinstance(data, Mapping) else dict(enumerate(data))
@@ -61,7 +65,11 @@ def _source(value: Any, at: str) -> Any:
 
 
 def _stand_in(stream: Stream, model: Model, at: str) -> Site:
-    """Returns real images to score against or, if the task makes none, placeholder examples."""
+    """Returns the small in-memory data set that represents a `Task`'s streamed data.
+
+    If the task generates images, it holds some real images to score against. Otherwise it holds
+    zeros, and only its size matters.
+    """
     if model.objective is not None:
         zeros = np.zeros((stream.size + 2, 1), np.float32)
         return Examples(zeros, zeros, tests=2)
@@ -76,24 +84,26 @@ def _stand_in(stream: Stream, model: Model, at: str) -> Site:
             raise DataError(message="the data has no examples", at=at)
         images = (2 * (torch.cat(image_batches).float() - low) / (high - low) - 1).numpy(force=True)
         if np.abs(images).max() > 1.5:
-            message = f"the images are not in the task's `range`, {low:g} to {high:g}"
+            message = (
+                f"the images have pixel values outside the task's `range`, {low:g} to {high:g}"
+            )
             raise DataError(
                 message=message,
                 at=at,
-                hint="set `range` to the values of black and white, or `images = False`",
+                hint="set `range` to your pixel range, or `images = False` for non-image data",
             )
         parts.append(ArrayPart(to_uint8(images), (), is_test=is_held_out))
     return parts
 
 
 def _images(batch: Any, shape: tuple[int, ...], at: str) -> Tensor:
-    """Returns the last part of a batch that has the shape of the samples."""
+    """Returns the real images in a batch: the last of its tensors whose items have `shape`."""
     alike = [
         one for one in tree_leaves(batch) if isinstance(one, Tensor) and one.shape[1:] == shape
     ]
     if not alike:
-        message = f"no part of a batch has the shape of the task's samples, {shape}"
-        raise DataError(message=message, at=at, hint="samples are scored against that part")
+        message = f"no tensor in a batch holds images of shape {shape}, like those from `sample`"
+        raise DataError(message=message, at=at, hint="put real images in each batch, for scoring")
     if len(alike) > 1:
         line = "several parts of a batch have the shape of the samples; FID uses the last one"
         warnings.warn(line, stacklevel=1)

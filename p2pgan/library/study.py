@@ -78,10 +78,14 @@ _WAIT_MIN_S: Final = 120.0
 def found(
     path: Path, sources: Sources, site: SiteFile, wanted: Mapping[str, Any], say: Say
 ) -> list[str]:
-    """Creates a study, and returns the lines that describe its terms.
+    """Creates a study, a training run across institutions, in the folder `path`.
+
+    Returns lines that describe its terms to the user.
 
     Args:
-        wanted: `sites`, and `minutes` and `wait_minutes` or `None` for the defaults.
+        site: the founding site's name, address and images.
+        wanted: the number of `sites`, the training time `minutes`, and `wait_minutes` for slow
+            sites. The last two may be `None` for their defaults.
     Raises:
         P2PGanError: for settings that a study cannot run, and images that cannot be read.
     """
@@ -134,7 +138,10 @@ def found(
 
 
 def _with_defaults(sources: Sources, site: SiteFile, sites: int, say: Say) -> RunConfig:
-    """Returns the founder's settings with the best defaults for its images, and a site model."""
+    """Returns the settings for a new study, with defaults tuned to the founding site's images.
+
+    `sites` is the number of sites that the study begins with.
+    """
     config, given = with_settings(sources.config(), {"data": site.data}), flat(sources.given())
     seen = survey(Path(site.data))
     if seen and not given.keys() & {"model", "size", "start_from"} and min(seen.shape[1:]) <= 16:
@@ -157,18 +164,22 @@ def _with_defaults(sources: Sources, site: SiteFile, sites: int, say: Say) -> Ru
 
 
 def invite(path: Path, name: str, days: float, *, is_steward: bool) -> Ticket:
-    """Returns a new ticket for a site of this name.
+    """Returns a ticket with which the site `name` can join the study within `days` days.
+
+    With `is_steward`, the new site may itself invite and remove members.
 
     Raises:
-        P2PGanError: if this site is not a steward or has no address, or the name is taken.
+        P2PGanError: if this site may not invite or has no address, or the name is taken.
     """
     folder, secret = StudyFolder.open(path), secrets.token_bytes(32)
     check(0 < days <= 365, "--days", "more than 0 and at most 365 days", days)
     members, site, name = folder.members(), folder.site, _name(name, "NAME")
     members.check(folder.signer, name, is_steward=is_steward, admits=True)
     if site.address in ("", "none"):
-        hint = "give it one with `p2pgan study run DIR --address HOST:PORT`"
-        raise ConfigError(message="a site that invites needs an address", at=str(path), hint=hint)
+        hint = "set one for others to reach with `p2pgan study run DIR --address HOST:PORT`"
+        raise ConfigError(
+            message="cannot invite: this site has no address", at=str(path), hint=hint
+        )
     curve, expires_s = raw(pair_of(secret).public), time.time() + 86_400 * days
     invitation = Invitation(name=name, curve=curve, expires_s=expires_s, is_steward=is_steward)
     folder.write(f"tickets/{digest_of(curve)}.json", invitation)
@@ -176,7 +187,10 @@ def invite(path: Path, name: str, days: float, *, is_steward: bool) -> Ticket:
 
 
 def remove(path: Path, name: str) -> bool:
-    """Removes a member and returns true, or withdraws this site's invitation and returns false."""
+    """Removes the site `name` from the study, or withdraws its pending invitation.
+
+    Returns true if a member was removed, and false if an invitation was withdrawn.
+    """
     folder = StudyFolder.open(path)
     members, invitations = folder.members(), folder.invitations()
     known = [*members.admitted, *(one.name for one in invitations.values())]
@@ -201,8 +215,9 @@ def join(
     agrees: Callable[[list[str]], bool],
     say: Say,
 ) -> bool:
-    """Shows the terms to `agrees`, and joins if it returns true.
+    """Joins a study with an invitation `ticket`, and returns whether this site is now a member.
 
+    `agrees` gets the study's terms as lines of text, and returns whether the user accepts them.
     Until then, nothing is written and the ticket stays unused.
 
     Raises:
@@ -238,10 +253,15 @@ def join(
 
 
 def _apply(ticket: Ticket, own: tuple[bytes, bytes] | None, say: Say) -> tuple[Members, str]:
-    """Contacts the inviter, retrying until it answers. Returns the members and this host."""
+    """Contacts the site that issued `ticket`, retrying until it answers.
+
+    `own` holds this site's public signing and encryption keys, to become a member; with `None`, it
+    only reads the study's terms. Returns the member list, and this machine's host address as the
+    inviter sees it.
+    """
     request, never, is_told = msgspec.msgpack.encode(Application(own)), threading.Event(), False
     reasons = {
-        "unknown_key": "the inviter does not know this ticket",
+        "unknown_key": "the inviting site does not recognize this ticket",
         "other_key": "the study at this address is not the one on the ticket",
         "unlike": "no study answers at this address",
     }
@@ -262,19 +282,23 @@ def _apply(ticket: Ticket, own: tuple[bytes, bytes] | None, say: Say) -> tuple[M
             is_told = True
             time.sleep(2)
     if welcome.refusal or welcome.founding is None or welcome.founding.id != ticket.study.hex():
-        message = welcome.refusal or "the inviter's study terms do not match the ticket"
+        message = welcome.refusal or "the study at this address is not the one on the ticket"
         raise RemoteProtocolError(message=message, at=ticket.address, hint="ask for a new ticket")
     members = Members(welcome.founding)
     members.merge(welcome.entries, ticket.address)
     if own is not None and members.name_of(own[0]) != ticket.name:
-        raise RemoteProtocolError(message="the member list lacks this site", at=ticket.address)
+        message = "joining failed: the inviting site did not add this site to the study's members"
+        raise RemoteProtocolError(message=message, at=ticket.address)
     return members, welcome.host
 
 
 def resumed(
     path: Path, sources: Sources, changes: Mapping[str, Any], say: Say
 ) -> tuple[StudyFolder, Experiment]:
-    """Applies `changes` to a site's own settings, and returns its folder and prepared run."""
+    """Opens a site's study folder to continue training; returns the folder and the prepared run.
+
+    `changes` has new values for fields of `site.json`, such as the address, which are saved.
+    """
     folder = StudyFolder.open(path)
     local = {key: value for key, value in flat(sources.given()).items() if _is_local(key)}
     site = _checked(
@@ -307,7 +331,7 @@ def status(path: Path) -> dict[str, Any]:
 
 
 def described(members: Members, plan: Experiment, site: SiteFile) -> list[str]:
-    """Returns the lines that describe a study's terms to a site's owner."""
+    """Returns a study's terms as lines for the user: members, model, time, and what is shared."""
     terms, config = members.terms, plan.config
     others = max(terms.sites, len({*members.current, site.name})) - 1
     size = bytes_text(codec_of(plan).bytes * plan.rounds * others)
@@ -335,7 +359,7 @@ def described(members: Members, plan: Experiment, site: SiteFile) -> list[str]:
 
 
 def usual_name() -> str:
-    """Returns the founder's default name, which is the machine's host name."""
+    """Returns the default name of the site that creates a study: the machine's host name."""
     with suppress(ConfigError):
         return _name(socket.gethostname().partition(".")[0], "--name")
     return "founder"
@@ -355,7 +379,10 @@ def _is_local(key: str) -> bool:
 
 
 def _checked(site: SiteFile, local: Mapping[str, Any]) -> SiteFile:
-    """Returns the site with an absolute image path, a full address and these local settings."""
+    """Validates a site's name and address, and returns the site in the form that is saved.
+
+    Its image path becomes absolute, and `local` (by dotted key) becomes its own settings.
+    """
     address = (
         site.address if site.address in ("", "none") else address_at(site.address, "--address")
     )
@@ -367,14 +394,18 @@ def _checked(site: SiteFile, local: Mapping[str, Any]) -> SiteFile:
 
 def _check_free(path: Path) -> None:
     if path.exists() and (not path.is_dir() or any(path.iterdir())):
-        hint = "`p2pgan study run` continues a study; a new one needs a new or empty folder"
+        hint = "choose a new or empty folder, or continue an existing study with `p2pgan study run`"
         raise RecordError(
             message="this path exists and is not an empty folder", at=str(path), hint=hint
         )
 
 
 def _config(members: Members, site: SiteFile, sources: Sources) -> RunConfig:
-    """Merges the study's settings with the site's. User code must match the study's."""
+    """Returns the configuration of one site: the study's settings, plus the site's local ones.
+
+    Raises:
+        ConfigError: if the user gave a setting or code that differs from what the study fixes.
+    """
     at = f"study {members.fingerprint}"
     common = {
         k: v for k, v in tables_of(members.terms.settings, at).items() if k not in _NOT_CARRIED
@@ -394,7 +425,11 @@ def _config(members: Members, site: SiteFile, sources: Sources) -> RunConfig:
 def _prepared(
     config: RunConfig, site: SiteFile, admitted: Iterable[str], say: Say = lambda line: None
 ) -> Experiment:
-    """Reads the site's images and prepares its run, on an overlay of this site alone."""
+    """Loads a site's images and returns its run, ready to train.
+
+    `admitted` has the names of all sites admitted to the study. The run's overlay lists only this
+    site, since the study has its own connections.
+    """
     shape, admitted = model(config.model or "mlp-digits").sites or (1, SITES_MAX), [*admitted]
     check(len(admitted) <= shape[1], "study", f"at most {shape[1]} sites", len(admitted))
     file, slot = (
@@ -416,12 +451,13 @@ def _prepared(
         config.model,
     )
     most = math.floor((MESSAGE_BYTES_MAX - WORDS_BYTES) / 12)
-    check(codec_of(plan).values <= most, "model", f"at most {most:,} shared weights", config.model)
+    expected = f"a model with at most {most:,} shared weights, the most that fit in one message"
+    check(codec_of(plan).values <= most, "model", expected, config.model)
     return plan
 
 
 def _create(folder: StudyFolder, members: Members, site: SiteFile, plan: Experiment) -> None:
-    """Writes the run directory; `site.json` comes last, and marks it as complete."""
+    """Writes a site's study folder. `site.json` is written last, and marks it as complete."""
     directory = folder.directory
     config = with_settings(
         plan.config, {"overlay": directory.overlay_json.name, "start_from": None}

@@ -33,7 +33,9 @@ _LATER: Final = "`p2pgan logs track` sends the run later"
 
 
 class Tracking:
-    """The trackers of one command; they start with its first run.
+    """Streams the logs of a command's runs to experiment trackers, such as TensorBoard.
+
+    The trackers' processes start at the first call of `follow`.
 
     Args:
         track: the trackers that the user named.
@@ -50,7 +52,10 @@ class Tracking:
         self._run: Path | None = None
 
     def follow(self, run: Path, node: str = "") -> None:
-        """Starts sending a run, or one of its daemons, in place of the previous. Idempotent."""
+        """Switches the trackers to the run directory `run`, or to the log of one `node` in it.
+
+        Calling it again for the same run does nothing.
+        """
         if self._run is not None and (run == self._run or run.resolve() == self._run.resolve()):
             return
         self._run = run
@@ -66,7 +71,7 @@ class Tracking:
 
     @contextmanager
     def of_node(self, run: Path, node: str) -> Iterator[None]:
-        """Sends one daemon's log within this context."""
+        """Streams one node's log to the trackers within this context, and closes them on exit."""
         with self:
             self.follow(run, node)
             yield
@@ -93,7 +98,7 @@ class Tracking:
 
 
 class _Sender:
-    """The process of one tracker. All that it prints goes to our stderr, above any bar."""
+    """The subprocess that sends logs to one tracker. Its output is forwarded to stderr."""
 
     def __init__(self, target: Target) -> None:
         self._name = target.name

@@ -46,7 +46,7 @@ def train(
     progress: bool = True,
     **settings: Unpack[Settings],
 ) -> Run:
-    """Trains one generator of all images at these paths, as `p2pgan train` does.
+    """Trains one GAN on the images at all `paths`, simulating one node per path.
 
     Args:
         paths: the images of each site; one path trains alone.
@@ -76,7 +76,11 @@ def train_sites(
     *,
     is_shown: bool = True,
 ) -> RunDirectory:
-    """Trains in lockstep, draws real beside generated images, and returns the run directory."""
+    """Runs `p2pgan train`: simulates one node per site, and returns the run directory.
+
+    With `minutes`, the number of rounds is fitted to that time. `resume` is a run to continue. At
+    the end, a picture of real and generated images is saved.
+    """
     start_s, given = time.monotonic(), sources.given()
     say = stderr_lines(is_shown=is_shown)
     if minutes is not None:
@@ -100,13 +104,13 @@ def train_sites(
         minutes = minutes or (None if "iterations" in given else _MINUTES)
     if is_mixture(config.model):  # fitting a mixture takes seconds, so it needs no time budget
         minutes = None
-    hint = "this model makes no images: train it with `p2pgan simulate`"
+    hint = "use `p2pgan simulate` to train a model that generates no images"
     if is_single(config.model):
         raise ConfigError(expected="a GAN", got=f"`{config.model}`", at="model", hint=hint)
     if config.privacy.is_on and (minutes or config.model is None):
         raise ConfigError(
-            message="a private run needs a model and a fixed number of iterations, which "
-            "determine its privacy cost",
+            message="differentially private training needs a named model and a fixed number of "
+            "iterations instead of a time limit, so that its ε can be computed",
             at="privacy",
             hint="give both, such as `--set model=cnn-mnist-small -i 3000`",
         )
@@ -136,7 +140,11 @@ def _new_config(sources: Sources, say: Say) -> RunConfig:
 
 
 def _longer(given: Mapping[str, Any], run: Path, minutes: float | None) -> Mapping[str, Any]:
-    """Returns the settings with one more round if `minutes` is given, so that the run resumes."""
+    """Returns `given` with `iterations` set to one round more than the stored `run` has.
+
+    A finished run then counts as resumable; its real length is set later from `minutes`. Without
+    `minutes`, `given` is returned unchanged.
+    """
     if minutes is None:
         return given
     stored = stored_config(RunDirectory.open(run))
@@ -144,7 +152,7 @@ def _longer(given: Mapping[str, Any], run: Path, minutes: float | None) -> Mappi
 
 
 class _Watch:
-    """Fits the number of rounds to the time that is left, and keeps a preview of the samples."""
+    """A callback after each round that keeps training within its time limit and saves previews."""
 
     def __init__(self, start_s: float, minutes: float | None, say: Say) -> None:
         self._start_s, self._minutes, self._say = start_s, minutes, say
@@ -165,9 +173,9 @@ class _Watch:
             simulation.replan(simulation.round + self._rounds_left(simulation, self._minutes))
 
     def _rounds_left(self, simulation: Simulation, minutes: float) -> int:
-        """Returns the rounds that fit the remaining time, less three scorings for the run's end.
+        """Returns how many more rounds fit into the time limit of `minutes`.
 
-        Training always gets at least half of the total time.
+        Time for three scorings is reserved for the end of the run, but at most half of the limit.
         """
         self._busy_s = [*self._busy_s[-_PACE_ROUNDS:], simulation.busy_s]
         if len(self._busy_s) == 1:

@@ -312,7 +312,7 @@ def test_who_came_later_goes_on_by_joining(tmp_path: Path) -> None:
     (own / "overlay.json").write_text("{}")
     told = p2pgan(*words)
     assert isinstance(told.exception, P2PGanError)
-    assert told.exception.hint == "add `--join ADDRESS` of any member"
+    assert "`--join ADDRESS`" in told.exception.hint
 
 
 def test_a_newcomer_is_warned_of_settings_of_its_own() -> None:

@@ -48,8 +48,8 @@ def test_the_same_call_goes_on_after_an_interrupt(tmp_path, monkeypatch, capsys)
         ({"seeds": 0}, "1 to 1000"),
         ({"nodes": [2.5]}, "whole numbers"),
         ({"vary": {"train.los": ["hinge"]}}, "train.loss"),
-        ({"vary": {"model": [pair(), pair()]}}, "twice"),
-        ({"vary": {"data": [pixels()]}}, "a comparison for each"),
+        ({"vary": {"model": [pair(), pair()]}}, "indistinguishable"),
+        ({"vary": {"data": [pixels()]}}, "comparison for each"),
     ],
 )
 def test_wrong_axes_are_refused(arguments, said):

@@ -70,6 +70,6 @@ def test_an_unconditional_run_has_copies_and_no_utility():
     run = p2pgan.simulate(nodes=2, data=site(0), train={"conditional": False}, **QUICK)
     assert run.copies(30)["images"] == 30
     assert run.score(20)["nodes"].keys() == {"0", "1"}
-    with pytest.raises(ConfigError, match=r"no labels.*train.conditional=true"):
+    with pytest.raises(ConfigError, match=r"labels.*train.conditional=true"):
         run.utility()
     assert "`--utility` or `--copies`" in complaint(ConfigError, "score", run.path, "--everybody")

@@ -70,11 +70,11 @@ def test_an_animation_shows_the_frames_in_a_loop(run, tmp_path):
 @pytest.mark.parametrize(
     ("asked", "told"),
     [
-        ({"node": 0, "everybody": True}, "got both"),
+        ({"node": 0, "everybody": True}, "not both"),
         *(({"truncation": value}, "from 0 to 1") for value in (-1, 1.5, math.nan, "1", True)),
         ({"latents": 1}, "at least 2"),
         ({"frames": 10**9}, "at most 100,000 images"),
-        ({"label": 1}, "unconditional"),
+        ({"label": 1}, "without labels"),
     ],
 )
 def test_what_is_refused(run, asked, told):

@@ -72,7 +72,7 @@ def test_virtual_time_resumes_as_if_never_stopped(tmp_path, monkeypatch, algorit
 def test_more_private_iterations_need_a_budget(tmp_path):
     spent = play(tmp_path, privacy={"noise": 2}).summary["privacy"]["epsilon"]
     for privacy in (None, {"budget": spent}):
-        with pytest.raises(ConfigError, match="a budget of"):
+        with pytest.raises(ConfigError, match="privacy budget"):
             p2pgan.simulate(resume=tmp_path, iterations=8, privacy=privacy)
     run = p2pgan.simulate(resume=tmp_path, iterations=8, privacy={"budget": 2 * spent})
     assert spent < run.summary["privacy"]["epsilon"] <= 2 * spent

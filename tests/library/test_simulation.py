@@ -69,7 +69,7 @@ def test_a_generator_that_takes_labels_is_trained_with_them():
         ({"data": "mnsit"}, "did you mean `mnist`"),
         ({"data": pixels(), "dataset": "mnist"}, "not both"),
         ({"dataset": pixels()}, "as `data`"),
-        ({"data": [pixels()] * 2, "nodes": 3}, "images for each of 3 nodes"),
+        ({"data": [pixels()] * 2, "nodes": 3}, "has 3 nodes"),
         ({"data": pixels(20, (9, 9)), "model": pair}, r"\(1, 9, 9\).*given.py:\d+"),
         ({"data": pixels(), "model": labelled(3)}, r"\(images, labels\)"),
         ({"data": (pixels(), np.arange(60) % 4), "model": labelled(3)}, "4 classes"),

@@ -349,5 +349,5 @@ def test_an_idle_parameter_is_named_and_a_task_without_samples_exports_no_progra
     task = Method(vae)
     with pytest.warns(UserWarning, match="`more.0.0.weight`"):
         run = p2pgan.simulate(model=task, data=(X, Y, LABELS), iterations=2, **ALONE)
-    with pytest.raises(ConfigError, match="no `sample`"):
+    with pytest.raises(ConfigError, match="without a `sample`"):
         run.export(tmp_path / "g.pt2")

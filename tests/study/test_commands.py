@@ -75,7 +75,7 @@ def test_wrong_tickets_and_a_removed_site_are_refused_on_both_sides(found):
             for wrong, told, logged in [
                 (ticket, "was used already", "was used already"),
                 (expired, "has expired", "has expired"),
-                (unknown, "does not know this ticket", "nor a ticket of this site"),
+                (unknown, "not recognize this ticket", "nor a ticket of this site"),
                 (invited("c", folder="other"), "another study", "another study's key"),
             ]:
                 assert told in refusal(joining("c", wrong))
