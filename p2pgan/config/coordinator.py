@@ -24,19 +24,22 @@ _BATCHES = Range(
 
 
 class CoordinatorConfig(Table, frozen=True, kw_only=True):
-    """Deadlines and checkpoints of `fl-gan` and `md-gan`."""
+    """How long the coordinator of `fl-gan` or `md-gan` waits for workers, and when it saves."""
 
     deadline_first_s: Annotated[float, POSITIVE] = 30.0
-    """Seconds that the coordinator waits for an answer until it has timed enough answers. It waits
-    at least 4 times as long as the slowest answer so far."""
+    """Seconds that the coordinator waits for a worker's result at the start of a run, until it has
+    measured enough response times. It waits at least 4 times as long as the slowest response so
+    far."""
     deadline_min_s: Annotated[float, POSITIVE] = 1.0
-    """Lower limit of the deadline, in seconds."""
+    """The shortest time, in seconds, that the coordinator waits for a worker's result."""
     deadline_spread: Annotated[float, AMOUNT] = 6.0
-    """The deadline is the median response time plus this many spreads, and at least 1.5 times the
-    median. A spread is 1.48 median absolute deviations."""
+    """The coordinator waits for a worker's result for the median response time plus this many
+    standard deviations (estimated as 1.48 median absolute deviations), and at least 1.5 times the
+    median."""
     lost_after_s: Annotated[float, POSITIVE] = 30.0
-    """Seconds after which a silent worker and its discriminator count as lost; at least 4
-    deadlines. Until enough answers have been timed, only a broken connection loses a worker."""
+    """Seconds after which a silent worker and its discriminator count as lost; at least 4 times the
+    deadline for a result. Until enough response times have been measured, a worker counts as lost
+    only if its connection breaks."""
     wait_s: Annotated[float, AMOUNT] = 60.0
     """Seconds that a worker waits for a lost coordinator before it saves and stops."""
     checkpoint_every: Annotated[int, COUNT] = 1
@@ -114,8 +117,8 @@ class SplitConfig(Table, frozen=True, kw_only=True):
     that changed it (AdaComp, for sparse feedback).
     """
     share: Annotated[float, UP_TO_ONE] = 1.0
-    """Fraction of the feedback values that is sent, largest magnitudes first. Their positions are
-    sent too, so only a fraction below 0.5 saves traffic."""
+    """Fraction of its gradient's values that a worker sends as feedback, largest magnitudes first.
+    Their indices are sent too, so only a fraction below 0.5 saves traffic."""
     images: Annotated[Literal["float32", "bytes"], LATER] = "float32"
     """Generated batches travel as `float32`, or rounded to `bytes`, which halves the traffic
     between coordinator and workers."""

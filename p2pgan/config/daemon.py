@@ -13,22 +13,21 @@ _PATIENCE: Final = Range("more than 0 seconds", lambda value: value > 0)
 
 
 class DaemonConfig(Table, frozen=True, kw_only=True):
-    """Settings of daemons, including simulated ones in virtual time."""
+    """Settings of daemons: nodes that run as separate processes, or in virtual time."""
 
     wait_s: Annotated[float, _WAIT] = 30.0
     """Seconds to wait for all neighbors before training starts without the missing ones."""
     drain_s: Annotated[float, _WAIT] = 5.0
     """Seconds that a stopping node waits for its transfers to finish."""
     final_wait_s: Annotated[float, AMOUNT] = 60.0
-    """Seconds to wait for absent nodes before the last step (`final`). Unless this is 0, a node
-    also waits for connected nodes that are still training. A relay that has finished stays up for
-    the same time.
-    """
+    """Seconds to wait for absent nodes before the averaging or vote that follows training
+    (`final`). Unless this is 0, a node also waits for connected nodes that are still training. A
+    finished node that relays others' traffic stays up for the same time."""
     final_round_s: Annotated[float, POSITIVE] = 0.5
-    """Seconds between the rounds of the last step (`final`)."""
+    """Seconds between the rounds of the averaging or vote that follows training (`final`)."""
     chunk_bytes: Annotated[int, between(1024, 524_288)] = 262_144
-    """Size in bytes of the frames in which vectors are sent. Lower it on slow links, where large
-    frames delay heartbeats until the connection is dropped."""
+    """Size in bytes of the chunks in which weights are sent. Lower it on slow links, where large
+    chunks delay heartbeats until the connection is dropped."""
     threads: Annotated[int, SOME] = 1
     """CPU threads for training. A new run of a large model uses all of the machine's cores."""
     checkpoint_every: Annotated[int, COUNT] = 0
@@ -43,15 +42,15 @@ class DaemonConfig(Table, frozen=True, kw_only=True):
     """`HOST:PORT`, or a local port, that serves `/healthz`, `/readyz` and `/metrics`; empty: off.
     Under `p2pgan up`, the other nodes use the following ports."""
     tape_mb: Annotated[float, AMOUNT] = 0.0
-    """Size limit in MB of a node's tape, the recording beside the log that `p2pgan logs replay`
-    reads; 0: no tape. A busy node writes about 1 MB a minute."""
+    """Size limit in MB of the recording of a node's protocol events that `p2pgan logs replay`
+    reads; 0: no recording. A busy node writes about 1 MB a minute."""
 
     readers: tuple[str, ...] = ()
-    """Ids whose keys may fetch the log (`p2pgan logs fetch`); `*`: every admitted caller; empty:
-    nobody. Logged losses reveal more about the data than the networks do."""
+    """Ids of the key holders who may fetch this node's log (`p2pgan logs fetch`); `*`: everyone who
+    may connect; empty: nobody. Logged losses reveal more about the data than the networks do."""
     relays: Annotated[int, COUNT] = 256
-    """Maximum number of circuits that a node relays for neighbors that cannot reach each other; a
-    pair needs two. 0: off. The relay cannot read the traffic."""
+    """Maximum number of connections that a node forwards for neighbors that cannot reach each other
+    directly; each such pair needs two. 0: off. The forwarding node cannot read the traffic."""
 
     def _check(self) -> None:
         if self.http:
@@ -72,7 +71,7 @@ def http_place(address: str) -> tuple[str, int]:
         expected="`HOST:PORT` such as `127.0.0.1:9464`, or a port",
         got=f"`{address}`",
         at="daemon.http",
-        hint="`0.0.0.0:PORT` listens on all interfaces",
+        hint="use `0.0.0.0:PORT` to listen on all interfaces",
     )
 
 
@@ -87,14 +86,14 @@ VIEW_SIZES = {"active": (3, 32), "passive": (1, 256)}
 
 
 class MembershipConfig(Table, frozen=True, kw_only=True):
-    """Failure detection in gossip runs; runs with a coordinator use deadlines instead. Unset keys
-    take their values from the preset."""
+    """How gossip nodes detect failed members and admit new ones. Unset timing keys take their
+    values from `membership.preset`. Runs with a coordinator use its deadlines instead."""
 
     preset: Literal["auto", "off", "local", "lan", "wan"] = "auto"
     """Timing for one machine (`local`), one site (`lan`) or several (`wan`). `auto`: `local` under
     `p2pgan up`, `lan` for other daemons, `off` in virtual time."""
     probe_s: Annotated[float | None, POSITIVE] = None
-    """Seconds between a node's probes. It probes its neighbors in turn."""
+    """Seconds between the pings (probes) with which a node checks its neighbors, one at a time."""
     timeout_s: Annotated[float | None, POSITIVE] = None
     """Timeout of a probe, in seconds. It grows to the median response time plus a multiple of the
     spread, if that is longer."""
@@ -115,13 +114,14 @@ class MembershipConfig(Table, frozen=True, kw_only=True):
     settings allow it. All nodes need the same value.
     """
     active: Annotated[int, between(*VIEW_SIZES["active"]), LATER] = 5
-    """Maximum number of neighbors with partial views."""
+    """Maximum number of neighbors of a node, with `membership.views=partial`."""
     passive: Annotated[int, between(*VIEW_SIZES["passive"]), LATER] = 30
-    """Maximum number of other known members with partial views. They replace lost neighbors."""
+    """Maximum number of other members that a node remembers as replacements for lost neighbors,
+    with `membership.views=partial`."""
 
 
 class LogConfig(Table, frozen=True, kw_only=True):
-    """The log of a run."""
+    """How a run's event log is split into files."""
 
     part_bytes: Annotated[int, COUNT] = 67_108_864
     """Size in bytes at which the log starts a new file and compresses the old one to about a tenth;

@@ -86,7 +86,7 @@ Distribution = Constant | Uniform | LogNormal
 
 @dataclass(frozen=True)
 class Classes:
-    """Classes of machines, each with its share of the nodes and its speed."""
+    """Groups of simulated machines: the fraction of the nodes in each group, and its speed."""
 
     shares: tuple[float, ...]
     speeds: tuple[float, ...]
@@ -110,12 +110,12 @@ class Sessions:
 
 @dataclass(frozen=True)
 class PerEdge:
-    """Values come from attributes of the overlay's edges."""
+    """Marks that each link's latency or bandwidth is read from its edge in the overlay graph."""
 
 
 @dataclass(frozen=True)
 class Table:
-    """Values come from a CSV file."""
+    """The path of a CSV file that lists each simulated machine's speed or online periods."""
 
     path: str
 
@@ -125,7 +125,9 @@ UNLIMITED: Final = Constant(math.inf)
 
 
 def latency(given_as: float | str, key: str) -> Distribution | PerEdge:
-    """Parses the value of `key` as a message latency in seconds.
+    """Parses a latency setting in seconds, such as `0.05` or `uniform:0.01,0.2`.
+
+    `key` names the setting in errors.
 
     Raises:
         ConfigError: for an unknown form or a negative latency.
@@ -139,7 +141,9 @@ def latency(given_as: float | str, key: str) -> Distribution | PerEdge:
 
 
 def bandwidth(given_as: float | str, key: str) -> Distribution | PerEdge | Home:
-    """Parses the value of `key` as the bandwidth of a connection or machine, in Mbit/s.
+    """Parses a bandwidth setting in Mbit/s, such as `100`, `unlimited` or `home:50,10`.
+
+    `key` names the setting in errors.
 
     Raises:
         ConfigError: for an unknown form or a bandwidth that is not positive.
@@ -162,7 +166,9 @@ def bandwidth(given_as: float | str, key: str) -> Distribution | PerEdge | Home:
 
 
 def speeds(text: str, key: str) -> Constant | LogNormal | Classes | Table:
-    """Parses the value of `key` as the relative speeds of machines.
+    """Parses a setting for the relative speeds of machines, such as `equal` or `lognormal:0.5`.
+
+    `key` names the setting in errors.
 
     Raises:
         ConfigError: for an unknown form, or a speed or share that is not positive.
@@ -182,7 +188,9 @@ def speeds(text: str, key: str) -> Constant | LogNormal | Classes | Table:
 
 
 def sessions(text: str, key: str) -> Sessions | Table | None:
-    """Parses the value of `key` as the online periods of machines; `None` means always online.
+    """Parses a setting for when machines are online; returns `None` if they always are.
+
+    `key` names the setting in errors.
 
     Raises:
         ConfigError: for an unknown form or a duration that is not positive.
@@ -214,7 +222,10 @@ def number(text: str) -> float | None:
 
 @dataclass(frozen=True)
 class _Given:
-    """The text given for a key, with a description of the forms that it may have."""
+    """The text of a setting such as `uniform:1,2`, with helpers to parse it.
+
+    `key` and `forms`, a description of the accepted syntax, are used in errors.
+    """
 
     text: str
     key: str
@@ -277,7 +288,7 @@ class _Given:
         return Constant(value)
 
     def table(self) -> Table:
-        """Returns the table whose path follows the colon."""
+        """Parses `file:PATH`, and returns a reference to that CSV file without reading it."""
         self.check(bool(self.rest), "`file:PATH` with a path")
         return Table(self.rest)
 

@@ -21,7 +21,7 @@ _FACTOR = Range("0, or a number above 1", lambda value: value == 0 or 1 < value 
 
 
 class SwapConfig(Table, frozen=True, kw_only=True):
-    """How `gossip-swap` moves discriminators."""
+    """How neighbors trade their discriminators in the algorithm `gossip-swap`."""
 
     every: Annotated[int, SOME] = 1
     """Rounds between swaps. If shards differ much, a discriminator forgets the other shards within
@@ -66,8 +66,8 @@ class CodecConfig(Table, frozen=True, kw_only=True):
     bits: Annotated[int, between(2, 8), LATER] = 5
     """Bits per sparse value, 2 to 8, before entropy coding."""
     copies: Annotated[int, SOME, LATER] = 16
-    """Number of neighbors for which sparse gossip keeps a reference copy. The other neighbors
-    receive whole networks."""
+    """Number of neighbors to which sparse gossip sends only changes; a node keeps a copy of the
+    weights for each. The other neighbors receive whole networks."""
 
     def _check(self) -> None:
         if self.sparse not in ("auto", "none"):
@@ -75,7 +75,10 @@ class CodecConfig(Table, frozen=True, kw_only=True):
 
 
 def sparse_of(text: str) -> tuple[float, int]:
-    """Parses `top:SHARE` or `rank:R` into a share and a rank, or raises `ConfigError`."""
+    """Parses a value of `codec.sparse` into the fraction of values to send and a matrix rank.
+
+    `top:SHARE` gives `(SHARE, 0)` and `rank:R` gives `(1.0, R)`. Other text raises a `ConfigError`.
+    """
     kind, _, number = text.partition(":")
     share, rank = 0.0, 0
     with suppress(ValueError):
@@ -87,14 +90,14 @@ def sparse_of(text: str) -> tuple[float, int]:
 
 
 class GateConfig(Table, frozen=True, kw_only=True):
-    """Checks of arriving vectors. Sender, id, size, digest and finiteness are always checked."""
+    """Checks that a node applies to received weights before it uses them. Their sender, id, size,
+    checksum and finiteness are always checked."""
 
     norm: Annotated[float, _FACTOR] = 10.0
-    """Reject a vector if the norm of a layer exceeds this multiple of its usual norm, which the
-    receiver learns from accepted vectors; 0: off. With `fl.secure`, the mean is checked and a
-    rejected round is repeated. Lockstep simulations ignore it. New runs of your own single network
-    default to 0.
-    """
+    """Reject received weights if the norm of a layer exceeds this multiple of its usual norm, which
+    the receiver learns from the weights that it has accepted; 0: off. With `fl.secure`, the mean is
+    checked and a rejected round is repeated. Lockstep simulations ignore it. New runs of your own
+    single network default to 0."""
 
 
 class ExchangeConfig(Table, frozen=True, kw_only=True):
@@ -108,15 +111,17 @@ class ExchangeConfig(Table, frozen=True, kw_only=True):
     runs default to `push`.
     """
     fixed_points: bool = True
-    """A permutation may pair a node with itself, as in the thesis."""
+    """With `exchange.draw=permutation`, allow a node to be drawn as its own partner, as in the
+    thesis."""
     fanout: Annotated[int, SOME] = 1
     """Number of neighbors that a node pushes to. More neighbors mix faster, and traffic grows in
     proportion. New `gossip-sites` runs default to 2."""
     probability: Annotated[float, UP_TO_ONE] = 1.0
     """Probability that a node pushes, or asks for a partner, after a round (p in GoSGD)."""
     staleness: str = "none"
-    """`none`, or `polynomial:A`: `gossip` and `gossip-ind` multiply the weight of a vector that is
-    s rounds older than the receiver's by `(1+s)^-A`. In lockstep, no vector is ever older."""
+    """How `gossip` and `gossip-ind` discount outdated networks. `polynomial:A`: a network that is s
+    rounds older than the receiver's counts `(1+s)^-A` times as much; `none`: no discount. In
+    lockstep, no network is ever older."""
     weighting: Annotated[Literal["auto", "samples", "uniform"], LATER] = "auto"
     """A node's weight in `gossip`: its number of images (`samples`), or `uniform`. `auto`:
     `samples` for your own images, unless a `robust` setting is on."""
@@ -135,7 +140,7 @@ class ExchangeConfig(Table, frozen=True, kw_only=True):
 
     @property
     def staleness_exponent(self) -> float:
-        """The exponent A of `polynomial:A`; 0 for `none`, and NaN for an invalid value."""
+        """The number A in `staleness = "polynomial:A"`; 0 for `none`, and NaN if it is invalid."""
         if self.staleness == "none":
             return 0.0
         name, _, exponent = self.staleness.partition(":")

@@ -18,7 +18,7 @@ _TYPE_NAMES = {str: "text", int: "integer", float: "number", bool: "boolean", tu
 
 
 class Setting(msgspec.Struct, frozen=True):
-    """One key of the configuration."""
+    """The documentation of one configuration key: its type, choices, default and meaning."""
 
     key: str
     type: str
@@ -30,7 +30,7 @@ class Setting(msgspec.Struct, frozen=True):
 
     @property
     def table(self) -> str:
-        """The name of the key's table; empty for a top-level key."""
+        """The TOML table that holds the key, such as `train`; empty for a top-level key."""
         return self.key.rpartition(".")[0]
 
     @property
@@ -46,12 +46,12 @@ class Setting(msgspec.Struct, frozen=True):
 
 @cache
 def settings() -> tuple[Setting, ...]:
-    """Returns all settings, table by table."""
+    """Returns the documentation of every configuration key, grouped by TOML table."""
     return tuple(one for name, table in _tables().items() for one in _settings_of(table, name))
 
 
 def table_meanings() -> dict[str, str]:
-    """Returns the description of each table by name. The top level has the empty name."""
+    """Returns the description of each TOML table of settings by its name; "" is the top level."""
     return {name: _prose(table.__doc__ or "") for name, table in _tables().items()}
 
 
@@ -78,7 +78,10 @@ def _settings_of(table: type[msgspec.Struct], name: str) -> Iterator[Setting]:
 
 @cache
 def _field_docstrings(module: str) -> dict[tuple[str, str], str]:
-    """Returns the docstrings by class and field, parsed from the source: Python discards them."""
+    """Returns the docstrings of the class fields in `module`, by (class name, field name).
+
+    They are parsed from the source, because Python discards them at run time.
+    """
     return {
         (node.name, ast.unparse(field.target)): _prose(ast.literal_eval(after.value))
         for node in ast.parse(inspect.getsource(sys.modules[module])).body

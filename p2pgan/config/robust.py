@@ -42,7 +42,7 @@ SAME: Final = "same"
 
 @dataclass(frozen=True)
 class RuleText:
-    """A parsed mixing rule: its name and its parameters."""
+    """A parsed aggregation rule such as `trimmed-mean:2`: its name and its numeric parameters."""
 
     name: str
     numbers: tuple[float, ...] = ()
@@ -52,7 +52,7 @@ class RuleText:
 
 
 def rule_text(text: str, key: str) -> RuleText:
-    """Parses the rule that is the value of `key`.
+    """Parses an aggregation rule such as `median` or `krum:2`. `key` names the setting in errors.
 
     Raises:
         ConfigError: for an unknown rule, or for parameters that it does not accept.
@@ -83,7 +83,7 @@ _FACTOR = Range("0, or a factor of at least 1", lambda value: value == 0 or 1 <=
 
 
 class RobustConfig(Table, frozen=True, kw_only=True):
-    """Mixing rules that withstand hostile members."""
+    """Robust aggregation: ways to combine networks that withstand malicious nodes."""
 
     generator: str = "mean"
     """The rule that combines generators: `mean`, `median`, `trimmed-mean:F`, `krum:F`,
@@ -109,14 +109,14 @@ class RobustConfig(Table, frozen=True, kw_only=True):
             rule_text(self.discriminator, "robust.discriminator")
 
     def rule(self, net: Net) -> tuple[str, str]:
-        """Returns the key that sets the mixing rule of `net`, and that rule."""
+        """Returns the key and value of the setting that says how `net` is aggregated."""
         if net == "G" or self.discriminator == SAME:
             return "robust.generator", self.generator
         return "robust.discriminator", self.discriminator
 
     @property
     def is_trusting(self) -> bool:
-        """Whether both networks are averaged without any defense."""
+        """Whether received networks are simply averaged, without any defense against attackers."""
         return not self.score_gate and {self.rule(net)[1] for net in NETS} == {"mean"}
 
 
@@ -139,8 +139,8 @@ AIMED: Final = frozenset({"dissensus", "little"})
 
 
 class AttackConfig(Table, frozen=True, kw_only=True):
-    """Simulated attackers, which poison their vectors or training images but otherwise follow the
-    protocol. Their scores are not counted."""
+    """Simulated attackers, which poison the weights that they send or their training images, but
+    otherwise follow the protocol. Their scores are not counted."""
 
     kind: Literal[
         "none",
@@ -174,8 +174,10 @@ class AttackConfig(Table, frozen=True, kw_only=True):
 
     @property
     def poisoned(self) -> tuple[Net, ...]:
-        """The networks that an attacker alters before it sends them; empty without such an
-        attack."""
+        """The networks (`G`, `D`) whose weights an attacker falsifies before it sends them.
+
+        It is empty without an attack, and for attacks that poison only training images.
+        """
         if self.kind == "none" or self.kind in DATA_KINDS:
             return ()
         return NETS if self.nets == "both" else (self.nets,)

@@ -86,10 +86,9 @@ class RunConfig(Table, frozen=True, kw_only=True):
     batch_size: Annotated[int | None, SOME] = None
     """Images per training step; `None`: the model's default."""
     final: Literal["none", "agree", "average"] = "none"
-    """An optional last step of gossip after training: the nodes `agree` on the best networks, or
+    """An optional phase after gossip training: the nodes `agree` on the best node's networks, or
     `average` theirs until all are nearly equal. New `gossip-sites` runs default to `average`,
-    except under `node start`.
-    """
+    except under `node start`."""
     seed: int = 0
     """The seed of all random numbers in the run."""
     device: Annotated[str, _DEVICE, LOCAL] = "auto"
@@ -136,20 +135,23 @@ class RunConfig(Table, frozen=True, kw_only=True):
             raise ConfigError(
                 message="`exchange_every` and `exchange_epochs` cannot both be set",
                 at="exchange_every, exchange_epochs",
-                hint="give the period in iterations or in passes over the shard",
+                hint="remove one; both set the time between exchanges, in iterations or in epochs",
             )
 
     @property
     def scorer(self) -> str:
-        """The name of the scorer: `score.scorer`, or else the default for the data set."""
+        """The name of the feature network for FID: `score.scorer`, or the data set's default."""
         return self.score.scorer or usual_scorer(self.dataset)
 
     @property
     def uses_labels(self) -> bool:
-        """Whether training tells classes apart, so that nodes must agree on them."""
+        """Whether training uses class labels, so that all nodes need the same list of classes."""
         return self.train.conditional or self.score.scorer == ACCURACY
 
 
 def partition_of(dataset: object, partition: str) -> str:
-    """Returns how images are split among the nodes. `partition` does not apply to sites."""
+    """Returns the label for how a run's images are split among its nodes.
+
+    It is "by site" if each node has its own data set, and otherwise the setting `partition`.
+    """
     return "by site" if str(dataset).partition(":")[0] in ("sites", "own") else partition

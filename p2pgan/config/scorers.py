@@ -35,17 +35,23 @@ SCORERS: Final = (*TRAINED, INCEPTION, RANDOM, RESNET, DINO)
 
 
 def usual_scorer(dataset: str) -> str:
-    """Returns the default scorer of a data set: its trained one, or else `random`.
+    """Returns the name of the default feature network for computing FID on a data set.
+
+    A built-in data set has a trained classifier of the same name. Others get `random`, an untrained
+    network.
 
     Args:
-        dataset: as in the configuration; a path in it does not matter.
+        dataset: the value of the setting `dataset`, such as `mnist` or `folder:PATH`.
     """
     name = dataset.partition(":")[0]
     return name if name in TRAINED else RANDOM
 
 
 def scorer_of(settings: Mapping[str, Any]) -> str:
-    """Returns the scorer named in a log's untrusted settings, or "" if they name none."""
+    """Returns the name of the feature network that a run was scored with, or "" if unknown.
+
+    `settings` come from the run's log and may be malformed.
+    """
     score, dataset = settings.get("score"), settings.get("dataset")
     named = score.get("scorer") if isinstance(score, Mapping) else None
     if isinstance(named, str):
@@ -54,7 +60,7 @@ def scorer_of(settings: Mapping[str, Any]) -> str:
 
 
 class Metric(NamedTuple):
-    """The name, direction and number format with which all views show a score."""
+    """How a score is displayed: its title, whether lower or higher is better, and its format."""
 
     key: str
     """The name of the metric's field in records and summaries."""
@@ -70,7 +76,7 @@ class Metric(NamedTuple):
 
     @property
     def label(self) -> str:
-        """The title with the direction."""
+        """The title and which values are better, such as `FID (lower is better)`."""
         return f"{self.title} ({self.better})" if self.direction else self.title
 
 
@@ -85,30 +91,40 @@ _OF_SINGLE: Final = (
 
 
 def metrics_of(scorer: str) -> dict[str, Metric]:
-    """Returns the metrics that are meaningful for this scorer, by key."""
+    """Returns how to display each score that `scorer` yields, by field name (`fid`, `ms`).
+
+    `ms`, the Inception score or accuracy, is left out if the scorer does not classify.
+    """
     both = _OF_SINGLE if scorer in OF_SINGLE else _OF_GANS
     return {one.key: one for one in both[: 1 if scorer in (*WITHOUT_CLASSES, DISTANCE) else 2]}
 
 
 def networks_of(scorer: str) -> dict[str, str]:
-    """Returns the names of the networks that a run trains, by their letter in records."""
+    """Returns display names for a run's networks, by their key in log records (`g`, `d`).
+
+    `scorer` tells whether the run trains a GAN or a single network.
+    """
     return {"g": "network"} if scorer in OF_SINGLE else {"g": "generators", "d": "discriminators"}
 
 
 def samples_of(scorer: str) -> str:
-    """Returns the word for the items that a score is computed on."""
+    """Returns what scores are computed on: "samples" for a GAN, else "test examples"."""
     return "test examples" if scorer in OF_SINGLE else "samples"
 
 
 def titles_of(scorer: str) -> dict[str, str]:
-    """Returns the display names of `fid` and `ms`."""
+    """Returns the titles of the fields `fid` and `ms`: FID and MS, or loss and accuracy.
+
+    The latter apply if `scorer` is that of a non-GAN network.
+    """
     return {one.key: one.title for one in (_OF_SINGLE if scorer in OF_SINGLE else _OF_GANS)}
 
 
 def worded(document: Any, scorer: str | None = None, *, back: bool = False) -> Any:
-    """Renames `fid` and `ms` to `loss` and `accuracy` in a document; `back` does the reverse.
+    """Returns JSON-like data with the keys `fid` and `ms` renamed to `loss` and `accuracy`.
 
-    The scorer defaults to the document's `scorer` field. Documents of GAN runs are unchanged.
+    This applies only if `scorer`, by default the entry `scorer` of `document`, is that of a non-GAN
+    network. `back` renames in the other direction.
     """
     if scorer is None:
         scorer = document.get("scorer", "") if isinstance(document, dict) else ""

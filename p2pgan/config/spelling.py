@@ -37,21 +37,29 @@ def typed_value(key: str, text: str, at: str) -> Any:
 
 
 def _listed(text: str, value: Any) -> Any:
-    """Returns the value for a list of strings, in which `+1` and `1_0` keep their spelling."""
+    """Returns the value of a list-of-strings setting, given its `text` and its parsed TOML `value`.
+
+    Items that TOML would read as integers, such as `+1` or `1_0`, are kept as they were typed.
+    """
     if isinstance(value, list) and all(type(item) is int for item in value):
         return re.findall(r"[^][,\s]+", re.sub("#.*", "", text))
     return value if isinstance(value, str | list | dict) else text
 
 
 def variable_value(key: str, text: str) -> Any:
-    """Parses an environment variable, dropping the newline and quotes that `.env` files leave."""
+    """Parses the `text` of an environment variable as the value of the setting `key`.
+
+    Surrounding whitespace and quotes, which `.env` files often leave, are removed.
+    """
     text = re.sub(r"""^(["'])(.*)\1$""", r"\2", text.strip())
     is_list = text.startswith("[") and _types().get(key) == {tuple}
     return _listed(text, toml_value(text)) if is_list else text
 
 
 def check_number(key: str, text: str, at: str) -> None:
-    """Rejects ambiguous numbers: `1.000` for an integer key, and `1,000` or `0,5` for any.
+    """Rejects a number whose dot or comma could be either a decimal or a thousands separator.
+
+    Examples are `1.000` for an integer setting, and `1,000` or `0,5` for any numeric setting.
 
     Raises:
         ConfigError: with the possible meanings as its hint.
@@ -90,8 +98,8 @@ def _fitted(key: str, value: Any) -> Any:
     if isinstance(value, str):
         check_number(key, value, key)
         if re.match(r"(\w+:)?[A-Za-z]:[\b\t\n\f\r]", value):
-            hint = "write `/` or two backslashes in a path"
-            raise ConfigError(expected="a path", got=repr(value), at=key, hint=hint)
+            message = f"a backslash in the path {value!r} was read as an escape character"
+            raise ConfigError(message=message, at=key, hint="write `/` or two backslashes instead")
     if types == {tuple}:
         if type(value) in (str, int) and not re.search(r"[][\"]", str(value)):
             return [item.strip() for item in str(value).split(",") if item.strip()]

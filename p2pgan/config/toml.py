@@ -22,9 +22,10 @@ from p2pgan.user_code import OWN, identity, is_own
 
 
 def as_continued(tables: Mapping[str, Any]) -> dict[str, Any]:
-    """Returns the settings with which a stored run resumes.
+    """Returns a stored run's settings, with old defaults filled in for keys that it predates.
 
-    MD-GAN keeps its number of batches, and a large run keeps its full membership table.
+    A run from an older version then resumes as it began: MD-GAN keeps its number of batches, and in
+    a run of over 1,000 nodes every node still tracks all members.
     """
     nodes, members = tables.get("nodes"), tables.get("membership")
     if isinstance(nodes, int) and nodes > TABLE_NODES_MAX and isinstance(members, Mapping):
@@ -36,7 +37,10 @@ def as_continued(tables: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def as_replayed(tables: Mapping[str, Any]) -> dict[str, Any]:
-    """Returns the settings that replay a stored run with the behavior of its version."""
+    """Returns a stored run's settings for replaying it as the version that recorded it behaved.
+
+    Settings without a `revision` are from version 0.1.0, and get revision 1.
+    """
     return {"revision": 1, **as_continued(tables)}
 
 
@@ -100,11 +104,11 @@ and handshakes of that version."""
 
 
 def common_settings(config: RunConfig) -> dict[str, Any]:
-    """Returns the settings that all nodes of a run must share, as plain values by key.
+    """Returns the settings that must be equal at all nodes of a run, as nested plain values.
 
-    The data set is included without its path, which differs between machines. User code is included
-    without its label. A user's model is only marked as such, because handshakes and checkpoints
-    report how two models differ.
+    The data set is included without its path, which differs between machines. User code is
+    identified by its hash. A user's model appears only as `own`, because it is compared elsewhere,
+    with a more detailed error.
     """
     tables: dict[str, Any] = msgspec.to_builtins(config)
     tables["dataset"] = config.dataset.partition(":")[0]
@@ -117,9 +121,10 @@ def common_settings(config: RunConfig) -> dict[str, Any]:
 
 
 def told_settings(config: RunConfig) -> str:
-    """Returns the TOML that a joining node receives.
+    """Returns the run's settings as the TOML text that is sent to a node that joins.
 
-    Version 0.1.0 rejects unknown keys, so newer keys are sent only where they matter.
+    Private paths are removed. Version 0.1.0 rejects unknown keys, so newer keys are included only
+    if the run needs them.
     """
     tables = to_tables(without_places(config))
     _drop_unset(tables, config, ADDED)
@@ -145,7 +150,7 @@ def _drop_unset(tables: dict[str, Any], config: RunConfig, keys: tuple[str, ...]
 
 
 def own_code(config: RunConfig) -> dict[str, str]:
-    """Returns the names of the user's code in a configuration, by key."""
+    """Returns the settings that refer to user code, as a mapping from key to registered name."""
     names = {key: value_of(config, key) or "" for key in CODE_KEYS}
     return {key: name for key, name in names.items() if is_own(name)}
 
@@ -168,7 +173,10 @@ def without_code(config: RunConfig) -> RunConfig:
 
 
 def without_places(config: RunConfig) -> RunConfig:
-    """Returns the configuration for other machines, with private paths cut to their last part."""
+    """Returns `config` without the local paths that other machines should not learn.
+
+    The path of a node's own images is removed, and other private paths are cut to their file name.
+    """
     if config.start_from is not None:
         config = msgspec.structs.replace(config, start_from=Path(config.start_from).name)
     if config.dataset != "own":
@@ -203,7 +211,7 @@ def _keys() -> tuple[str, ...]:
 
 def unknown_key(key: str, at: str) -> ConfigError:
     """Returns the error for an unknown key, with the nearest known key as its hint."""
-    hint = nearest(key, keys()) or "`p2pgan config` lists every key"
+    hint = nearest(key, keys()) or "run `p2pgan config` to list every key"
     return ConfigError(expected="a known configuration key", got=f"`{key}`", at=at, hint=hint)
 
 
@@ -217,7 +225,7 @@ def _explained(error: msgspec.ValidationError, tables: Mapping[str, Any], at: st
         return unknown_key(key, at)
     kind, value = _field_type(place), _value_at(tables, place)
     is_sparse = place == "codec.format" and str(value).startswith(("top:", "rank:"))
-    hint = f"write `codec.sparse={value}`" if is_sparse else ""
+    hint = f"use `codec.sparse={value}` instead" if is_sparse else ""
     expected = _KINDS.get(kind, kind)
     return ConfigError(expected=expected, got=f"`{value}`", at=f"{at}: {place}", hint=hint)
 
@@ -226,7 +234,10 @@ _KINDS = {"int": "a whole number", "float": "a number", "str": "text", "bool": "
 
 
 def _field_type(key: str) -> str:
-    """Describes the type of a key: its choices, or a name that `_KINDS` translates."""
+    """Describes the values that the setting `key` accepts, for an error message.
+
+    For simple types it returns the Python name, such as `int`.
+    """
     kind = next(kind for name, kind, _ in declared(RunConfig) if name == key)
     if get_origin(kind) is tuple:
         return 'a list of strings, such as `["a", "b"]`'
@@ -275,7 +286,7 @@ def tables_of(text: str, at: str) -> dict[str, Any]:
 
 
 def _check_spellings(text: str, at: str) -> None:
-    """Rejects ambiguous floats such as `1.000`, which parses as 1, also in a recipe's grid."""
+    """Rejects numbers in TOML `text` such as `1.000`, which could mean either 1 or 1000."""
     for path, value in flat(tomllib.loads(text, parse_float=str)).items():
         key = re.sub(r"^recipe\.grid\.(vary|variants\.[^.]+)\.", "", path)
         for spelled in value if isinstance(value, list) else [value]:

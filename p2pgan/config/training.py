@@ -52,7 +52,10 @@ class SiteConfig(Table, frozen=True, kw_only=True):
 
     @property
     def _names_groups(self) -> bool:
-        """Whether the user chose a grouping, so that privacy protects whole groups."""
+        """Whether `site.together` explicitly groups images, for example by patient.
+
+        Differential privacy then protects whole groups instead of single images.
+        """
         return self.together not in ("none", "auto")
 
     def _check(self) -> None:
@@ -64,8 +67,9 @@ class SiteConfig(Table, frozen=True, kw_only=True):
 
 
 class PrivacyConfig(Table, frozen=True, kw_only=True):
-    """Differential privacy per image, or per group of `site.together`. Each node decides for
-    itself. With a GAN it needs `p2pgan[privacy]`."""
+    """Differential privacy for each image, or for each group of images (such as a patient's) that
+    `site.together` defines. Each node chooses its own values. Private GAN training needs the extra
+    `p2pgan[privacy]`."""
 
     noise: Annotated[float, AMOUNT] = 0.0
     """Noise multiplier σ: the standard deviation of the noise added to a batch's summed gradients,
@@ -101,8 +105,8 @@ IMAGES_MAX = 10_000
 
 
 class ReplayConfig(Table, frozen=True, kw_only=True):
-    """Generated images that are shown to the discriminator as real. They are the node's own from
-    the last exchange or, with `gossip-samples`, those of other nodes."""
+    """Generated images that are mixed into the discriminator's real batches. A node generates them
+    itself after each exchange or, with `gossip-samples`, receives them from other nodes."""
 
     share: Annotated[float | None, BELOW_ONE] = None
     """Fraction of each real batch that is replaced by generated images. `None`: 0, except that with
@@ -122,8 +126,8 @@ SAMPLED_MAX = 1000
 
 
 class SamplesConfig(Table, frozen=True, kw_only=True):
-    """Sample images, saved as a PNG in `nodes/ID/samples/` at every score. All nodes generate them
-    from the same fixed latents."""
+    """Preview images, saved as a PNG in `nodes/ID/samples/` whenever a generator is scored. All
+    nodes generate them from the same fixed latents."""
 
     images: Annotated[int, between(0, SAMPLED_MAX)] = 8
     """Images per file; 0: none."""
@@ -137,7 +141,7 @@ RELATIVE = 0.8
 
 
 class JudgesConfig(Table, frozen=True, kw_only=True):
-    """How `md-gan` and `gossip-feedback` combine several discriminators."""
+    """How `md-gan` and `gossip-feedback` combine the feedback of several discriminators."""
 
     rule: Literal["mean", "odds", "forgiver-first", "forgiving"] = "mean"
     """`mean` averages the discriminators' losses. `odds` sums their odds, weighted by shard size,
@@ -161,7 +165,10 @@ class JudgesConfig(Table, frozen=True, kw_only=True):
 
     @property
     def generated_share(self) -> float:
-        """The value of `relative`, or its default for the rule."""
+        """The fraction of generated images that discriminators are trained to call real.
+
+        It is `judges.relative` if that is set, and otherwise the default for `judges.rule`.
+        """
         if self.relative is not None:
             return self.relative
         return 0.0 if self.rule == "mean" else RELATIVE
@@ -273,8 +280,9 @@ class ScoreConfig(Table, frozen=True, kw_only=True):
     final_nodes: Annotated[int, SOME] = 10
     """Maximum number of nodes whose final quality is measured, evenly spaced among all nodes."""
     shared: bool = True
-    """Score against the test images of all nodes, by summing masked statistics of each node's own
-    test images. A node needs twice as many test images as the scorer has features."""
+    """Also compute an FID against the test images of all nodes. For that, nodes add up masked
+    feature statistics, and no images are sent. To contribute, a node needs twice as many test
+    images as the scorer has features."""
     discriminators: bool = False
     """Test discriminators on each class at every score, for `p2pgan logs discriminators`."""
     patience: Annotated[int, COUNT, LATER] = 0
@@ -285,8 +293,9 @@ class ScoreConfig(Table, frozen=True, kw_only=True):
 
 
 class EngineConfig(Table, frozen=True, kw_only=True):
-    """How a run uses the machine. These keys change only rounding, but over a long run that acts
-    like another seed. The same threads, blocks and processes repeat a run exactly."""
+    """How a run uses the machine's threads, GPU and disk. These keys affect results only through
+    rounding, but over a long run that acts like another seed. A run repeats exactly with the same
+    `engine.threads`, `engine.block_nodes` and number of processes."""
 
     threads: Annotated[int | None, SOME] = None
     """CPU threads of a simulation; `None`: all available. Daemons use `daemon.threads`."""

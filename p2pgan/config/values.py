@@ -60,7 +60,10 @@ class Table(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def declared(table: type[Table]) -> Iterator[tuple[str, Any, tuple[Any, ...]]]:
-    """Yields the key, type and marks of each field, followed by its own fields if it is a table."""
+    """Yields (dotted key, type, `Annotated` metadata) for each setting in the class `table`.
+
+    A nested table is yielded too, followed by its own settings.
+    """
     own = next(base for base in table.__mro__ if Table in base.__bases__)
     word = own.__name__.removesuffix("Config").lower()
     for name, kind in own.__annotations__.items():
@@ -83,7 +86,10 @@ def _ranges(table: type[Table]) -> list[tuple[str, str, Range]]:
 
 
 def check(ok: bool, field: str, expected: str, value: object) -> None:
-    """Raises a `ConfigError` about the `value` of the key `field` unless `ok` is true."""
+    """Raises a `ConfigError` unless `ok`, saying that the setting `field` has a wrong `value`.
+
+    `expected` describes the valid values.
+    """
     if not ok:
         if isinstance(value, float) and not math.isfinite(value):
             expected += ", and a finite number"

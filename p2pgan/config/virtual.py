@@ -14,8 +14,9 @@ ITERATION_MAX_S = 86_400.0
 
 
 class VirtualConfig(Table, frozen=True, kw_only=True):
-    """Simulated machines, links and faults of `simulate --clock virtual`, all drawn from the seed.
-    Times are in virtual seconds; a round or iteration means its duration at speed 1."""
+    """The simulated machines, links and faults of `simulate --clock virtual`. All randomness comes
+    from the run's seed. Times are in simulated seconds. A time given in rounds or iterations refers
+    to a machine of speed 1."""
 
     train: Literal["networks", "gradient-free", "none"] = "networks"
     """What the nodes train: real `networks`; `gradient-free`, a cheap stand-in on small vectors; or
@@ -35,7 +36,7 @@ class VirtualConfig(Table, frozen=True, kw_only=True):
     """Maximum number of nodes that are scored during the run, evenly spaced among all nodes. At the
     end, all are scored."""
     check: bool = True
-    """Check the invariants after every event."""
+    """Check the protocol's invariants after every simulated event, to detect bugs."""
     check_nodes: Annotated[int, SOME, LATER] = 100
     """Maximum number of nodes whose own invariants are checked, evenly spaced among all nodes. If
     the run has more nodes, the whole overlay is checked once a minute instead of every five
@@ -59,16 +60,16 @@ class VirtualConfig(Table, frozen=True, kw_only=True):
     """Mbit/s per connection and direction: `unlimited`, any form of `virtual.latency_s`, or
     `home:DOWN,UP`, shared by a machine's connections."""
     delay_rounds: Annotated[float, AMOUNT] = 0.0
-    """Delay each vector by a uniformly random time of up to this many rounds; later messages can
-    overtake it. Like all message faults, it applies to gossip only."""
+    """Delay each transfer of weights by a uniformly random time of up to this many rounds; later
+    messages can overtake it. Like all message faults, it applies to gossip only."""
     loss: Annotated[float, CHANCE] = 0.0
-    """Probability that a message or a whole vector is lost."""
+    """Probability that a message, or a whole transfer of weights, is lost."""
     duplication: Annotated[float, CHANCE] = 0.0
-    """Probability that a message or a whole vector arrives twice."""
+    """Probability that a message, or a whole transfer of weights, arrives twice."""
     reordering: Annotated[float, CHANCE] = 0.0
-    """Probability that a message or vector is held back by up to a round."""
+    """Probability that a message or a transfer of weights is held back by up to a round."""
     corruption: Annotated[float, CHANCE] = 0.0
-    """Probability that a message or a single chunk has a flipped bit."""
+    """Probability that a message, or one chunk of a transfer of weights, has a flipped bit."""
 
     crash: Annotated[float, CHANCE] = 0.0
     """Crash probability per iteration (thesis, section 3.3.4: 0.0004)."""

@@ -192,7 +192,7 @@ def test_batches_of_another_type(value: Any) -> None:
         ("loss", "did you mean `train.loss`?"),
         ("node", "did you mean `nodes`?"),
         ("score.sampels", "did you mean `score.samples`?"),
-        ("zzz", "`p2pgan config` lists every key"),
+        ("zzz", "run `p2pgan config` to list every key"),
     ],
 )
 def test_unknown_key(key: str, hint: str) -> None:
