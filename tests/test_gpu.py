@@ -142,6 +142,8 @@ def test_a_gpu_that_is_not_there_is_refused(gpu):
 
 
 def test_the_doctor_compares_the_gpu_with_the_cpu(gpu, tmp_path):
-    result = CliRunner().invoke(app, ["doctor", "--device", "cuda", "--json", "--out", str(tmp_path)])
+    result = CliRunner().invoke(
+        app, ["doctor", "--device", "cuda", "--json", "--out", str(tmp_path)]
+    )
     trials = [one for one in json.loads(result.stdout)["findings"] if "agreement" in one["found"]]
     assert [one["verdict"] for one in trials] == ["ok"] * 4

@@ -40,24 +40,28 @@ class CommandGroup(TyperGroup):
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         """Finds the subcommand, and checks its arguments for common mistakes such as `--lr`.
 
-        It also turns `--resume` without a value into `--resume latest`.
+        It also gives `--resume` without a value the run of `--out`, or else the latest run.
         """
         name, command, words = super().resolve_command(ctx, args)
         if command is None or ctx.resilient_parsing:
             return name, command, words
         options: dict[str, Any] = {flag: one for one in command.params for flag in one.opts}
-        for flag in (word.partition("=")[0] for word in words):
+        flags, own = [word.partition("=")[0] for word in words], type(ctx)(command, ctx, name)
+        for flag in flags:
             if flag in _MISTAKEN and flag not in options and {"--set", "-i"} <= options.keys():
-                ctx.fail(f"No such option: {flag} (hint: {_MISTAKEN[flag]})")
-        if [word.partition("=")[0] for word in words].count("--labels") > 1:
-            ctx.fail(
+                own.fail(f"No such option: {flag} (hint: {_MISTAKEN[flag]})")
+        if flags.count("--labels") > 1:
+            own.fail(
                 "--labels takes one table (hint: start each row's path with its site's folder, or "
                 "save a `metadata.csv` in each site's folder)"
             )
         if "--resume" in words and "--resume" in options and not options["--resume"].is_flag:
             after = words.index("--resume") + 1
             if after == len(words) or words[after].startswith("-"):
-                words = [*words[:after], "latest", *words[after:]]
+                if "--out" in words:
+                    words = ["--resume" if w == "--out" else w for w in words if w != "--resume"]
+                else:
+                    words = [*words[:after], "latest", *words[after:]]
         return name, command, words
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:

@@ -103,9 +103,9 @@ def costs_text(comparison: GridResults, curves: Curves) -> str:
     goals = " or ".join(dict.fromkeys(number_text(goal) for _, goal, _ in rated))
     explanation = (
         f"The cost until the nodes' mean FID first reaches the given multiple of {goals}, the"
-        " final FID of the centralised GAN."
+        " final FID of the centralized GAN."
     )
-    title = "## Bytes until as good as a centralised GAN"
+    title = "## Bytes until as good as a centralized GAN"
     return "\n\n".join((title, explanation, markdown_table(header, rows)))
 
 

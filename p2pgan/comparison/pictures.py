@@ -316,7 +316,7 @@ def _traffic(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None
         groups = drawn.groups(nodes, combination)
         if goal := goal_of(groups, drawn.curves):
             axes.axhline(2 * goal, color=COLOR_OF["centralised"], linestyle=":", linewidth=0.9)
-            explain(axes, "twice centralised", ":")
+            explain(axes, "twice centralized", ":")
             goals.append(goal)
         for group in groups:
             sent = [p for p in over_seeds(drawn.of(group), megabytes, _fid_trained) if p.x > 0]
@@ -338,7 +338,7 @@ def _traffic(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None
         return None
     title = f"FID against bytes sent{on_samples(drawn)}{band(drawn)}"
     title += "; dashed: the last scores of methods that send nothing" if levels else ""
-    title += "; dotted: twice that of centralised" if goals else ""
+    title += "; dotted: twice that of centralized" if goals else ""
     return finish_figure(drawn, figure, "traffic", title, combination)
 
 

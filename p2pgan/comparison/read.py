@@ -201,7 +201,7 @@ class GridResults(msgspec.Struct, frozen=True, kw_only=True):
             return text
         titles, also = titles_of(LOSS), "" if self.scorer else "{} or "
         text = re.sub(r"\b(FID|MS)\b", lambda at: also.format(at[0]) + titles[at[0].lower()], text)
-        text = text.replace("centralised GAN", "centralised run")
+        text = text.replace("centralized GAN", "centralized run")
         text = text.replace("consensus G", "consensus") if self.scorer else text
         return re.sub(r"^(## )?(loss|accuracy) ", lambda at: at[0].title(), text, flags=re.M)
 

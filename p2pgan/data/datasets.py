@@ -139,7 +139,7 @@ def load(
         )
     if kind not in _LOADERS:
         raise DataError(
-            message=f"cannot divide `{name}` among the nodes: it already gives each its own images",
+            message=f"`{name}` already has separate images for each node, so it cannot be split",
             at="--dataset",
         )
     return _LOADERS[kind](data_dir)

@@ -560,7 +560,9 @@ def _group(file: ImageEntry, together: str) -> str:
         return plain(file.inside[-1]).partition(plain(separator))[0]
     if together != "none":
         raise DataError(
-            expected="`none`, `folder` or `name:SEPARATOR`", got=f"`{together}`", at="site.together"
+            expected="`auto`, `none`, `patient`, `folder` or `name:SEPARATOR`",
+            got=f"`{together}`",
+            at="site.together",
         )
     return ""
 
@@ -610,8 +612,8 @@ def _too_few(path: Path | str, count: int, tree: ImageTree | None = None) -> Dat
 
 def _not_parted(path: Path | str, training: int, tests: int) -> DataError:
     return DataError(
-        message=f"cannot split the images: {training} for training and {tests} for tests, but at "
-        f"least 1 and {TEST_MIN} are needed",
+        message=f"the split leaves {training} images for training and {tests} for tests, but "
+        f"training needs at least 1, and tests need {TEST_MIN}",
         at=str(path),
         hint="add more distinct images; duplicates and images of one patient are never separated",
     )

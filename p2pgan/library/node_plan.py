@@ -31,7 +31,7 @@ from p2pgan.overlay.graph import composed
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.images import Say, tell_of_shard
+from p2pgan.run.images import Say
 from p2pgan.run.prepare import prepare, with_model, with_worker
 from p2pgan.text.escaping import shell_word
 from p2pgan.types import COORDINATOR
@@ -95,8 +95,6 @@ def _plan(sources: Sources, options: NodeOptions, say: Say) -> tuple[NodePlan, E
         say(line)
     experiment = prepare(config, data_dir(), say, is_coordinator=is_hub, clock="daemons")
     roles.check_algorithm(experiment)
-    if options.id is not None and options.id in experiment.shards:
-        tell_of_shard(experiment.dataset, experiment.shards[options.id], say)
     overlay = roles.whole_overlay(experiment)
     if options.role is Role.coordinator and COORDINATOR not in experiment.system.hubs:
         raise ConfigError(

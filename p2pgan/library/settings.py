@@ -86,15 +86,17 @@ class ExchangeSettings(TypedDict, total=False):
     runs default to `push`.
     """
     fixed_points: bool
-    """A permutation may pair a node with itself, as in the thesis."""
+    """With `exchange.draw=permutation`, allow a node to be drawn as its own partner, as in the
+    thesis."""
     fanout: int
     """Number of neighbors that a node pushes to. More neighbors mix faster, and traffic grows in
     proportion. New `gossip-sites` runs default to 2."""
     probability: float
     """Probability that a node pushes, or asks for a partner, after a round (p in GoSGD)."""
     staleness: str
-    """`none`, or `polynomial:A`: `gossip` and `gossip-ind` multiply the weight of a vector that is
-    s rounds older than the receiver's by `(1+s)^-A`. In lockstep, no vector is ever older."""
+    """How `gossip` and `gossip-ind` discount outdated networks. `polynomial:A`: a network that is s
+    rounds older than the receiver's counts `(1+s)^-A` times as much; `none`: no discount. In
+    lockstep, no network is ever older."""
     weighting: Literal["auto", "samples", "uniform"]
     """A node's weight in `gossip`: its number of images (`samples`), or `uniform`. `auto`:
     `samples` for your own images, unless a `robust` setting is on."""
@@ -107,7 +109,7 @@ class ExchangeSettings(TypedDict, total=False):
 
 
 class SwapSettings(TypedDict, total=False):
-    """How `gossip-swap` moves discriminators."""
+    """How neighbors trade their discriminators in the algorithm `gossip-swap`."""
 
     every: int
     """Rounds between swaps. If shards differ much, a discriminator forgets the other shards within
@@ -152,13 +154,13 @@ class CodecSettings(TypedDict, total=False):
     bits: int
     """Bits per sparse value, 2 to 8, before entropy coding."""
     copies: int
-    """Number of neighbors for which sparse gossip keeps a reference copy. The other neighbors
-    receive whole networks."""
+    """Number of neighbors to which sparse gossip sends only changes; a node keeps a copy of the
+    weights for each. The other neighbors receive whole networks."""
 
 
 class ReplaySettings(TypedDict, total=False):
-    """Generated images that are shown to the discriminator as real. They are the node's own from
-    the last exchange or, with `gossip-samples`, those of other nodes."""
+    """Generated images that are mixed into the discriminator's real batches. A node generates them
+    itself after each exchange or, with `gossip-samples`, receives them from other nodes."""
 
     share: float | None
     """Fraction of each real batch that is replaced by generated images. `None`: 0, except that with
@@ -174,7 +176,7 @@ class ReplaySettings(TypedDict, total=False):
 
 
 class JudgesSettings(TypedDict, total=False):
-    """How `md-gan` and `gossip-feedback` combine several discriminators."""
+    """How `md-gan` and `gossip-feedback` combine the feedback of several discriminators."""
 
     rule: Literal["mean", "odds", "forgiver-first", "forgiving"]
     """`mean` averages the discriminators' losses. `odds` sums their odds, weighted by shard size,
@@ -228,8 +230,9 @@ class ScoreSettings(TypedDict, total=False):
     final_nodes: int
     """Maximum number of nodes whose final quality is measured, evenly spaced among all nodes."""
     shared: bool
-    """Score against the test images of all nodes, by summing masked statistics of each node's own
-    test images. A node needs twice as many test images as the scorer has features."""
+    """Also compute an FID against the test images of all nodes. For that, nodes add up masked
+    feature statistics, and no images are sent. To contribute, a node needs twice as many test
+    images as the scorer has features."""
     discriminators: bool
     """Test discriminators on each class at every score, for `p2pgan logs discriminators`."""
     patience: int
@@ -240,8 +243,8 @@ class ScoreSettings(TypedDict, total=False):
 
 
 class SamplesSettings(TypedDict, total=False):
-    """Sample images, saved as a PNG in `nodes/ID/samples/` at every score. All nodes generate them
-    from the same fixed latents."""
+    """Preview images, saved as a PNG in `nodes/ID/samples/` whenever a generator is scored. All
+    nodes generate them from the same fixed latents."""
 
     images: int
     """Images per file; 0: none."""
@@ -280,19 +283,22 @@ class SiteSettings(TypedDict, total=False):
 
 
 class CoordinatorSettings(TypedDict, total=False):
-    """Deadlines and checkpoints of `fl-gan` and `md-gan`."""
+    """How long the coordinator of `fl-gan` or `md-gan` waits for workers, and when it saves."""
 
     deadline_first_s: float
-    """Seconds that the coordinator waits for an answer until it has timed enough answers. It waits
-    at least 4 times as long as the slowest answer so far."""
+    """Seconds that the coordinator waits for a worker's result at the start of a run, until it has
+    measured enough response times. It waits at least 4 times as long as the slowest response so
+    far."""
     deadline_min_s: float
-    """Lower limit of the deadline, in seconds."""
+    """The shortest time, in seconds, that the coordinator waits for a worker's result."""
     deadline_spread: float
-    """The deadline is the median response time plus this many spreads, and at least 1.5 times the
-    median. A spread is 1.48 median absolute deviations."""
+    """The coordinator waits for a worker's result for the median response time plus this many
+    standard deviations (estimated as 1.48 median absolute deviations), and at least 1.5 times the
+    median."""
     lost_after_s: float
-    """Seconds after which a silent worker and its discriminator count as lost; at least 4
-    deadlines. Until enough answers have been timed, only a broken connection loses a worker."""
+    """Seconds after which a silent worker and its discriminator count as lost; at least 4 times the
+    deadline for a result. Until enough response times have been measured, a worker counts as lost
+    only if its connection breaks."""
     wait_s: float
     """Seconds that a worker waits for a lost coordinator before it saves and stops."""
     checkpoint_every: int
@@ -370,15 +376,15 @@ class SplitSettings(TypedDict, total=False):
     that changed it (AdaComp, for sparse feedback).
     """
     share: float
-    """Fraction of the feedback values that is sent, largest magnitudes first. Their positions are
-    sent too, so only a fraction below 0.5 saves traffic."""
+    """Fraction of its gradient's values that a worker sends as feedback, largest magnitudes first.
+    Their indices are sent too, so only a fraction below 0.5 saves traffic."""
     images: Literal["float32", "bytes"]
     """Generated batches travel as `float32`, or rounded to `bytes`, which halves the traffic
     between coordinator and workers."""
 
 
 class RobustSettings(TypedDict, total=False):
-    """Mixing rules that withstand hostile members."""
+    """Robust aggregation: ways to combine networks that withstand malicious nodes."""
 
     generator: RuleLike
     """The rule that combines generators: `mean`, `median`, `trimmed-mean:F`, `krum:F`,
@@ -400,8 +406,9 @@ class RobustSettings(TypedDict, total=False):
 
 
 class PrivacySettings(TypedDict, total=False):
-    """Differential privacy per image, or per group of `site.together`. Each node decides for
-    itself. With a GAN it needs `p2pgan[privacy]`."""
+    """Differential privacy for each image, or for each group of images (such as a patient's) that
+    `site.together` defines. Each node chooses its own values. Private GAN training needs the extra
+    `p2pgan[privacy]`."""
 
     noise: float
     """Noise multiplier σ: the standard deviation of the noise added to a batch's summed gradients,
@@ -420,8 +427,9 @@ class PrivacySettings(TypedDict, total=False):
 
 
 class VirtualSettings(TypedDict, total=False):
-    """Simulated machines, links and faults of `simulate --clock virtual`, all drawn from the seed.
-    Times are in virtual seconds; a round or iteration means its duration at speed 1."""
+    """The simulated machines, links and faults of `simulate --clock virtual`. All randomness comes
+    from the run's seed. Times are in simulated seconds. A time given in rounds or iterations refers
+    to a machine of speed 1."""
 
     train: Literal["networks", "gradient-free", "none"]
     """What the nodes train: real `networks`; `gradient-free`, a cheap stand-in on small vectors; or
@@ -441,7 +449,7 @@ class VirtualSettings(TypedDict, total=False):
     """Maximum number of nodes that are scored during the run, evenly spaced among all nodes. At the
     end, all are scored."""
     check: bool
-    """Check the invariants after every event."""
+    """Check the protocol's invariants after every simulated event, to detect bugs."""
     check_nodes: int
     """Maximum number of nodes whose own invariants are checked, evenly spaced among all nodes. If
     the run has more nodes, the whole overlay is checked once a minute instead of every five
@@ -463,16 +471,16 @@ class VirtualSettings(TypedDict, total=False):
     """Mbit/s per connection and direction: `unlimited`, any form of `virtual.latency_s`, or
     `home:DOWN,UP`, shared by a machine's connections."""
     delay_rounds: float
-    """Delay each vector by a uniformly random time of up to this many rounds; later messages can
-    overtake it. Like all message faults, it applies to gossip only."""
+    """Delay each transfer of weights by a uniformly random time of up to this many rounds; later
+    messages can overtake it. Like all message faults, it applies to gossip only."""
     loss: float
-    """Probability that a message or a whole vector is lost."""
+    """Probability that a message, or a whole transfer of weights, is lost."""
     duplication: float
-    """Probability that a message or a whole vector arrives twice."""
+    """Probability that a message, or a whole transfer of weights, arrives twice."""
     reordering: float
-    """Probability that a message or vector is held back by up to a round."""
+    """Probability that a message or a transfer of weights is held back by up to a round."""
     corruption: float
-    """Probability that a message or a single chunk has a flipped bit."""
+    """Probability that a message, or one chunk of a transfer of weights, has a flipped bit."""
     crash: float
     """Crash probability per iteration (thesis, section 3.3.4: 0.0004)."""
     restart_s: float
@@ -502,22 +510,21 @@ class VirtualSettings(TypedDict, total=False):
 
 
 class DaemonSettings(TypedDict, total=False):
-    """Settings of daemons, including simulated ones in virtual time."""
+    """Settings of daemons: nodes that run as separate processes, or in virtual time."""
 
     wait_s: float
     """Seconds to wait for all neighbors before training starts without the missing ones."""
     drain_s: float
     """Seconds that a stopping node waits for its transfers to finish."""
     final_wait_s: float
-    """Seconds to wait for absent nodes before the last step (`final`). Unless this is 0, a node
-    also waits for connected nodes that are still training. A relay that has finished stays up for
-    the same time.
-    """
+    """Seconds to wait for absent nodes before the averaging or vote that follows training
+    (`final`). Unless this is 0, a node also waits for connected nodes that are still training. A
+    finished node that relays others' traffic stays up for the same time."""
     final_round_s: float
-    """Seconds between the rounds of the last step (`final`)."""
+    """Seconds between the rounds of the averaging or vote that follows training (`final`)."""
     chunk_bytes: int
-    """Size in bytes of the frames in which vectors are sent. Lower it on slow links, where large
-    frames delay heartbeats until the connection is dropped."""
+    """Size in bytes of the chunks in which weights are sent. Lower it on slow links, where large
+    chunks delay heartbeats until the connection is dropped."""
     threads: int
     """CPU threads for training. A new run of a large model uses all of the machine's cores."""
     checkpoint_every: int
@@ -532,25 +539,25 @@ class DaemonSettings(TypedDict, total=False):
     """`HOST:PORT`, or a local port, that serves `/healthz`, `/readyz` and `/metrics`; empty: off.
     Under `p2pgan up`, the other nodes use the following ports."""
     tape_mb: float
-    """Size limit in MB of a node's tape, the recording beside the log that `p2pgan logs replay`
-    reads; 0: no tape. A busy node writes about 1 MB a minute."""
+    """Size limit in MB of the recording of a node's protocol events that `p2pgan logs replay`
+    reads; 0: no recording. A busy node writes about 1 MB a minute."""
     readers: list[str] | tuple[str, ...]
-    """Ids whose keys may fetch the log (`p2pgan logs fetch`); `*`: every admitted caller; empty:
-    nobody. Logged losses reveal more about the data than the networks do."""
+    """Ids of the key holders who may fetch this node's log (`p2pgan logs fetch`); `*`: everyone who
+    may connect; empty: nobody. Logged losses reveal more about the data than the networks do."""
     relays: int
-    """Maximum number of circuits that a node relays for neighbors that cannot reach each other; a
-    pair needs two. 0: off. The relay cannot read the traffic."""
+    """Maximum number of connections that a node forwards for neighbors that cannot reach each other
+    directly; each such pair needs two. 0: off. The forwarding node cannot read the traffic."""
 
 
 class MembershipSettings(TypedDict, total=False):
-    """Failure detection in gossip runs; runs with a coordinator use deadlines instead. Unset keys
-    take their values from the preset."""
+    """How gossip nodes detect failed members and admit new ones. Unset timing keys take their
+    values from `membership.preset`. Runs with a coordinator use its deadlines instead."""
 
     preset: Literal["auto", "off", "local", "lan", "wan"]
     """Timing for one machine (`local`), one site (`lan`) or several (`wan`). `auto`: `local` under
     `p2pgan up`, `lan` for other daemons, `off` in virtual time."""
     probe_s: float | None
-    """Seconds between a node's probes. It probes its neighbors in turn."""
+    """Seconds between the pings (probes) with which a node checks its neighbors, one at a time."""
     timeout_s: float | None
     """Timeout of a probe, in seconds. It grows to the median response time plus a multiple of the
     spread, if that is longer."""
@@ -571,25 +578,27 @@ class MembershipSettings(TypedDict, total=False):
     settings allow it. All nodes need the same value.
     """
     active: int
-    """Maximum number of neighbors with partial views."""
+    """Maximum number of neighbors of a node, with `membership.views=partial`."""
     passive: int
-    """Maximum number of other known members with partial views. They replace lost neighbors."""
+    """Maximum number of other members that a node remembers as replacements for lost neighbors,
+    with `membership.views=partial`."""
 
 
 class GateSettings(TypedDict, total=False):
-    """Checks of arriving vectors. Sender, id, size, digest and finiteness are always checked."""
+    """Checks that a node applies to received weights before it uses them. Their sender, id, size,
+    checksum and finiteness are always checked."""
 
     norm: float
-    """Reject a vector if the norm of a layer exceeds this multiple of its usual norm, which the
-    receiver learns from accepted vectors; 0: off. With `fl.secure`, the mean is checked and a
-    rejected round is repeated. Lockstep simulations ignore it. New runs of your own single network
-    default to 0.
-    """
+    """Reject received weights if the norm of a layer exceeds this multiple of its usual norm, which
+    the receiver learns from the weights that it has accepted; 0: off. With `fl.secure`, the mean is
+    checked and a rejected round is repeated. Lockstep simulations ignore it. New runs of your own
+    single network default to 0."""
 
 
 class EngineSettings(TypedDict, total=False):
-    """How a run uses the machine. These keys change only rounding, but over a long run that acts
-    like another seed. The same threads, blocks and processes repeat a run exactly."""
+    """How a run uses the machine's threads, GPU and disk. These keys affect results only through
+    rounding, but over a long run that acts like another seed. A run repeats exactly with the same
+    `engine.threads`, `engine.block_nodes` and number of processes."""
 
     threads: int | None
     """CPU threads of a simulation; `None`: all available. Daemons use `daemon.threads`."""
@@ -613,7 +622,7 @@ class EngineSettings(TypedDict, total=False):
 
 
 class LogSettings(TypedDict, total=False):
-    """The log of a run."""
+    """How a run's event log is split into files."""
 
     part_bytes: int
     """Size in bytes at which the log starts a new file and compresses the old one to about a tenth;
@@ -621,8 +630,8 @@ class LogSettings(TypedDict, total=False):
 
 
 class AttackSettings(TypedDict, total=False):
-    """Simulated attackers, which poison their vectors or training images but otherwise follow the
-    protocol. Their scores are not counted."""
+    """Simulated attackers, which poison the weights that they send or their training images, but
+    otherwise follow the protocol. Their scores are not counted."""
 
     kind: Literal[
         "none",
@@ -693,10 +702,9 @@ class Settings(TypedDict, total=False):
     batch_size: int | None
     """Images per training step; `None`: the model's default."""
     final: Literal["none", "agree", "average"]
-    """An optional last step of gossip after training: the nodes `agree` on the best networks, or
+    """An optional phase after gossip training: the nodes `agree` on the best node's networks, or
     `average` theirs until all are nearly equal. New `gossip-sites` runs default to `average`,
-    except under `node start`.
-    """
+    except under `node start`."""
     seed: int
     """The seed of all random numbers in the run."""
     device: str

@@ -49,7 +49,7 @@ class Mixer(Protocol):
         """Returns the mixer's state for a checkpoint, or `None` if it has none."""
 
     def recall(self, memory: Tensor) -> None:
-        """Restores the state that `memory` returned."""
+        """Restores the mixer's state from a tensor that its `memory` method returned earlier."""
 
 
 class Forgetful:

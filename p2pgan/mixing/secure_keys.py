@@ -240,4 +240,4 @@ def add_mask(key: bytes, sum_P: np.ndarray, *, sign: int = 1) -> None:
 
 
 def _wrong(message: str) -> RemoteProtocolError:
-    return RemoteProtocolError(message=message, at="masks of a round")
+    return RemoteProtocolError(message=message, at="secure aggregation")

@@ -418,4 +418,4 @@ def _miscounted(terms: SumTerms, count: int) -> RemoteProtocolError:
 
 
 def _failed(message: str) -> RemoteProtocolError:
-    return RemoteProtocolError(message=message, at="masks of a round")
+    return RemoteProtocolError(message=message, at="secure aggregation")

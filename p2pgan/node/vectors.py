@@ -350,7 +350,7 @@ class Attacker:
         """The latest vector received from each peer, by network."""
 
     def hear(self, arrivals: Sequence[Arrival]) -> None:
-        """Remembers the weights received from other nodes, if the attack is computed from them."""
+        """Stores each peer's latest weights, if this node simulates an attack that needs them."""
         if self._attack.kind in optional.attacks.AIMED:
             for arrival in arrivals:
                 for net in self._known.keys() & set(arrival.nets):

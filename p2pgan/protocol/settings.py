@@ -218,8 +218,10 @@ class Masks(Protocol):
 
     @property
     def public(self) -> bytes:
-        """This node's public key, from which other nodes derive the masks that they
-        share with it."""
+        """This node's public key for secure aggregation.
+
+        Each peer uses it to derive the random mask that only the two of them know.
+        """
 
     def accepts(self, public: bytes, node: str = "") -> bool:
         """Returns whether `public`, the public key that `node` announced, can be used to derive

@@ -32,6 +32,7 @@ from p2pgan.record.order import Gulps
 from p2pgan.record.parts import is_there
 from p2pgan.record.schema import Record, encode
 from p2pgan.text.decoding import decode
+from p2pgan.text.escaping import shell_word
 
 _ID_BYTES_MAX = 128
 """Well below the 255 bytes that file systems allow a name."""
@@ -286,11 +287,11 @@ def write_text_atomic(path: Path, text: str) -> None:
 def _make_empty(path: Path) -> Path:
     if path.exists() and (not path.is_dir() or any(path.iterdir())):
         problem = "the folder is not empty" if path.is_dir() else "the path is a file"
-        raise RecordError(
-            message=f"cannot start a new run here: {problem}",
-            at=str(path),
-            hint="choose another folder with `--out`; to continue a run, use `--resume RUN`",
-        )
+        hint = "choose another folder with `--out`"
+        if RunDirectory(path).run_toml.is_file():
+            hint += f", or continue that run with `--resume {shell_word(path)}`"
+        message = f"cannot start a new run here: {problem}"
+        raise RecordError(message=message, at=str(path), hint=hint)
     path.mkdir(parents=True, exist_ok=True)
     return path
 

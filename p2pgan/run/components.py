@@ -179,7 +179,7 @@ COMPONENTS: Final = (
     _C("gradient tracking by pushes", "train.tracking", {"average"}, "common_clock",
        hint="`ad-psgd` and `fl-gan` track at their own pace"),
     # Exchanges.
-    _C("travelling moments", TRAVEL, HEARING, loses="weights_only"),
+    _C("traveling moments", TRAVEL, HEARING, loses="weights_only"),
     _C("rounding", ROUNDED, None, "sent_networks", "exact_values"),
     _C("a sparse codec", SPARSE, HEARING - {"split"},
        "sent_networks weights_only member_table one_process", "exact_values"),

@@ -8,7 +8,7 @@ from p2pgan.gan.models import is_mixture
 from p2pgan.run.experiment import Experiment
 
 NOT_COVERED: Final = (
-    "the class names, and the model's size and colour, if they were taken from the images",
+    "the class names, and the model's size and color, if they were taken from the images",
     "with DP-SGD, the number of images or patients",
     "the value range of an array of floats, or of images that a program hands over",
     "the held-out test images, and all that reads them: scores, `best`, early stopping, an audit",

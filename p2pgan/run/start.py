@@ -166,9 +166,9 @@ def _shard(experiment: Experiment, node: str) -> Shard:
 
 
 def _real_fid(experiment: Experiment, nodes: Sequence[str]) -> float:
-    """Returns the FID that real training images get, as a baseline for the generators' FID.
+    """Returns the FID between real training images and test images, as a baseline.
 
-    If `nodes` have test images of their own, it is the mean over those nodes.
+    If nodes have their own test images, it is the mean of the FIDs against each node's.
     """
     scored = [node for node in nodes if node in experiment.generators and node in experiment.tests]
     if not scored:

@@ -150,9 +150,9 @@ def test_a_generator_that_makes_training_images_again(
     assert json.loads(Path("a.json").read_text())["copies"] is None
     result = done("run", "--out", "b.safetensors", "--data", "same")
     assert "training images: " in result.stderr
-    assert "makes training images again" in result.stderr
+    assert "reproduces training images" in result.stderr
     assert json.loads(Path("b.json").read_text())["copies"]["many"]
     assert "same" not in Path("b.json").read_text()
     result = done("run", "--out", "c.safetensors", "--data", "others")
-    assert "makes training images again" not in result.stderr
+    assert "reproduces training images" not in result.stderr
     assert "at others" in complaint(P2PGanError, "run", "--out", "d.pt2", "--data", "others/no")

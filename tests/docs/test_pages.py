@@ -17,7 +17,6 @@ GENERATED = {
     "compatibility",
     "configuration",
     "defaults",
-    "models",
     "records",
     "states",
 }

@@ -89,7 +89,7 @@ def test_the_programs_draws_are_its_own_and_a_newcomer_has_its_generator(graph, 
         while late.status()["received"] < 10:
             assert torch.equal(torch.rand(99), torch.rand(99, generator=twin))
     assert torch.equal(torch.get_rng_state(), twin.get_state())
-    assert "--join takes settings" not in capsys.readouterr().err
+    assert "override those of the run" not in capsys.readouterr().err
     assert late.run.nodes == ["late"]
     assert torch.equal(first.run.sample(2), p2pgan.open(tmp_path / "run").sample(2, node=0))
 

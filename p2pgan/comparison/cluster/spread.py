@@ -220,7 +220,7 @@ class Spread:
             submission.withdraw()
         for submission in self._submissions():
             self._engines[submission.record.engine].cancel(submission)
-        self._watcher.noted("cancelled the jobs; waiting until they end (Ctrl-C skips that)")
+        self._watcher.noted("canceled the jobs; waiting until they end (Ctrl-C skips that)")
         while self._jobs:
             pause(1.0, lambda: False)
             self._poll()

@@ -209,5 +209,5 @@ def _silent(address: str, timeout_s: float) -> TransportError:
     return TransportError(
         message=f"the remote node gave no answer within {timeout_s:g} s",
         at=f"`{address}`",
-        hint="check that a node listens at this address, and that its run lets new nodes join",
+        hint="check that a node listens at this address, and, to join, that its run admits nodes",
     )

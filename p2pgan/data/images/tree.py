@@ -456,7 +456,7 @@ def spellings(root: Path | str, tops: Sequence[str]) -> dict[str, str]:
 
 
 def _named(root: Path, file: ImageEntry, names: dict[str, str]) -> ImageEntry:
-    """Returns `file` labeled with the one class in `names` that is among its parent folders."""
+    """Returns `file`, labeled with the class that one of its parent folders is named after."""
     labels = [plain(folder) for folder in file.others]
     known = [label for label in labels if label in names]
     if len(set(known)) == 1:

@@ -5,8 +5,6 @@ dropped, because it encodes the content of photographs and is worse at telling d
 real ones. A fixed random projection reduces the 256 maps to 64 features. 500 images determine the
 covariance of so few, whereas with all 256 the FID's sampling error hides real differences.
 
-`tools/studies/scorers.py` compares the scorers.
-
 Shape letters: B batch, C channels, H height, W width, M maps, F features.
 """
 

@@ -272,7 +272,7 @@ class MaskingGroup:
         if place > len(nodes):
             raise RemoteProtocolError(
                 message=f"the coordinator named worker {place}, but the run has only {len(nodes)}",
-                at="masks of a round",
+                at="secure aggregation",
             )
         return nodes[place - 1]
 
@@ -320,7 +320,7 @@ class MaskedUpdateWork(UpdateWork):
         if masker is None or relayed.round != self._masked_round:
             raise RemoteProtocolError(
                 message="the coordinator asked for an update that this worker has not prepared",
-                at="masks of a round",
+                at="secure aggregation",
             )
         match relayed.slot:
             case 1:

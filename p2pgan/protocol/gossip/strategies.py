@@ -44,10 +44,11 @@ class Strategy(ABC):
         self.neighborhood, self.exchanges = neighborhood, exchanges
 
     def drawn(self, ready: Sequence[str], taken: Sequence[str] = ()) -> Sequence[str]:
-        """Randomly chooses the peers to send weights to, among the connected peers in `ready`.
+        """Randomly chooses which of the connected peers in `ready` (not empty) get this node's
+        weights.
 
-        `ready` must not be empty. `taken` lists the peers that get the node's other network this
-        round.
+        If the generator and the discriminator go to different peers, `taken` lists those already
+        chosen for one of them. They are chosen again only if too few others remain.
         """
         peers = self.settings.targets(ready, taken)
         assert {*peers} <= {*ready}, f"the draw chose {peers}, some of whom are not ready"

@@ -77,7 +77,7 @@ class Handlers:
                 self._orders.setdefault(order, []).append(obey)
 
     def watch(self, moment: MachineStep) -> None:
-        """Passes an event that a node handled, then its resulting instructions, to their checks."""
+        """Checks one step of a node: the event that it handled, then each of its instructions."""
         for see in self._sees.get(type(moment.event), ()):
             see(moment)
         if not (self._orders or self._reads):
