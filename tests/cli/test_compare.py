@@ -146,9 +146,9 @@ def test_a_setting_beside_the_axes_is_of_another_comparison(
     assert "`iterations` from `4` to `8` and `score.final_samples` from `20`" in told
     assert "at here/compare.toml" in told
     assert "`exchange_every` from `2`" in complaint(app, "--out", "here", "--exchange-every", "3")
-    assert "with axes alone, the settings there are taken" in told
+    assert "to extend" in told
     monkeypatch.setenv("P2PGAN_ITERATIONS", "8")
-    assert "expected `iterations` to be `4`" in complaint(app, "--out", "here", "--seeds", "2")
+    assert "`iterations` from `4`" in complaint(app, "--out", "here", "--seeds", "2")
 
 
 def test_one_node_that_has_no_run_is_told(app: typer.Typer) -> None:

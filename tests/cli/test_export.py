@@ -113,7 +113,7 @@ def test_nodes_without_a_generator() -> None:
     one_node(msgspec.structs.replace(PLAIN, nodes=2))
     ask = ("--out", "g.pt2", "--node")
     assert "`0`, `1`" in complaint(RecordError, "run", *ask, "7")
-    assert "no file" in complaint(CheckpointError, "run", *ask, "1")
+    assert "does not exist" in complaint(CheckpointError, "run", *ask, "1")
     save_run(Path("none"), PLAIN, {})
     assert "saved networks" in complaint(RecordError, "none", "--out", "g.pt2")
     assert not Path("g.pt2").exists()
@@ -131,10 +131,10 @@ def test_of_md_gan_the_coordinator_has_the_generator() -> None:
     save_run(Path("run"), config, networks)
     assert "node coordinator" in done("run", "--out", "g.pt2").stderr
     text = complaint(CheckpointError, "run", "--out", "h.pt2", "--node", "0")
-    assert "the coordinator has the generator" in text
+    assert "coordinator's checkpoint" in text
     save_run(Path("worker"), config, {"0": discriminator})
     text = complaint(CheckpointError, "worker", "--out", "h.pt2")
-    assert "the coordinator has the generator" in text
+    assert "coordinator's checkpoint" in text
 
 
 def test_a_generator_that_makes_training_images_again(

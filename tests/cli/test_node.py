@@ -333,7 +333,7 @@ def test_an_address_that_is_none_is_refused_before_anything_is_made(
     words = ("--id", "A", "--overlay", str(two), "--out", str(out))
     result = p2pgan("start", *words, option, "tcp://127.0.0.1:999999")
     assert isinstance(result.exception, P2PGanError)
-    assert f"got `tcp://127.0.0.1:999999` - at {option} (hint: such as" in str(result.exception)
+    assert f"got `tcp://127.0.0.1:999999` - at {option} (hint: " in str(result.exception)
     assert not out.exists()
 
 

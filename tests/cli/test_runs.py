@@ -104,4 +104,4 @@ def test_without_runs():
     shutil.rmtree("runs")
     assert (run("runs").exit_code, json.loads(run("runs --json").stdout)) == (0, [])
     assert "p2pgan simulate" in run("logs summary").exception.hint
-    assert run("runs nowhere").exception.got == "no such folder"
+    assert run("runs nowhere").exception.at == "nowhere"

@@ -136,9 +136,7 @@ def test_a_replay_is_the_same(app: typer.Typer, tmp_path: Path) -> None:
     result = run(app, "--replay", "first", "--out", "second")
     assert result.exit_code == 0
     count = len((tmp_path / "first/events.jsonl").read_text().splitlines())
-    assert (
-        result.stderr.splitlines()[-1] == f"the replay produced the same as first: {count} records"
-    )
+    assert result.stderr.splitlines()[-1] == f"the same as first: {count} records"
 
 
 def test_logs_replay_plays_the_whole_run_again_and_leaves_nothing(

@@ -80,5 +80,5 @@ def test_a_late_site_fetches_networks_and_does_not_resume_alone(tmp_path, monkey
     assert made[0] > 100
     with start(1, "--resume") as alone:
         assert alone.wait() == 1
-    assert "no neighbor to resume with" in alone.output
+    assert "daemon.wait_s=0" in alone.output
     assert rounds(1) == made

@@ -70,7 +70,7 @@ def test_nodes_with_other_networks_refuse_each_other_and_both_say_why(graph, cap
 def test_a_newcomer_needs_its_own_copy_of_the_same_networks(member, monkeypatch):
     join, name = f"node start --join {member.address} --out late", member.run.settings["model"]
     assert f"your own copy of the networks `{name}`" in str(command(join).exception)
-    assert "is other code" in str(command(f"{join} --model {__name__}:other").exception)
+    assert "at --join, model" in str(command(f"{join} --model {__name__}:other").exception)
     Path("theirs.py").write_text("open('ran', 'w').close()")
     told, source = joining.settings_of, "theirs.py:code"
     for named in (
@@ -79,7 +79,7 @@ def test_a_newcomer_needs_its_own_copy_of_the_same_networks(member, monkeypatch)
     ):
         changed = {"model": "mlp-digits"} | named
         monkeypatch.setattr(joining, "settings_of", lambda c, changed=changed: told(c) | changed)
-        assert "is never loaded" in str(command(join).exception), named
+        assert "never loads" in str(command(join).exception), named
     assert not Path("ran").exists()
 
 
@@ -108,5 +108,5 @@ def test_a_node_with_dropout_resumes_to_the_bit(until):
 def test_a_run_directory_holds_one_pair_of_networks(graph):
     common = QUICK | {"overlay": graph, "out": "run"}
     p2pgan.Node(0, model=pair, **common).start().stop()
-    with pytest.raises(p2pgan.CheckpointError, match="networks"):
+    with pytest.raises(p2pgan.CheckpointError, match="differs"):
         p2pgan.Node(1, model=other, **common).start()

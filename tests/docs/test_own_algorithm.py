@@ -43,7 +43,7 @@ def test_simulations(options):
 
 def test_a_run_with_a_rule_is_played_again_with_its_file():
     done(f"simulate --algorithm fl-gan {RULE} --clock virtual --no-pictures {BRIEF}")
-    with pytest.raises(AssertionError, match="your own copy"):
+    with pytest.raises(AssertionError, match="never loads"):
         done("logs replay run")
     assert "the same" in done(f"logs replay run {RULE}")
 

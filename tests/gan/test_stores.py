@@ -176,5 +176,5 @@ def test_a_store_goes_on_where_another_stood() -> None:
 
 
 def test_what_is_of_another_size_is_refused() -> None:
-    with pytest.raises(ValueError, match="bytes of images"):
+    with pytest.raises(ValueError, match="wrong size"):
         stores(StoreSettings(images=4, share=None)).take(0, packed("1", 10, images=5))

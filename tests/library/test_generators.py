@@ -110,5 +110,5 @@ def test_the_last_never_stands_in_for_the_best(run):
     assert "`last`" in complaint(ConfigError, *asked, "latest")
     keep_best(run, "0")
     assert run.at_checkpoint("best").nodes == ["0"]
-    with pytest.raises(CheckpointError, match="the best networks"):
+    with pytest.raises(CheckpointError, match="no best checkpoint"):
         run.at_checkpoint("best").sample(node=1)

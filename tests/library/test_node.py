@@ -106,7 +106,7 @@ def test_a_taken_address_is_raised_by_start(either_way, tmp_path):
 def test_its_death_is_an_error(tmp_path):
     node = p2pgan.Node(0, out=tmp_path, **ENDLESS).start()
     os.kill(node.status()["pid"], signal.SIGKILL)
-    with pytest.raises(p2pgan.P2PGanError, match="has died"):
+    with pytest.raises(p2pgan.P2PGanError, match="died"):
         node.wait()
 
 

@@ -46,7 +46,7 @@ def test_images_in_memory_are_passed_again_and_the_overlay_file_may_be_gone(tmp_
     play(tmp_path / "a", **settings)
     play(tmp_path / "b", **settings, iterations=8)
     overlay.unlink()
-    with pytest.raises(CheckpointError, match="that the run began with"):
+    with pytest.raises(CheckpointError, match="cannot resume"):
         p2pgan.simulate(resume=tmp_path / "a", data=images // 2, iterations=8)
     for total in (6, 8):
         p2pgan.simulate(resume=tmp_path / "a", data=images.copy(), iterations=total)

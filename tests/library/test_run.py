@@ -55,7 +55,7 @@ def test_an_export_is_compared_with_the_images_in_memory(run, tmp_path):
 
 def test_a_copy_replaces_nothing(run, tmp_path):
     assert run.save(tmp_path).scores == run.scores
-    with pytest.raises(p2pgan.RecordError, match="new or empty"):
+    with pytest.raises(p2pgan.RecordError, match="not empty"):
         run.save(tmp_path)
 
 

@@ -72,7 +72,7 @@ def test_a_mixer_gets_the_vectors_from_before_the_exchange_even_if_it_changes_th
     run = simulate(Algorithm(lambda at: at.neighbors, largest), iterations=2, overlay="ring")
     wanted = [before[[i - 1, i, (i + 1) % 4]].amax(0) for i in range(4)]
     assert torch.equal(generators(run), torch.stack(wanted))
-    with pytest.raises(p2pgan.RecordError, match="no weights"):
+    with pytest.raises(p2pgan.RecordError, match="cannot analyze"):
         mixing_of(RunDirectory.open(run.path))
 
 
@@ -129,11 +129,11 @@ def test_a_median_written_by_a_user_is_the_median(name, settings):
     [
         (Algorithm(mix=mean), {"robust": {"generator": "median"}}, "robust.generator, --algorithm"),
         (Algorithm(mix=mean), {"train": {"tracking": True}}, "train.tracking, --algorithm"),
-        (Algorithm(lambda at: ["9"]), {"clock": "virtual"}, "only neighbors"),
+        (Algorithm(lambda at: ["9"]), {"clock": "virtual"}, "node's neighbors"),
         (
             Algorithm(lambda at: [str((int(at.node) + 1) % 4)]),
             {"robust": {"generator": "median"}},
-            "at least 2 received",
+            "at least 2 neighbors",
         ),
     ],
 )

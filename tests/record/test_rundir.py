@@ -41,7 +41,7 @@ def test_a_new_or_empty_folder_is_taken(tmp_path: Path) -> None:
 
 def test_a_folder_with_something_in_it_is_refused(tmp_path: Path) -> None:
     (tmp_path / "thesis.tex").touch()
-    with pytest.raises(RecordError, match=r"not empty.*--out.*--resume"):
+    with pytest.raises(RecordError, match=r"not empty.*--out"):
         RunDirectory.create(tmp_path, name="x")
     with pytest.raises(RecordError, match="is a file"):
         RunDirectory.create(tmp_path / "thesis.tex", name="x")

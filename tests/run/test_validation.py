@@ -164,7 +164,7 @@ CLIPPED = RobustConfig(generator="clipped-gossip")
             r"at robust.generator",
         ),
         ("fl-gan", {"robust": CLIPPED}, r"at robust.generator"),
-        ("fl-gan", {"robust": BOTH, "nodes": 8}, r"at least 9 workers in a round, got `8`"),
+        ("fl-gan", {"robust": BOTH, "nodes": 8}, r"at least 9 workers.*got `8`"),
         ("fl-gan", {"robust": BOTH, "fl": FederatedConfig(fraction=0.5)}, r"got `5`"),
         ("fl-gan", {"robust": BOTH, "final": "average"}, r"`final=average`"),
         (
@@ -179,7 +179,7 @@ CLIPPED = RobustConfig(generator="clipped-gossip")
         (
             "md-gan",
             {"robust": RobustConfig(generator="krum:2")},
-            r"at least 7 discriminators that judge the same batch, got `3`",
+            r"at least 7 discriminators.*got `3`",
         ),
         (
             "md-gan",

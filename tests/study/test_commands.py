@@ -69,14 +69,14 @@ def test_wrong_tickets_and_a_removed_site_are_refused_on_both_sides(found):
     ticket, expired = invited("b"), invited("c", "--days 1e-9")
     unknown = msgspec.structs.replace(Ticket.of(ticket), secret=bytes(32))
     with start("run a") as a:
-        assert "fixed `seed`" in refusal(f"{joining('b', ticket)} --set seed=77")
+        assert "at seed" in refusal(f"{joining('b', ticket)} --set seed=77")
         with start(joining("b", ticket)) as b:
             wait_until(lambda: "iterations of" in b.output, a, b)
             for wrong, told, logged in [
                 (ticket, "was used already", "was used already"),
                 (expired, "has expired", "has expired"),
                 (unknown, "not recognize this ticket", "nor a ticket of this site"),
-                (invited("c", folder="other"), "another study", "another study's key"),
+                (invited("c", folder="other"), "not the one on the ticket", "another study's key"),
             ]:
                 assert told in refusal(joining("c", wrong))
                 wait_until(lambda: logged in a.output, a)  # noqa: B023

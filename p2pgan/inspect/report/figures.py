@@ -474,7 +474,7 @@ def _told(name: str, node: NodeSummary | None, state: State, scorer: str) -> str
     """Returns a node's tooltip."""
     if node is None:
         return f"{name}: {STATES[state]}"
-    ending = "finished training" if state == "ended" else STATES[state]
+    ending = "training came to the end" if state == "ended" else STATES[state]
     known = [ending, count_text(node.iterations, "iteration")]
     if node.is_scored:
         known.append(f"{titles_of(scorer)['fid']} {figure_text(node.fid)}")

@@ -132,4 +132,4 @@ def test_thumbnails_and_deleted_images_are_no_data(tmp_path: Path) -> None:
 
 
 def test_a_chain_of_single_folders_is_no_class(tmp_path: Path) -> None:
-    assert "folder `me/pets`" in complaint(tmp_path, "me/pets/cat/0.png", "me/pets/dog/0.png")
+    assert "`me/pets`" in complaint(tmp_path, "me/pets/cat/0.png", "me/pets/dog/0.png")

@@ -87,7 +87,7 @@ def test_worker_processes_resume(tmp_path, monkeypatch):
 
 def test_ranks_resume_if_they_are_as_many(tmp_path, room):
     room(2).run(lambda ranks: play(tmp_path, stop=3, ranks=ranks))
-    with pytest.raises(CheckpointError, match="was 2 and is now 1"):
+    with pytest.raises(CheckpointError, match="the run used 2"):
         resume(tmp_path)
     whole, _ = room(2).run(lambda ranks: play(tmp_path / "whole", ranks=ranks))
     assert_same(room(2).run(lambda ranks: resume(tmp_path, ranks))[0], whole)
