@@ -4,8 +4,8 @@ Source: thesis, section 3.3, table 3.1 and figures 3.5, 3.6 (--cnn) and 3.8.
 
     python examples/thesis/adacomp.py
 
-After 4,000 updates AdaComp has 70.2 %, ASGD 62.9 % for 295 times the bytes, and Comp-ASGD 59.6 %;
-ASGD leads after 16,000. The thesis, after 250,000: 97.4, 95.4, 92.1 %. See docs/results/thesis.md.
+The default runs are short and do not converge. `--search --workers 200 --updates 250000` has the
+thesis's size. See docs/results/thesis.md for both.
 """
 
 import argparse
@@ -19,7 +19,7 @@ import p2pgan
 
 METHODS = {"ASGD": "asgd", "Comp-ASGD": "asgd", "AdaComp": "adacomp"}
 RATES = {"ASGD": 0.03, "Comp-ASGD": 0.1, "AdaComp": 0.01}  # the best of --search, for the MLP
-SEARCHED = {"ASGD": (0.01, 0.03, 0.1), "Comp-ASGD": (0.03, 0.1), "AdaComp": (0.003, 0.01)}
+SEARCHED = {"ASGD": (0.03, 0.1), "Comp-ASGD": (0.1,), "AdaComp": (0.003, 0.01)}
 CLASSES = "classes:0.3x100,0.4x10,0.3x1"  # section 3.3.5
 
 

@@ -120,7 +120,7 @@ def compare(
     else:
         base, usual = base_of(sources, named, directory)
         grid = grid_of(base, sources.given(), usual, axes)
-        base = fresh_base(base, grid, sources, directory)
+        base = fresh_base(base, grid, sources, directory, say)
         if left_out := without_a_run(grid):
             say(left_out)
         interrupted, failed = _train(base, grid, directory, track, spread)

@@ -123,7 +123,11 @@ def new_run_values(sources: Sources) -> dict[str, Any]:
 
 
 def fresh_base(
-    base: RunConfig, grid: "Grid", sources: Sources, directory: "ComparisonDirectory"
+    base: RunConfig,
+    grid: "Grid",
+    sources: Sources,
+    directory: "ComparisonDirectory",
+    say: Say = warn,
 ) -> RunConfig:
     """Returns the settings common to a comparison's runs, with tuned defaults filled in.
 
@@ -142,12 +146,11 @@ def fresh_base(
     cells = [planned for planned in plan(base, grid) if planned.cell.seed == grid.seeds[0]]
     if sources.file is not None and RUN_TABLE in read_tables(sources.file):
         return base
-    warn(
-        sources.unread_by_all(
-            with_settings(one.config, best_settings(one.config, given, "all nodes", data_dir()))
-            for one in cells
-        )
-    )
+    if unread := sources.unread_by_all(
+        with_settings(one.config, best_settings(one.config, given, "all nodes", data_dir()))
+        for one in cells
+    ):
+        say(f"warning: {unread}")
     first, *others = (best_settings(cell.config, given, "all nodes", data_dir()) for cell in cells)
     common = {
         key: value for key, value in first.items() if all(o.get(key) == value for o in others)

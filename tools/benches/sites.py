@@ -20,7 +20,8 @@ from torch.utils.flop_counter import FlopCounterMode
 from p2pgan.config.run import RunConfig
 from p2pgan.data.images.arrays import ArrayPart
 from p2pgan.data.memory import hold
-from p2pgan.gan.hardware import arithmetic, calls_on, has_bfloat16
+from p2pgan.gan.cohort import calls_on
+from p2pgan.gan.hardware import arithmetic, has_bfloat16
 from p2pgan.gan.scoring import resnet
 from p2pgan.gan.sites.networks import SiteDiscriminator, new_generator
 from p2pgan.run.defaults import best_settings, with_settings
