@@ -47,6 +47,10 @@ from p2pgan.gan.scoring import sums as sums
 from p2pgan.mixing import common_sum as common_sum
 from p2pgan.protocol.sharing import machines as sharing
 
+# Training on unlike sites
+from p2pgan.gan.sites import task as site_task
+from p2pgan.protocol.gossip import swaps as swaps
+
 # The last step
 from p2pgan.mixing import last_step as last_step
 from p2pgan.protocol.gossip import last_step as last_step_machine
@@ -140,9 +144,11 @@ __all__ = [
     "sentences",
     "sharing",
     "single",
+    "site_task",
     "sparse",
     "streams",
     "sums",
+    "swaps",
     "switch",
     "tape",
     "updates",

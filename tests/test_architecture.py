@@ -479,7 +479,7 @@ CORE = """
 """Where the modules lie that a daemon and the lockstep simulator import, even inside a function.
 None of them is in `p2pgan.optional`."""
 
-CORE_LINES_MAX = 27_500
+CORE_LINES_MAX = 27_000
 
 BUDGETS = {
     "protocol": 9_000, "inspect": 6_200, "sim": 6_600, "gan": 7_400, "daemon": 5_700, "run": 5_700,

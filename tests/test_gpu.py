@@ -117,6 +117,18 @@ def test_an_iteration_never_waits_for_the_gpu(gpu, name):
     assert waits[1] >= waits[2] > 0
 
 
+@pytest.mark.usefixtures("pretrained")
+def test_the_default_model_for_own_images_never_waits_after_its_warm_up(gpu, monkeypatch):
+    monkeypatch.setattr("p2pgan.gan.sites.task._WARM_UP", 0)
+    given = FEATURES["site model"] | {"model": "projected-16-gray", "algorithm": "centralised"}
+    waits = []
+    for every in (1, 1, 3):
+        before = gpu.waits
+        p2pgan.simulate(**SMALL | given | {"iterations": every, "exchange_every": every})
+        waits.append(gpu.waits - before)
+    assert waits[1] >= waits[2] > 0
+
+
 @pytest.mark.parametrize("name", ["default", "site model", "task"])
 def test_a_run_resumes_exports_and_opens_without_the_gpu(tmp_path, name):
     given = FEATURES[name]

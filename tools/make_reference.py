@@ -389,7 +389,8 @@ A node must be able to pair with a node of the previous release that was given t
 `node start` therefore skips the defaults that the handshake compares, such as the site models, the
 classes and the scorer. With a coordinator it skips all rows. It prints the options that you can add
 at every node to get them. With `--algorithm gossip-sites` it skips only the classes, whose names
-peers would learn, and the last step, which would keep newcomers from joining.
+peers would learn, the last step, which would keep newcomers from joining, and the batch size and
+period.
 """
 
 

@@ -79,12 +79,14 @@ class RunConfig(Table, frozen=True, kw_only=True):
     exchange_every: Annotated[int | None, SOME] = None
     """Iterations between exchanges. `None`: derived from `exchange_epochs`, or else 20 (24 for
     `gossip-sites`, 1 for `gossip-swap`, 5 for `gossip-feedback`). New `gossip` runs of more than 20
-    nodes on built-in data default to 5.
+    nodes on built-in data default to 5, and new `gossip-sites` runs of site models to 32 (not
+    under `node start`).
     """
     exchange_epochs: Annotated[float | None, POSITIVE] = None
     """Passes over a node's shard between exchanges. Set this or `exchange_every`, not both."""
     batch_size: Annotated[int | None, SOME] = None
-    """Images per training step; `None`: the model's default."""
+    """Images per training step; `None`: the model's default. New runs of site models take 6,
+    except under `node start`."""
     final: Literal["none", "agree", "average"] = "none"
     """An optional phase after gossip training: the nodes `agree` on the best node's networks, or
     `average` theirs until all are nearly equal. New `gossip-sites` runs default to `average`,
@@ -99,10 +101,11 @@ class RunConfig(Table, frozen=True, kw_only=True):
     defaults: Annotated[Literal["best", "plain"], LOCAL] = "best"
     """`best`: a new run gets the best known values for the keys that you do not set, as `p2pgan
     config` shows them. `plain`: it gets the defaults listed here, which are those of 0.1.0."""
-    revision: Annotated[int, between(1, 3), LOCAL] = 3
+    revision: Annotated[int, between(1, 4), LOCAL] = 4
     """Selects the behavior of older versions for stored runs; leave it unset. Replays of 0.1.0 use
     1, which restores that version's `gossip-ind` partners, norm check and records. Runs stored with
-    2 keep their shorter last step and their way of reading images.
+    2 keep their shorter last step and their way of reading images. Those stored with 3 or less
+    keep their training step for site models.
     """
     train: TrainConfig = TrainConfig()
     exchange: ExchangeConfig = ExchangeConfig()

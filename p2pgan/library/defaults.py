@@ -139,7 +139,7 @@ def fresh_base(
     given = {*flat(sources.given()), *grid.vary, "algorithm"}
     if directory.is_there:
         there = config_from(directory.read().base, at=str(directory.compare_toml))
-        open_keys = ("defaults", *(KEYS if base.defaults == "best" else ()))
+        open_keys = ("defaults", "revision", *(KEYS if base.defaults == "best" else ()))
         return with_settings(
             base, {key: value_of(there, key) for key in open_keys if key not in given}
         )

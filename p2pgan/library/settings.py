@@ -695,12 +695,14 @@ class Settings(TypedDict, total=False):
     exchange_every: int | None
     """Iterations between exchanges. `None`: derived from `exchange_epochs`, or else 20 (24 for
     `gossip-sites`, 1 for `gossip-swap`, 5 for `gossip-feedback`). New `gossip` runs of more than 20
-    nodes on built-in data default to 5.
+    nodes on built-in data default to 5, and new `gossip-sites` runs of site models to 32 (not
+    under `node start`).
     """
     exchange_epochs: float | None
     """Passes over a node's shard between exchanges. Set this or `exchange_every`, not both."""
     batch_size: int | None
-    """Images per training step; `None`: the model's default."""
+    """Images per training step; `None`: the model's default. New runs of site models take 6,
+    except under `node start`."""
     final: Literal["none", "agree", "average"]
     """An optional phase after gossip training: the nodes `agree` on the best node's networks, or
     `average` theirs until all are nearly equal. New `gossip-sites` runs default to `average`,
@@ -718,7 +720,8 @@ class Settings(TypedDict, total=False):
     revision: int
     """Selects the behavior of older versions for stored runs; leave it unset. Replays of 0.1.0 use
     1, which restores that version's `gossip-ind` partners, norm check and records. Runs stored with
-    2 keep their shorter last step and their way of reading images.
+    2 keep their shorter last step and their way of reading images. Those stored with 3 or less
+    keep their training step for site models.
     """
     train: TrainSettings
     exchange: ExchangeSettings

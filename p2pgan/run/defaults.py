@@ -127,6 +127,8 @@ TABLE: Final = (
     _Row(("own images", "over 16 pixels"), {"model": _SITE_MODEL}),
     _Row(("own images",), {"model": _SMALL_MODEL}),
     _Row(("site model",), {"algorithm": "gossip-sites"}),
+    _Row(("site model",), {"batch_size": 6}),
+    _Row(("gossip-sites", "site model"), {"exchange_every": 32}, unless=("period in passes",)),
     _Row(("gossip-sites",), {"codec.format": "int8"}),
     _Row(("gossip-sites",), {"exchange.draw": "push", "exchange.fanout": 2},
         unless=("other draw",)),
@@ -359,7 +361,8 @@ def _held_back(config: RunConfig, shell: Shell) -> set[object]:
         return set()
     if chosen.name == "gossip-sites" or is_site_model(config.model):
         # Conditional training would reveal the class names, and a last step blocks late joins.
-        return {"train.conditional", "final"}
+        # Nodes of version 0.2.0 have the plain batch size and period.
+        return {"train.conditional", "final", "batch_size", "exchange_every"}
     if is_single(config.model):
         return set()
     if chosen.has_coordinator:  # its handshake holds all settings

@@ -31,7 +31,6 @@ from p2pgan.gan.models import PROJECTED, is_mixture
 from p2pgan.gan.scoring import resnet
 from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.gan.sites.groups import Groups
-from p2pgan.gan.sites.task import SiteTask
 from p2pgan.gan.stores import Store, Stores, StoreSettings, origin_of
 from p2pgan.gan.tasks import Task
 from p2pgan.run.batches import PrivacyCost, PrivateBatches, RealBatches, ShardBatches
@@ -258,14 +257,18 @@ class Experiment(RunPlan):
             Groups.of(data.images, labels, self.shards[node], shape, stream(seed, node, "clusters"))
             for node in nodes
         ]
-        curves = loss(self.config.train.loss)
-        return SiteTask(
+        # Each site whitens by its own images, so discriminators that are exchanged must do without.
+        exchanged = (*self.algorithm.mixed, *self.algorithm.swapped)
+        is_whitened = self.config.revision > 3 and "D" not in exchanged
+        return optional.site_task.SiteTask(
             nodes=nodes,
             groups=[one.to(self.device) for one in groups],
             table=table,
-            loss=curves,
+            loss=loss(self.config.train.loss),
             backbone=backbone,
             precision=self.config.train.precision,
+            images=data.images,
+            shards=[self.shards[node] for node in nodes] if is_whitened else (),
         )
 
     def _release(self, node: str) -> Tensor:

@@ -138,6 +138,11 @@ def test_axes_alone_extend_what_is_there(app: typer.Typer, tmp_path: Path) -> No
     assert "0 runs to train; 4 runs already there" in run(app, "--out", "here").stderr
 
 
+def test_a_comparison_of_an_older_revision_goes_on(app: typer.Typer) -> None:
+    run(app, *SMALL, "--set", "revision=3")
+    assert "0 runs to train; 2 runs already there" in run(app, *SMALL).stderr
+
+
 def test_a_setting_beside_the_axes_is_of_another_comparison(
     app: typer.Typer, monkeypatch: pytest.MonkeyPatch
 ) -> None:

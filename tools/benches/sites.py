@@ -1,12 +1,14 @@
 """The default model for 64 x 64 images, on one node, against the ceiling and two plain loops.
 
-    python -m tools.benches.sites [--compile]
+    python -m tools.benches.sites [--compile | --daemon]
 
 The plain loops have the same networks and the hinge loss, but none of our augmentation, clusters
-or energy distance. The tuned one has autocast and channels-last.
+or energy distance. The tuned one has autocast and channels-last. `--daemon` instead times a real
+daemon with one thread and with two.
 """
 
 import sys
+import tempfile
 import time
 from collections.abc import Callable
 from functools import partial
@@ -26,9 +28,10 @@ from p2pgan.gan.scoring import resnet
 from p2pgan.gan.sites.networks import SiteDiscriminator, new_generator
 from p2pgan.run.defaults import best_settings, with_settings
 from p2pgan.run.prepare import prepare
+from tools.benches import training_share
 from tools.benches.worker import convolution_gflops
 
-CPU, BATCH, STEPS = torch.device("cpu"), 12, 8
+CPU, BATCH, STEPS = torch.device("cpu"), 6, 12
 
 
 def ours(threads: int) -> Callable[[int], object]:
@@ -74,7 +77,29 @@ def plain(*, is_tuned: bool, is_compiled: bool = False) -> Callable[[int], objec
     return train
 
 
+def daemon(threads: int) -> float:
+    """Returns the iterations per second of a daemon that trains alone, after its warm-up."""
+    with tempfile.TemporaryDirectory() as folder:
+        images = np.random.default_rng(0).integers(256, size=(300, 64, 64), dtype=np.uint8)
+        np.savez(Path(folder, "site.npz"), images=images)
+        settings = {
+            "nodes": 1,
+            "dataset": f"sites:{folder}",
+            "model": "projected-64-gray",
+            "batch_size": BATCH,
+            "train": {"loss": "hinge", "precision": "bfloat16"},
+            "daemon": {"threads": threads},
+        }
+        workload = training_share.Workload(name="", settings=settings, iterations=340, skipped=280)
+        return training_share.run(workload, "gossip-sites", Path(folder)).wall
+
+
 def main() -> None:
+    if "--daemon" in sys.argv:
+        pairs = [(daemon(2), daemon(1)) for _ in range(3)]
+        told = ", ".join(f"{two:.1f} : {one:.1f}" for two, one in pairs)
+        print(f"two cores are {median(two / one for two, one in pairs):.2f} times as fast ({told})")
+        return
     sides = {"ours": ours(1), "two cores": ours(2)}
     sides |= {"usual loop": plain(is_tuned=False), "tuned loop": plain(is_tuned=True)}
     if "--compile" in sys.argv:

@@ -41,6 +41,8 @@ class Workload:
     name: str
     settings: Mapping[str, Any]
     iterations: int
+    skipped: int = 0
+    """The first iterations, which are not timed."""
 
 
 WORKLOADS: Final = (
@@ -111,7 +113,8 @@ def run(workload: Workload, algorithm: str, data_dir: Path, keys: str = "auto") 
             say=print,
         )
         assert not done.failed, done.failed
-        found = [speed(rounds_of(done.directory, str(node))) for node in range(NODES)]
+        rounds = [rounds_of(done.directory, str(node)) for node in range(settings["nodes"])]
+        found = [speed([one for one in own if one[0] >= workload.skipped]) for own in rounds]
     return Speed(*(statistics.mean(column) for column in zip(*found, strict=True)))
 
 

@@ -26,7 +26,7 @@ _AT_ONCE: Final = 100
 _CLUSTER_USUAL, _CLUSTER_MIN = 100, 16
 """The target and the minimum number of images per cluster. A smaller cluster would leak them."""
 
-_AXES: Final = 12
+_AXES: Final = 24
 _SIZE_UNIT: Final = 10_000
 """The number of images that counts as 1 in the table, to keep its values as small as weights."""
 

@@ -1,12 +1,16 @@
 """The training step of the site models, with ordinary modules and autograd.
 
 A node begins with a short warm-up, in which the generator learns the rough look of each group by
-regression on pixels. After it, the generator plays against the discriminator's heads, and also
-minimizes the energy distance between a real and a generated batch, which keeps its images varied.
+regression on pixels: each real image is *paired* with a latent that describes it. After that, the
+generator plays against the discriminator's heads, and also minimizes the energy distance between a
+real and a generated batch, which keeps its images varied. Pairing goes on at first, for a
+shrinking share of each batch.
 
 Shape letters: B batch, C H W image, A axes of a cluster.
 """
 
+import itertools
+import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final, cast
@@ -20,21 +24,31 @@ from p2pgan import optional
 from p2pgan.gan.hardware import arithmetic, has_bfloat16
 from p2pgan.gan.losses import Curve, Loss
 from p2pgan.gan.scoring import resnet
+from p2pgan.gan.sites._distances import energy_distance, relative_errors, roughness_distance
+from p2pgan.gan.sites._features import Features, whitening
 from p2pgan.gan.sites.groups import Groups, SizeTable
 from p2pgan.gan.sites.networks import VIEW, SiteDiscriminator, SiteGenerator, views_of
 from p2pgan.gan.tasks import Losses
 from p2pgan.gan.training_step import Block, Feed
+from p2pgan.pixels import to_float
 
-_WARM_UP: Final = 128
+_WARM_UP: Final = 256
 """The number of warm-up iterations. It is a power of two, so its fractions add up exactly."""
 
 _PLACE_SHARE: Final = 0.95
-"""The correlation between a latent and an image's coordinates in its cluster during warm-up."""
+"""The correlation between a latent and the coordinates of its paired image in their cluster."""
 
-_PIXEL_WEIGHT, _ENERGY_WEIGHT, _LESSON_WEIGHT = 20.0, 15.0, 60.0
+_PAIRED_PASSES: Final = 80
+"""The passes over a node's images after which none is paired. Pairs speed up early training, but in
+the long run they would teach the generator its images by heart."""
+
+_BASIC_AXES: Final = 12
+"""The number of coordinates that describe an image in the basic step; see `SiteTask.shards`."""
+
+_WHITENING_BATCHES, _WHITENING_BATCH = 12, 8
+_WARM_UP_WEIGHT, _PAIR_WEIGHT, _ROUGHNESS_WEIGHT = 20.0, 40.0, 15.0
+_ENERGY_WEIGHT, _LESSON_WEIGHT = 15.0, 60.0
 _ZOOM, _SHIFT = 0.4, 6
-_FEATURE_SCALES: Final = (0.29, 0.39, 0.4)
-"""The factors that scale the pretrained network's three stages to a mean square of about 1."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -51,6 +65,12 @@ class SiteTask:
     lessons: list[tuple[Tensor, Tensor, Tensor, float]] = field(default_factory=list)
     """The distillation targets of each coming iteration: noise, codes, target images and a
     weight."""
+    images: np.ndarray = field(default_factory=lambda: np.empty(0))
+    shards: Sequence[np.ndarray] = ()
+    """Each node's indices into the uint8 `images`. If empty, nodes take the *basic step*, which
+    has half the warm-up, and no later pairs, roughness distance or whitening."""
+    _frozen: list[Features] = field(default_factory=list, init=False)
+    _whitenings: dict[int, list[tuple[Tensor, Tensor]]] = field(default_factory=dict, init=False)
 
     def __post_init__(self) -> None:
         weight = self.backbone and self.backbone.first.weight
@@ -86,12 +106,18 @@ class SiteTask:
             )
             sizes = networks[0].module.get_buffer("sizes")
             self.table.write(sizes, self.nodes[index], self.groups[index].sizes_KJ)
-            warming = (1 - float(networks[1].module.get_buffer("warmth"))) * _WARM_UP
+            warming = (1 - float(networks[1].module.get_buffer("warmth"))) * self._warm_up
+            # The discriminator's steps count the iterations since the warm-up.
+            first = -math.ceil(warming) if warming > 0 else block.critics.player.steps
             losses = [
-                self._iterate(block, feed, index, networks, is_warming=step < warming)
+                self._iterate(block, feed, index, networks, first + step)
                 for step in range(iterations)
             ]
         return Losses.mean_of(losses)
+
+    @property
+    def _warm_up(self) -> int:
+        return _WARM_UP if self.shards else _WARM_UP // 2
 
     def _iterate(
         self,
@@ -99,10 +125,12 @@ class SiteTask:
         feed: Feed,
         index: int,
         networks: "tuple[optional.module_game.Bound, optional.module_game.Bound]",
-        *,
-        is_warming: bool,
+        step: int,
     ) -> tuple[Tensor, Tensor]:
-        """Runs one iteration, and returns the discriminator's and the generator's loss."""
+        """Runs one iteration, and returns the discriminator's and the generator's loss.
+
+        `step` counts from the end of the warm-up, and is negative during it.
+        """
         made_by, judged_by = networks
         generator, discriminator = made_by.module, judged_by.module
         assert isinstance(generator, SiteGenerator)
@@ -114,18 +142,23 @@ class SiteTask:
         _, slots, per_slot = self.table.shape
         slot = self.table.slot(self.nodes[index])
         code = generator.code((labels * slots + slot) * per_slot + clusters)
-        if is_warming:
-            discriminator.warmth.add_(1 / _WARM_UP)
-            # The first latents tell roughly where the image lies in its cluster.
-            share_BA, along_BA = _PLACE_SHARE * (places_BA != 0), noise[:, : places_BA.shape[1]]
-            along_BA.mul_((1 - share_BA**2).sqrt()).add_(share_BA * places_BA)
-            with arithmetic(self.precision, real.device):
-                loss_g = _PIXEL_WEIGHT * (generator.decode(noise, code) - real).abs().mean()
-            loss_d = real.new_zeros(())
+        # The first latents of a paired image tell roughly where it lies in its cluster.
+        paired = self._paired(index, step, len(real))
+        places_BA = places_BA[:paired, : None if self.shards else _BASIC_AXES]
+        share_BA, along_BA = _PLACE_SHARE * (places_BA != 0), noise[:paired, : places_BA.shape[1]]
+        along_BA.mul_((1 - share_BA**2).sqrt()).add_(share_BA * places_BA)
+        with arithmetic(self.precision, real.device):
+            fake = generator.decode(noise, code)
+        errors = relative_errors(real, fake) if self.shards else fake - real
+        if step < 0:
+            discriminator.warmth.add_(1 / self._warm_up)
+            loss_d, loss_g = real.new_zeros(()), _WARM_UP_WEIGHT * errors.abs().mean()
         else:
-            with arithmetic(self.precision, real.device):
-                fake = generator.decode(noise, code)
-            loss_d, loss_g = self._play(block, feed, judged_by, (real, fake), code)
+            loss_d, loss_g = self._play(block, feed, (index, judged_by), (real, fake), code)
+        if step >= 0 and self.shards:
+            loss_g = loss_g + _ROUGHNESS_WEIGHT * roughness_distance(real, fake)
+            lengths = torch.linalg.vector_norm(errors[:paired].flatten(1), dim=1)
+            loss_g = loss_g + _PAIR_WEIGHT * lengths.sum() / (len(real) * real[0].numel() ** 0.5)
         kept = real.new_zeros(())
         if self.lessons:
             *lesson, weight = self.lessons.pop()
@@ -141,23 +174,34 @@ class SiteTask:
             block.generator.follow()
         return loss_d.detach(), loss_g.detach()
 
+    def _paired(self, index: int, step: int, batch: int) -> int:
+        """Returns how many images of a batch the generator must reproduce in this step."""
+        if step < 0 or not self.shards:
+            return batch * (step < 0)
+        passes = step * batch / len(self.shards[index])
+        return max(0, math.ceil(batch * (1 - passes / _PAIRED_PASSES)))
+
     def _play(
         self,
         block: Block,
         feed: Feed,
-        judge: "optional.module_game.Bound",
+        node: "tuple[int, optional.module_game.Bound]",
         images: tuple[Tensor, Tensor],
         code: Tensor,
     ) -> tuple[Tensor, Tensor]:
-        """Takes a discriminator step, and returns the discriminator's and the generator's loss."""
-        shown, count = torch.stack(images), len(code)
+        """Takes a discriminator step, and returns the discriminator's and the generator's loss.
+
+        `node` holds the node's index and its discriminator.
+        """
+        (index, judge), shown, count = node, torch.stack(images), len(code)
         if (ada := block.augmenter) is not None:
             shown = torch.cat([ada.draw(one, feed.proportions)(one) for one in shown[:, None]])
         with arithmetic(self.precision, code.device):
             views = _augmented(shown, feed.host_proportions or feed.proportions)
             real = self._features([view[0].detach() for view in views])
             fake = self._features([view[1] for view in views])
-            both = [torch.cat([one, other.detach()]) for one, other in zip(real, fake, strict=True)]
+            seen_real, seen_fake = (self._whitened(index, maps) for maps in (real, fake))
+            both = [torch.cat([a, b.detach()]) for a, b in zip(seen_real, seen_fake, strict=True)]
             logits = judge.module(both, code.repeat(2, 1))
         loss_d = _total(self.loss.real, [each[:count] for each in logits])
         loss_d = loss_d + _total(self.loss.fake, [each[count:] for each in logits])
@@ -165,21 +209,36 @@ class SiteTask:
         if ada is not None:
             ada.adapt(torch.cat(logits, 1)[:count].detach().mean(1)[None])
         with arithmetic(self.precision, code.device):
-            loss_g = _total(self.loss.fooling, judge.module(fake, code))
-        loss_g = loss_g + _ENERGY_WEIGHT * _energy_distance(*images, 16)
+            loss_g = _total(self.loss.fooling, judge.module(seen_fake, code))
+        loss_g = loss_g + _ENERGY_WEIGHT * energy_distance(*images, 16)
         for pair in zip(real, fake, strict=True) if self.backbone else ():
-            loss_g = loss_g + _ENERGY_WEIGHT * _energy_distance(*pair, 4) / len(views)
+            loss_g = loss_g + _ENERGY_WEIGHT * energy_distance(*pair, 4) / len(views)
         return loss_d, loss_g
 
     def _features(self, views: Sequence[Tensor]) -> list[Tensor]:
-        """Returns the discriminator's inputs: the images' pretrained features, or their pixels."""
+        """Returns the images' pretrained features, or their pixels if there is no such network."""
         if self.backbone is None:
             return [view.contiguous(memory_format=torch.channels_last) for view in views]
-        return [
-            maps * scale
-            for view in views
-            for maps, scale in zip(self.backbone.stages(view), _FEATURE_SCALES, strict=True)
-        ]
+        if not self._frozen:
+            self._frozen.append(Features(self.backbone, views[0].shape[1:]))
+        return [maps for view in views for maps in self._frozen[0](view)]
+
+    def _whitened(self, index: int, features: list[Tensor]) -> list[Tensor]:
+        """Whitens features by the statistics of a node's own images, which it never sends."""
+        if self.backbone is None or not self.shards:
+            return features
+        if index not in self._whitenings:
+            shard, batches = self.shards[index], []
+            places = np.linspace(0, len(shard) - 1, _WHITENING_BATCHES * _WHITENING_BATCH)
+            # Multiples of the golden ratio spread the zooms and crops evenly.
+            uniforms = (torch.full((1, 1), 0.618034 * number % 1) for number in itertools.count())
+            for part in np.split(shard[places.astype(int)], _WHITENING_BATCHES):
+                real = torch.from_numpy(to_float(self.images[part])).to(features[0].device)
+                views = _augmented(real.unflatten(0, (2, -1)), uniforms)
+                batches.append(self._features([view.flatten(0, 1) for view in views]))
+            self._whitenings[index] = [whitening(torch.cat(m)) for m in zip(*batches, strict=True)]
+        pairs = zip(features, self._whitenings[index], strict=True)
+        return [functional.conv2d(maps, *weights) for maps, weights in pairs]
 
 
 def _total(curve: Curve, logits: Sequence[Tensor]) -> Tensor:
@@ -203,18 +262,3 @@ def _augmented(images: Tensor, uniforms: Iterator[Tensor]) -> list[Tensor]:
         top, left = (int(share * (wanted + 2 * _SHIFT - VIEW + 1)) for share in (down, across))
         views.append(torch.unflatten(padded[..., top : top + VIEW, left : left + VIEW], 0, (2, -1)))
     return views
-
-
-def _energy_distance(real: Tensor, fake: Tensor, side: int) -> Tensor:
-    """Returns a loss that pulls generated samples toward real ones, and apart from each other.
-
-    The inputs are images or feature maps, which are first pooled to `side` x `side`. The loss is
-    the energy distance up to a constant, divided by the mean distance between real samples.
-    """
-    x, y = (functional.adaptive_avg_pool2d(maps.float(), side).flatten(1) for maps in (real, fake))
-    between, among_real, among_fake = (
-        torch.cdist(a, b, compute_mode="donot_use_mm_for_euclid_dist")
-        for a, b in ((x, y), (x, x), (y, y))
-    )
-    pairs = len(x) * (len(x) - 1)
-    return (2 * between.mean() - among_fake.sum() / pairs) / (among_real.sum() / pairs + 1e-3)

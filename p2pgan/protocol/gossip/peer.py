@@ -8,7 +8,7 @@ After the last iteration it scores, takes the last step if there is one, saves a
 `phases.TRANSITIONS` is its transition table.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Final
 
 import msgspec
@@ -24,7 +24,6 @@ from p2pgan.protocol.gossip.gifts import FETCH_TIMER, Gifts
 from p2pgan.protocol.gossip.pairs import Pairs
 from p2pgan.protocol.gossip.push_sum import PushSum
 from p2pgan.protocol.gossip.strategies import Held, ImagePush, OwnPush, Push, Strategy
-from p2pgan.protocol.gossip.swaps import Swaps
 from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.machine import GATHER_TIMER, Machine
 from p2pgan.protocol.messages import Fetch, Message, News, Readiness
@@ -36,11 +35,11 @@ from p2pgan.record import schema
 
 ROUND_TIMER: Final = "round"
 
-STRATEGIES: Final[Mapping[str, type[Strategy]]] = {
+STRATEGIES: Final[Mapping[str, Callable[..., Strategy]]] = {
     "push": Push,
     "mass": PushSum,
     "pair": Pairs,
-    "swap": Swaps,
+    "swap": lambda *parts, **named: optional.swaps.Swaps(*parts, **named),
     "images": ImagePush,
 }
 """The strategy for each value of `PeerSettings.exchange`."""

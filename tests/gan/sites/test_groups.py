@@ -31,7 +31,8 @@ def test_an_image_is_located_among_the_clusters_of_its_class():
     groups = groups_of(images, labels)
     clusters, places = groups.locate(torch.from_numpy(to_float(images)), torch.from_numpy(labels))
     assert not clusters.any()
-    torch.testing.assert_close(places[:60].T.cov(correction=0), torch.eye(12), atol=1e-4, rtol=0)
+    used = torch.diag((torch.arange(24) < 15).float())  # one axis for every four images
+    torch.testing.assert_close(places[:60].T.cov(correction=0), used, atol=1e-4, rtol=0)
 
 
 def test_equal_images_make_one_cluster():

@@ -10,7 +10,7 @@ import p2pgan
 from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.gan.sites import task
 from p2pgan.record.rundir import RunDirectory, records_of
-from p2pgan.record.schema import VectorSent
+from p2pgan.record.schema import RoundFinished, VectorSent
 from p2pgan.run.results.saved import Run
 from tests.sites import write_shaded
 
@@ -89,15 +89,32 @@ def test_large_images_train_in_bfloat16_too(sites, monkeypatch):
     assert run.sample(2).isfinite().all()
 
 
-def test_the_energy_distance_is_that_of_a_plain_loop():
-    real, fake = torch.linspace(-1, 1, 160).view(2, 5, 1, 4, 4).sin().mul(7).cos()
+@pytest.mark.filterwarnings("ignore:without effect")
+def test_fewer_and_fewer_images_are_paired(sites, monkeypatch):
+    counts, paired = [], task.SiteTask._paired
 
-    def mean(ones, others):
-        pairs = [(a.double() - b).norm() for a in ones for b in others if not torch.equal(a, b)]
-        return sum(pairs) / len(pairs)
+    def counted(self, index, step, batch):
+        counts.append(paired(self, index, step, batch))
+        return counts[-1]
 
-    expected = (2 * mean(real, fake) - mean(fake, fake)) / (mean(real, real) + 1e-3)
-    assert float(task._energy_distance(real, fake, 4)) == pytest.approx(float(expected), rel=1e-5)
+    monkeypatch.setattr(task.SiteTask, "_paired", counted)
+    monkeypatch.setattr(task, "_PAIRED_PASSES", 0.25)
+    simulate(sites, algorithm="centralised", iterations=12, engine={"threads": 1})
+    assert counts[-12:-9] == [4, 4, 4]
+    assert counts[-12:] == sorted(counts[-12:], reverse=True)
+    assert {*counts} == {0, 1, 2, 3, 4}
+
+
+@pytest.mark.usefixtures("pretrained")
+@pytest.mark.filterwarnings("ignore:without effect")
+def test_a_run_of_revision_3_keeps_its_step(sites, monkeypatch):
+    """The losses are those that version 0.2.0 logs, with a warm-up of two iterations."""
+    monkeypatch.setattr(task, "_WARM_UP", 4)
+    settings = {"revision": 3, "iterations": 4, "train": {"precision": "float32"}}
+    run = simulate(sites, model="projected-24-gray", algorithm="centralised", **settings)
+    records = records_of(RunDirectory(run.path))
+    losses = [(r.body.loss_d, r.body.loss_g) for r in records if isinstance(r.body, RoundFinished)]
+    assert [*losses[0], *losses[1]] == pytest.approx([0, 12.576, 4.9562, 174.10], rel=1e-3)
 
 
 @pytest.mark.parametrize("ending", [".pt2", ".safetensors", ".onnx"])

@@ -1,0 +1,52 @@
+"""Distances between real and generated images, which a site model's generator minimizes."""
+
+from typing import Final
+
+import torch
+from torch import Tensor
+from torch.nn import functional
+
+_USUAL_CONTRAST, _CONTRAST_FLOOR = 0.3, 0.03
+_ROUGHNESS_FLOOR: Final = 0.02
+_PATCHES: Final = 4
+"""The number of patches along each side in which roughness is compared."""
+
+
+def energy_distance(real: Tensor, fake: Tensor, side: int) -> Tensor:
+    """Returns a loss that pulls generated samples toward real ones, and apart from each other.
+
+    The inputs are images or feature maps, which are first pooled to `side` x `side`. The loss is
+    the energy distance up to a constant, divided by the mean distance between real samples.
+    """
+    x, y = (_pooled(maps.float(), side).flatten(1) for maps in (real, fake))
+    rows, count = torch.cat([x, y]).double(), len(x)
+    products = rows @ rows.T
+    squares = products.diagonal()[:, None] + products.diagonal() - 2 * products
+    distances, pairs = squares.clamp(min=1e-12).sqrt().float(), count * (count - 1)
+    among_real, among_fake = distances[:count, :count].sum(), distances[count:, count:].sum()
+    return (2 * distances[:count, count:].mean() - among_fake / pairs) / (among_real / pairs + 1e-3)
+
+
+def _pooled(maps: Tensor, side: int) -> Tensor:
+    if maps.shape[-1] % side:
+        return functional.adaptive_avg_pool2d(maps, side)
+    return functional.avg_pool2d(maps, maps.shape[-1] // side)  # the same, but faster
+
+
+def relative_errors(real: Tensor, fake: Tensor) -> Tensor:
+    """Returns the errors of all pixels, scaled so that pale images count as much as vivid ones."""
+    contrast = real.std((2, 3), keepdim=True).mean(1, keepdim=True)
+    return (fake - real) * (_USUAL_CONTRAST / (contrast + _CONTRAST_FLOOR))
+
+
+def roughness_distance(real: Tensor, fake: Tensor) -> Tensor:
+    """Compares how much neighboring pixels differ, image by image, on a logarithmic scale.
+
+    The frozen network hardly sees patterns this fine, so nothing else removes checkerboards.
+    """
+    even = real.shape[-1] // 2 * 2
+    both = torch.cat([real, fake])[..., :even, :even]
+    a, b, c, d = (both[..., row::2, column::2] for row in (0, 1) for column in (0, 1))
+    details = torch.cat([a + b - c - d, a - b + c - d, a - b - c + d], 1)  # Haar wavelets
+    wanted, made = (_pooled(details.abs(), _PATCHES) + _ROUGHNESS_FLOOR).log().chunk(2)
+    return (made - wanted).abs().mean()
