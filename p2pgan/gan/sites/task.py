@@ -234,7 +234,7 @@ class SiteTask:
             uniforms = (torch.full((1, 1), 0.618034 * number % 1) for number in itertools.count())
             for part in np.split(shard[places.astype(int)], _WHITENING_BATCHES):
                 real = torch.from_numpy(to_float(self.images[part])).to(features[0].device)
-                views = _augmented(real.unflatten(0, (2, -1)), uniforms)
+                views = _augmented(torch.unflatten(real, 0, (2, -1)), uniforms)
                 batches.append(self._features([view.flatten(0, 1) for view in views]))
             self._whitenings[index] = [whitening(torch.cat(m)) for m in zip(*batches, strict=True)]
         pairs = zip(features, self._whitenings[index], strict=True)
