@@ -6,7 +6,7 @@
 Each machine has an address from 10.0.0.3 on, a folder that is its home, and `p2pgan`. Root and
 iproute2 are needed.
 
-    python -m tools.reliability.hospitals SITES OUT --case disturbed --iterations 336
+    python -m tools.reliability.hospitals SITES OUT --case disturbed
 
 runs a study of the first three subfolders of `SITES`, with the third site behind a closed port, and
 prints its time and each site's digest. The run directories `OUT/a/study` and so on are kept.
@@ -225,7 +225,7 @@ def main() -> None:
     parser.add_argument("out", type=Path)
     cases = "; ".join(f"{name}: {text}" for name, text in CASES.items()).replace("%", "%%")
     parser.add_argument("--case", choices=CASES, default="calm", help=cases)
-    parser.add_argument("--iterations", type=int, default=336)
+    parser.add_argument("--iterations", type=int, default=672)
     parser.add_argument("--seed", type=int, default=0)
     parser.add_argument("--late-s", type=float, default=200, help="how late `c` starts")
     parser.add_argument("--more", default="", help="further options of `study new`")
