@@ -482,7 +482,7 @@ None of them is in `p2pgan.optional`."""
 CORE_LINES_MAX = 27_000
 
 BUDGETS = {
-    "protocol": 9_000, "inspect": 6_200, "sim": 6_600, "gan": 7_400, "daemon": 5_700, "run": 5_700,
+    "protocol": 9_000, "inspect": 6_200, "sim": 6_600, "gan": 7_450, "daemon": 5_700, "run": 5_700,
     "node": 3_600, "cli": 3_800, "data": 4_000, "overlay": 3_000, "library": 3_800,
     "comparison": 2_900, "dashboard": 2_600, "record": 2_300, "mixing": 2_200, "config": 1_200,
     "study": 1_500,

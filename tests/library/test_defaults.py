@@ -70,7 +70,9 @@ def test_a_node_names_the_options_that_it_holds_back(tmp_path):
 
     scans = str(write_shaded(tmp_path / "scans", "dark"))
     assert advice(data=scans).endswith(": --set algorithm=gossip-sites")
-    assert advice(data=scans, algorithm="gossip-sites") == ""
+    held = advice(data=scans, algorithm="gossip-sites")
+    assert held.endswith(": --set batch_size=6 --set exchange_every=32")
+    assert advice(data=scans, algorithm="gossip-sites", batch_size=6, exchange_every=32) == ""
     assignments = shlex.split(advice(algorithm="md-gan").partition(": ")[2])[1::2]
     followed = Sources({"algorithm": "md-gan"}, assignments=assignments).config()
     simulated = fresh(RunConfig(algorithm="md-gan"), NOTHING, "all nodes")
