@@ -469,12 +469,12 @@ def test_help_waits_for_nothing_slow() -> None:
 
 
 CORE = """
-    __init__ errors files moved optional pixels seeds types user_code text/* config/*
-    compression/codec compression/formats data/batches data/datasets data/partition data/sheets
-    data/types gan/* gan/scoring/* gan/sites/* mixing/* node/* node/work/* overlay/*
-    overlay/formats/nodelink protocol/* protocol/gossip/* protocol/links/* protocol/membership/*
-    protocol/vectors/* record/* run/* run/results/* sim/* sim/lockstep/* sim/parallel/* daemon/*
-    daemon/network/*
+    __init__ errors files moved optional pixels seeds types user_code text.* config.*
+    compression.codec compression.formats data.batches data.datasets data.partition data.sheets
+    data.types gan.* gan.scoring.* gan.sites.* mixing.* node.* node.work.* overlay.*
+    overlay.formats.nodelink protocol.* protocol.gossip.* protocol.links.* protocol.membership.*
+    protocol.vectors.* record.* run.* run.results.* sim.* sim.lockstep.* sim.parallel.* daemon.*
+    daemon.network.*
 """.split()  # noqa: SIM905
 """Where the modules lie that a daemon and the lockstep simulator import, even inside a function.
 None of them is in `p2pgan.optional`."""
@@ -505,7 +505,7 @@ def test_the_core_imports_no_optional_feature() -> None:
         source.inside
         for source in core()
         if source.module in optional.MODULES.values()
-        or not any(Path("/", source.inside).match(f"/{place}.py") for place in CORE)
+        or not any(Path("/", source.inside).match(f"/{p.replace('.', '/')}.py") for p in CORE)
     ]
     assert strangers == []
     read = [source for source in core() if source.inside != "moved.py"]  # a table of old names

@@ -3,7 +3,6 @@
 Shape letters: B batch, C H W image, M feature maps.
 """
 
-from collections.abc import Sequence
 from typing import Any, Final
 
 import torch
@@ -12,6 +11,7 @@ from torch.nn import functional
 
 from p2pgan.gan.convolutions import Products
 from p2pgan.gan.scoring import resnet
+from p2pgan.gan.sites.networks import VIEW
 
 _SCALES: Final = (0.29, 0.39, 0.4)
 """The factors that scale the pretrained network's three stages to a mean square of about 1."""
@@ -35,26 +35,25 @@ class _FirstConvolution(torch.autograd.Function):
 
 
 class Features:
-    """Runs the frozen network on images of one shape, and lets gradients pass to the images."""
+    """Runs the frozen network on gray or color views, and lets gradients pass to the images."""
 
-    def __init__(self, network: resnet.ResNetFeatures, shape_CHW: Sequence[int]) -> None:
+    def __init__(self, network: resnet.ResNetFeatures) -> None:
         # Normalizing an image and repeating its gray channel are linear, so the first convolution
         # absorbs both. Its bias then varies near the borders, where the padding is.
-        weight, self._blocks = network.first.weight, network.blocks
-        zero = weight.new_zeros(1, *shape_CHW)
+        self._network, weight = network, network.first.weight
+        zero = weight.new_zeros(1, 3, VIEW, VIEW)
         gains = (resnet.normalised(zero + 1) - resnet.normalised(zero))[..., :1, :1]
-        self._weight = (weight * gains).sum(1, True) if shape_CHW[0] == 1 else weight * gains
+        self._weights = {1: (weight * gains).sum(1, True), 3: weight * gains}
         self._bias: Tensor = network.first(resnet.normalised(zero))
 
     def __call__(self, images_BCHW: Tensor) -> list[Tensor]:
         """Returns the feature maps after each stage."""
         images_BCHW = images_BCHW.clone(memory_format=torch.channels_last)
-        maps = _FirstConvolution.apply(images_BCHW, self._weight)  # type: ignore[no-untyped-call]
+        weight = self._weights[images_BCHW.shape[1]]
+        maps = _FirstConvolution.apply(images_BCHW, weight)  # type: ignore[no-untyped-call]
         maps = (maps + self._bias).contiguous(memory_format=torch.channels_last)
-        outputs = [functional.max_pool2d(maps, 3, stride=2, padding=1).relu()]
-        for block in self._blocks:
-            outputs.append(block(outputs[-1]))
-        return [maps * scale for maps, scale in zip(outputs[2::2], _SCALES, strict=True)]
+        stages = self._network._stages_after_first(maps)
+        return [maps * scale for maps, scale in zip(stages, _SCALES, strict=True)]
 
 
 def whitening(real_BMHW: Tensor) -> tuple[Tensor, Tensor]:

@@ -13,6 +13,7 @@ import itertools
 import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import Final, cast
 
 import numpy as np
@@ -69,7 +70,6 @@ class SiteTask:
     shards: Sequence[np.ndarray] = ()
     """Each node's indices into the uint8 `images`. If empty, nodes take the *basic step*, which
     has half the warm-up, and no later pairs, roughness distance or whitening."""
-    _frozen: list[Features] = field(default_factory=list, init=False)
     _whitenings: dict[int, list[tuple[Tensor, Tensor]]] = field(default_factory=dict, init=False)
 
     def __post_init__(self) -> None:
@@ -114,6 +114,11 @@ class SiteTask:
                 for step in range(iterations)
             ]
         return Losses.mean_of(losses)
+
+    @cached_property
+    def _frozen(self) -> Features:
+        assert self.backbone is not None
+        return Features(self.backbone)
 
     @property
     def _warm_up(self) -> int:
@@ -176,8 +181,10 @@ class SiteTask:
 
     def _paired(self, index: int, step: int, batch: int) -> int:
         """Returns how many images of a batch the generator must reproduce in this step."""
-        if step < 0 or not self.shards:
-            return batch * (step < 0)
+        if step < 0:
+            return batch
+        if not self.shards:
+            return 0
         passes = step * batch / len(self.shards[index])
         return max(0, math.ceil(batch * (1 - passes / _PAIRED_PASSES)))
 
@@ -219,26 +226,30 @@ class SiteTask:
         """Returns the images' pretrained features, or their pixels if there is no such network."""
         if self.backbone is None:
             return [view.contiguous(memory_format=torch.channels_last) for view in views]
-        if not self._frozen:
-            self._frozen.append(Features(self.backbone, views[0].shape[1:]))
-        return [maps for view in views for maps in self._frozen[0](view)]
+        return [maps for view in views for maps in self._frozen(view)]
 
     def _whitened(self, index: int, features: list[Tensor]) -> list[Tensor]:
         """Whitens features by the statistics of a node's own images, which it never sends."""
         if self.backbone is None or not self.shards:
             return features
         if index not in self._whitenings:
-            shard, batches = self.shards[index], []
-            places = np.linspace(0, len(shard) - 1, _WHITENING_BATCHES * _WHITENING_BATCH)
-            # Multiples of the golden ratio spread the zooms and crops evenly.
-            uniforms = (torch.full((1, 1), 0.618034 * number % 1) for number in itertools.count())
-            for part in np.split(shard[places.astype(int)], _WHITENING_BATCHES):
-                real = torch.from_numpy(to_float(self.images[part])).to(features[0].device)
-                views = _augmented(torch.unflatten(real, 0, (2, -1)), uniforms)
-                batches.append(self._features([view.flatten(0, 1) for view in views]))
-            self._whitenings[index] = [whitening(torch.cat(m)) for m in zip(*batches, strict=True)]
+            self._whitenings[index] = self._fit_whitening(self.shards[index], features[0].device)
         pairs = zip(features, self._whitenings[index], strict=True)
         return [functional.conv2d(maps, *weights) for maps, weights in pairs]
+
+    def _fit_whitening(
+        self, shard: np.ndarray, device: torch.device
+    ) -> list[tuple[Tensor, Tensor]]:
+        """Returns the whitening of each stage's features, from fixed views of a shard."""
+        places = np.linspace(0, len(shard) - 1, _WHITENING_BATCHES * _WHITENING_BATCH, dtype=int)
+        # Multiples of the golden ratio spread the zooms and crops evenly.
+        uniforms = (torch.full((1, 1), 0.618034 * number % 1) for number in itertools.count())
+        batches = []
+        for part in np.split(shard[places], _WHITENING_BATCHES):
+            real = torch.from_numpy(to_float(self.images[part])).to(device)
+            views = _augmented(torch.unflatten(real, 0, (2, -1)), uniforms)
+            batches.append(self._features([view.flatten(0, 1) for view in views]))
+        return [whitening(torch.cat(maps)) for maps in zip(*batches, strict=True)]
 
 
 def _total(curve: Curve, logits: Sequence[Tensor]) -> Tensor:

@@ -21,7 +21,7 @@ def test_features_and_gradients_are_those_of_the_plain_network(channels):
     network.double().requires_grad_(False)
     images = normal(2, channels, 64, 64).tanh().requires_grad_()
     plain = [m * scale for m, scale in zip(network.stages(images), _features._SCALES, strict=True)]
-    fast = _features.Features(network, images.shape[1:])(images)
+    fast = _features.Features(network)(images)
     torch.testing.assert_close(fast, plain)
     torch.testing.assert_close(
         *(torch.autograd.grad(sum(m.square().sum() for m in one), images) for one in (fast, plain))
