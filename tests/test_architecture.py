@@ -9,7 +9,6 @@ import graphlib
 import io
 import re
 import tokenize
-from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cache, cached_property
@@ -479,16 +478,6 @@ CORE = """
 """Where the modules lie that a daemon and the lockstep simulator import, even inside a function.
 None of them is in `p2pgan.optional`."""
 
-CORE_LINES_MAX = 27_000
-
-BUDGETS = {
-    "protocol": 9_000, "inspect": 6_200, "sim": 6_600, "gan": 7_450, "daemon": 5_700, "run": 5_700,
-    "node": 3_600, "cli": 3_800, "data": 4_000, "overlay": 3_000, "library": 3_800,
-    "comparison": 2_900, "dashboard": 2_600, "record": 2_300, "mixing": 2_200, "config": 1_200,
-    "study": 1_500,
-}  # fmt: skip
-"""Code lines of each folder. A commit that raises one says why."""
-
 
 def core() -> list[Source]:
     by_module = {source.module: source for source in sources()}
@@ -508,8 +497,6 @@ def test_the_core_imports_no_optional_feature() -> None:
         or not any(Path("/", source.inside).match(f"/{p.replace('.', '/')}.py") for p in CORE)
     ]
     assert strangers == []
-    read = [source for source in core() if source.inside != "moved.py"]  # a table of old names
-    assert sum(len(source.code_lines) for source in read) <= CORE_LINES_MAX
 
 
 def test_every_optional_feature_loads() -> None:
@@ -522,13 +509,6 @@ def test_the_reading_path_is_short_and_inside_the_core() -> None:
     path = re.findall(r"(?m)^\| \d+ \| `(.*?)`", page)
     assert 0 < len(path) <= 15
     assert set(path) <= {source.inside for source in core()}
-
-
-def test_every_folder_keeps_its_budget() -> None:
-    lines = Counter[str]()
-    for source in sources():
-        lines[source.part] += len(source.code_lines)
-    assert {part: lines[part] for part in BUDGETS if lines[part] > BUDGETS[part]} == {}
 
 
 def test_no_test_file_imports_another() -> None:

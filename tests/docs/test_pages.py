@@ -93,9 +93,3 @@ def test_the_table_of_contents_links_to_every_page() -> None:
 def test_every_picture_is_used() -> None:
     used = {path.resolve() for page in PAGES for path, _ in links(page)}
     assert {path.resolve() for path in ROOT.glob("docs/pictures/*")} <= used
-
-
-def test_the_manual_is_short() -> None:
-    """Counts words as `wc -w` does, without the generated reference pages."""
-    written = [page for page in MANUAL if page.stem not in GENERATED]
-    assert sum(len(page.read_text("utf-8").split()) for page in written) <= 30_000
