@@ -720,8 +720,8 @@ class Settings(TypedDict, total=False):
     revision: int
     """Selects the behavior of older versions for stored runs; leave it unset. Replays of 0.1.0 use
     1, which restores that version's `gossip-ind` partners, norm check and records. Runs stored with
-    2 keep their shorter last step and their way of reading images. Those stored with 3 or less
-    keep their training step for site models.
+    2 keep their shorter last step. Those stored with 4 or less keep their way of reading images,
+    the step and exchange of their site models, and the input range of their classifiers.
     """
     train: TrainSettings
     exchange: ExchangeSettings
