@@ -12,14 +12,6 @@ from tests.docs.parsing import ROOT_COMMAND, parse
 
 MANUAL = sorted(ROOT.glob("docs/**/*.md"))
 PAGES = [*sorted(ROOT.glob("*.md")), ROOT / "examples/README.md", ROOT / "tools/README.md", *MANUAL]
-GENERATED = {
-    "commands",
-    "compatibility",
-    "configuration",
-    "defaults",
-    "records",
-    "states",
-}
 
 
 def help_examples(command):
