@@ -267,7 +267,8 @@ def _privacy_lines(summary: Mapping[str, Any]) -> list[str]:
     how = f"noise {privacy['noise']:.3g}, clip {privacy['clip']:g}"
     how = "statistics released once" if summary.get("model", "").startswith("mixture-") else how
     spent = f"ε {fixed_text(privacy['epsilon'], '{:.3g}')} at δ {privacy['delta']:g}"
-    return [f"differential privacy of every image: {spent} ({how})"]
+    unit = (summary.get("guarantee") or {"unit": "image"})["unit"]
+    return [f"differential privacy of every {unit}: {spent} ({how})"]
 
 
 def _final_lines(summary: Mapping[str, Any]) -> list[str]:

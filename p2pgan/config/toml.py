@@ -134,7 +134,8 @@ def told_settings(config: RunConfig) -> str:
     # Versions without this key cannot join `gossip-sites` anyway.
     if config.algorithm != "gossip-sites":
         tables["train"].pop("precision", None)
-    tables["privacy"].pop("budget", None)
+    for key in ("budget", "from_images"):
+        tables["privacy"].pop(key, None)
     tables["engine"].pop("checkpoint_s", None)
     tables["device"] = config.device.partition(":")[0]  # a GPU's number is local
     if config.algorithm != "md-gan":

@@ -85,8 +85,14 @@ class PrivacyConfig(Table, frozen=True, kw_only=True):
     budget: Annotated[float | None, POSITIVE] = None
     """The ε that a node never exceeds; `None`: that of the planned run. To extend a private run
     with `--resume`, set a larger budget."""
+    from_images: Annotated[tuple[str, ...], LATER] = ()
+    """Which of `size`, `color` and `classes` the run chose by looking at the images, so that ε does
+    not cover them. A new run fills it in; leave it unset."""
 
     def _check(self) -> None:
+        is_known = {*self.from_images} <= {"size", "color", "classes"}
+        got = ", ".join(self.from_images)
+        check(is_known, "privacy.from_images", "some of `size`, `color` and `classes`", got)
         if self.epsilon is not None and self.noise:
             raise ConfigError(
                 message="`privacy.noise` and `privacy.epsilon` cannot both be set",

@@ -40,6 +40,7 @@ from p2pgan.overlay import files as overlay_files
 from p2pgan.protocol import events as ev
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.writer import RecordWriter
+from p2pgan.run._guarantee import recorded
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
 from p2pgan.text.escaping import shell_word
@@ -104,10 +105,11 @@ def _run_locked(
     plan: NodePlan, say: Say, experiment: Experiment, reached: Reached, steering: Steering
 ) -> int:
     experiment = with_secret(experiment)
-    for line in optional.privacy_notice.notice(experiment, plan.node) if experiment.secret else ():
-        say(line)
-    overlay = overlay_files.read(plan.overlay_file)
     directory = RunDirectory(plan.directory)
+    if guarantee := recorded(experiment, plan.node, directory):
+        for line in optional.privacy_notice.notice(experiment, plan.node, guarantee):
+            say(line)
+    overlay = overlay_files.read(plan.overlay_file)
     keys = keyring_of(plan, overlay, say)
     place = place_of(plan, experiment, keys, reached, say)
     known = known_members(plan, experiment, overlay)

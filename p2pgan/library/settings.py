@@ -424,6 +424,9 @@ class PrivacySettings(TypedDict, total=False):
     budget: float | None
     """The ε that a node never exceeds; `None`: that of the planned run. To extend a private run
     with `--resume`, set a larger budget."""
+    from_images: list[str] | tuple[str, ...]
+    """Which of `size`, `color` and `classes` the run chose by looking at the images, so that ε does
+    not cover them. A new run fills it in; leave it unset."""
 
 
 class VirtualSettings(TypedDict, total=False):

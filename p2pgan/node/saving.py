@@ -21,6 +21,8 @@ from p2pgan.gan.checkpoint import Checkpoint, Memory, encode, load
 from p2pgan.gan.models import Model
 from p2pgan.node.wire import NodeKeys
 from p2pgan.record.schema import SamplesSaved
+from p2pgan.run._guarantee import LEDGER, recorded_in
+from p2pgan.run._guarantee import read_ledger as read_ledger
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
 from p2pgan.seeds import go_to, position
@@ -206,7 +208,7 @@ A killed node is charged for reserved iterations that it never ran, but each res
 disk write.
 """
 
-NAME: Final = "privacy.json"
+NAME: Final = LEDGER
 
 
 def ledger_beside(checkpoint: Path) -> Path:
@@ -220,15 +222,20 @@ class Ledger:
     def __init__(self, experiment: Experiment, node: str, path: Path) -> None:
         """Loads the privacy spending already recorded in the file `path`, if it exists.
 
+        The node's guarantee is recorded beside that file, and the ledger never spends more.
+
         Raises:
             CheckpointError: if it cannot be read.
+            ConfigError: if an earlier start has recorded another guarantee.
         """
+        guarantee = recorded_in(path.parent, experiment, node)
+        assert guarantee is not None, "only a private node with images has a ledger"
         self._path, self._delta = path, experiment.config.privacy.delta
         self._price, self._shard = experiment.price, experiment.units(node)
         self._before, self.is_once = read_ledger(path), self._price.is_once
         self._used = self._booked = 0
         total, budget = experiment.config.iterations, experiment.config.privacy.budget
-        self._budget = budget or self._price.epsilon(self._shard, total) * (1 + 1e-9)
+        self._budget = budget or guarantee.epsilon * (1 + 1e-9)
         self._ahead = min(AHEAD, total // 50)
         self.left = bisect_right(range(1, 2**40), self._budget, key=self._after)
         """Number of iterations that the budget still covers.
@@ -318,24 +325,6 @@ def ledger_of(design: RunPlan, node: str, checkpoint: Path) -> Ledger | None:
     if not design.config.privacy.is_on or not isinstance(design, Experiment):
         return None
     return Ledger(design, node, ledger_beside(checkpoint))
-
-
-def read_ledger(path: Path) -> "list[optional.privacy.Spending]":
-    """Returns the privacy spending recorded in the file `path`; empty if the file is missing.
-
-    Raises:
-        CheckpointError: if it cannot be read.
-    """
-    if not path.is_file():
-        return []
-    try:
-        return msgspec.json.decode(path.read_bytes(), type=list[optional.privacy.Spending])
-    except (OSError, msgspec.DecodeError) as error:
-        raise CheckpointError(
-            message=f"cannot read the file that records the node's spent privacy budget: {error}",
-            at=str(path),
-            hint="restore the file from a backup, or start a new run in another directory",
-        ) from None
 
 
 def write_checkpoint(path: Path, data: bytes, reached: Reached = unwatched) -> None:

@@ -188,8 +188,8 @@ def best_settings(
         given |= {"train.learning_rate_g", "train.learning_rate_d"}
     best = {key: value for key, value in _of_start(config).items() if key not in given}
     config = with_settings(config, best)
-    if config.defaults == "best" and shell == "all nodes" and config.privacy.epsilon:
-        best |= _for_privacy(config, given, data_dir)
+    if config.defaults == "best" and config.privacy.is_on:
+        best |= _for_privacy(config, given, shell, data_dir)
     if config.defaults == "plain" or (_is_untuned(config) and not is_single(config.model)):
         return best
     sites, held = _surveys(config, data_dir), _held_back(config, shell)
@@ -215,41 +215,66 @@ def best_settings(
     return best
 
 
-def _for_privacy(config: RunConfig, given: Collection[str], data_dir: Path) -> dict[str, Any]:
+def _for_privacy(
+    config: RunConfig, given: Collection[str], shell: Shell, data_dir: Path
+) -> dict[str, Any]:
+    """Returns the defaults of a private run, with a note of which ones came from the images."""
+    sites = [] if is_built_in(config) else _surveys(config, data_dir)
+    values: dict[str, Any] = {}
+    if shell == "all nodes" and config.privacy.epsilon:
+        values = _for_mixture(config, given, sites, data_dir)
+    if not values and config.model is None:
+        values = _for_dp_sgd(config, sites, data_dir)
+    choices = []
+    if sites and "model" in values:
+        choices += ["color"] if config.size else ["size", "color"]
+    if sites and not config.classes and values.keys() & {"train.conditional", "classes"}:
+        choices.append("classes")
+    return values | {"privacy.from_images": choices} if choices else values
+
+
+def _for_dp_sgd(config: RunConfig, sites: list[Survey], data_dir: Path) -> dict[str, Any]:
+    """Returns a model that DP-SGD can train, unless that is so of the data set's usual one."""
+    if config.dataset == "cifar10" and is_built_in(config):
+        return {"model": "cnn-cifar10-small"}
+    name = _resolved(_SMALL_MODEL, config, sites, data_dir)
+    return {"model": name} if name else {}
+
+
+def _for_mixture(
+    config: RunConfig, given: Collection[str], sites: list[Survey], data_dir: Path
+) -> dict[str, Any]:
     """Returns the defaults for a run with a target ε, which train a mixture model instead of a GAN.
 
     The result is empty if the keys that the user set (`given`) only make sense for a GAN, which is
     then trained by DP-SGD.
     """
     of_gans = ("model", "batch_size", "privacy.clip", "train.", "exchange_epochs", "virtual.train")
-    if any(key.startswith(of_gans) and key != "train.conditional" for key in given):
+    is_for_gan = any(key.startswith(of_gans) and key != "train.conditional" for key in given)
+    name = config.model or ""
+    if not is_mixture(name) and not is_for_gan:
+        name = _fitting_mixture(config, sites)
+    if not is_mixture(name):
         return {}
-    sites = [] if is_built_in(config) else _surveys(config, data_dir)
-    shapes = [site.shape for site in sites] or [model(with_model(config).model or "").image_shape]
-    nodes = (
-        len(sites) if kind_of(config.dataset) == SITES else len(system_of(config).overlay().nodes)
-    )
-    slots = 1 if algorithm(config.algorithm).is_pooled else nodes
-    name = f"{fitting_site_model(shapes, config.size).replace(PROJECTED, MIXTURE)}-x{slots}"
-    traits = _traits(config, sites)
+    has_classes = is_built_in(config) or bool(config.classes)
     values = {
         "model": name,
         "algorithm": "gossip-sites",
         "exchange_every": 1,
         "score.times": 1,
         "iterations": 1,
-        "train.conditional": not traits.isdisjoint({"built-in data", "class folders"}),
-        **(
-            {"score.scorer": DINO, "score.samples": 256}
-            if traits >= {"own images", "over 16 pixels"}
-            else {}
-        ),
-        **({} if sites and kind_of(config.dataset) != SITES else {"score.all_sites": bool(sites)}),
+        "train.conditional": has_classes or "class folders" in _traits(config, sites),
     }
+    if config.exchange_epochs is not None:
+        del values["exchange_every"]
+    if not is_built_in(config) and (config.size or model(name).image_shape[-1] > 16):
+        values |= {"score.scorer": DINO, "score.samples": 256}
+    if not sites or kind_of(config.dataset) == SITES:
+        values["score.all_sites"] = bool(sites)
     values = {key: value for key, value in values.items() if key not in given}
     changed = with_settings(config, values)
     # Own images have no other private default, so a conflict is left for the checks to report.
-    if not is_mixture(name) or (_conflicts(changed) and is_built_in(config)):
+    if _conflicts(changed) and is_built_in(config):
         return {}
     # Averaging spreads each site's statistics to all nodes.
     if algorithm(changed.algorithm).groups and "final" not in given:
@@ -260,6 +285,18 @@ def _for_privacy(config: RunConfig, given: Collection[str], data_dir: Path) -> d
         and _resolved(_CLASSES, changed, sites, data_dir)
     )
     return values | ({"classes": names} if names else {})
+
+
+def _fitting_mixture(config: RunConfig, sites: list[Survey]) -> str:
+    """Returns the name of the mixture model for a run's images, with a slot for each node."""
+    shapes = [site.shape for site in sites] or [model(with_model(config).model or "").image_shape]
+    if algorithm(config.algorithm).is_pooled:
+        slots = 1
+    elif kind_of(config.dataset) == SITES:
+        slots = len(sites)
+    else:
+        slots = len(system_of(config).overlay().nodes)
+    return f"{fitting_site_model(shapes, config.size).replace(PROJECTED, MIXTURE)}-x{slots}"
 
 
 def with_settings(config: RunConfig, values: Mapping[str, Any]) -> RunConfig:

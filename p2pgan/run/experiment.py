@@ -95,7 +95,10 @@ class Experiment(RunPlan):
         return hashlib.blake2b(repr(parts).encode(), digest_size=8).hexdigest()
 
     def counted(self, node: str) -> int | None:
-        return len(self.shards[node]) if self.counts_samples else None
+        if not self.counts_samples:
+            return None
+        # A mixture holds noisy counts of its own, and the exact one would reveal single images.
+        return 1 if is_mixture(self.model.name) else len(self.shards[node])
 
     @property
     def class_names(self) -> tuple[str, ...]:

@@ -25,6 +25,7 @@ from p2pgan.mixing.algorithms import Algorithm, algorithm
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
 from p2pgan.run import compatibility
+from p2pgan.run._guarantee import check_unit
 from p2pgan.run.batches import PrivacyCost, over_budget, with_noise
 from p2pgan.run.compatibility import refuse
 from p2pgan.run.components import Clock
@@ -110,6 +111,10 @@ def prepare(
     check_buffer(resolved, chosen)
     if config.privacy.is_on:
         resolved = _with_privacy(resolved, pair, images.dataset, shards)
+    if has_secrets(config) and config.uses_labels and not _with_classes(asked).classes:
+        choices = tuple(dict.fromkeys([*config.privacy.from_images, "classes"]))
+        privacy = msgspec.structs.replace(resolved.privacy, from_images=choices)
+        resolved = msgspec.structs.replace(resolved, privacy=privacy)
     experiment = Experiment(
         resolved,
         chosen,
@@ -165,6 +170,7 @@ def _with_privacy(
         check(nodes <= most, "--nodes", f"at most {most} nodes for the model `{pair.name}`", nodes)
     if not shards:
         return config
+    check_unit(config, data)
     units, batch = min(len(np.unique(data.patients_of(one))) for one in shards), config.batch_size
     check(
         (batch or 0) <= units,
@@ -391,8 +397,9 @@ def _exchange_every(config: RunConfig, batch_size: int, shards: Sequence[np.ndar
     """Returns the number of iterations between two exchanges.
 
     `exchange_epochs` is converted using the mean shard size, so that all nodes get the same number.
+    A mixture makes no passes over its images, and their number is private.
     """
-    if config.exchange_epochs is None:
+    if config.exchange_epochs is None or is_mixture(config.model):
         return config.exchange_every or algorithm(config.algorithm).usual_period
     mean_size = sum(len(shard) for shard in shards) / len(shards)
     return max(1, round(config.exchange_epochs * mean_size / batch_size))

@@ -5,16 +5,11 @@ from typing import Final
 import numpy as np
 
 from p2pgan.gan.models import is_mixture
+from p2pgan.run._guarantee import ALWAYS_UNCOVERED, Guarantee, promised
 from p2pgan.run.experiment import Experiment
 
-NOT_COVERED: Final = (
-    "the class names, and the model's size and color, if they were taken from the images",
-    "with DP-SGD, the number of images or patients",
-    "the value range of an array of floats, or of images that a program hands over",
-    "the held-out test images, and all that reads them: scores, `best`, early stopping, an audit",
-    "the timing of messages",
-    "other runs on the same images, whose ε adds to this one",
-)
+NOT_COVERED: Final = ALWAYS_UNCOVERED
+"""What no guarantee covers. The record of a run lists these limits and its own."""
 
 _OUTLOOKS: Final = (
     (1000, "varied images that are useful for training a classifier"),
@@ -25,17 +20,20 @@ _OUTLOOKS: Final = (
 """The expected image quality, by the number of images per class and site divided by σ."""
 
 
-def notice(plan: Experiment, node: str | None = None) -> list[str]:
-    """Returns lines that tell the user a run's (ε, δ) guarantee and what image quality to expect.
+def notice(
+    plan: Experiment, node: str | None = None, guarantee: Guarantee | None = None
+) -> list[str]:
+    """Returns lines that tell the user a run's guarantee, its limits, and what quality to expect.
 
-    They cover `node`, or by default all nodes. Without differential privacy there are none.
+    They cover `node`, or by default all nodes. `guarantee` is the run's record, if it has one
+    already. Without differential privacy there are no lines.
     """
     config, nodes = plan.config, [node] if node else [*plan.shards]
-    if not config.privacy.is_on or not plan.shards.keys() >= {*nodes} or not nodes:
+    guarantee = guarantee or promised(plan, node)
+    if guarantee is None:
         return []
-    spent = plan.price.epsilon(min(map(plan.units, nodes)), config.iterations)
-    unit = "image" if plan.dataset.patients is None else "patient"
-    lines = [f"differential privacy of every {unit}: ε {spent:.3g} at δ {config.privacy.delta:g}"]
+    unit = guarantee.unit
+    lines = [guarantee.text, f"ε does not cover: {'; '.join(guarantee.not_covered)}"]
     if not is_mixture(config.model):
         how = f"it trains by DP-SGD with the loss `{config.train.loss}`, without the tuned defaults"
         better = "`train`, `simulate` and `study new` do far better if you leave `model` unset"

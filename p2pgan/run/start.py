@@ -18,11 +18,13 @@ from p2pgan.config.toml import RUN_TABLE, to_toml, without_places
 from p2pgan.data.datasets import OWN
 from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import Checkpoint, save
+from p2pgan.gan.models import is_mixture
 from p2pgan.mixing.weights import power_of_two
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.record.rundir import RunDirectory, write_text_atomic
 from p2pgan.record.schema import FaultInjected, RunStarted, Shard
+from p2pgan.run._guarantee import recorded
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
 
@@ -58,6 +60,8 @@ def begin(design: RunPlan, out: Path | None, overlay: Overlay, **about: Any) -> 
         about["fingerprint"] = design.model.fingerprint
     write_text_atomic(directory.run_toml, to_toml(config, **{RUN_TABLE: about}))
     overlay_files.write(overlay, directory.overlay_json)
+    if isinstance(design, Experiment):
+        recorded(design, None, directory)
     return directory
 
 
@@ -158,7 +162,7 @@ def first_record(
 def _shard(experiment: Experiment, node: str) -> Shard:
     config, data, shard = experiment.config, experiment.dataset, experiment.shards[node]
     if (config.dataset == OWN or config.privacy.is_on) and not config.site.share_classes:
-        counted = experiment.counted(node)
+        counted = None if is_mixture(config.model) else experiment.counted(node)
         return Shard(images=power_of_two(counted) if counted else None, is_private=True)
     counts = np.bincount(data.labels[shard], minlength=data.classes).tolist()
     has_classes = data.classes > 1 or any(experiment.own_classes)

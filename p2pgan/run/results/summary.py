@@ -6,6 +6,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any, Literal
 
+import msgspec
 import numpy as np
 import torch
 from torch import Tensor
@@ -21,6 +22,7 @@ from p2pgan.record.recognition import recognition_statistics
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.scores import OfAll, quality_statistics, score_statistics
 from p2pgan.record.traffic import traffic
+from p2pgan.run._guarantee import in_directory
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.results.best_checkpoint import best_summary
@@ -214,6 +216,7 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
         "together": everybody.scores() if everybody else None,
         "quality": quality_summary(design, outcome.standing.quality, everybody),
         "privacy": _privacy(design, outcome),
+        "guarantee": msgspec.to_builtins(in_directory(directory)),
         "recognition": recognition_statistics(outcome.standing.recognition),
         "consensus": after["consensus"],
         "final": _final(outcome.last_step, after, samples),

@@ -20,6 +20,7 @@ from p2pgan.mixing.algorithms import SystemName
 from p2pgan.record.rundir import RunDirectory, to_json
 from p2pgan.record.writer import exclusive, rewind
 from p2pgan.run import resume
+from p2pgan.run._guarantee import recorded
 from p2pgan.run.components import Clock
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare_all
@@ -300,6 +301,7 @@ def _rewind(simulation: Simulation, head: snapshot.Head) -> bool:
     remove_parts(directory.path)
     for name in {*snapshot.sample_files(directory)} - {*head.samples}:
         (directory.path / name).unlink()
+    recorded(simulation.experiment, None, directory)
     keys = (*resume.KEYS, "score.patience", "engine.checkpoint_every", "engine.checkpoint_s")
     return resume.store(simulation.experiment.config, directory, keys) or not head.records
 

@@ -1,0 +1,319 @@
+"""The record of a run's differential-privacy guarantee: ε, δ, its unit, and its limits.
+
+The record is worked out here alone. It is written to `guarantee.json` before anything is released:
+beside a node's privacy ledger, or at the top of a simulation's directory. Notices, studies, audits
+and exports only print it.
+"""
+
+import math
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Annotated, Final, Literal, get_args
+
+import msgspec
+from msgspec.structs import replace
+
+from p2pgan import optional
+from p2pgan.config.run import RunConfig
+from p2pgan.data.datasets import DATASETS, Dataset
+from p2pgan.errors import CheckpointError, ConfigError
+from p2pgan.files import write_atomic
+from p2pgan.gan.models import is_mixture
+from p2pgan.record.reader import read
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.schema import RunStarted
+from p2pgan.run.experiment import Experiment
+
+Unit = Literal["image", "file", "patient"]
+
+_UNITS: Final = get_args(Unit)
+"""The units from the weakest to the strongest: each consists of some of the one before."""
+
+NAME: Final = "guarantee.json"
+LEDGER: Final = "privacy.json"
+_LINES_MAX: Final = 24
+_ROUNDING: Final = 1e-6
+"""The relative amount by which two machines may differ in the same ε."""
+
+ALWAYS_UNCOVERED: Final = (
+    "the held-out test images, and all that reads them: scores, `best`, early stopping, an audit",
+    "the timing of messages",
+    "other runs on the same images, whose ε adds to this one",
+)
+ELSEWHERE: Final = "the images of sites that run elsewhere, which choose their own ε"
+
+_CHOICES: Final = {
+    "size": "the size of the generator's images, which was taken from the real ones",
+    "color": "whether the generator's images have color, which was taken from the real ones",
+    "classes": "whether there are classes, and their names, which were taken from the images",
+}
+"""The limit that follows from each value of `privacy.from_images`."""
+
+_OLD_READING: Final = (
+    "the class names, and the model's size and color, if they were taken from the images",
+    "images that share a file, such as TIFF pages or NIfTI slices, unless they are one unit",
+    "the value range of an array of floats, or of images that a program hands over",
+    "the split, where fewer than two images, or over half of them, would be held out",
+)
+"""The limits of runs of revision 4 or less, whose images were not all read independently."""
+
+_Line = Annotated[str, msgspec.Meta(max_length=200)]
+
+
+class Guarantee(msgspec.Struct, frozen=True, kw_only=True):
+    """An (ε, δ) guarantee for adding or removing one `unit`. Its fields are bounded for peers."""
+
+    epsilon: Annotated[float, msgspec.Meta(ge=0, le=1e300)]
+    delta: Annotated[float, msgspec.Meta(gt=0, lt=1)]
+    unit: Unit
+    not_covered: Annotated[tuple[_Line, ...], msgspec.Meta(max_length=_LINES_MAX)] = ()
+
+    @property
+    def text(self) -> str:
+        """The guarantee in one line, without its limits."""
+        figures = f"ε {self.epsilon:.3g} at δ {self.delta:g}"
+        return f"differential privacy of every {self.unit}: {figures}"
+
+    def limited(self, *lines: str) -> "Guarantee":
+        """Returns this guarantee with more things that it does not cover."""
+        return replace(self, not_covered=tuple(dict.fromkeys([*self.not_covered, *lines])))
+
+
+# -- what a run promises ---------------------------------------------------------------------------
+
+
+def unit_of(together: str) -> Unit:
+    """Returns the unit that a value of `site.together` asks for."""
+    if together in ("auto", "none"):
+        return "image"
+    return "file" if together == "file" else "patient"
+
+
+def described(config: RunConfig, epsilon: float, unit: Unit) -> Guarantee:
+    """Returns the guarantee of this `epsilon` and `unit`, with the limits that `config` implies."""
+    is_public = config.dataset in DATASETS and config.data is None
+    lines = [_CHOICES[choice] for choice in config.privacy.from_images]
+    if config.revision < 5 and not is_public:
+        lines = [*_OLD_READING]
+    if not is_mixture(config.model):
+        lines.append("the number of images or patients at a site, on which DP-SGD depends")
+    elif config.revision < 5 and config.algorithm == "gossip":
+        lines.append("the number of images at a site, which was its weight in averages")
+    if unit == "patient":
+        lines.append("a patient's images at several sites, for whom the ε of each site adds up")
+    if is_public or config.revision < 3:
+        lines.append("anyone who knows the seed of a simulation, which has drawn its noise")
+    limits = (*lines, *ALWAYS_UNCOVERED)
+    return Guarantee(epsilon=epsilon, delta=config.privacy.delta, unit=unit, not_covered=limits)
+
+
+def promised(plan: Experiment, node: str | None = None) -> Guarantee | None:
+    """Returns the guarantee for the images of `node`, or by default of all nodes of `plan`.
+
+    The result is `None` without differential privacy, and for a process without training images.
+    """
+    config, nodes = plan.config, [node] if node else [*plan.shards]
+    if not config.privacy.is_on or not nodes or not plan.shards.keys() >= {*nodes}:
+        return None
+    epsilon = plan.price.epsilon(min(map(plan.units, nodes)), config.iterations)
+    if not plan.price.is_once:  # steps that are repeated after a crash may use the whole budget
+        epsilon = config.privacy.budget or epsilon
+    return described(config, epsilon, unit_in(plan.dataset))
+
+
+def unit_in(data: Dataset) -> Unit:
+    """Returns the unit into which all images of `data` are grouped."""
+    return "image" if data.patients is None else "patient"
+
+
+def check_unit(config: RunConfig, data: Dataset) -> None:
+    """Refuses a new private run whose images do not all belong to a unit of the kind asked for."""
+    together = config.site.together
+    if config.revision >= 5 and _is_weaker_unit(unit_in(data), unit_of(together)):
+        raise ConfigError(
+            message=f"differential privacy cannot protect every {unit_of(together)}, because "
+            f"`site.together={together}` finds no id for some of the images",
+            at="site.together",
+            hint="give every image its patient's id, for example in a table (`--labels FILE`), or "
+            "protect single files or images with `site.together=file` or `none`",
+        )
+
+
+# -- the record on disk ----------------------------------------------------------------------------
+
+
+def stored(folder: Path) -> Guarantee | None:
+    """Returns the record in `folder`, or `None` if there is none.
+
+    Raises:
+        CheckpointError: if it cannot be read.
+    """
+    path = folder / NAME
+    if not path.is_file():
+        return None
+    try:
+        return msgspec.json.decode(path.read_bytes(), type=Guarantee)
+    except (OSError, msgspec.DecodeError) as error:
+        raise CheckpointError(
+            message=f"cannot read the record of the privacy guarantee: {error}",
+            at=str(path),
+            hint="restore the file from a backup, or start a new run in another directory",
+        ) from None
+
+
+def in_directory(directory: RunDirectory) -> Guarantee | None:
+    """Returns the weakest of the records in a run directory, or `None` if it has none."""
+    paths = [directory.path / NAME, *sorted(directory.path.glob(f"nodes/*/{NAME}"))]
+    return weakest(record for path in paths if (record := stored(path.parent)))
+
+
+def read_ledger(path: Path) -> "list[optional.privacy.Spending]":
+    """Returns the privacy spending recorded in the file `path`; empty if the file is missing.
+
+    Raises:
+        CheckpointError: if it cannot be read.
+    """
+    if not path.is_file():
+        return []
+    try:
+        return msgspec.json.decode(path.read_bytes(), type=list[optional.privacy.Spending])
+    except (OSError, msgspec.DecodeError) as error:
+        raise CheckpointError(
+            message=f"cannot read the file that records the node's spent privacy budget: {error}",
+            at=str(path),
+            hint="restore the file from a backup, or start a new run in another directory",
+        ) from None
+
+
+def recorded(plan: Experiment, node: str | None, directory: RunDirectory) -> Guarantee | None:
+    """Returns the record of `node`, or with `None` of a whole simulation; see `recorded_in`."""
+    folder = directory.path if node is None else directory.checkpoint(node).parent
+    return recorded_in(folder, plan, node)
+
+
+def recorded_in(folder: Path, plan: Experiment, node: str | None) -> Guarantee | None:
+    """Returns the record in `folder`, and writes it if this is the first start.
+
+    A later start keeps the record. Only a larger `privacy.budget`, by which a user extends a run of
+    DP-SGD, raises its ε.
+
+    Raises:
+        ConfigError: if `plan` asks for another guarantee than the recorded one.
+        CheckpointError: if the record cannot be read or written.
+    """
+    asked, kept = promised(plan, node), stored(folder)
+    if asked is None:
+        return None
+    config = plan.config
+    record = kept or _migrated(asked, folder, plan)
+    if config.revision < 5 and _is_weaker_unit(record.unit, asked.unit):
+        asked = replace(asked, unit=record.unit)  # it resumes, under the unit that holds
+    is_same = (asked.delta, asked.unit) == (record.delta, record.unit)
+    if plan.price.is_once:
+        is_same = is_same and math.isclose(record.epsilon, asked.epsilon, rel_tol=_ROUNDING)
+    if not is_same:
+        raise ConfigError(
+            message=f"this run began with {record.text}, and a restart cannot change that to "
+            f"{asked.text.removeprefix('differential privacy of ')}",
+            at=str(folder / NAME),
+            hint="leave `privacy` and `site.together` as they were, or start a new run",
+        )
+    if not plan.price.is_once:
+        record = replace(record, epsilon=max(record.epsilon, config.privacy.budget or 0))
+    if record != kept:
+        write_atomic(folder / NAME, msgspec.json.encode(record), CheckpointError)
+    return record
+
+
+def _migrated(asked: Guarantee, folder: Path, plan: Experiment) -> Guarantee:
+    """Returns the first record for `folder`, counting what starts without a record have spent."""
+    spent = read_ledger(folder / LEDGER)
+    if not spent:
+        return asked
+    epsilon = optional.privacy.epsilon(spent, asked.delta)
+    if not plan.price.is_once:
+        epsilon = max(epsilon, asked.epsilon)
+    return described(plan.config, epsilon, logged_unit([folder / "events.jsonl"], asked.unit))
+
+
+def logged_unit(logs: Iterable[Path], unit: Unit) -> Unit:
+    """Returns `unit` if all starts in `logs` grouped their images alike, and otherwise `image`."""
+    groupings = set()
+    for log in filter(Path.is_file, logs):
+        for record in read(log):
+            if isinstance(record.body, RunStarted):
+                groupings.add(record.body.config.get("site", {}).get("together", "auto"))
+    return unit if len(groupings) <= 1 and {*map(unit_of, groupings)} <= {unit} else "image"
+
+
+# -- several sites ---------------------------------------------------------------------------------
+
+
+def _is_weaker_unit(unit: Unit, other: Unit) -> bool:
+    return _UNITS.index(unit) < _UNITS.index(other)
+
+
+def weakest(guarantees: Iterable[Guarantee]) -> Guarantee | None:
+    """Returns what holds for the images of all sites with these guarantees; `None` for no site."""
+    sites = list(guarantees)
+    if not sites:
+        return None
+    lines = list(dict.fromkeys(line for one in sites for line in one.not_covered))
+    if len(lines) > _LINES_MAX - 1:  # one line stays free for `ELSEWHERE`
+        lines[_LINES_MAX - 2 :] = ["further things that the records of single sites list"]
+    return Guarantee(
+        epsilon=max(one.epsilon for one in sites),
+        delta=max(one.delta for one in sites),
+        unit=min((one.unit for one in sites), key=_UNITS.index),
+        not_covered=tuple(lines),
+    )
+
+
+def of_study(guarantees: Iterable[Guarantee | None], *, is_private: bool) -> Guarantee | None:
+    """Returns the guarantee of a study's result, given that of each site that has contributed.
+
+    `None` stands for a site that has published none. If the study's terms ask for privacy
+    (`is_private`), that is a site of an older version, whose images are then listed as not covered.
+    Otherwise it trains without privacy, and the result has no guarantee.
+    """
+    sites = list(guarantees)
+    common = weakest(one for one in sites if one is not None)
+    if common is None or None not in sites:
+        return common
+    return common.limited(ELSEWHERE) if is_private else None
+
+
+def of_settings(config: RunConfig) -> Guarantee | None:
+    """Returns the guarantee that `config` asks for, if its settings name an ε."""
+    epsilon = config.privacy.epsilon or config.privacy.budget
+    return None if epsilon is None else described(config, epsilon, unit_of(config.site.together))
+
+
+def with_unit(config: RunConfig, bound: Guarantee | None) -> RunConfig:
+    """Returns `config` with the unit of a study's terms, unless it sets `site.together` itself."""
+    if bound is None or bound.unit == "image" or config.site.together != "auto":
+        return config
+    return replace(config, site=replace(config.site, together=bound.unit))
+
+
+def check_within(own: Guarantee | None, bound: Guarantee | None) -> None:
+    """Refuses a site whose guarantee is in any way weaker than `bound`, that of a study's terms."""
+    if bound is None:
+        return
+    if own is None:
+        at, hint = "privacy", "leave `privacy` unset"
+    elif _is_weaker_unit(own.unit, bound.unit):
+        at, hint = "site.together", f"set `site.together={bound.unit}`"
+    elif own.epsilon > bound.epsilon * (1 + _ROUNDING):
+        at, hint = "privacy.epsilon", "leave `privacy` unset, or choose a smaller ε"
+    elif own.delta > bound.delta:
+        at, hint = "privacy.delta", "leave `privacy.delta` unset, or choose a smaller δ"
+    else:
+        return
+    has = "no differential privacy" if own is None else own.text
+    raise ConfigError(
+        message=f"the study requires {bound.text}, and a site may only be stricter, but this one "
+        f"would have {has}",
+        at=at,
+        hint=hint,
+    )
