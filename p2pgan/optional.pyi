@@ -9,6 +9,8 @@ from p2pgan.daemon import http as health
 # File readers
 from p2pgan.data.benchmarks import catalog as catalog
 from p2pgan.data.benchmarks import read as benchmarks
+from p2pgan.data import _briefing as image_briefing
+from p2pgan.data.images import _plan as image_plan
 from p2pgan.data.images import _rules as image_rules
 from p2pgan.data.images import archive as archives
 from p2pgan.data.images import cache as image_cache
@@ -113,7 +115,9 @@ __all__ = [
     "fl_rules",
     "folders",
     "health",
+    "image_briefing",
     "image_cache",
+    "image_plan",
     "image_rules",
     "judges",
     "last_step",

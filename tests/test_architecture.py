@@ -60,6 +60,7 @@ ONLY_IN: dict[str, tuple[str, ...]] = {
     "safetensors": ("gan/",),
     "huggingface_hub": ("gan/scoring/resnet.py",),
     "pydicom": ("data/images/dicom.py",),
+    "tifffile": ("data/images/_tiff.py",),
     "PIL": ("data/",),
     "prometheus_client": ("daemon/http.py",),
     "xxhash": ("protocol/frames.py",),

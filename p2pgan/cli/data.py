@@ -46,6 +46,10 @@ def check(
         Path,
         typer.Argument(metavar="PATH", parser=_images_path, help="A folder, archive or array."),
     ],
+    others: Annotated[
+        list[Path] | None,
+        typer.Argument(metavar="[PATH]...", parser=_images_path, help="Those of further sites."),
+    ] = None,
     *,
     size: Annotated[
         int | None,
@@ -60,7 +64,7 @@ def check(
     as_json: Json = False,
     force: ForceOption = False,
 ) -> None:
-    """Show your images as `train` would read them, with counts and warnings.
+    """Show your images as `train` would read them, with the plan, counts and warnings.
 
     Example: p2pgan data check ./scans --labels findings.csv
     """
@@ -72,7 +76,8 @@ def check(
         check_suffix(out)
         check_free(out, DataError, force=force)
     sources = replace(sources, options={**sources.options, "size": size})
-    report = checked(sources, path, out or Path(CONTACT_SHEET), lambda line: say(printable(line)))
+    paths, sheet = [path, *(others or ())], out or Path(CONTACT_SHEET)
+    report = checked(sources, paths, sheet, lambda line: say(printable(line)))
     if as_json:
         print_json(report)
     else:

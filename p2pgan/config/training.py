@@ -2,6 +2,7 @@
 
 from typing import Annotated, Literal
 
+from p2pgan.config._windows import CT_WINDOWS, plan_of, window_of
 from p2pgan.config.values import (
     AMOUNT,
     BELOW_ONE,
@@ -29,11 +30,12 @@ class SiteConfig(Table, frozen=True, kw_only=True):
     """How to group images, such as one patient's, so that no group is split between the training
     and test sets. `patient`: by the patient id in tables, file names or scans. `auto`: the same, if
     there are such ids and privacy is off. `folder`: by the subfolders of each class.
-    `name:SEPARATOR`: by the file name up to the separator, as in `name:_`. `none`: no groups.
+    `name:SEPARATOR`: by the file name up to the separator, as in `name:_`. `file`: the pages,
+    frames or slices of each file. `none`: no groups.
     """
     labels: str | None = None
     """A table that gives each image's class and patient (`--labels`). `None`: a `metadata.csv`,
-    `labels.csv` or `dataset.json` among the images."""
+    `metadata.jsonl`, `labels.csv` or `dataset.json` among the images."""
     label_column: str | None = None
     """The column of `site.labels` that holds the class. `None`: one with a common name, such as
     `label`."""
@@ -44,6 +46,27 @@ class SiteConfig(Table, frozen=True, kw_only=True):
     """How images are made square: `crop` keeps the center, and `pad` adds black borders."""
     keep_masks: bool = False
     """Also train on files that, by name and content, seem to be segmentation masks."""
+    keep_blank: bool = False
+    """Also train on the slices of CT, MRI and PET scans that show nothing."""
+    color: Literal["auto", "gray", "color"] = "auto"
+    """Whether the model that a new run chooses makes gray or color images. `auto`: color if any
+    image has color, or in a private run, if most have."""
+    window: str = "auto"
+    """The values that become black and white in images of more than 8 bits: `BLACK..WHITE`, or one
+    of the CT windows `ct`, `soft-tissue`, `lung`, `bone`, `brain`, `liver` and `mediastinum`.
+    `auto`: one window for each kind of image. `each`: every image or volume gets its own."""
+    axis: Literal["auto", "axial", "coronal", "sagittal", "each"] = "auto"
+    """The plane in which volumes are cut; DICOM slices in another plane are skipped. `auto`: the
+    plane in which most volumes were scanned. `each`: every volume's own."""
+    channels: tuple[int, ...] = ()
+    """The channels of scientific TIFF files to read, counted from 1: one as gray, or two or three
+    as red, green and blue. Empty: all, if there are at most three."""
+    plan: str | None = None
+    """The windows and the plane that `auto` stands for, such as `ct=-160..240 slices=axial`. A run
+    derives and stores them. Give the same value to nodes that start on their own."""
+    split: str = "auto"
+    """Where the test images come from. `auto`: the folders, arrays or table column that mark them,
+    if there are any. `none`: they are always chosen by content. Any other value names a column."""
     test_share: Annotated[float, INSIDE_ONE] = 0.1
     """Fraction of the images that is held out for scoring."""
     share_classes: bool = False
@@ -60,10 +83,19 @@ class SiteConfig(Table, frozen=True, kw_only=True):
 
     def _check(self) -> None:
         kind, _, separator = self.together.partition(":")
-        is_known = self.together in ("auto", "none", "patient", "folder")
+        is_known = self.together in ("auto", "none", "patient", "folder", "file")
         is_known = is_known or (kind == "name" and bool(separator))
-        expected = "`auto`, `none`, `patient`, `folder` or `name:SEPARATOR`, such as `name:_`"
+        expected = (
+            "`auto`, `none`, `patient`, `folder`, `file` or `name:SEPARATOR`, such as `name:_`"
+        )
         check(is_known, "site.together", expected, self.together)
+        is_window = self.window in ("auto", "each") or window_of(self.window) is not None
+        expected = f"`auto`, `each`, a range such as `-160..240`, or one of {', '.join(CT_WINDOWS)}"
+        check(is_window, "site.window", expected, self.window)
+        expected = "the plan of another run, such as `ct=-160..240 slices=axial`"
+        check(plan_of(self.plan or "") is not None, "site.plan", expected, self.plan)
+        are_channels = len(self.channels) <= 3 and min(self.channels, default=1) >= 1
+        check(are_channels, "site.channels", "one to three numbers from 1 on", list(self.channels))
 
 
 class PrivacyConfig(Table, frozen=True, kw_only=True):

@@ -66,6 +66,11 @@ class Dataset:
     test_targets: npt.NDArray[Any] | None = None
     patients: Labels | None = None
     """The group number of each training image, as `site.together` groups them."""
+    test_patients: Labels | None = None
+    """The group number of each test image, numbered like `patients`."""
+    unit: str = "image"
+    """The largest unit that is certain to lie in one group: `image`, `file`, or `patient` if every
+    image has a certain id."""
 
     def patients_of(self, shard: Labels) -> Labels:
         """Returns the patient number of each training image whose index is in `shard`.
@@ -104,7 +109,8 @@ class Dataset:
         chosen = np.sort(rng.permutation(len(self.images))[:count])
         targets = None if self.targets is None else self.targets[chosen]
         images, labels = self.images[chosen], self.labels[chosen]
-        return replace(self, images=images, labels=labels, targets=targets)
+        patients = None if self.patients is None else self.patients[chosen]
+        return replace(self, images=images, labels=labels, targets=targets, patients=patients)
 
 
 def load(
@@ -248,19 +254,7 @@ def _folder(
     seed: int,
     reading: "optional.folders.ReadOptions",
 ) -> Dataset:
-    place = folder_at(path, data_dir)
-    if not place.exists() and not optional.archives.archive_of(place):
-        raise optional.benchmarks.MissingDataError(
-            message="no such folder",
-            got="no such folder",
-            at=path,
-            hint=""
-            if Path(path).expanduser().is_absolute()
-            else f"check the path; it is in neither the working directory nor `{data_dir}`",
-        )
-    note = ""
-    if not Path(path).is_absolute() and Path(path).exists() and (data_dir / path).exists():
-        note = "the folder in the working directory, not the one among the data sets"
+    place, note = _existing_folder(path, data_dir)
     if wanted := reading.wanted:
         own = optional.own_images.read_own(place, wanted, store=reading.store, say=reading.say)
         return replace(own.dataset, name=FOLDER, note=note, class_names=own.classes)
@@ -278,6 +272,24 @@ def _folder(
         note=note,
         class_names=folder.names,
     )
+
+
+def _existing_folder(path: str, data_dir: Path) -> tuple[Path, str]:
+    """Returns where `folder:PATH` lies, and a note if it could lie in two places."""
+    place = folder_at(path, data_dir)
+    if not place.exists() and not optional.archives.archive_of(place):
+        raise optional.benchmarks.MissingDataError(
+            message="no such folder",
+            got="no such folder",
+            at=path,
+            hint=""
+            if Path(path).expanduser().is_absolute()
+            else f"check the path; it is in neither the working directory nor `{data_dir}`",
+        )
+    note = ""
+    if not Path(path).is_absolute() and Path(path).exists() and (data_dir / path).exists():
+        note = "the folder in the working directory, not the one among the data sets"
+    return place, note
 
 
 def folder_at(path: str, data_dir: Path) -> Path:

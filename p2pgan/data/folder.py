@@ -9,6 +9,7 @@ from pathlib import Path
 
 import numpy as np
 
+from p2pgan.data.images._plan import unless_planned
 from p2pgan.data.images._rules import RULES
 from p2pgan.data.images.cache import forget_withdrawn, shape_name
 from p2pgan.data.images.decode import MODES as MODES
@@ -87,14 +88,16 @@ def read_folder(
         DataError: if the folder is missing, holds too few images, has images outside its class
             subfolders, or an image cannot be read.
     """
-    source = images_at(path)
-    if isinstance(source, Arrays):
-        images = fitted_arrays(labelled(source.parts, reading.classes, path), shape)
-        names = sorted({file.label for file in images.files}, key=natural)
-    else:
-        images = _fitted(source, shape, reading)
-        source = replace(source, passed_over=source.passed_over + images.passed_over)
-        names = sorted({file.label for file in images.files})
+    with unless_planned([path], reading.store, shape):
+        source = images_at(path)
+        if isinstance(source, Arrays):
+            images = fitted_arrays(labelled(source.parts, reading.classes, path), shape)
+            names = sorted({file.label for file in images.files}, key=natural)
+        else:
+            images = _fitted(source, shape, reading)
+            skipped = images.passed_over + images.left_out
+            source = replace(source, passed_over=source.passed_over + skipped)
+            names = sorted({file.label for file in images.files})
     if images.damaged:
         raise images.damaged[0]
     if len(images.files) < IMAGES_MIN:

@@ -9,7 +9,7 @@ import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
@@ -19,20 +19,29 @@ import numpy.typing as npt
 
 from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.examples import Examples, digests, read_examples
-from p2pgan.data.images._rules import RULES, unless_unused
+from p2pgan.data.images import _patients
+from p2pgan.data.images._plan import unless_planned
+from p2pgan.data.images._rules import RULES, changed_rules, unless_unused
 from p2pgan.data.images.archive import archive_of, archive_stem
 from p2pgan.data.images.arrays import SUFFIXES as ARRAYS
 from p2pgan.data.images.arrays import ArrayPart
 from p2pgan.data.images.cache import forget_withdrawn, private, shape_name
 from p2pgan.data.images.decode import APART, SUFFIXES
-from p2pgan.data.images.fitting import FittedImages, fitted, fitted_arrays, tests_first
+from p2pgan.data.images.fitting import (
+    _SHOWN_MAX,
+    FittedImages,
+    _spread,
+    fitted,
+    fitted_arrays,
+    tests_first,
+)
 from p2pgan.data.images.sources import (
-    _ID,
     IMAGES_MIN,
     TEST_MIN,
     Arrays,
     _are_ids,
     _described,
+    _missing_from,
     images_at,
     kept_folder,
     labelled,
@@ -40,13 +49,12 @@ from p2pgan.data.images.sources import (
 from p2pgan.data.images.tree import (
     _MASK,
     DICOM,
-    ImageEntry,
     ImageTree,
     is_hidden,
     plain,
     spellings,
 )
-from p2pgan.data.types import Say
+from p2pgan.data.types import ImagesU8, Say
 from p2pgan.errors import DataError
 from p2pgan.files import made_whole, natural
 from p2pgan.types import SITE_SEPARATOR
@@ -149,14 +157,6 @@ DAMAGED_SHARE: Final = 0.05
 NAMED_MAX: Final = 10
 """The maximum number of damaged files or classes that a message lists."""
 
-_PATIENT: Final = re.compile(
-    r"(?<![a-z])(patient|person|subject|sub|case)[-_ ]?0*([0-9]+)", re.IGNORECASE
-)
-"""Matches a patient id in the name of a file or folder."""
-
-_VOLUME_OF: Final = re.compile(r"(?:^|/)([^/]*[0-9][^/]*)/\1[-_][^/]*\.nii(\.gz)?$")
-"""Matches a volume that is named after its patient's folder, such as `B_001/B_001_t1.nii`."""
-
 _SCREEN: Final = re.compile(r"screen.?(shot|cap)|bildschirmfoto|capture d.écran", re.IGNORECASE)
 
 
@@ -177,6 +177,8 @@ class ImageSpec:
     is_shared: bool = False
     """Whether other machines must find the same split, so that earlier starts do not count. The
     caller prints the counts."""
+    shows_skipped: bool = False
+    """Whether a few of the skipped files are decoded, to be shown to the user."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -188,6 +190,12 @@ class OwnImages:
     """Names of the classes, by label; empty if there are none."""
     groups: Sequence[str] = ()
     """The patient of each training image and then of each test image; empty where it is unknown."""
+    choices: Mapping[str, str] = field(default_factory=dict)
+    """How the `patients` and the `tests` were found, for the reading plan."""
+    skipped: Counter[str] = field(default_factory=Counter)
+    """The number of files or slices that are not trained on, by kind."""
+    examples: Mapping[str, ImagesU8] = field(default_factory=dict)
+    """A few skipped images of each kind."""
 
 
 class _Parts(msgspec.Struct):
@@ -212,7 +220,8 @@ def read_own(path: Path, wanted: ImageSpec, *, store: Path | None, say: Say) -> 
     if wanted.is_exact and (examples := read_examples(path)):
         return own_of_examples(examples, wanted, str(path), say)
     kept = kept_folder(store, path, say)
-    return _parted(path, _read(path, wanted, kept, say), wanted, kept, say)
+    with unless_planned([path], store, wanted.shape):
+        return _parted(path, _read(path, wanted, kept, say), wanted, kept, say)
 
 
 def own_of_arrays(parts: Sequence[ArrayPart], wanted: ImageSpec, at: str, say: Say) -> OwnImages:
@@ -220,7 +229,8 @@ def own_of_arrays(parts: Sequence[ArrayPart], wanted: ImageSpec, at: str, say: S
 
     `at` is the location that error messages give.
     """
-    return _parted(at, _fitted_parts(at, parts, wanted, say), wanted, None, say)
+    with unless_planned([parts], None, wanted.shape):
+        return _parted(at, _fitted_parts(at, parts, wanted, say), wanted, None, say)
 
 
 def own_of_examples(examples: Examples, wanted: ImageSpec, at: str, say: Say) -> OwnImages:
@@ -261,9 +271,13 @@ def _parted(
     names = wanted.classes or _sorted({file.label for file in found.files})
     places = {name: place for place, name in enumerate(names)}
     labels = np.array([places.get(file.label, 0) for file in found.files], dtype=np.int64)
-    wanted, groups = _grouped(path, found, wanted, say)
-    ledger = None if kept is None or wanted.is_shared else kept / "parts"
-    is_test, remarks = _cut(found, wanted, groups, ledger, say), found.remarks
+    groups = _patients.grouped(path, found, wanted.together, say)
+    wanted = replace(wanted, together=groups.together)
+    # Stored runs group patients in their own way, so they keep their own record of the split.
+    name = "split" if RULES.get().is_planned else "parts"
+    ledger = None if kept is None or wanted.is_shared else kept / name
+    (is_test, origin), remarks = _cut(found, wanted, groups.names, ledger, say), found.remarks
+    _patients.tell(groups, is_test.tolist(), say)
     if wanted.is_shared and wanted.together == "none" and not (is_test.any() or APART.get()):
         is_test[: max(TEST_MIN, round(wanted.test_share * len(is_test)))] = True
         say("warning: nearly all images are copies of one, so the test images are copies too")
@@ -279,63 +293,18 @@ def _parted(
         classes=max(1, len(names)),
     )
     if wanted.together != "none":  # an image without a group is a group of its own
-        each = [group or f"/{n}" for n, group in enumerate(groups)]
-        dataset = replace(dataset, patients=np.unique(each, return_inverse=True)[1][~is_test])
+        each = [group or f"/{n}" for n, group in enumerate(groups.names)]
+        numbers = np.unique(each, return_inverse=True)[1]
+        dataset = replace(
+            dataset, patients=numbers[~is_test], test_patients=numbers[is_test], unit=groups.unit
+        )
     if not wanted.is_shared:
         _say_found(dataset, names, say)
     for line in remarks:
         say(line)
-    return OwnImages(dataset, names, [groups[n] for n in np.argsort(is_test, kind="stable")])
-
-
-def _grouped(
-    path: Path | str, found: FittedImages, wanted: ImageSpec, say: Say
-) -> tuple[ImageSpec, list[str]]:
-    """Finds the group (such as the patient) of each image; a group is not divided between splits.
-
-    Returns `wanted`, with `together = "auto"` resolved to `patient` or `none`, and the group names.
-    """
-    together = "none" if wanted.together == "auto" and RULES.get().is_old else wanted.together
-    if together not in ("auto", "patient"):
-        groups = [_group(file, together) for file in found.files]
-        labels = {file.label for file in found.files}
-        if together == "folder" and 1 < len({*groups}) < len(labels):
-            say(
-                f"warning: `site.together = folder` treats `{max(groups)}` as a patient; if the "
-                "topmost folders are the patients, list them in a table: `--labels FILE`"
-            )
-        return replace(wanted, together=together), groups
-    tags = found.patients or [""] * len(found.files)
-    ids = {tag for tag in tags if tag and not tag.startswith("file")}
-    if len(ids) == 1 and not APART.get():  # anonymized scans may all have one id
-        ids = set()
-    groups = [
-        file.patient or tag * (tag in ids) or _patient_in("/".join(file.stored)) or tag
-        for file, tag in zip(found.files, tags, strict=True)
-    ]
-    largest = max(Counter(filter(None, groups)).values(), default=0)
-    if together == "patient":
-        if not largest:
-            hint = "list the patients in a table with `--labels FILE`, or change `site.together`"
-            raise DataError(message="found no patient ids to group by", at=str(path), hint=hint)
-    elif largest > 1 and APART.get():
-        say("warning: privacy protects single images; `site.together = patient` protects patients")
-    elif largest > 1 and len(groups) - largest < TEST_MIN:
-        say("warning: training and test images come from the same single patient or volume")
-    elif largest > 1:
-        say(f"the images of each of {len({*groups} - {''}):,} patients or volumes stay together")
-        together = "patient"
-    elif folder := next((f.others[0] for f in found.files if f.others and f.others[0]), ""):
-        say(f"if folders such as `{folder}` are patients, set `site.together = folder`")
-    if together == "auto":
-        return replace(wanted, together="none"), [""] * len(groups)
-    return replace(wanted, together=together), groups
-
-
-def _patient_in(path: str) -> str:
-    if match := _PATIENT.search(path):
-        return f"{match[1].casefold()}-{match[2]}"
-    return match[1] if (match := _VOLUME_OF.search(path)) else ""
+    ordered = [groups.names[n] for n in np.argsort(is_test, kind="stable")]
+    choices = {"patients": groups.text, "tests": origin}
+    return OwnImages(dataset, names, ordered, choices, found.left_out, found.examples)
 
 
 def _read(path: Path, wanted: ImageSpec, kept: Path | None, say: Say) -> FittedImages:
@@ -350,7 +319,7 @@ def _read(path: Path, wanted: ImageSpec, kept: Path | None, say: Say) -> FittedI
             say('warning: its groups stay together only with `site.together = "folder"`')
         return _fitted_parts(path, tree.parts, wanted, say)
     cache = None if kept is None else kept / shape_name(wanted.shape)
-    listed, notes = tree.files, list[str]()
+    listed, notes = tree, list[str]()
     try:
         tree = _described(tree, wanted.classes, notes)
         for line in (*notes, *_doubts(tree)):
@@ -360,14 +329,42 @@ def _read(path: Path, wanted: ImageSpec, kept: Path | None, say: Say) -> FittedI
         images = fitted(tree, wanted.shape, cache, say)
     finally:
         if kept is not None:
-            forget_withdrawn(kept, {file.stored: file.stamp for file in listed})
+            forget_withdrawn(kept, {file.stored: file.stamp for file in listed.files})
     tree = replace(tree, passed_over=tree.passed_over + images.passed_over)
     if tree.passed_over:
         say(tree.passed_over_text)
     _check_damaged(path, tree, images, say)
+    for kind, count in images.left_out.items():
+        remedy = "`site.keep_blank=true`" if kind.startswith("blank") else "`site.axis=each`"
+        say(f"left out: {count:,} {kind}; {remedy} trains on them")
     if len(images.files) < IMAGES_MIN:
         raise _too_few(path, len(images.files), tree)
-    return images
+    return _with_skipped(images, listed, tree, wanted)
+
+
+def _with_skipped(
+    images: FittedImages, listed: ImageTree, used: ImageTree, wanted: ImageSpec
+) -> FittedImages:
+    """Adds the skipped files to the counts of `images`, and a few of them to its examples."""
+    files = {"masks": listed.masks, "unlabeled images": _missing_from(used, listed)}
+    counts = Counter({kind: len(some) for kind, some in files.items()})
+    counts["unreadable files"] = len(images.damaged)
+    counts["other files"] = used.passed_over.total() - len(listed.masks)
+    examples = dict(images.examples)
+    for kind, some in files.items():
+        if some and wanted.shows_skipped:
+            few = replace(listed, files=tuple(_spread(some, _SHOWN_MAX)))
+            with changed_rules(
+                **({"window": "each", "keep_blank": True} if kind == "masks" else {})
+            ):
+                pixels = fitted(few, wanted.shape).pixels
+            if kind == "masks" and pixels.any():  # labels such as 1 and 2 would look black
+                pixels = pixels[pixels.any(axis=(1, 2, 3))]
+                pixels = (pixels * (255 / pixels.max(axis=(1, 2, 3), keepdims=True))).astype(
+                    np.uint8
+                )
+            examples[kind] = pixels[_spread(range(len(pixels)), _SHOWN_MAX)]
+    return replace(images, left_out=images.left_out + counts, examples=examples)
 
 
 def _doubts(tree: ImageTree) -> list[str]:
@@ -408,6 +405,11 @@ def _fitted_parts(
         raise DataError(
             message="a label table works only with image files, not arrays", at=str(path), hint=hint
         )
+    if wanted.together == "file":
+        message = "`site.together = file` works only with image files, not arrays"
+        raise DataError(
+            message=message, at=str(path), hint="store the patients in an array `groups`"
+        )
     if wanted.together not in ("none", "auto") and not all(part.groups for part in parts):
         raise DataError(
             message=f"`site.together = {wanted.together}` needs an array `groups`, but there is "
@@ -432,10 +434,12 @@ def read_sites(
     Raises:
         DataError: if `read_own` fails, there are no nodes, or they spell a class differently.
     """
-    sites = {
-        node: read_own(place, wanted, store=store, say=_named(node, say))
-        for node, place in site_places(path)
-    }
+    places = dict(site_places(path))
+    with unless_planned([*places.values()], store, wanted.shape):
+        sites = {
+            node: read_own(place, wanted, store=store, say=_named(node, say))
+            for node, place in places.items()
+        }
     if wanted.classes:
         return sites
     with unless_unused([]):
@@ -491,28 +495,68 @@ def site_places(path: Path) -> list[tuple[str, Path]]:
 
 def _cut(
     found: FittedImages, wanted: ImageSpec, groups: list[str], ledger: Path | None, say: Say
-) -> np.ndarray:
-    """Returns a Boolean mask of the test images.
+) -> tuple[np.ndarray, str]:
+    """Returns a Boolean mask of the test images, and says in words how they were chosen.
 
-    A split that comes with the data is used as it is. Otherwise the images are chosen by content
-    hash, and the choice is saved in the file `ledger`, if given, so that it stays stable.
+    A split that comes with the data is used as it is, unless it has too few test images.
     """
-    sizes = Counter(filter(None, groups))
-    if wanted.together != "none" and max(sizes.values(), default=0) < 2:
-        say(f"warning: `site.together = {wanted.together}` finds no images that belong together")
-    if all(file.is_test is not None for file in found.files):
-        is_test = np.array([file.is_test for file in found.files], dtype=bool)
-        tests = {found.digests[place] for place in np.flatnonzero(is_test).tolist()}
-        training = np.flatnonzero(~is_test).tolist()
-        if copies := sum(found.digests[place] in tests for place in training):
-            say(f"{copies:,} training images are also test images")
-        tested = Counter(group for group, each in zip(groups, is_test, strict=True) if each)
-        if both := sorted(group for group, count in tested.items() if count < sizes[group]):
-            say(
-                f"warning: the given split divides {len(both):,} of the groups that "
-                f"`site.together` names, such as `{both[0]}`"
-            )
-        return is_test
+    rules, marks = RULES.get(), [file.is_test for file in found.files]
+    by_content = f"about {100 * wanted.test_share:g}%, chosen by content"
+    if rules.split == "none":
+        marks = [None] * len(marks)
+    elif rules.split != "auto" and {*marks} == {None}:
+        hint = "name the table with `--labels FILE`, or leave the setting out"
+        raise DataError(
+            message=f"no table has a column `{rules.split}`", at="site.split", hint=hint
+        )
+    is_test = np.array([bool(mark) for mark in marks])
+    if rules.is_planned and rules.is_private:
+        is_test = _private_tests(found.keys, groups, marks, wanted.test_share)
+        if {*marks} == {False}:
+            say("warning: all images are marked for training; `site.split=none` holds out more")
+        return is_test, by_content if {*marks} == {None} else "as the data mark them"
+    is_given = None not in marks
+    if rules.is_planned:
+        is_given = TEST_MIN <= is_test.sum() < len(is_test)
+        if is_test.all():
+            say("warning: all images are marked as test images, so the marks are not used")
+            is_test[:] = False
+    if not is_given:
+        return is_test | _by_content(found, wanted, groups, ledger, say), by_content
+    if unmarked := marks.count(None):
+        say(f"warning: {unmarked:,} images are in no split of the table, and are trained on")
+    tests = {found.digests[place] for place in np.flatnonzero(is_test).tolist()}
+    if copies := sum(found.digests[place] in tests for place in np.flatnonzero(~is_test).tolist()):
+        say(f"{copies:,} training images are also test images")
+    return is_test, "as the data mark them"
+
+
+def _private_tests(
+    keys: Sequence[bytes], groups: Sequence[str], marks: Sequence[bool | None], share: float
+) -> np.ndarray:
+    """Chooses test images so that one more image or group changes the training set by at most one.
+
+    Each is chosen by its own mark or draw. If fewer than `TEST_MIN` are, the lowest draws follow.
+    """
+    pairs = zip(keys, groups, strict=True)
+    draws = [_draw(_name(ImageOrigin(key, key, group))) for key, group in pairs]
+    units = [group or place for place, group in enumerate(groups)]
+    is_test = [
+        draw < share if mark is None else mark for draw, mark in zip(draws, marks, strict=True)
+    ]
+    chosen = {unit for unit, each in zip(units, is_test, strict=True) if each}
+    others = sorted(
+        (unit for unit in dict.fromkeys(units) if unit not in chosen),
+        key=dict(zip(units, draws, strict=True)).__getitem__,
+    )
+    added = {*others[: max(0, TEST_MIN - len(chosen))]}
+    return np.array([each or unit in added for unit, each in zip(units, is_test, strict=True)])
+
+
+def _by_content(
+    found: FittedImages, wanted: ImageSpec, groups: list[str], ledger: Path | None, say: Say
+) -> np.ndarray:
+    """Chooses test images by content hash, and saves the choice in the file `ledger`, if given."""
     # With privacy, one image must not move its duplicates or their patients to the other split.
     alike = [key + group.encode() for key, group in zip(found.keys, groups, strict=True)]
     same = (alike, alike) if APART.get() else (found.keys, found.digests)
@@ -542,29 +586,6 @@ def _known(ledger: Path, wanted: ImageSpec, say: Say) -> dict[bytes, bool]:
             return dict.fromkeys(parts.training, False) | dict.fromkeys(parts.tests, True)
         say("test images are chosen anew: `site` had other settings at the last start")
     return {}
-
-
-def _group(file: ImageEntry, together: str) -> str:
-    """Returns the name of an image's group (such as its patient), or an empty string for none.
-
-    `together` is the setting `site.together`: images are grouped by folder or by file name prefix.
-    """
-    if together == "folder":
-        rules = RULES.get()
-        is_top = not (rules.is_old or rules.needs_labels) and file.label in file.inside[:-1]
-        if is_top and _ID.fullmatch(file.label):
-            return file.label
-        return plain(file.others[0]) if file.others else ""
-    kind, _, separator = together.partition(":")
-    if kind == "name" and separator:
-        return plain(file.inside[-1]).partition(plain(separator))[0]
-    if together != "none":
-        raise DataError(
-            expected="`auto`, `none`, `patient`, `folder` or `name:SEPARATOR`",
-            got=f"`{together}`",
-            at="site.together",
-        )
-    return ""
 
 
 def _check_damaged(path: Path, tree: ImageTree, found: FittedImages, say: Say) -> None:
@@ -641,5 +662,5 @@ def with_all_classes(sites: dict[str, OwnImages]) -> dict[str, OwnImages]:
             test_labels=places[data.test_labels],
             classes=max(1, len(names)),
         )
-        result[node] = OwnImages(data, names if own.classes else ())
+        result[node] = replace(own, dataset=data, classes=names if own.classes else ())
     return result

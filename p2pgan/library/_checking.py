@@ -1,6 +1,7 @@
-"""`p2pgan data check`: reports how a new run would read the images at a path."""
+"""`p2pgan data check`: reports how a new run would read the images at some paths."""
 
 from collections import Counter
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from statistics import median_low
@@ -9,88 +10,150 @@ from typing import Any, Final
 import numpy as np
 
 from p2pgan.config.toml import flat
-from p2pgan.data.images.cache import usual_store
-from p2pgan.data.images.fitting import reading_progress
-from p2pgan.data.own import OwnImages, read_own
+from p2pgan.data._briefing import HEADING
+from p2pgan.data.images.fitting import _spread, reading_progress
+from p2pgan.data.own import OwnImages
 from p2pgan.gan.models import model
 from p2pgan.inspect.pictures import image_rows
 from p2pgan.library.paths import absolute, data_dir
 from p2pgan.library.sources import Sources
 from p2pgan.pixels import to_float
 from p2pgan.run.defaults import best_settings, with_settings
-from p2pgan.run.images import Say, _reading, _wanted
+from p2pgan.run.images import Say, _read_sites, _wanted
 
 _COLUMNS: Final = 10
-_ROWS_MIN, _ROWS_MAX = 4, 12
+_ROWS_MIN, _ROWS_MAX = 4, 24
+
+_LISTED_MAX: Final = 20
+"""The number of classes that the table lists."""
 
 
-def checked(sources: Sources, path: Path, sheet: Path, say: Say) -> dict[str, Any]:
-    """Reads the images at `path` as a new run would, and returns a report on them.
+def checked(sources: Sources, paths: Sequence[Path], sheet: Path, say: Say) -> dict[str, Any]:
+    """Reads the images at `paths` as a new run would, and returns a report on them.
 
-    The report has the image counts by class and all warnings. A picture with some images of each
-    class is written to `sheet`.
+    The report has the reading plan, the image counts by class and all warnings. A picture with
+    some images of each site and class, and some skipped ones, is written to `sheet`.
 
     Raises:
         P2PGanError: for any problem that would stop a run on these images.
     """
-    config, remarks = sources.with_sites([path]).config(), list[str]()
-    best = best_settings(config, flat(sources.given()), "all nodes", data_dir())
-    config = with_settings(config, best)
-    wanted = _wanted(config, model(config.model or "mlp-digits").image_shape)
+    config, said = sources.with_sites(paths).config(), list[str]()
     try:
-        with _reading(config), reading_progress(say):
-            wanted = replace(wanted, is_shared=True)
-            own = read_own(absolute(path), wanted, store=usual_store(), say=remarks.append)
+        with reading_progress(say):
+            best = best_settings(config, flat(sources.given()), "all nodes", data_dir())
+            config = with_settings(config, best)
+            wanted = _wanted(config, model(config.model or "mlp-digits").image_shape)
+            wanted = replace(wanted, is_shared=True, shows_skipped=True)
+            only = absolute(paths[0]) if len(paths) == 1 else None
+            sites, plan = _read_sites(config, wanted, said.append, only)
     finally:
-        for line in remarks:
+        lines = [line for line in said if line == HEADING or line.startswith("  ")]
+        remarks = [line for line in said if line not in lines]
+        for line in (*lines, *sorted(remarks, key=lambda line: "warning: " in line)):
             say(line)
-    _draw(own, sheet)
-    data, groups = own.dataset, np.array(own.groups)
-    labels = np.concatenate([data.labels, data.test_labels])
-    is_test = np.arange(len(labels)) >= len(data.labels)
-
-    def counts(chosen: np.ndarray) -> dict[str, int]:
-        parts = {"training": chosen & ~is_test, "tests": chosen & is_test}
-        patients = {f"patients_in_{k}": len({*groups[part]} - {""}) for k, part in parts.items()}
-        return {name: int(part.sum()) for name, part in parts.items()} | patients
-
+    _draw(sites, sheet, by_class=config.uses_labels, say=say)
+    owns = [*sites.values()]
+    names = max((own.classes for own in owns), key=len)
+    patients = (size for own in owns for size in Counter(filter(None, own.groups)).values())
     return {
         "shape": wanted.shape,
         "uses_classes": config.uses_labels,
-        "all": counts(labels >= 0),
-        "classes": {name: counts(labels == n) for n, name in enumerate(own.classes)},
-        "images_by_patient": sorted(Counter(filter(None, own.groups)).values()),
+        "plan": [line.strip() for line in lines[1:]],
+        "settings": {"site.plan": plan},
+        "all": _counts(owns),
+        "sites": {name: _counts([own]) for name, own in sites.items() if name},
+        "classes": _class_counts(owns, names),
+        "images_by_patient": sorted(patients),
+        "has_patient_ids": all(own.dataset.unit == "patient" for own in owns),
+        "skipped": dict(sum((own.skipped for own in owns), Counter[str]())),
         "remarks": remarks,
         "contact_sheet": str(sheet),
     }
 
 
-def _draw(own: OwnImages, sheet: Path) -> None:
-    """Writes a picture to `sheet` that shows some training images of each class, in rows."""
-    data, names, rows = own.dataset, own.classes or ("images",), {}
-    each = -(-_ROWS_MIN // len(names))
-    for label, name in enumerate(names[:_ROWS_MAX]):
-        places = np.flatnonzero(data.labels == label)
-        count = min(len(places), each * _COLUMNS)
-        places = places[np.arange(count) * len(places) // max(1, count)]
-        for row, first in enumerate(range(0, len(places), _COLUMNS)):
+def _counts(owns: Sequence[OwnImages]) -> dict[str, int]:
+    rows = [row for number, own in enumerate(owns) for row in _rows(number, own)]
+    return _counted(rows)
+
+
+_Row = tuple[int, bool, tuple[int, str]]
+"""An image's label, whether it is a test image, and its site and patient."""
+
+
+def _rows(site: int, own: OwnImages) -> list[_Row]:
+    data = own.dataset
+    labels = [*data.labels.tolist(), *data.test_labels.tolist()]
+    groups = own.groups or [""] * len(labels)
+    return [(label, n >= len(data.labels), (site, groups[n])) for n, label in enumerate(labels)]
+
+
+def _class_counts(owns: Sequence[OwnImages], names: Sequence[str]) -> dict[str, dict[str, int]]:
+    by_label: list[list[_Row]] = [[] for _ in names]
+    for number, own in enumerate(owns):
+        if own.classes:
+            for row in _rows(number, own):
+                by_label[row[0]].append(row)
+    return dict(zip(names, map(_counted, by_label), strict=True))
+
+
+def _counted(rows: Sequence[_Row]) -> dict[str, int]:
+    parts = {
+        name: [patient for _, is_test, patient in rows if is_test == (name == "tests")]
+        for name in ("training", "tests")
+    }
+    patients = {
+        f"patients_in_{name}": len({one for one in part if one[1]}) for name, part in parts.items()
+    }
+    return {name: len(part) for name, part in parts.items()} | patients
+
+
+def _draw(sites: Mapping[str, OwnImages], sheet: Path, *, by_class: bool, say: Say) -> None:
+    """Writes a picture with a row of training images for each site and class, and skipped ones."""
+    kinds = {}
+    for site, own in sites.items():
+        labels, places = own.dataset.labels, np.arange(len(own.dataset.labels))
+        if not own.classes or (len(own.classes) > _LISTED_MAX and not by_class):
+            kinds[site or "images"] = own, places
+            continue
+        for label in np.unique(labels).tolist():
+            title = f"{site}: {own.classes[label]}" if site else own.classes[label]
+            kinds[title] = own, places[labels == label]
+    if len(kinds) > _ROWS_MAX:
+        say(f"the contact sheet shows {_ROWS_MAX} of {len(kinds):,} sites and classes")
+    rows, most = {}, _COLUMNS * -(-_ROWS_MIN // len(kinds))
+    for name in _spread([*kinds], _ROWS_MAX):
+        own, places = kinds[name]
+        chosen = _spread(places.tolist(), most)
+        for row, first in enumerate(range(0, len(chosen), _COLUMNS)):
             title = f"{name} ({row + 1})" if row else name
-            rows[title] = to_float(data.images[places[first : first + _COLUMNS]])
+            rows[title] = to_float(own.dataset.images[chosen[first : first + _COLUMNS]])
+    for kind in dict.fromkeys(kind for own in sites.values() for kind in own.examples):
+        images = [one for own in sites.values() for one in own.examples.get(kind, ())]
+        if images:
+            rows[f"skipped: {kind}"] = to_float(np.stack(_spread(images, _COLUMNS)))
     image_rows(rows, sheet)
 
 
 def report_lines(report: dict[str, Any]) -> list[str]:
     """Formats the report of `p2pgan data check`: image counts by class, and the image size."""
     sizes, (channels, height, width) = report["images_by_patient"], report["shape"]
-    header = ["training", "tests", *["patients in training", "patients in tests"] * bool(sizes)]
-    rows = [*report["classes"].items(), ("all", report["all"])]
+    header, group = ["training", "tests"], "patient" if report["has_patient_ids"] else "group"
+    if sizes:
+        header += [f"{group}s in training", f"{group}s in tests"]
+    classes = [*report["classes"].items()]
+    if len(classes) > _LISTED_MAX:
+        classes = classes[:_LISTED_MAX] if report["uses_classes"] else []
+    sites = [(f"site {name}", counts) for name, counts in report["sites"].items()]
+    rows = [*classes, *sites, ("all", report["all"])]
     side = max(5, *(len(name) for name, _ in rows))
-    lines = ["  ".join(["class".ljust(side), *header])]
+    lines = ["  ".join([("class" if classes else "").ljust(side), *header])]
     for name, counts in rows:
         cells = (f"{n:>{len(top)},}" for top, n in zip(header, counts.values(), strict=False))
         lines.append("  ".join([name.ljust(side), *cells]))
+    if classes and (more := len(report["classes"]) - len(classes)):
+        lines.append(f"`--json` lists {more:,} more classes")
     if sizes:
-        lines.append(f"images per patient: {sizes[0]} to {sizes[-1]}, median {median_low(sizes)}")
+        lines.append(f"images per {group}: {sizes[0]} to {sizes[-1]}, median {median_low(sizes)}")
     kind = f"{width} x {height} {'gray' if channels == 1 else 'color'} images"
-    lines.append(f"the model sees {kind}{' and their classes' * report['uses_classes']}")
+    lines.append(f"the model sees {kind}{' and their classes' if report['uses_classes'] else ''}")
     return [*lines, f"contact sheet: {report['contact_sheet']}  (shows real images)"]

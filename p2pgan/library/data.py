@@ -6,6 +6,7 @@ input causes a warning.
 
 import os
 from collections.abc import Iterable, Mapping, Sized
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -16,8 +17,9 @@ from torch.utils.data import DataLoader, Dataset, IterableDataset, Subset
 
 from p2pgan.data.datasets import DATASETS, FOLDER, OWN, SITES, load
 from p2pgan.data.examples import NAMES, Examples, examples_of, read_examples
-from p2pgan.data.images import arrays
+from p2pgan.data.images import _levels, arrays
 from p2pgan.data.images.arrays import IMAGES, LABELS
+from p2pgan.data.images.decode import OVERSHOOT
 from p2pgan.data.images.fitting import DARK
 from p2pgan.data.memory import MemoryImages, Site, hold, place_of
 from p2pgan.data.own import CLASSES_MAX
@@ -277,7 +279,9 @@ def _common_ends(stacks: Mapping[str, Stack]) -> dict[str, tuple[float, float]]:
     """
     ends = {node: arrays.ends_of(stack.images, place_of(node)) for node, stack in stacks.items()}
     types = {node: stack.images.dtype for node, stack in stacks.items()}
-    ranges = {node: _range(ends[node], types[node], place_of(node)) for node in stacks}
+    ranges = {
+        node: _range(stack.images, ends[node], place_of(node)) for node, stack in stacks.items()
+    }
     common = {}
     for kind in {*types.values()}:
         nodes = [node for node in stacks if types[node] == kind]
@@ -294,26 +298,27 @@ def _common_ends(stacks: Mapping[str, Stack]) -> dict[str, tuple[float, float]]:
     return {node: common[types[node]] for node in stacks}
 
 
-def _range(ends: tuple[float, float], kind: np.dtype[Any], at: str) -> tuple[float, float]:
+def _range(images: npt.NDArray[Any], ends: tuple[float, float], at: str) -> tuple[float, ...]:
+    """Returns the values of black and white, and rejects images that seem to be normalized."""
     try:
-        value_range = arrays.range_of(*ends, is_float=kind.kind == "f", at=at)
+        part, kind = arrays._scaled_part(images, ends, at), images.dtype
     except DataError as error:
         raise error.changed(at=at, hint=SCALE_HINT) from None
-    if kind != np.uint8 and 1 < ends[1] < DARK:
+    if kind != np.uint8 and 1 + OVERSHOOT < ends[1] < DARK:
         expected = "pixel values that span most of 0 … 1, -1 … 1 or 0 … 255"
         raise DataError(expected=expected, got=_text(ends), at=at, hint=SCALE_HINT)
-    if PALE <= ends[0] < 0:
+    if PALE <= ends[0] < -OVERSHOOT * ends[1]:
         warn(f"{at} has values in {_text(ends)}, and is read with -1 as black and 1 as white")
-    return value_range
+    return tuple(end for window in _levels.agreed([part.levels]).values() for end in window)
 
 
 def _part(stack: Stack, ends: tuple[float, float], at: str) -> arrays.ArrayPart:
-    pixels = arrays.as_bytes(stack.images, *ends, at)
-    if np.may_share_memory(pixels, stack.images):  # the user may change that array later
-        pixels = pixels.copy()
+    # The user may change that array later.
+    part = arrays._scaled_part(stack.images.copy(), ends, at)
+    pixels = part.images
     _warn_of_dark(int(pixels.max()), at)
     if stack.labels is None:
-        return arrays.ArrayPart(pixels, ())
+        return part
     labels = stack.labels
     if labels.dtype == object:  # pandas stores strings as objects
         labels = np.array(labels.tolist())
@@ -325,7 +330,7 @@ def _part(stack: Stack, ends: tuple[float, float], at: str) -> arrays.ArrayPart:
         )
     named = {"labels": labels, "classes": np.array(stack.classes)}
     classes = "classes" if stack.classes else None
-    return arrays.ArrayPart(pixels, arrays.label_names(named, "labels", len(pixels), at, classes))
+    return replace(part, labels=arrays.label_names(named, "labels", len(pixels), at, classes))
 
 
 def _classes(stacks: Mapping[str, Stack]) -> tuple[str, ...]:

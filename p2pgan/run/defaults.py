@@ -5,7 +5,6 @@
 `docs/reference/defaults.md` is generated from the table.
 """
 
-from collections import Counter
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -27,7 +26,9 @@ from p2pgan.config.toml import (
 from p2pgan.data.datasets import DATASETS, FOLDER, SITES, folder_at, kind_of
 from p2pgan.data.examples import Examples
 from p2pgan.data.folder import class_names
-from p2pgan.data.images.sources import Survey, survey
+from p2pgan.data.images import sources
+from p2pgan.data.images._plan import why_no_classes
+from p2pgan.data.images.sources import Survey
 from p2pgan.data.own import site_places
 from p2pgan.errors import OverlayError
 from p2pgan.gan.checkpoint import about_of
@@ -62,11 +63,6 @@ DIGITS: Final = tuple("0123456789")
 
 GAMMA: Final = 0.1
 """Weight of the penalties R1 and R2 at 28 x 28; it grows with the number of pixels."""
-
-_CLASSES_MAX: Final = 50
-_CLASS_IMAGES_MIN: Final = 20
-"""Limits for treating subfolders as classes. More subfolders, or smaller ones on average, are more
-likely patients or days."""
 
 _MANY_NODES: Final = 20
 """With more nodes, pairwise averaging mixes too slowly at the default `exchange_every`."""
@@ -321,15 +317,17 @@ def _traits(config: RunConfig, sites: list[Survey]) -> set[str]:
     and loss are included. `sites` has the image shape and labels of each of the user's data sets.
     """
     name, chosen = with_model(config).model or "", algorithm(config.algorithm)
-    is_own, labels = "model" in own_code(config), sum((site.labels for site in sites), Counter())
-    are_classes = 2 <= len(labels) <= min(_CLASSES_MAX, labels.total() / _CLASS_IMAGES_MIN)
+    is_own, labels = (
+        "model" in own_code(config),
+        {str(n): one.labels for n, one in enumerate(sites)},
+    )
     sees_all = config.partition == "iid" or chosen.is_pooled or bool(chosen.swapped)
     sides = [min(site.shape[1:]) for site in sites]
     holds = {
         "own images": not is_built_in(config),
         "built-in data": is_built_in(config),
         "over 16 pixels": is_site_model(name) or bool(config.size) or max(sides, default=0) > 16,
-        "class folders": are_classes and all(site.labels for site in sites),
+        "class folders": not why_no_classes(labels),
         "all classes seen": sees_all and len(config.classes) in (0, len(DIGITS)),
         "site model": is_site_model(name),
         "single network": is_single(name),
@@ -427,7 +425,7 @@ def _surveys(config: RunConfig, data_dir: Path) -> list[Survey]:
         places = [folder_at(path, data_dir)] if kind == FOLDER else []
     images = [place for place in places if not isinstance(place, Examples)]
     with _reading(config):
-        return [surveyed for place in images if (surveyed := survey(place))]
+        return sources._surveys(images)
 
 
 def _of_start(config: RunConfig) -> dict[str, Any]:

@@ -6,18 +6,21 @@ subfolders of `sites:PATH`. Both give a node the same shard, test images and lab
 
 import hashlib
 import math
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 
 import msgspec
 import numpy as np
 
 from p2pgan import optional
+from p2pgan.config._windows import plan_of, window_of
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import OF_SINGLE
+from p2pgan.config.toml import value_of
 from p2pgan.config.values import check
 from p2pgan.data.datasets import (
     DATASETS,
@@ -27,6 +30,7 @@ from p2pgan.data.datasets import (
     OWN,
     SITES,
     Dataset,
+    _existing_folder,
     folder_at,
     kind_of,
     load,
@@ -42,6 +46,12 @@ from p2pgan.user_code import is_own
 BY_HEART: Final = 200
 """With fewer training images than this, a discriminator reveals them: in three of four pairs, it
 rates one above an unseen image of the same class (`tools/studies/sites.py`)."""
+
+_COMMON_READING: Final = ("site.plan", "site.window", "site.axis", "site.fit")
+"""The settings that must be equal for sites to read their images alike."""
+
+_UNITS: Final = ("image", "file", "patient")
+"""The values of `Dataset.unit`, from the weakest on."""
 
 Site = TypeVar("Site")
 
@@ -64,6 +74,8 @@ class RunImages:
     """Class names by label, for a node's own or in-memory images."""
     sites: Mapping[str, tuple[Indices, Indices | None]] = field(default_factory=dict)
     """Positions of the training images of each node, and of the test images that only it has."""
+    plan: str | None = None
+    """The value of `site.plan` by which the images were read."""
 
 
 def picture_shape(inputs: tuple[int, ...]) -> tuple[int, int, int]:
@@ -105,6 +117,16 @@ def _reading(config: RunConfig) -> Iterator[None]:
         needs_labels=config.uses_labels or any(asked) or not is_blind,
         is_old=config.revision < 3,
         scratch=None if is_held else optional.image_cache.usual_store(),
+        is_before_plans=config.revision < 5,
+        keep_blank=site.keep_blank,
+        color=site.color,
+        window=site.window,
+        axis=site.axis,
+        channels=site.channels,
+        split=site.split,
+        plan=None if site.plan is None else plan_of(site.plan),
+        is_private=has_secrets(config),
+        has_whole_files=site._names_groups,
     )
     with ExitStack() as stack:
         stack.callback(rules.RULES.reset, rules.RULES.set(chosen))
@@ -153,9 +175,10 @@ def shared_images(
     )
     classes: tuple[str, ...] = ()
     wanted, (kind, _, path) = _wanted(config, shape), config.dataset.partition(":")
+    plan = config.site.plan
     if optional.memory.is_held(config.dataset):
-        with _reading(config):
-            held = _one_held(config, optional.memory.held(config.dataset), wanted, unheard)
+        sites, plan = _read_sites(config, wanted, unheard)
+        held = _alone(config, sites)
         whole, classes = replace(held.whole, name=MEMORY), held.classes
     elif (
         wanted.is_exact
@@ -165,12 +188,15 @@ def shared_images(
         whole = replace(
             optional.own_images.own_of_examples(exact, wanted, path, say).dataset, name=FOLDER
         )
+    elif kind == FOLDER and config.revision > 2:
+        place, note = _existing_folder(path, data_dir)
+        sites, plan = _read_sites(config, replace(wanted, is_shared=True), say, place)
+        whole = replace(sites[""].dataset, name=FOLDER, note=note, class_names=sites[""].classes)
     else:
         reading = optional.folders.ReadOptions(
             classes=config.classes,
             store=optional.image_cache.usual_store(),
             say=say,
-            wanted=replace(wanted, is_shared=True) if config.revision > 2 else None,
         )
         with _reading(config):
             whole = load(
@@ -185,7 +211,7 @@ def shared_images(
     dataset = whole
     if config.images is not None:
         dataset = whole.reduced(config.images, stream(config.seed, EVERYONE, "images"))
-    return RunImages(dataset, whole, classes)
+    return RunImages(dataset, whole, classes, plan=plan)
 
 
 def tell_of_shard(dataset: Dataset, shard: Indices, say: Say) -> None:
@@ -243,35 +269,86 @@ def own_images(config: RunConfig, shape: tuple[int, int, int], say: Say) -> RunI
         DataError: if they cannot be read.
     """
     check_apart(config)
+    if config.data is None and kind_of(config.dataset) != SITES:
+        raise ConfigError(
+            message="this node has no images of its own to train on",
+            at="--data",
+            hint="give the path of its images, such as `--data ./scans`",
+        )
+    sites, plan = _read_sites(config, _wanted(config, shape), say)
     with _reading(config):
-        return _read_own(config, _wanted(config, shape), say)
+        images = _joined(config, sites) if config.data is None else _alone(config, sites)
+    return replace(images, plan=plan)
 
 
-def _read_own(config: RunConfig, wanted: "optional.own_images.ImageSpec", say: Say) -> RunImages:
+def _read_sites(
+    config: RunConfig, wanted: "optional.own_images.ImageSpec", say: Say, folder: Path | None = None
+) -> "tuple[dict[str, optional.own_images.OwnImages], str | None]":
+    """Reads all images of this process by one plan, and tells the user that plan.
+
+    They are those of `folder`, if it is given. Returns them by site, and the value of `site.plan`.
+    """
+    reader, store = optional.own_images, optional.image_cache.usual_store()
+    places: list[Any]
+    read: Callable[[], dict[str, optional.own_images.OwnImages]]
     if (given := held_images(config)) is not None:
-        if config.data is None:
-            return _joined(config, given.read(wanted, say))
-        return _one_held(config, given, wanted, say)
-    kind, _, path = config.dataset.partition(":")
-    if config.data is not None:
-        own = optional.own_images.read_own(
-            Path(config.data).expanduser(),
-            wanted,
-            store=optional.image_cache.usual_store(),
-            say=say,
+        places = [one for one in given.sites.values() if isinstance(one, Path | Sequence)]
+        places = [] if given.streams else places
+        read = partial(given.read, wanted, say)
+    elif folder or config.data is not None:
+        places = [folder or Path(config.data or "").expanduser()]
+        read = lambda: {"": reader.read_own(places[0], wanted, store=store, say=say)}  # noqa: E731
+    else:
+        path = Path(config.dataset.partition(":")[2]).expanduser()
+        places = [place for _, place in reader.site_places(path)]
+        read = partial(reader.read_sites, path, wanted, store=store, say=say)
+    with _reading(config):
+        if config.revision < 5 or not places:
+            return read(), config.site.plan
+        with optional.image_plan.planned(places, store, wanted.shape) as reading:
+            sites = read()
+        if not all(own.choices for own in sites.values()):  # they are examples, not images
+            return sites, config.site.plan
+        color = "gray" if wanted.shape[0] == 1 else "color"
+        check(
+            config.site.color in ("auto", color),
+            "site.color",
+            f"`{color}`, as the model",
+            config.site.color,
         )
-        _check_classes(config, own)
-        return RunImages(own.dataset, own.dataset, own.classes)
-    if kind == SITES:
-        sites = optional.own_images.read_sites(
-            Path(path).expanduser(), wanted, store=optional.image_cache.usual_store(), say=say
-        )
-        return _joined(config, sites)
-    raise ConfigError(
-        message="this node has no images of its own to train on",
-        at="--data",
-        hint="give the path of its images, such as `--data ./scans`",
-    )
+        uses_classes = config.uses_labels or wanted.is_exact
+        for line in optional.image_briefing.plan_lines(
+            reading, sites, wanted.shape, uses_classes=uses_classes
+        ):
+            say(line)
+    return sites, str(reading.plan) or config.site.plan
+
+
+def _with_plan(config: RunConfig, images: RunImages) -> RunConfig:
+    """Returns `config` with the plan by which `images` were read, so that the run stores it."""
+    site = msgspec.structs.replace(config.site, plan=images.plan or config.site.plan)
+    return msgspec.structs.replace(config, site=site)
+
+
+def _common_reading(config: RunConfig) -> dict[str, Any]:
+    """Returns the settings of a prepared run that make other sites read their images alike."""
+    values = {key: value_of(config, key) for key in _COMMON_READING}
+    return values | {"site.plan": config.site.plan or ""}
+
+
+def _reading_terms(config: RunConfig) -> list[str]:
+    """Describes the settings of `_common_reading` for a site that is asked to accept them."""
+    site, plan = config.site, plan_of(config.site.plan or "")
+    parts = ["cropped to a square" if site.fit == "crop" else "padded to a square"]
+    if window := window_of(site.window):
+        parts.append(f"gray window {window}")
+    elif site.window == "each" or has_secrets(config):
+        parts.append("each scaled on its own")
+    elif plan:
+        parts += [f"gray window {window} ({kind})" for kind, window in plan.windows.items()]
+    if plane := (plan.plane if plan and site.axis == "auto" else site.axis):
+        parts.append(f"volumes cut in {'their own' if plane == 'each' else f'the {plane}'} plane")
+    return [f"images are read alike at all sites: {', '.join(parts)}"]
 
 
 def _wanted(config: RunConfig, shape: tuple[int, int, int]) -> "optional.own_images.ImageSpec":
@@ -284,13 +361,8 @@ def _wanted(config: RunConfig, shape: tuple[int, int, int]) -> "optional.own_ima
     )
 
 
-def _one_held(
-    config: RunConfig,
-    given: "optional.memory.MemoryImages",
-    wanted: "optional.own_images.ImageSpec",
-    say: Say,
-) -> RunImages:
-    (own,) = given.read(wanted, say).values()
+def _alone(config: RunConfig, sites: "Mapping[str, optional.own_images.OwnImages]") -> RunImages:
+    (own,) = sites.values()
     _check_classes(config, own)
     return RunImages(own.dataset, own.dataset, own.classes)
 
@@ -315,7 +387,11 @@ def _joined(config: RunConfig, sites: "Mapping[str, optional.own_images.OwnImage
     whole = Dataset(SITES, images, labels, tests, test_labels, classes=max(1, len(classes)))
     if any(d.patients is not None for d in data):
         each = [d.patients_of(np.arange(len(d.images))) * len(data) + n for n, d in enumerate(data)]
-        whole = replace(whole, patients=np.concatenate(each))
+        tested = [_test_patients(d) * len(data) + n for n, d in enumerate(data)]
+        unit = min((d.unit for d in data), key=_UNITS.index)
+        whole = replace(
+            whole, patients=np.concatenate(each), test_patients=np.concatenate(tested), unit=unit
+        )
     if data[0].targets is not None:
         targets = np.concatenate([d.training_targets for d in data])
         held_out = np.concatenate([d.held_out_targets for d in data])
@@ -327,6 +403,12 @@ def _joined(config: RunConfig, sites: "Mapping[str, optional.own_images.OwnImage
         places[node] = np.arange(begin, end), np.arange(test_begin, test_end)
         begin, test_begin = end, test_end
     return RunImages(whole, whole, classes, places)
+
+
+def _test_patients(data: Dataset) -> np.ndarray:
+    if data.test_patients is None:
+        return len(data.images) + np.arange(len(data.test_images))
+    return data.test_patients
 
 
 def _stacked(parts: list[np.ndarray]) -> np.ndarray:
@@ -408,8 +490,10 @@ def named(config: RunConfig, images: RunImages, say: Say) -> RunConfig:
             for _, each in optional.own_images.site_places(Path(path))
         )
     dataset = f"{SITES}:{place}" if kind == SITES else OWN
+    if config.data is not None and images.plan and config.site.plan is None:
+        say(f"to read their images alike, other nodes need `--set site.plan='{images.plan}'`")
     return msgspec.structs.replace(
-        config,
+        _with_plan(config, images),
         data=None,
         dataset=OWN if config.data is not None else dataset,
         classes=images.classes if config.uses_labels else config.classes,
@@ -425,8 +509,9 @@ def check_small(config: RunConfig, shards: Mapping[str, Indices], say: Say) -> N
         DataError: if a node has less than one batch and differential privacy is on.
     """
     batch, is_alone = config.batch_size or 1, kind_of(config.dataset) == OWN
+    names = site_names(config, tuple(shards))
     for node, shard in [*shards.items()][: 1 if is_alone else None]:
-        whose = "" if is_alone else f" of `{node}`"
+        whose = "" if is_alone else f" of `{names[node]}`"
         if task_of(config.model) == "own":  # the shard holds only a sample of a task's examples
             continue
         if len(shard) < BY_HEART and not (config.privacy.is_on or config.scorer in OF_SINGLE):

@@ -33,6 +33,7 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import (
     RunImages,
     Say,
+    _with_plan,
     by_node,
     check_small,
     drawn_by_content,
@@ -286,6 +287,7 @@ def _from_shared(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say)
     """Loads one data set and splits it into a shard for each node."""
     pair = model_of(config)
     images = shared_images(config, pair.image_shape, data_dir, say)
+    config = _with_plan(config, images)
     if config.train.conditional and images.classes:
         config = msgspec.structs.replace(config, classes=images.classes)
         pair = model_of(config)

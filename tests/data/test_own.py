@@ -246,7 +246,7 @@ def test_a_rule_that_keeps_nothing_together_is_told_of(scans: Path, together: st
 def test_a_patient_in_both_given_parts_is_told_of(tmp_path: Path) -> None:
     for grey, name in enumerate(("train/a_0", "train/b_0", "val/b_1", "val/c_0")):
         paint(tmp_path / f"{name}.png", grey)
-    assert "1 of the groups" in told(tmp_path, ImageSpec(shape=(1, 8, 8), together="name:_"))
+    assert "divides 1 of the 3" in told(tmp_path, ImageSpec(shape=(1, 8, 8), together="name:_"))
 
 
 def test_groups_of_arrays_that_are_not_heeded_are_told_of(scans: Path) -> None:

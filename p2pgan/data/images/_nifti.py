@@ -2,12 +2,16 @@
 
 import gzip
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from importlib.util import find_spec
 from typing import Any, Final
 
 import numpy as np
 
-from p2pgan.data.images.dicom import HOUNSFIELD, DicomFrame, UnreadableError, _as_bytes
+from p2pgan.config._windows import PLANES
+from p2pgan.data.images import _levels
+from p2pgan.data.images._rules import RULES
+from p2pgan.data.images.dicom import HOUNSFIELD, DicomFrame, UnreadableError, _as_bytes, _leveled
 
 SUFFIXES: Final = (".nii", ".nii.gz")
 
@@ -16,7 +20,10 @@ INSTALL: Final = "the extra `nifti`, or `pip install nibabel`, reads NIfTI"
 _MASK_SHADES: Final = 32
 
 _AIR: Final = -900
-"""A volume with values this low is a CT scan in Hounsfield units."""
+"""Before revision 5, a volume with a value this low is a CT scan in Hounsfield units."""
+
+_THICK: Final = 1.5
+"""Voxels that are this many times longer one way than the other two mark the scan's plane."""
 
 
 def is_installed() -> bool:
@@ -24,32 +31,78 @@ def is_installed() -> bool:
 
 
 def is_mask(read: Callable[[], bytes]) -> bool:
-    """Returns whether a NIfTI volume has so few gray levels that it must be a segmentation mask.
+    """Returns whether the values of a NIfTI volume are labels rather than shades.
 
-    `read` returns the bytes of the file.
+    They are if there are few of them, or if they form flat regions, as in an atlas. `read` returns
+    the bytes of the file.
     """
     try:
-        return all(len(np.unique(frame.values)) <= _MASK_SHADES for frame in slices(read()))
+        if not RULES.get().is_planned:
+            return all(len(np.unique(frame.values)) <= _MASK_SHADES for frame in slices(read()))
+        return _has_labels(_opened(read())[0])
     except (OSError, UnreadableError):  # decoding it reports the damage
         return False
 
 
-def slices(content: bytes) -> Iterator[DicomFrame]:
-    """Yields the non-blank 2D slices of a NIfTI file, as 8-bit images.
+def _has_labels(volume: np.ndarray) -> bool:
+    inside = volume[1:] > volume.min()
+    is_flat = 2 * (inside & (volume[1:] == volume[:-1])).sum() > inside.sum()
+    return bool(is_flat) or len(np.unique(volume)) <= _MASK_SHADES
 
-    The volume is cut along the axis with the largest voxel spacing; a tie gives axial slices.
+
+def slices(content: bytes) -> Iterator[DicomFrame]:
+    """Yields the 2D slices of a NIfTI file as 8-bit images, in the plane that the rules choose.
 
     Raises:
         UnreadableError: if the file is damaged, or holds no grayscale volume.
     """
+    volume, sizes, notes = _opened(content)
+    rules = RULES.get()
+    if not rules.is_planned:
+        yield from _earlier_slices(volume, sizes, notes)
+        return
+    scanned = PLANES[np.argmax(sizes)] if max(sizes) >= _THICK * sorted(sizes)[1] else "any"
+    plane = "axial" if scanned == "any" else scanned
+    if 1 in volume.shape:  # it is a single slice
+        plane, scanned = PLANES[2 - volume.shape[::-1].index(1)], ""
+    elif rules.axis in PLANES:
+        plane = rules.axis
+    elif rules.axis == "auto" and rules.plan and rules.plan.plane:
+        plane = rules.plan.plane
+    if scanned:
+        notes += (plane,) if scanned in ("any", plane) else (plane, "recut")
+    levels = None
+    if rules.has_whole_files or not rules.is_private:
+        levels = _levels.measured_volume(volume)
+        if levels.kind == "volume" and levels.low >= 0 and _is_label_map(volume):
+            notes += ("labels",)
+    across, down = (size for name, size in zip(PLANES, sizes, strict=True) if name != plane)
+    for values in np.moveaxis(volume, PLANES.index(plane), 0):
+        frame = _leveled(values.T[::-1, ::-1], levels or _levels.measured(values), notes=notes)
+        blank = ("blank",) if _levels.is_blank(frame.values) else ()
+        yield replace(frame, aspect=down / across, notes=frame.notes + blank, plane=scanned)
+
+
+def _is_label_map(volume: np.ndarray) -> bool:
+    return bool((volume == np.rint(volume)).all()) and _has_labels(volume[:, :, ::4])
+
+
+def _opened(content: bytes) -> tuple[np.ndarray, list[float], tuple[str, ...]]:
     try:
-        volume, sizes, notes = _volume(gzip.decompress(content) if content[0] == 0x1F else content)
+        return _volume(gzip.decompress(content) if content[0] == 0x1F else content)
     except MemoryError:
         raise
     except Exception:  # noqa: BLE001 - nibabel raises many kinds for damaged files
         raise UnreadableError("a NIfTI file that is damaged or is not grayscale", "") from None
+
+
+def _earlier_slices(
+    volume: np.ndarray, sizes: list[float], notes: tuple[str, ...]
+) -> Iterator[DicomFrame]:
+    """Cuts a volume as stored runs of revisions 3 and 4 did: across its longest voxel side."""
     axis = max((2, 1, 0), key=lambda one: (volume.shape[one] == 1, round(sizes[one], 1)))
-    notes += ("not axial",) * (axis != 2 and volume.shape[axis] > 1)
+    if axis != 2 and volume.shape[axis] > 1:
+        notes += ("not axial",)
     across, down = (size for one, size in enumerate(sizes) if one != axis)
     if (black := volume.min()) <= _AIR:
         (black, white), notes = HOUNSFIELD, (*notes, "ct")
@@ -70,7 +123,7 @@ def _volume(content: bytes) -> tuple[np.ndarray, list[float], tuple[str, ...]]:
 
     kind: Any = nifti2.Nifti2Image if content[4:7] == b"n+2" else nifti1.Nifti1Image
     image = kind.from_bytes(content)
-    notes = ("volumes",) * (np.prod(image.shape[3:]) > 1).item()
+    notes = ("volumes",) if np.prod(image.shape[3:]) > 1 else ()
     first = (*[slice(None)] * 3, *[0] * 4)[: image.ndim]
     values = np.atleast_3d(image.dataobj[first]).astype(np.float32)
     values[~np.isfinite(values)] = 0

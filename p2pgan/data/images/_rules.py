@@ -1,6 +1,7 @@
 """Holds the rules by which a run reads images, and allocates memory or disk space for them."""
 
 import errno
+import hashlib
 import math
 import mmap
 import os
@@ -10,16 +11,21 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import numpy as np
 
+from p2pgan.config._windows import Plan
 from p2pgan.data.types import ImagesU8
 from p2pgan.errors import DataError
 from p2pgan.text.wording import bytes_text
 
 _IN_MEMORY_BYTES: Final = 1 << 27
 """Image arrays larger than this are mapped to disk."""
+
+
+class ChoiceError(DataError):
+    """The user must make a choice, even if the run needs no labels."""
 
 
 class Rules(NamedTuple):
@@ -36,9 +42,45 @@ class Rules(NamedTuple):
     """Whether to read images as revisions 1 and 2 did, so that their stored runs can resume."""
     scratch: Path | None = None
     """The folder for image arrays too large for memory; `None` keeps them all in memory."""
+    is_before_plans: bool = False
+    """Whether to read images as revisions 3 and 4 did, so that their stored runs can resume."""
+    keep_blank: bool = False
+    color: str = "auto"
+    window: str = "auto"
+    axis: str = "auto"
+    channels: tuple[int, ...] = ()
+    split: str = "auto"
+    plan: Plan | None = None
+    """The choices that all images share; `None` until they are derived."""
+    is_private: bool = False
+    """Whether nothing about how one image is read may depend on another image."""
+    has_whole_files: bool = False
+    """Whether privacy protects groups of whole files, so that a volume may be read as one."""
+
+    @property
+    def is_planned(self) -> bool:
+        """Whether images are read by a plan, as they are from revision 5 on."""
+        return not (self.is_old or self.is_before_plans)
+
+    @property
+    def decoding(self) -> str:
+        """A short digest of the rules that decide a decoded file's pixels and notes."""
+        rules = (self.window, self.axis, self.channels, str(self.plan or ""))
+        about = repr((*rules, self.is_private and not self.has_whole_files))
+        return hashlib.sha256(about.encode()).hexdigest()[:8]
 
 
 RULES: Final[ContextVar[Rules]] = ContextVar("rules", default=Rules())  # noqa: B039 - immutable
+
+
+@contextmanager
+def changed_rules(**changes: Any) -> Iterator[None]:
+    """Within the `with` block, images are read with some other `Rules`."""
+    token = RULES.set(RULES.get()._replace(**changes))
+    try:
+        yield
+    finally:
+        RULES.reset(token)
 
 
 def threads(count: int | None) -> ThreadPoolExecutor:
@@ -52,7 +94,7 @@ def unless_unused(notes: list[str]) -> Iterator[None]:
     try:
         yield
     except DataError as error:
-        if RULES.get().needs_labels or RULES.get().is_old:
+        if RULES.get().needs_labels or RULES.get().is_old or isinstance(error, ChoiceError):
             raise
         notes.append(f"warning: the images are read without classes: {error}")
 

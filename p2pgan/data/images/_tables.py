@@ -1,16 +1,17 @@
-"""Reads classes and patients from a table: CSV as spreadsheets save it, or StyleGAN's JSON."""
+"""Reads classes, patients and splits from a table: CSV as spreadsheets save it, or JSON."""
 
 import json
 import re
 from collections import defaultdict
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from p2pgan.data.images._rules import RULES, unless_unused
-from p2pgan.data.images.tree import ImageEntry, ImageTree, plain
-from p2pgan.errors import DataError
+from p2pgan.data.images._rules import RULES, ChoiceError, unless_unused
+from p2pgan.data.images.tree import TESTS, TRAINING, ImageEntry, ImageTree, plain
+from p2pgan.errors import DataError, unknown_name
 from p2pgan.text.decoding import decode
 from p2pgan.text.table import Row, column_name, table_of
 from p2pgan.text.wording import names_text
@@ -20,7 +21,13 @@ _LABEL: Final = re.compile(r"(class|label|category|diagnosis|dx|target|findingla
 _PATIENT: Final = re.compile(
     r"(patient(en)?|subject|participant|person|case|pat)(id|no|nr|number)?|patientname|pid|mrn"
 )
+_SPLIT: Final = re.compile(
+    r"(data|train(val)?test)?(split|set|subset|partition|usage|phase)(name)?"
+)
 """Patterns for column headers, matched in lower case without spaces or punctuation."""
+
+_SIDES: Final = dict.fromkeys(TRAINING, False) | dict.fromkeys((*TESTS, "holdout"), True)
+"""Whether each word of a split column marks a test image."""
 
 _MISSING: Final = re.compile(r"|n/?a|nan|null|\?|#(n/a|nv|.*[!?])", re.IGNORECASE)
 _SUFFIX: Final = re.compile(r"\.(nii\.gz|[a-z][a-z0-9]{1,4})$")
@@ -46,6 +53,8 @@ def with_tables(tree: ImageTree, notes: list[str]) -> dict[tuple[str, ...], Imag
         if inside[-1].lower().endswith(".json"):
             if (rows := _json_rows(text, at)) is None:
                 continue
+        elif inside[-1].lower().endswith(".jsonl"):
+            rows = _json_lines(text, at)
         else:
             rows = table_of(text.split("\n"), at, DataError).rows
         files = [file for file in tree.files if file.inside[: len(folder)] == folder]
@@ -97,6 +106,27 @@ def _json_rows(text: str, at: str) -> list[Row] | None:
         pass
     expected = '`{"labels": [["NAME", CLASS], …]}` with one class for each image'
     raise DataError(expected=expected, got="a file with another structure", at=at)
+
+
+def _json_lines(text: str, at: str) -> list[Row]:
+    """Converts JSON Lines, with one object for each image, to a header and rows."""
+    objects = {}
+    for line, content in enumerate(text.split("\n"), start=1):
+        if content.strip():
+            with suppress(ValueError, RecursionError):
+                objects[line] = json.loads(content)
+            if not isinstance(objects.get(line), dict):
+                expected = 'a JSON object such as `{"file_name": "1.png", "label": "a"}`'
+                raise DataError(expected=expected, got="other text", at=f"{at}: line {line}")
+    header = [*dict.fromkeys(key for one in objects.values() for key in one)]
+    rows = (Row(line, [_cell(one.get(key)) for key in header]) for line, one in objects.items())
+    return [Row(0, header), *rows]
+
+
+def _cell(value: object) -> str:
+    if isinstance(value, list):
+        return "|".join(map(_cell, value))
+    return "" if value is None else str(value).strip()
 
 
 class _Names:
@@ -159,31 +189,15 @@ def _listed(
     place = _file_column(header, columns, names, at)
     others = {n: name for n, name in enumerate(header) if n != place and any(columns[n])}
     patient = _column(others, _PATIENT, rules.patient_column, "site.patient_column", at)
-    others, label = {n: name for n, name in others.items() if n != patient}, None
+    split = _split_column(others, columns, at, notes)
+    others, label = {n: name for n, name in others.items() if n not in (patient, split)}, None
     with unless_unused(notes):
         label = _column(others, _LABEL, rules.label_column, "site.label_column", at)
-        if label is None and others and (names.are_flat or rules.labels):
-            if len(others) > 1 and patient is None:
-                message = (
-                    f"cannot tell which column holds the classes: {names_text(others.values())}"
-                )
-                raise DataError(message=message, at=at, hint="set `site.label_column` to its name")
-            if patient is None:
-                label = min(others)
-                notes.append(
-                    f"warning: `{header[label]}`, the only other column, is taken as classes"
-                )
+        if label is None and patient is None and others and (names.are_flat or rules.labels):
+            label = _only_column(others, at, notes)
     entries: dict[tuple[str, ...], ImageEntry] = {}
     strangers, conflict = [], None
-    above = [*map(names.folder_above, columns[place])]
-    # A table for several sites names this one's folder. Its other rows are not about these images.
-    foreign = {*above} - {None, names.site}
-    if foreign and names.site not in above:
-        notes.append(
-            f"warning: the table's paths lead through `{min(map(str, foreign))}`, which "
-            f"is taken to be `{names.site}`"
-        )
-        foreign = set()
+    are_foreign = _foreign_rows(columns[place], names, notes)
     for number, row in enumerate(rows):
         cell, line = columns[place][number], f"{at}: line {row.line}"
         cells = ["" if n is None else columns[n][number] for n in (label, patient)]
@@ -193,14 +207,15 @@ def _listed(
             some = names_text(("/".join(f.stored) for f in files), 3)
             message = f"`{cell}` matches several images: {some}"
             raise DataError(message=message, at=line, hint="give the full path and file extension")
-        if not files or above[number] in foreign:
+        if not files or are_foreign[number]:
             strangers.append(cell)
             continue
-        entry = replace(files[0], label=kind, patient=who)
+        is_test = None if split is None else _SIDES.get(columns[split][number].casefold())
+        entry = replace(files[0], label=kind, patient=who, is_test=is_test)
         if (earlier := entries.setdefault(entry.inside, entry)) != entry:
-            message = f"`{cell}` is listed twice, with different classes or patients"
+            message = f"`{cell}` is listed twice, with different classes, patients or splits"
             conflict = DataError(message=message, at=line, hint="keep one row for each image")
-            if earlier.patient != who or rules.needs_labels:
+            if (earlier.patient, earlier.is_test) != (who, is_test) or rules.needs_labels:
                 raise conflict
     if conflict:  # the patients are still valid
         notes.append(f"warning: the images are read without classes: {conflict}")
@@ -211,12 +226,79 @@ def _listed(
     ):
         notes.append(f"warning: the class `{odd[0]}` may be a misspelling of another class")
     used = {"files": place, "classes": label, "patients": patient}
+    if split is not None:
+        used["the split"] = split
     taken = (f"no {k}" if n is None else f"{k} in `{header[n]}`" for k, n in used.items())
-    level = "warning: " if label is None and patient is None else ""
+    level = "warning: " if (label, patient, split) == (None, None, None) else ""
     notes.append(f"{level}`{Path(at).name}` lists {len(entries):,} images: {', '.join(taken)}")
     if strangers:
         notes.append(f"{len(strangers):,} of its rows name no image here, such as `{strangers[0]}`")
     return entries
+
+
+def _foreign_rows(paths: list[str], names: _Names, notes: list[str]) -> list[bool]:
+    """Returns which rows are about other sites, in a table whose paths begin with their folders."""
+    above = [*map(names.folder_above, paths)]
+    foreign = {*above} - {None, names.site}
+    if foreign and names.site not in above:
+        notes.append(
+            f"warning: the table's paths lead through `{min(map(str, foreign))}`, which "
+            f"is taken to be `{names.site}`"
+        )
+        foreign = set()
+    return [folder in foreign for folder in above]
+
+
+def _only_column(header: dict[int, str], at: str, notes: list[str]) -> int:
+    """Returns the one column that is left to hold the classes."""
+    if len(header) > 1:
+        message = f"cannot tell which column holds the classes: {names_text(header.values())}"
+        raise DataError(message=message, at=at, hint="set `site.label_column` to its name")
+    notes.append(f"warning: `{header[min(header)]}`, the only other column, is taken as classes")
+    return min(header)
+
+
+def _split_column(
+    header: dict[int, str], columns: list[list[str]], at: str, notes: list[str]
+) -> int | None:
+    """Returns the column that marks images as `train` or `test`, whatever its name, or `None`."""
+    rules = RULES.get()
+    if not rules.is_planned:
+        return None
+    words = {
+        n: {cell.casefold() for cell in columns[n] if not _MISSING.fullmatch(cell)} for n in header
+    }
+    if rules.split not in ("auto", "none"):
+        places = [n for n in header if _key(header[n]) == _key(rules.split)]
+        if not places:
+            raise unknown_name(ChoiceError, "a column", rules.split, header.values(), "site.split")
+    else:
+        named = [n for n in header if _SPLIT.fullmatch(_key(header[n]))]
+        places = [n for n in named if words[n] & _SIDES.keys()]
+        taken = _key(rules.label_column or "")
+        places = places or [
+            n
+            for n, name in header.items()
+            if len(words[n]) > 1 and words[n] <= _SIDES.keys() and _key(name) != taken
+        ]
+        if named and not places and rules.split == "auto":
+            notes.append(
+                f"warning: the column `{header[named[0]]}` is not used as a split, since "
+                "it holds neither `train` nor `test`"
+            )
+    if not places or rules.split == "none":
+        return places[0] if places else None
+    if len(places) > 1:
+        message = f"several columns give a split: {names_text(header[n] for n in places)}"
+        raise ChoiceError(message=message, at=at, hint="set `site.split` to one of them")
+    if odd := words[places[0]] - _SIDES.keys():
+        raise ChoiceError(
+            expected=f"`train`, `val` or `test` in the column `{header[places[0]]}`",
+            got=names_text(odd, 3),
+            at=at,
+            hint="rename these values, or set `site.split=none` to choose test images by content",
+        )
+    return places[0]
 
 
 def _key(cell: str) -> str:

@@ -16,7 +16,9 @@ from typing import Any, Final
 import numpy as np
 import numpy.typing as npt
 
-from p2pgan.data.images._rules import RULES, room_for, unless_unused
+from p2pgan.config._windows import Plan, Window
+from p2pgan.data.images import _levels
+from p2pgan.data.images._rules import RULES, changed_rules, room_for, unless_unused
 from p2pgan.data.images.decode import APART, WHITES
 from p2pgan.data.images.tree import TESTS, TRAINING
 from p2pgan.data.types import ImagesU8
@@ -51,6 +53,10 @@ class ArrayPart:
     """`None` if the file defines no split."""
     notes: Sequence[str] = ()
     """Warnings about the file."""
+    source: npt.NDArray[Any] | None = None
+    """The values behind `images`, if they had to be scaled. A run scales them by its plan."""
+    levels: Sequence[_levels.Levels] = ()
+    """The measure of each image in `source`."""
 
 
 @dataclass(frozen=True)
@@ -110,14 +116,20 @@ def read_arrays(path: Path) -> tuple[list[ArrayPart], Counter[str]]:
         with unless_unused(notes):
             named = label_names(arrays, labels, count, path, classes) if labels else ()
         splits.append(
-            ArrayPart(
-                images=as_bytes(ordered[name], lowest, highest, f"`{name}` in {path}"),
+            replace(
+                _scaled_part(ordered[name], (lowest, highest), f"`{name}` in {path}"),
                 labels=named,
                 groups=label_names(arrays, groups, count, path) if groups else (),
                 is_test=part in TESTS if len(parts) > 1 else None,
             )
         )
     bare = [name for name, part in zip(images, splits, strict=True) if not part.labels]
+    if len(labeled := _without_unlabeled_tests(splits)) < len(splits):
+        count = sum(len(part.images) for part in splits if not part.labels)
+        note = (
+            f"warning: {count:,} test images, such as `{bare[0]}`, have no class and are left out"
+        )
+        splits, bare = [replace(part, notes=[note]) for part in labeled], []
     with unless_unused(notes):
         if 0 < len(bare) < len(splits):
             raise DataError(
@@ -128,6 +140,60 @@ def read_arrays(path: Path) -> tuple[list[ArrayPart], Counter[str]]:
     if notes:
         splits = [replace(part, labels=(), notes=notes[:1]) for part in splits]
     return splits, Counter({f"`{name}`": 1 for name in arrays if name not in used})
+
+
+def _without_unlabeled_tests(parts: list[ArrayPart]) -> list[ArrayPart]:
+    """Leaves out test images without labels, if the run needs labels and all others have them."""
+    labeled = [part for part in parts if part.labels]
+    is_wanted = RULES.get().is_planned and RULES.get().needs_labels and labeled
+    return labeled if is_wanted and all(part.labels or part.is_test for part in parts) else parts
+
+
+def _scaled_part(array: npt.NDArray[Any], ends: tuple[float, float], at: str) -> ArrayPart:
+    """Returns an array as 8-bit images, and keeps its values for a plan if they had to be scaled.
+
+    Raises:
+        DataError: if its values are on no usual scale, and no setting names their window.
+    """
+    rules = RULES.get()
+    if not rules.is_planned or array.dtype == bool or (array.dtype == np.uint8 and ends[1] > 1):
+        return ArrayPart(as_bytes(array, *ends, at), ())
+    step = max(1, _AT_ONCE // array[0].size)
+    rows = (array[first : first + step] for first in range(0, len(array), step))
+    levels = [one for some in rows for one in _levels.measured_rows(some.reshape(len(some), -1))]
+    part = ArrayPart(np.empty(0, np.uint8), (), source=array, levels=levels)
+    try:
+        return replace(part, images=as_bytes(array, *ends, at))
+    except DataError as error:
+        windows = _levels.agreed([levels])
+        if rules.plan and rules.plan.windows.keys() >= windows.keys():
+            return replace(part, images=_by_plan(part)[0])
+        is_usual = np.isfinite(ends).all() and all(map(_is_usual, windows, windows.values()))
+        if rules.window == "auto" and not is_usual:
+            hint = "name the values of black and white, as in `--set site.window=-3..3`"
+            raise error.changed(hint=hint) from None
+        with changed_rules(plan=Plan(windows)):
+            return replace(part, images=_by_plan(part)[0])
+
+
+def _is_usual(kind: str, window: Window) -> bool:
+    if kind == "integers":
+        return window.black == 0 and window.white in WHITES
+    return kind == "ct" or window in ((0, 1), (-1, 1), (0, WHITES[0]))
+
+
+def _by_plan(part: ArrayPart) -> tuple[ImagesU8, list[tuple[str, ...]]]:
+    """Returns a part's images as the plan scales them, and the keys of each image's notes."""
+    source, rules = part.source, RULES.get()
+    if source is None or not rules.is_planned:
+        return part.images, [()] * len(part.images)
+    if source.dtype == np.uint8 and rules.is_private:
+        return np.ascontiguousarray(source), [()] * len(source)
+    pixels, notes = room_for(source.shape), []
+    for place, levels in enumerate(part.levels):
+        pixels[place], keys = _levels.shown(source[place], levels)
+        notes.append(keys)
+    return pixels, notes
 
 
 def arrays_of(path: Path) -> dict[str, npt.NDArray[Any]]:

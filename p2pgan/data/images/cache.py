@@ -5,6 +5,7 @@ that fails its own digest is decoded again. Images removed from their folder lea
 """
 
 import hashlib
+import json
 import math
 import os
 from collections.abc import Mapping, Sequence
@@ -193,10 +194,11 @@ def _entries(file: IO[bytes], image_bytes: int) -> dict[tuple[str, ...], tuple[F
 
 
 def shape_name(shape: tuple[int, int, int]) -> str:
-    """Returns the name of the cache file for this image shape and the current crop or pad mode."""
+    """Returns the name of the cache file for this image shape and the current reading rules."""
     assert math.prod(shape) > 0
     rules = RULES.get()
-    return "x".join(map(str, shape)) + ("" if rules.is_old else f"-{rules.fit}") + SUFFIX
+    name = "x".join(map(str, shape)) + ("" if rules.is_old else f"-{rules.fit}")
+    return name + (f"-{rules.decoding}" if rules.is_planned else "") + SUFFIX
 
 
 def usual_store() -> Path:
@@ -223,6 +225,11 @@ def remembered(run: Path, node: str) -> str | None:
     """Returns the path that `remember` stored on this machine, if any."""
     with suppress(OSError):
         return os.fsdecode(_note(run, node).read_bytes())
+    # A study's folder notes the path too, and keeps it when the folder is renamed.
+    with suppress(OSError, ValueError, TypeError, KeyError):
+        site = json.loads((run / "study" / "site.json").read_bytes())
+        if site["name"] == node and isinstance(site["data"], str):
+            return site["data"]
     return None
 
 

@@ -14,24 +14,20 @@ import numpy as np
 import numpy.typing as npt
 from PIL import Image, ImageOps
 
-from p2pgan.data.images import _nifti, dicom
+from p2pgan.data.images import _levels, _nifti, _tiff, dicom
+from p2pgan.data.images._levels import FLOAT_WHITES as FLOAT_WHITES
+from p2pgan.data.images._levels import OVERSHOOT as OVERSHOOT
+from p2pgan.data.images._levels import WHITES as WHITES
 from p2pgan.data.images._rules import RULES
 from p2pgan.data.images.archive import HEAD_BYTES
 from p2pgan.data.types import ImagesU8
 from p2pgan.errors import DataError
 
-# White levels of grayscale images with more than 8 bits.
+# White levels of grayscale images with more than 8 bits that are read without a plan, as in
+# stored runs before revision 5.
 #
-# Files do not record how many bits they use. Each image is scaled by the smallest common white
-# level that fits; `evened` then rescales a folder to one level, so that dark scans stay dark.
-
-WHITES: Final = (255, 1023, 4095, 16_383, 65_535)
-"""Brightest values of scanners and cameras: 8, 10, 12, 14 and 16 bits."""
-
-FLOAT_WHITES: Final = (1, 2, 4, 8, 16, *WHITES)
-
-OVERSHOOT: Final = 0.1
-"""Share of white by which resampled floats may exceed their range; the excess is clipped."""
+# Each image is scaled by the smallest common white level that fits; `evened` then rescales a folder
+# to one level, so that dark scans stay dark. New runs use the windows of `_levels`.
 
 OUTLIER_SHARE: Final = 0.05
 OUTLIER_FACTOR: Final = 8
@@ -121,9 +117,6 @@ _UNREADABLE: Final = (
 """The errors that Pillow raises for damaged files. The second row is for TIFF, AVIF and
 metadata."""
 
-_CT_OFFSET: Final = 2**15
-"""The offset that is added to Hounsfield units to store them unsigned."""
-
 _CROP_KEEPS: Final = 0.74
 """A crop that keeps less than this share is reported. A square keeps 0.75 of a 4:3 photo."""
 
@@ -145,7 +138,7 @@ class Page:
     pixels: ImagesU8
     """`[C, H, W]`."""
     white: int = 0
-    """The source value that maps to 255; 0 for 8-bit files."""
+    """The source value that maps to 255; 0 for 8-bit files, and where a window was applied."""
     is_negative: bool = False
     """Whether 0 is white in the file; `pixels` are not inverted yet."""
     is_float: bool = False
@@ -215,19 +208,24 @@ def native_shape(path: Path, content: bytes | None = None) -> tuple[int, int, in
 
 
 def _scans(path: Path, file: IO[bytes]) -> Iterator[dicom.DicomFrame] | None:
-    """Returns the frames of a DICOM or NIfTI file; `None` for other formats."""
+    """Returns the frames of a DICOM, NIfTI or scientific TIFF file; `None` for other formats."""
     file.seek(0)
     if path.name.lower().endswith(_nifti.SUFFIXES):
         return _nifti.slices(file.read())
     head = file.read(HEAD_BYTES)
     file.seek(0)
-    return dicom.frames(file) if dicom.is_dicom(head) else None
+    if dicom.is_dicom(head):
+        return dicom.frames(file)
+    if _tiff.is_tiff(head) and RULES.get().is_planned and (frames := _tiff.frames(file)):
+        return iter(frames)
+    return None
 
 
 def _pages(path: Path, file: IO[bytes], shape: tuple[int, int, int], name: str) -> tuple[Page, ...]:
     if (scans := _scans(path, file)) is None:
         with Image.open(file) as opened:
-            return tuple(_page(frame, shape) for frame in _frames(opened))
+            pages = [_page(frame, shape) for frame in _frames(opened)]
+        return _as_one(pages, name) if RULES.get().is_planned else tuple(pages)
     pages = []
     for frame in scans:
         if frame.values.dtype == np.uint8:
@@ -237,7 +235,14 @@ def _pages(path: Path, file: IO[bytes], shape: tuple[int, int, int], name: str) 
         pages.append(replace(page, notes=page.notes + frame.notes, patient=frame.patient))
     if not pages:
         raise dicom.PassedOverError("blank volumes")
-    return tuple(replace(p, patient=p.patient or f"file {name}" * (len(pages) > 1)) for p in pages)
+    return _as_one(pages, name)
+
+
+def _as_one(pages: list[Page], name: str) -> tuple[Page, ...]:
+    """Marks the pages of a file that names no patient as belonging together."""
+    if len(pages) == 1:
+        return tuple(pages)
+    return tuple(replace(page, patient=page.patient or f"file {name}") for page in pages)
 
 
 def fit(image: Image.Image, shape: tuple[int, int, int]) -> ImagesU8:
@@ -251,12 +256,14 @@ def _byte_page(image: Image.Image, shape: tuple[int, int, int], aspect: float = 
     if image.has_transparency_data:
         image = image.convert("RGBA")
         if RULES.get().is_old or _is_transparency(np.asarray(image)):
-            notes = ("transparent",) * (image.getchannel("A").getextrema() != (255, 255))
+            if image.getchannel("A").getextrema() != (255, 255):
+                notes = ("transparent",)
             image = Image.alpha_composite(Image.new("RGBA", image.size, "white"), image)
         else:
             notes = ("fourth",)
     image = image.convert(MODES[channels])
-    notes += ("mask",) * (len(image.getcolors(4) or ()) > 1)
+    if len(image.getcolors(4) or ()) > 1:
+        notes += ("mask",)
     resized, lost = _resized(image, (width, height), aspect, 0)
     pixels = resized.reshape(height, width, channels).transpose(2, 0, 1)
     return Page(pixels, notes=notes + lost)
@@ -288,7 +295,7 @@ def _resized(
         notes = ("stretched",)
     ratio = image.width * size[1] / (image.height * size[0])
     if RULES.get().fit == "crop":
-        lost = ("cropped",) * (min(ratio, 1 / ratio) < _CROP_KEEPS)
+        lost = ("cropped",) if min(ratio, 1 / ratio) < _CROP_KEEPS else ()
         return np.asarray(ImageOps.fit(image, size, _FILTER)), notes + lost
     inner = max(1, round(size[0] * min(1, ratio))), max(1, round(size[1] / max(1, ratio)))
     padded = Image.new(image.mode, size, black)
@@ -333,10 +340,14 @@ def _deep_page(
     greys: npt.NDArray[Any], shape: tuple[int, int, int], aspect: float, *, is_negative: bool
 ) -> Page:
     _, height, width = shape
+    if RULES.get().is_planned and RULES.get().plan is not None:
+        frame = dicom._leveled(greys, _levels.measured(greys), is_negative=is_negative)
+        page = _byte_page(Image.fromarray(frame.values), shape, aspect)
+        return replace(page, notes=page.notes + frame.notes)
     values, is_float = greys.astype(np.float32), greys.dtype.kind == "f"
     if not (RULES.get().is_old or is_negative) and _is_offset_ct(values):
         black, top = dicom.HOUNSFIELD
-        shown = dicom._as_bytes((values - _CT_OFFSET - black) / (top - black))
+        shown = dicom._as_bytes((values - _levels.CT_OFFSET - black) / (top - black))
         page = _byte_page(Image.fromarray(shown), shape, aspect)
         return replace(page, notes=(*page.notes, "ct"))
     white = white_of(float(values.min()), float(values.max()), is_float=is_float)
@@ -351,7 +362,7 @@ def _is_offset_ct(values: npt.NDArray[Any]) -> bool:
     After subtracting that offset, some values must be as low as air, and 99 % must be in the range
     of CT scans.
     """
-    units = values[values > 0] - _CT_OFFSET
+    units = values[values > 0] - _levels.CT_OFFSET
     return bool(units.size and units.min() < -500 and (np.abs(units) < 3100).mean() > 0.99)
 
 

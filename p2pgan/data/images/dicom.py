@@ -7,6 +7,7 @@ Source: DICOM PS3.3, C.11.1 (modality LUT) and C.11.2 (VOI LUT).
 """
 
 import hashlib
+import logging
 import re
 import warnings
 from collections.abc import Iterator, MutableSequence
@@ -19,6 +20,8 @@ from typing import IO, TYPE_CHECKING, Any, Final
 import numpy as np
 import numpy.typing as npt
 
+from p2pgan.config._windows import PLANES, Window, window_of
+from p2pgan.data.images import _levels
 from p2pgan.data.images._rules import RULES
 
 if TYPE_CHECKING:
@@ -54,6 +57,7 @@ _TAGS: Final = (
     *("RescaleSlope", "RescaleIntercept", "ModalityLUTSequence", "PixelPaddingValue"),
     *("WindowCenter", "WindowWidth", "VOILUTFunction", "VOILUTSequence"),
     *("SharedFunctionalGroupsSequence", "PerFrameFunctionalGroupsSequence"),
+    "ImageOrientationPatient",
     *(
         keyword.format(f"{colour}PaletteColorLookupTable")
         for colour in ("Red", "Green", "Blue")
@@ -63,6 +67,9 @@ _TAGS: Final = (
 
 _MAPS: Final = ("SEG", "RTDOSE")
 """Modalities whose pixels are masks and doses."""
+
+_SLICED: Final = ("CT", "MR", "PT")
+"""Modalities whose images are the slices of a volume."""
 
 Values = npt.NDArray[Any]
 
@@ -91,7 +98,23 @@ class DicomFrame:
     notes: tuple[str, ...] = ()
     """The keys of the notes that the user gets about this image."""
     patient: str = ""
-    """A digest of the patient's id."""
+    """A digest of the patient's id, or `study` plus a digest of the study's."""
+    levels: _levels.Levels | None = None
+    """The measure of its gray levels, if `values` were reduced to 8 bits by a window."""
+    plane: str = ""
+    """The plane in which its volume has thick slices, `any` if it has none, or else empty."""
+
+
+def _leveled(
+    values: Values,
+    levels: _levels.Levels,
+    *,
+    is_negative: bool = False,
+    notes: tuple[str, ...] = (),
+) -> DicomFrame:
+    """Returns an image of more than 8 bits as a display-ready frame."""
+    shown, more = _levels.shown(values, levels)
+    return DicomFrame(255 - shown if is_negative else shown, notes=notes + more, levels=levels)
 
 
 @cache
@@ -112,13 +135,18 @@ def is_dicom(head: bytes) -> bool:
 
 @contextmanager
 def without_warnings() -> Iterator[None]:
-    """Suppresses the warnings of pydicom and Pillow within the `with` block.
+    """Suppresses the warnings of pydicom, Pillow and tifffile within the `with` block.
 
     Warning filters are global, so enter it once around a thread pool, not in each thread.
     """
-    with warnings.catch_warnings():
-        warnings.filterwarnings("ignore", module="pydicom|PIL")
-        yield
+    log, sink = logging.getLogger("tifffile"), logging.NullHandler()
+    log.addHandler(sink)
+    try:
+        with warnings.catch_warnings():
+            warnings.filterwarnings("ignore", module="pydicom|PIL|tifffile")
+            yield
+    finally:
+        log.removeHandler(sink)
 
 
 def frames(file: IO[bytes]) -> Iterator[DicomFrame]:
@@ -133,9 +161,10 @@ def frames(file: IO[bytes]) -> Iterator[DicomFrame]:
     try:
         tags = _read(file)
         _check(tags)
-        about = _about(tags)
+        notes, patient = _about(tags)
         for number, frame in enumerate(_frames(tags)):
-            yield replace(frame, aspect=_aspect(tags, number), **about)
+            own = (*frame.notes, *notes, *_slice_notes(tags, number, frame))
+            yield replace(frame, aspect=_aspect(tags, number), notes=own, patient=patient)
     except (PassedOverError, UnreadableError, MemoryError):
         raise
     except Exception:  # noqa: BLE001 - pydicom and its decoders raise all kinds for damaged files
@@ -169,21 +198,36 @@ def _check(tags: "Dataset") -> None:
         raise UnreadableError(f"a file of more than {FRAMES_MAX:,} frames", "")
 
 
-def _about(tags: "Dataset") -> dict[str, Any]:
-    """Returns a DICOM file's notes for the user and its hashed patient id, as `DicomFrame` fields.
+def _about(tags: "Dataset") -> tuple[tuple[str, ...], str]:
+    """Returns a DICOM file's notes for the user, and its hashed patient id.
 
     Raises `PassedOverError` for screenshots and reports, which may show the patient's name.
     """
     if RULES.get().is_old:
-        return {}
+        return (), ""
     keywords = ("ImageType", "SeriesDescription", "SOPClassUID", "PatientID")
     kind, series, storage, patient = (str(_value(tags, keyword) or "") for keyword in keywords)
+    prefix = "study " if RULES.get().is_planned and not patient else ""
     patient = patient or str(_value(tags, "StudyInstanceUID") or "")
     if _SCREEN.search(f"{kind} {series}") or tags.get("Modality") == "DOC":
         raise PassedOverError(".dcm with a saved screen or a report, which may name the patient")
-    notes = ("capture",) * storage.startswith("1.2.840.10008.5.1.4.1.1.7")
-    digest = patient and hashlib.sha256(patient.encode(errors="replace")).hexdigest()[:16]
-    return {"notes": notes + ("localizer",) * ("LOCALIZER" in kind), "patient": digest}
+    notes = ["capture"] if storage.startswith("1.2.840.10008.5.1.4.1.1.7") else []
+    if "LOCALIZER" in kind:
+        notes.append("localizer")
+    digest = hashlib.sha256(patient.encode(errors="replace")).hexdigest()[:16]
+    return tuple(notes), prefix + digest if patient else ""
+
+
+def _slice_notes(tags: "Dataset", number: int, frame: DicomFrame) -> list[str]:
+    """Returns the plane of a tomographic slice, and `blank` if it shows nothing."""
+    if not RULES.get().is_planned or tags.get("Modality") not in _SLICED:
+        return []
+    notes = ["blank"] if _levels.is_blank(frame.values) else []
+    with suppress(ValueError, TypeError):
+        placed = _of_frame(tags, number, "PlaneOrientationSequence")
+        along, down = np.array(placed.get("ImageOrientationPatient"), float).reshape(2, 3)
+        notes.append(PLANES[np.abs(np.cross(along, down)).argmax()])
+    return notes
 
 
 def _value(tags: "Dataset", keyword: str) -> Any:
@@ -257,6 +301,9 @@ def _frames(tags: "Dataset") -> Iterator[DicomFrame]:
             yield DicomFrame(_as_bytes(stored / (2**tags.BitsStored - 1)))
             continue
         values = _rescaled(stored, tags, number)
+        if RULES.get().is_planned and (stored.dtype != np.uint8 or values is not stored):
+            yield _deep_frame(stored, values, tags, number)
+            continue
         shown = _windowed(values, _of_frame(tags, number, "FrameVOILUTSequence"))
         if shown is None:
             if values is not stored or stored.dtype.kind != "u" or stored.itemsize > 2:
@@ -268,6 +315,41 @@ def _frames(tags: "Dataset") -> Iterator[DicomFrame]:
                 yield DicomFrame(stored, is_negative)
                 continue
         yield DicomFrame(_as_bytes(1 - shown if is_negative else shown))
+
+
+def _deep_frame(stored: Values, values: Values, tags: "Dataset", number: int) -> DicomFrame:
+    """Returns a gray frame of more than 8 bits; `values` are its pixels in physical units.
+
+    Hounsfield units mean the same in every file, so CT takes the data set's window. Other
+    modalities take their file's own window, if it has one.
+    """
+    display = _of_frame(tags, number, "FrameVOILUTSequence")
+    is_negative = tags.PhotometricInterpretation == "MONOCHROME1"
+    is_ct = tags.get("Modality") == "CT" and (values is not stored or stored.dtype.kind == "i")
+    keeps_window = not is_ct and window_of(RULES.get().window) is None
+    if keeps_window and (shown := _windowed(values, display)) is not None:
+        return _leveled(shown, _levels.Levels("windowed", 0, 1), is_negative=is_negative)
+    if (padding := _value(tags, "PixelPaddingValue")) is not None:
+        is_padding = stored == np.array(padding).astype(stored.dtype)
+        if not is_padding.all():
+            values = np.where(is_padding, values[~is_padding].min(), values)
+    if is_ct:
+        levels = _levels.Levels("ct", 0, 0, declared=_declared(display))
+    else:
+        is_whole = bool((values == np.rint(values)).all()) and stored.dtype.kind != "f"
+        levels = _levels.measured(values, is_float=not is_whole)
+        if tags.get("Modality") not in (None, "", "CT", "OT"):
+            levels = _levels.Levels("integers" if is_whole else "floats", levels.low, levels.high)
+    return _leveled(values, levels, is_negative=is_negative)
+
+
+def _declared(tags: "Dataset") -> Window | None:
+    """Returns the ends of a file's first window, if it names one."""
+    with suppress(ValueError):
+        center, width = _first(tags, "WindowCenter"), _first(tags, "WindowWidth")
+        if center is not None and width is not None:
+            return window_of(str(Window(center - width / 2, center + width / 2)))
+    return None
 
 
 def _of_frame(tags: "Dataset", number: int, sequence: str) -> Any:

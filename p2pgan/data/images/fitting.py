@@ -7,22 +7,24 @@ import math
 import os
 import time
 from collections import Counter
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
 from contextvars import ContextVar
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Any, Final, TypeVar
 
 import numpy as np
 import numpy.typing as npt
 from PIL import Image
 
+from p2pgan.config._windows import PLANES
 from p2pgan.data.images import dicom
+from p2pgan.data.images._levels import BLANK
 from p2pgan.data.images._rules import RULES, room_for, threads
 from p2pgan.data.images.archive import Archive, archive_of
-from p2pgan.data.images.arrays import ArrayPart
+from p2pgan.data.images.arrays import ArrayPart, _by_plan
 from p2pgan.data.images.cache import Cache, FileEntry, PageEntry, digest_of, write_cache
 from p2pgan.data.images.decode import _byte_page, evened, read_image
 from p2pgan.data.images.tree import ImageEntry, ImageTree
@@ -55,8 +57,20 @@ _NOTES: Final = {
     "volumes": "warning: {} are from files with several volumes, of which the first is read",
     "not axial": "{} are coronal or sagittal, because their volumes are thickest that way",
     "stretched": "{} are stretched, because their files say that the pixels are not square",
-    "flat": "warning: {} have almost no contrast; if they are stored with an offset, subtract it",
+    "flat": "warning: {} have almost no contrast; `site.window` sets black and white",
+    "empty": "warning: {} are blank or nearly black, and are trained on",
+    "labels": "warning: {} are from volumes of flat regions, as segmentations are",
+    "channels": "{} are made of their files' channels, as red, green and blue (`site.channels`)",
+    "clipped": "warning: {} exceed the window, and are clipped (`site.window`)",
+    "own window": "warning: {} lie far outside the window, and each is scaled on its own",
+    "other window": "warning: {} name another window than the one that all CT gets (`site.window`)",
+    "recut": "warning: {} are from volumes that were scanned in another plane (`site.axis`)",
 }
+
+_SHOWN_MAX: Final = 10
+"""The number of skipped images of one kind that are kept to be shown."""
+
+_Item = TypeVar("_Item")
 
 _FILES_AT_ONCE: Final = 256
 """The number of files handed to the threads at a time, which bounds the pending results."""
@@ -88,11 +102,16 @@ class FittedImages:
     """For each image, the keys of the notes that the user gets about it."""
     patients: Sequence[str] = ()
     """For each image, the digest of the patient or volume that its file names, if any."""
+    left_out: Counter[str] = field(default_factory=Counter)
+    """Slices that are not trained on, by kind."""
+    examples: Mapping[str, ImagesU8] = field(default_factory=dict)
+    """A few slices of each kind in `left_out`."""
 
     @property
     def remarks(self) -> list[str]:
         """Messages that tell the user how pixel values were interpreted, to reveal mistakes."""
-        lines = []
+        lines, plan = [], RULES.get().plan
+        has_windows = plan is not None and bool(plan.windows)
         if counts := Counter(filter(None, self.whites)).most_common():
             others = "".join(
                 f", but {white:,} in {count:,} of them, such as "
@@ -103,19 +122,27 @@ class FittedImages:
         brightest = self.pixels.max(axis=(1, 2, 3))
         if (dark := int((brightest < DARK).sum())) == len(brightest):
             lines.append(f"the images are dark: nothing is brighter than {brightest.max()} of 255")
-        elif counts and 2 * dark >= len(brightest):
+        elif (counts or has_windows) and 2 * dark >= len(brightest):
             lines.append(f"{dark:,} of the images are dark: nothing in them reaches {DARK} of 255")
-        marked: dict[str, list[int]] = {key: [] for key in _NOTES}
+        marked: dict[str, list[int]] = {key: [] for key in (*_NOTES, *PLANES, "blank")}
         for place, keys in enumerate(self.notes):
             for key in keys:
                 marked[key].append(place)
         spans = brightest - self.pixels.min(axis=(1, 2, 3))
         flat = (spans > 0) & (spans < _FLAT) & (brightest >= DARK)
         marked["flat"] = np.flatnonzero(flat).tolist()
-        if len(marked["mask"]) == len(brightest):  # then they are drawings, not masks
-            del marked["mask"]
-        for key, places in marked.items():
-            if places and not RULES.get().is_old:
+        if RULES.get().is_planned and not marked["blank"]:
+            marked["empty"] = np.flatnonzero((brightest < BLANK) | (spans == 0)).tolist()
+        for key in ("mask", "labels", "empty"):
+            if len(marked[key]) == len(brightest):  # then they are meant to be so
+                marked[key] = []
+        planes = [f"{len(marked[plane]):,} {plane}" for plane in PLANES if marked[plane]]
+        if len(planes) > 1 and RULES.get().axis == "auto":
+            lines.append(
+                f"warning: the slices are {', '.join(planes)}; `site.axis` chooses a plane"
+            )
+        for key in _NOTES:
+            if (places := marked[key]) and not RULES.get().is_old:
                 name = "/".join(self.files[places[0]].stored)
                 some = f"{len(places):,} of {len(brightest):,} images, such as `{name}`,"
                 lines.append(_NOTES[key].format(some))
@@ -167,7 +194,41 @@ def fitted(
             decoded.close()
         if rows.is_new or len(rows.entries) != len(kept.entries):
             _write(cache, rows, say)
-    return rows.result()
+    return _without_skipped(rows.result())
+
+
+def _without_skipped(images: FittedImages) -> FittedImages:
+    """Removes blank slices, and slices in another plane than the one that `site.axis` names."""
+    rules, kinds = RULES.get(), {}
+    if not rules.keep_blank:
+        kinds["blank"] = "blank slices"
+    if rules.axis in PLANES:
+        kinds |= {plane: f"{plane} slices" for plane in PLANES if plane != rules.axis}
+    skipped: dict[str, list[int]] = {}
+    kept = []
+    for place, notes in enumerate(images.notes):
+        if kind := next((kinds[key] for key in notes if key in kinds), ""):
+            skipped.setdefault(kind, []).append(place)
+        else:
+            kept.append(place)
+    if not skipped:
+        return images
+    examples = {
+        kind: images.pixels[_spread(places, _SHOWN_MAX)] for kind, places in skipped.items()
+    }
+    for row, place in enumerate(kept):
+        images.pixels[row] = images.pixels[place]
+    fields = ("files", "keys", "digests", "whites", "notes", "patients")
+    rest: dict[str, Any] = {name: [getattr(images, name)[n] for n in kept] for name in fields}
+    left_out = Counter({kind: len(places) for kind, places in skipped.items()})
+    pixels = images.pixels[: len(kept)]
+    return replace(images, pixels=pixels, left_out=left_out, examples=examples, **rest)
+
+
+def _spread(items: Sequence[_Item], most: int) -> list[_Item]:
+    """Returns up to `most` evenly spaced items."""
+    count = min(len(items), most)
+    return [items[number * len(items) // count] for number in range(count)]
 
 
 def fitted_arrays(parts: Sequence[ArrayPart], shape: tuple[int, int, int]) -> FittedImages:
@@ -178,8 +239,10 @@ def fitted_arrays(parts: Sequence[ArrayPart], shape: tuple[int, int, int]) -> Fi
     keys: list[bytes] = []
     for part in parts:
         first = len(files)
-        keys += [digest_of(image) for image in part.images]
-        notes += _fit_all(part.images, pixels[first : first + len(part.images)])
+        images, scaling = _by_plan(part)
+        keys += [digest_of(image) for image in images]
+        fitting = _fit_all(images, pixels[first : first + len(images)])
+        notes += [one + other for one, other in zip(scaling, fitting, strict=True)]
         for place in range(len(part.images)):
             group = part.groups[place] if part.groups else ""
             label = part.labels[place] if part.labels else ""
@@ -270,14 +333,15 @@ class _Rows:
         whites = np.array([page.white for page in pages], dtype=np.int64)
         negatives = np.array([page.is_negative for page in pages], dtype=bool)
         floats = np.array([page.is_float for page in pages], dtype=bool)
+        keys = [one.digest + n.to_bytes(4) for one in self.entries for n in range(len(one.pages))]
+        if (
+            RULES.get().is_planned and RULES.get().is_private
+        ):  # a file's digest covers all its pages
+            keys = [page.digest for page in pages]
         return FittedImages(
             pixels=self.pixels,
             files=self._files,
-            keys=[
-                entry.digest + number.to_bytes(4)
-                for entry in self.entries
-                for number in range(len(entry.pages))
-            ],
+            keys=keys,
             digests=[page.digest for page in pages],
             damaged=self._damaged,
             whites=evened(self.pixels, whites, negatives, floats).tolist(),
@@ -293,18 +357,22 @@ def _decoded(
     """Decodes files in a thread pool, yielding in order and reporting progress."""
     Image.init()  # not by all threads at once
     pool = threads(CORES)
-    begun = reported = time.monotonic()
     try:
         some = (files[n : n + _FILES_AT_ONCE] for n in range(0, len(files), _FILES_AT_ONCE))
         done = (each for part in some for each in pool.map(decode, part))
-        for count, each in enumerate(done, start=1):
-            yield each
-            if (now := time.monotonic()) - reported >= PROGRESS_S:
-                reported, left_s = now, (now - begun) / count * (len(files) - count)
-                left = f"{left_s / 60:.0f} min" if left_s > 90 else f"{left_s:.0f} s"
-                say(f"read {count:,} of {len(files):,} images, about {left} left")
+        yield from _with_progress(done, len(files), say, "read")
     finally:
         pool.shutdown(cancel_futures=True)
+
+
+def _with_progress(items: Iterable[_Item], total: int, say: Say, verb: str) -> Iterator[_Item]:
+    begun = reported = time.monotonic()
+    for count, each in enumerate(items, start=1):
+        yield each
+        if (now := time.monotonic()) - reported >= PROGRESS_S:
+            reported, left_s = now, (now - begun) / count * (total - count)
+            left = f"{left_s / 60:.0f} min" if left_s > 90 else f"{left_s:.0f} s"
+            say(f"{verb} {count:,} of {total:,} images, about {left} left")
 
 
 @contextmanager

@@ -3,25 +3,32 @@
 import re
 from collections import Counter
 from collections.abc import Sequence
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
-from statistics import median_low
 from typing import Final, NamedTuple
 
 from p2pgan.data.benchmarks.catalog import LABELS
 from p2pgan.data.benchmarks.read import MissingDataError, files_at, published_in, read_published
-from p2pgan.data.images import dicom
-from p2pgan.data.images._rules import RULES, unless_unused
+from p2pgan.data.images import _survey
+from p2pgan.data.images._rules import RULES, changed_rules, unless_unused
 from p2pgan.data.images._tables import with_tables
-from p2pgan.data.images.archive import Archive, archive_of
 from p2pgan.data.images.arrays import SUFFIXES as ARRAYS
 from p2pgan.data.images.arrays import ArrayPart, read_arrays
 from p2pgan.data.images.cache import private_folder
-from p2pgan.data.images.decode import native_shape
-from p2pgan.data.images.tree import ImageTree, _parted, classified, images_below, plain, spellings
+from p2pgan.data.images.tree import (
+    ImageEntry,
+    ImageTree,
+    _parted,
+    classified,
+    images_below,
+    loose,
+    plain,
+    spellings,
+)
 from p2pgan.data.types import Say
-from p2pgan.errors import DataError, unknown_name
+from p2pgan.errors import DataError
+from p2pgan.text.wording import names_text
 
 TEST_MIN = 2
 """Fewest test images: FID needs a covariance."""
@@ -35,6 +42,9 @@ _ID: Final = re.compile(
     re.IGNORECASE,
 )
 """Matches folder names such as `patient7`, `part_2`, `00003`, `2024-05-01` and `100CANON`."""
+
+_SUBJECT: Final = re.compile(r"sub-[a-zA-Z0-9]+")
+"""Matches the folder of a BIDS subject."""
 
 
 @dataclass(frozen=True)
@@ -78,11 +88,16 @@ def _described(tree: ImageTree, agreed: Sequence[str], notes: list[str]) -> Imag
             tree = replace(tree, files=tuple(listed.get(file.inside, file) for file in tree.files))
         labeled = (_of_tables if tree.names else classified)(tree, agreed)
     if labeled and (bare := len(tree.files) - len(labeled.files)):
-        name = "/".join(next(file.stored for file in tree.files if not file.label))
+        name = "/".join(_missing_from(labeled, tree)[0].stored)
         notes.append(f"warning: {bare:,} images, such as `{name}`, have no class and are left out")
     return labeled or replace(
         tree, files=tuple(replace(f, label="") for f in _parted(tree, agreed))
     )
+
+
+def _missing_from(part: ImageTree, whole: ImageTree) -> list[ImageEntry]:
+    kept = {file.inside for file in part.files}
+    return [file for file in whole.files if file.inside not in kept]
 
 
 def _of_tables(tree: ImageTree, agreed: Sequence[str]) -> ImageTree:
@@ -96,9 +111,14 @@ def _of_tables(tree: ImageTree, agreed: Sequence[str]) -> ImageTree:
 
 def _are_ids(tree: ImageTree) -> bool:
     """Returns whether the class subfolders are named like patients, dates or storage folders."""
-    are_folders = all(file.label in map(plain, file.inside) for file in tree.files)
     names = tree.names
-    return len(names) > 1 and are_folders and all(map(_ID.fullmatch, names))
+    if len(names) < 2 or not all(map(_is_id, names)):
+        return False
+    return all(file.label in map(plain, file.inside) for file in tree.files)
+
+
+def _is_id(name: str) -> bool:
+    return bool(_ID.fullmatch(name) or (RULES.get().is_planned and _SUBJECT.fullmatch(name)))
 
 
 def _published_parts(name: str, place: Path) -> list[ArrayPart]:
@@ -139,7 +159,15 @@ def _spelled(labels: set[str], agreed: Sequence[str], at: str) -> dict[str, str]
         return spellings(at, sorted(labels))
     names = {plain(name): name for name in agreed}
     if unknown := sorted(label for label in labels if plain(label) not in names):
-        raise unknown_name(DataError, "one of the run's classes", unknown[0], agreed, at)
+        near = {loose(name): name for name in agreed}.get(loose(unknown[0]))
+        raise DataError(
+            expected=f"one of the run's classes ({names_text(agreed, 20)})",
+            got=f"`{unknown[0]}`",
+            at=at,
+            hint=f"did you mean `{near}`?"
+            if near
+            else "leave those images out, or add the class to `classes`",
+        )
     return {label: names[plain(label)] for label in labels}
 
 
@@ -155,12 +183,8 @@ def kept_folder(store: Path | None, path: Path, say: Say) -> Path | None:
         return None
 
 
-LOOKED_AT: Final = 24
-"""The number of evenly spaced files that `survey` samples."""
-
-
 class Survey(NamedTuple):
-    """The typical shape and the class counts of some images, found without decoding them all."""
+    """The typical shape and the class counts of some images."""
 
     shape: tuple[int, int, int]
     """The median `(C, H, W)`, in color if any image is."""
@@ -170,40 +194,52 @@ class Survey(NamedTuple):
 
 def survey(place: Path | Sequence[ArrayPart]) -> Survey | None:
     """Returns the typical shape and the class counts of images, or `None` if none is readable."""
-    with suppress(DataError):
-        source = images_at(place) if isinstance(place, Path) else Arrays(place)
-        labels = Counter[str]()
-        if isinstance(source, Arrays):
-            shapes = [part.images.shape[1:] for part in source.parts]
-            labels.update(label for part in source.parts for label in part.labels)
-        else:
-            shapes = _of_files(source)
-            token = RULES.set(RULES.get()._replace(needs_labels=True))
-            with suppress(DataError):  # reading the images reports it, unless `classes` settles it
-                if not _are_ids(source := _described(source, (), [])):
-                    labels.update(file.label for file in source.files if file.label)
-            RULES.reset(token)
-        if shapes:
-            channels, heights, widths = zip(*shapes, strict=True)
-            shape = 3 if max(channels) >= 3 else 1, median_low(heights), median_low(widths)
-            return Survey(shape, labels)
-    return None
+    return next(iter(_surveys([place])), None)
+
+
+def _surveys(places: Sequence[Path | Sequence[ArrayPart]]) -> list[Survey]:
+    """Surveys each readable site. All get the shape of their images taken together."""
+    surveys, found = [], _survey.Findings()
+    for place in places:
+        with suppress(DataError):
+            source = _source(place)
+            if (own := _findings(source, RULES.get().scratch)).sizes:
+                found += own
+                surveys.append(Survey(own.shape, _labels(source)))
+    return [one._replace(shape=found.shape) for one in surveys]
+
+
+def _source(place: Path | Sequence[ArrayPart]) -> ImageTree | Arrays:
+    if not isinstance(place, Path):
+        return Arrays(place)
+    with changed_rules(needs_labels=True), suppress(DataError):
+        return images_at(place)
+    with changed_rules(needs_labels=False):
+        return images_at(place)
+
+
+def _findings(
+    source: ImageTree | Arrays, store: Path | None, *, counts_color: bool = False
+) -> _survey.Findings:
+    if isinstance(source, Arrays):
+        return _survey.of_arrays(source.parts)
+    kept = kept_folder(store, source.root, lambda _: None)
+    return _survey.of_files(source, kept, counts_color=counts_color)
+
+
+def _labels(source: ImageTree | Arrays) -> Counter[str]:
+    if isinstance(source, Arrays):
+        return Counter(label for part in source.parts for label in part.labels)
+    # Reading the images reports an error, unless `classes` settles it.
+    with changed_rules(needs_labels=True), suppress(DataError):
+        if not _are_ids(tree := _described(source, (), [])):
+            return Counter(file.label for file in tree.files if file.label)
+    return Counter()
 
 
 def usual_shape(path: Path) -> tuple[int, int, int] | None:
-    """Returns the median `(C, H, W)` of a sample of the images at `path`; `None` if unreadable.
+    """Returns the median `(C, H, W)` of the images at `path`; `None` if unreadable.
 
-    C is 3 if any sampled image is in color, and 1 otherwise.
+    C is 3 if any image is in color, and 1 otherwise.
     """
     return surveyed.shape if (surveyed := survey(path)) else None
-
-
-def _of_files(tree: ImageTree) -> list[tuple[int, ...]]:
-    packed, shapes = archive_of(tree.root), list[tuple[int, ...]]()
-    with Archive(packed) if packed else nullcontext() as archive, dicom.without_warnings():
-        for file in tree.files[:: max(1, -(-len(tree.files) // LOOKED_AT))]:
-            path = tree.root.joinpath(*file.inside)
-            content = archive.read(path.relative_to(archive.path).parts) if archive else None
-            if shape := native_shape(path, content):
-                shapes.append(shape)
-    return shapes

@@ -8,7 +8,7 @@ import os
 import re
 import unicodedata
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -24,7 +24,7 @@ from p2pgan.data.images._rules import RULES
 from p2pgan.data.images.archive import HEAD_BYTES, Archive, archive_of, archive_stem
 from p2pgan.data.images.archive import SUFFIXES as ARCHIVES
 from p2pgan.data.images.decode import _UNREADABLE, SUFFIXES
-from p2pgan.errors import DataError, nearest, unknown_name
+from p2pgan.errors import DataError, unknown_name
 from p2pgan.files import natural
 
 TRAINING: Final = ("train", "training")
@@ -48,9 +48,45 @@ _MASK: Final = re.compile(
     re.IGNORECASE,
 )
 
-_KNOWN_MASKS: Final[dict[tuple[tuple[str, ...], tuple[int, int, int]], bool]] = {}
+_LABEL_MAP: Final = re.compile(
+    r"(?<![a-z])(aseg|aparc|wmparc|parc(ellation)?|atlas|rois?|lesions?|labels?(map)?|truth)(?![a-z])"
+    r"|masks?[._]|seg[._]",
+    re.IGNORECASE,
+)
+"""Matches further names that volumes of labels have."""
+
+_DECLARED_MASK: Final = re.compile(r"(^|/)(labelsT[rs]/|sub-[^/]*_(dseg|probseg|mask)\.nii)")
+"""Matches the paths that nnU-Net and BIDS reserve for segmentations."""
+
+_NNUNET_PARTS: Final = {
+    **dict.fromkeys(("imagestr", "labelstr"), "train"),
+    **dict.fromkeys(("imagests", "labelsts"), "test"),
+}
+
+_KNOWN_MASKS: Final[dict[tuple[tuple[str, ...], tuple[int, int, int], bool], bool]] = {}
 """The cached results of `_is_mask` by path and stamp, since a start lists a folder several
 times."""
+
+_UNREAD: Final = {
+    **dict.fromkeys(
+        (".h5", ".hdf5", ".hdf"),
+        "HDF5 is not read; convert it with `numpy.savez(OUT, images=h5py.File(FILE)[NAME])`",
+    ),
+    **dict.fromkeys(
+        (".parquet", ".arrow"),
+        "Parquet and Arrow are not read; open them with Hugging Face's `datasets.load_dataset`, "
+        "and save each `row['image']` as a PNG file",
+    ),
+    **dict.fromkeys(
+        (".hdr", ".img"), "Analyze is not read; `nib-convert FILE OUT.nii` converts it"
+    ),
+    **dict.fromkeys((".mgz", ".mgh"), "MGZ is not read; `nib-convert FILE OUT.nii` converts it"),
+    **dict.fromkeys(
+        (".nrrd", ".mha", ".mhd"),
+        "NRRD and MetaImage are not read; `SimpleITK.WriteImage` converts them to NIfTI",
+    ),
+}
+"""Formats of images that are not read, with a way to convert each."""
 
 ADVICE: Final = {
     "masks": "`--set site.keep_masks=true` trains on them",
@@ -60,6 +96,7 @@ ADVICE: Final = {
     DICOM: dicom.INSTALL,
     DISC: "the folders beside it are not classes unless `classes` names them",
     ".heic": "libheif's `heif-convert` turns it into JPEG, which is read",
+    **_UNREAD,
     **dict.fromkeys((*ARCHIVES, ".npy", ".npz"), "name the file itself to read it"),
 }
 """Hints for skipped files, by suffix."""
@@ -106,6 +143,8 @@ class ImageTree:
     """Whether it has a `DISC`."""
     tables: tuple[tuple[tuple[str, ...], bytes], ...] = ()
     """The path and content of each table of labels."""
+    masks: tuple[ImageEntry, ...] = ()
+    """The files that are skipped as masks."""
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -132,6 +171,7 @@ class _Listing:
     discs: set[tuple[str, ...]] = field(default_factory=set)
     """Folders with a `DISC`."""
     tables: list[tuple[tuple[str, ...], bytes]] = field(default_factory=list)
+    masks: list[ImageEntry] = field(default_factory=list)
 
     def add(self, file: ImageEntry, head: Callable[[], bytes], read: Callable[[], bytes]) -> None:
         """Adds a file as an image or a label table, or counts it as skipped.
@@ -144,10 +184,13 @@ class _Listing:
         is_volume = suffix in _nifti.SUFFIXES and not rules.is_old and _nifti.is_installed()
         if name == CONTACT_SHEET:
             self.others["contact sheet"] += 1
-        elif _TABLE.fullmatch(name) and not rules.is_old:
+        elif (_TABLE.fullmatch(name) and not rules.is_old) or (
+            name.lower() == "metadata.jsonl" and rules.is_planned
+        ):
             self.tables.append((file.inside, read()))
         elif (is_volume or suffix in SUFFIXES) and _is_mask(file, read):
             self.others["masks"] += 1
+            self.masks.append(file)
         elif name.upper() == DISC:
             self.discs.add(file.inside[:-1])
             self.others[DISC] += 1
@@ -182,7 +225,8 @@ class _Listing:
         wrapping = tuple(takewhile(lambda name: is_archive and name == common[0], common))
         is_disc = bool({(), wrapping} & discs)
         wrapping = common if is_disc else wrapping
-        return ImageTree(root, tuple(files), self.others, wrapping, is_disc, tuple(self.tables))
+        tables, masks = tuple(self.tables), tuple(self.masks)
+        return ImageTree(root, tuple(files), self.others, wrapping, is_disc, tables, masks)
 
     def _discs_of(self, file: ImageEntry) -> set[tuple[str, ...]]:
         return self.discs & {file.inside[:depth] for depth in range(len(file.inside))}
@@ -193,11 +237,22 @@ def _is_mask(file: ImageEntry, read: Callable[[], bytes]) -> bool:
 
     The path alone is not enough: a folder `with_mask/` may hold photos of faces.
     """
-    rules, key = RULES.get(), (file.inside, file.stamp)
-    if rules.is_old or rules.keep_masks or not _MASK.search("/".join(file.inside)):
+    rules, path = RULES.get(), "/".join(file.inside)
+    if rules.is_old or rules.keep_masks:
         return False
+    if rules.is_planned and _DECLARED_MASK.search(path):
+        return True
+    is_volume, key = (
+        path.lower().endswith(_nifti.SUFFIXES),
+        (file.inside, file.stamp, rules.is_planned),
+    )
+    if not (_MASK.search(path) or (is_volume and rules.is_planned and _LABEL_MAP.search(path))):
+        return False
+    if is_volume and rules.is_planned and rules.is_private and not rules.has_whole_files:
+        # One slice must not decide about the others, so the name alone does.
+        return bool(_MASK.search("/".join(file.inside[-2:])))
     if key not in _KNOWN_MASKS:
-        _KNOWN_MASKS[key] = _suffix(file.inside[-1]) in _nifti.SUFFIXES and _nifti.is_mask(read)
+        _KNOWN_MASKS[key] = is_volume and _nifti.is_mask(read)
         with suppress(*_UNREADABLE), Image.open(io.BytesIO(read())) as image:
             values = np.asarray(image if len(image.getbands()) == 1 else image.convert("L"))
             # JPEG blurs a mask's edges.
@@ -223,11 +278,12 @@ def images_below(root: Path) -> ImageTree:
         _collect(root, (), listing, frozenset())
     elif root.is_file():
         is_packed = root.suffix.lower() in (".7z", ".rar", ".zst", ".iso")
+        hint = _UNREAD.get(root.suffix.lower(), "give the folder that holds the images")
         raise DataError(
             expected="a folder of images, a zip or tar archive, or a NumPy file",
             got="a file of another kind",
             at=str(root),
-            hint="unpack it first" if is_packed else "give the folder that holds the images",
+            hint="unpack it first" if is_packed else hint,
         )
     else:
         raise DataError(message="no such folder", got="no such folder", at=str(root))
@@ -337,6 +393,8 @@ def classified(tree: ImageTree, agreed: Sequence[str] = ()) -> ImageTree:
         DataError: if the subfolders are ambiguous, or an image is in none of the `agreed` classes.
     """
     files = _parted(tree, agreed)
+    if RULES.get().is_planned and RULES.get().needs_labels:
+        files = _without_unlabeled_tests(files, agreed)
     if agreed:
         names = {plain(name): name for name in agreed}
         return replace(tree, files=tuple(_named(tree.root, file, names) for file in files))
@@ -356,6 +414,27 @@ def classified(tree: ImageTree, agreed: Sequence[str] = ()) -> ImageTree:
     spelled = spellings(tree.root, sorted(tops))
     files = [replace(file, label=spelled[file.others[0]], others=file.others[1:]) for file in files]
     return replace(tree, files=tuple(files))
+
+
+def _without_unlabeled_tests(files: list[ImageEntry], agreed: Sequence[str]) -> list[ImageEntry]:
+    """Leaves out each test folder that has no class subfolders, if the training folder has some.
+
+    Its images lie in it directly, or all in one subfolder such as `test/unknown`.
+    """
+    tests: dict[tuple[str, ...], list[ImageEntry]] = {}
+    for file in files:
+        if file.is_test:
+            tests.setdefault(file.inside[: -len(file.others) - 1], []).append(file)
+    if not tests:
+        return files
+    classes = {*agreed} or {file.others[0] for file in files if file.others and not file.is_test}
+    known, unlabeled = {*map(loose, classes)}, set()
+    for members in tests.values():
+        folders = {file.others for file in members}
+        has_class = any(loose(name) in known for names in folders for name in names)
+        if len(known) > 1 and not has_class and len({names[:1] for names in folders}) == 1:
+            unlabeled |= {file.inside for file in members}
+    return [file for file in files if file.inside not in unlabeled]
 
 
 def plain(name: str) -> str:
@@ -392,6 +471,9 @@ def _parted(tree: ImageTree, agreed: Sequence[str]) -> list[ImageEntry]:
     parts = _part_names(tops)
     training = {top for top in tops if parts[top] in TRAINING}
     tests = {top for top in tops if parts[top] in TESTS}
+    if RULES.get().is_planned and RULES.get().is_private:  # one file must not move the others
+        marks = dict.fromkeys(training - names, False) | dict.fromkeys(tests - names, True)
+        return [_marked(file, marks) for file in files]
     if not training or (training | tests) & set(agreed) or not (tests or tops == training):
         return files
     if tops - training - tests:
@@ -402,20 +484,33 @@ def _parted(tree: ImageTree, agreed: Sequence[str]) -> list[ImageEntry]:
             at=str(tree.root),
             hint="move it into one of them, or list the folders in `classes` if they are classes",
         )
-    return [
-        replace(file, is_test=file.others[0] in tests if tests else None, others=file.others[1:])
-        for file in files
-    ]
+    splits = {top: top in tests if tests else None for top in tops}
+    return [_marked(file, splits) for file in files]
+
+
+def _marked(file: ImageEntry, marks: Mapping[str, bool | None]) -> ImageEntry:
+    """Applies a file's split folder, if `marks` has it. The split that a table gives wins."""
+    if not file.others or file.others[0] not in marks:
+        return file
+    is_test = marks[file.others[0]] if file.is_test is None else file.is_test
+    return replace(file, is_test=is_test, others=file.others[1:])
 
 
 def _part_names(tops: set[str]) -> dict[str, str]:
     """Maps each folder name to its lowercase words, without the words that all the names share.
 
-    For example, `train_set` and `test_set` become `train` and `test`.
+    For example, `train_set` and `test_set` become `train` and `test`, and so do `imagesTr` and
+    `test1`.
     """
     words = {top: re.findall(r"[^\W\d_]+|\d+", top.lower()) for top in tops}
     common = set.intersection(*map(set, words.values())) if len(tops) > 1 else set()
-    return {top: " ".join(word for word in words[top] if word not in common) for top in tops}
+    names = {top: " ".join(word for word in words[top] if word not in common) for top in tops}
+    if not RULES.get().is_planned:
+        return names
+    return {
+        top: _NNUNET_PARTS.get(top.lower(), name.rstrip(" 0123456789"))
+        for top, name in names.items()
+    }
 
 
 def _check_one_folder(root: Path, tops: set[str], files: Sequence[ImageEntry]) -> None:
@@ -485,5 +580,5 @@ def _named(root: Path, file: ImageEntry, names: dict[str, str]) -> ImageEntry:
         at=str(place),
         hint=f"did you mean `{near}`? Rename the folder"
         if near
-        else nearest(labels[0], names.values()),
+        else "move that folder away, or add the class to `classes`",
     )

@@ -99,7 +99,7 @@ def _check(path: Path, sha256: str) -> None:
                 if len(actual) == len(sha256)
                 else actual
             ),
-            at=str(path),
+            at=str(path.resolve()),  # the hub's cache would link the damaged file again
             hint="the file is damaged; delete it and download it again",
         )
 

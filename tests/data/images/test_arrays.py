@@ -141,7 +141,9 @@ def test_parts_have_one_white(tmp_path: Path) -> None:
 
 def test_a_part_without_labels_is_not_of_the_first_class(tmp_path: Path) -> None:
     path = write(tmp_path, x_train=LEVELS, y_train=[0, 1] * 3, x_test=LEVELS)
-    assert "`x_test`" in complaint(path)
+    (part,), _ = read_arrays(path)
+    assert (part.is_test, "`x_test`" in part.notes[0]) == (False, True)
+    assert "`x_train`" in complaint(write(tmp_path, x_train=LEVELS, x_test=LEVELS, y_test=[0] * 6))
 
 
 def test_names_of_files_are_no_classes(tmp_path: Path) -> None:

@@ -143,4 +143,4 @@ def test_the_nodes_of_a_machine_decode_a_shared_folder_once(photos, decoded, mon
         first, second = (shared_images(config, (3, 8, 8), photos).dataset for _ in range(2))
     assert np.array_equal(first.images, second.images)
     assert len(decoded) == 30
-    assert lines[0].startswith("read 1 of 30 images")
+    assert sum(line.startswith("read 1 of 30 images") for line in lines) == 1

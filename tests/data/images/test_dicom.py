@@ -107,12 +107,13 @@ def test_a_table_is_applied(shown, sequence):
     assert shown(scan(**{sequence: [table]})) == pytest.approx(LEVELS[::-1], abs=1)
 
 
-def test_signed_values_without_a_window_fill_the_range_without_their_padding(shown):
+def test_ct_without_a_window_spans_air_to_bone_and_its_padding_is_dark(shown):
     values = np.stack([RAMP, RAMP // 2]).astype(np.int16) - 1000
     values[1, 0, 0] = -30_000
-    made = scan(values)
+    made = scan(values, Modality="CT")
     made.add_new("PixelPaddingValue", "SS", -30_000)
-    assert shown(made) == pytest.approx([*LEVELS, *LEVELS / 2], abs=1)
+    right = ((values.clip(-1000, 1023) + 1024) * (255 / 2047)).ravel()
+    assert shown(made) == pytest.approx(right, abs=5)
 
 
 def test_monochrome1_without_a_window_is_turned(tmp_path):

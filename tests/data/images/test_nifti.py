@@ -20,7 +20,7 @@ def content(values, sizes=(1, 1, 1)):
 def test_slices_follow_the_largest_spacing(sizes, count):
     frames = [*_nifti.slices(gzip.compress(content(VALUES, sizes)))]
     assert len(frames) == count
-    assert ("not axial" in frames[0].notes) == (count != 10)
+    assert {10: "axial", 8: "sagittal", 9: "coronal"}[count] in frames[0].notes
 
 
 def test_few_shades_make_a_mask():

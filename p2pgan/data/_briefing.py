@@ -1,0 +1,72 @@
+"""Words the reading plan of a data set: what is chosen, why, and which setting changes it."""
+
+from collections import Counter, defaultdict
+from collections.abc import Mapping
+from typing import Final
+
+import numpy as np
+
+from p2pgan.data.images._plan import Reading, misfits, pixel_lines, why_no_classes
+from p2pgan.data.images._rules import RULES
+from p2pgan.data.images.sources import _is_id
+from p2pgan.data.own import OwnImages
+from p2pgan.text.wording import count_text, names_text
+
+HEADING: Final = "the images are read by this plan (the settings in parentheses change it):"
+
+
+def plan_lines(
+    reading: Reading,
+    sites: Mapping[str, OwnImages],
+    shape: tuple[int, int, int],
+    *,
+    uses_classes: bool,
+) -> list[str]:
+    """Returns the plan's heading and its indented lines, followed by its warnings."""
+    if not reading.found.sizes:
+        return []
+    classes, warnings = _classes(sites, uses_classes)
+    skipped = sum((own.skipped for own in sites.values()), Counter[str]())
+    counts = ", ".join(f"{kind} {count:,}" for kind, count in skipped.items())
+    lines = [
+        *pixel_lines(reading, shape),
+        f"classes: {classes} (`train.conditional`, `classes`, `site.labels`)",
+        f"patients: {_by_site(sites, 'patients')} (`site.together`)",
+        f"test images: {_by_site(sites, 'tests')} (`site.split`, `site.test_share`)",
+        f"skipped: {counts or 'nothing'} (`site.keep_masks`, `site.keep_blank`)",
+    ]
+    return [HEADING, *(f"  {line}" for line in lines), *misfits(reading, shape), *warnings]
+
+
+def _by_site(sites: Mapping[str, OwnImages], topic: str) -> str:
+    """Returns the sites' choice on a topic, and names the sites only if they differ."""
+    choosers = defaultdict(list)
+    for name, own in sites.items():
+        choosers[own.choices[topic]].append(name)
+    if len(choosers) == 1:
+        return next(iter(choosers))
+    return "; ".join(f"{text} at {names_text(names, 3)}" for text, names in choosers.items())
+
+
+def _classes(sites: Mapping[str, OwnImages], are_used: bool) -> tuple[str, list[str]]:
+    """Returns the plan's line on classes, and a warning if the run drops the images' classes."""
+    counts = {name: _class_counts(own) for name, own in sites.items()}
+    names = {name for own in sites.values() for name in own.classes}
+    if are_used:
+        return names_text(names), []
+    if len(names) > 1 and all(map(_is_id, names)):
+        return "none, as the subfolders are named like patients or storage", []
+    if not (reason := why_no_classes(counts)):
+        return f"{len(names)} are found, but the model is not conditional", []
+    if len(names) < 2 or RULES.get().needs_labels:
+        return f"none, as {reason}", []
+    remedy = "label them to use the classes"
+    if all(counts.values()):
+        remedy = "`train.conditional=true` uses them"
+    lost = f"{count_text(len(names), 'label')}, such as `{min(names)}`"
+    return f"none, as {reason}", [f"warning: {lost}, are not used as classes: {reason}; {remedy}"]
+
+
+def _class_counts(own: OwnImages) -> Counter[str]:
+    labels = np.concatenate([own.dataset.labels, own.dataset.test_labels])
+    return +Counter(dict(zip(own.classes, np.bincount(labels).tolist(), strict=False)))

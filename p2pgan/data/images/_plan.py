@@ -1,0 +1,260 @@
+"""Derives the one plan by which all images of a data set are read, and words it for the user.
+
+Settings decide first, then what the files declare, and then the measures of all images. A private
+run derives no window or plane, because they would let one image change the others.
+"""
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from p2pgan.config._windows import CT_WINDOWS, PLANES, Plan, Window, window_of
+from p2pgan.data.images import _levels
+from p2pgan.data.images._rules import RULES, changed_rules
+from p2pgan.data.images._survey import FEW_SHARE, Findings
+from p2pgan.data.images.arrays import ArrayPart
+from p2pgan.data.images.sources import Arrays, _findings, images_at
+from p2pgan.errors import DataError
+from p2pgan.text.wording import names_text
+
+Place = Path | Sequence[ArrayPart]
+
+CLASSES_MAX: Final = 50
+CLASS_IMAGES_MIN: Final = 20
+"""Limits for using classes unasked. More subfolders, or smaller ones on average, are more likely
+patients or days."""
+
+_NAMES: Final = {
+    "ct": "CT",
+    "integers": "whole numbers",
+    "floats": "floats",
+    "fractions": "floats up to 1",
+    "volume": "volumes that are not CT",
+    "windowed": "DICOM with a window",
+}
+
+_OWN_WINDOWS: Final = {
+    "volume": "each up to its 99.5th percentile, as their units are arbitrary",
+    "windowed": "as each file declares",
+}
+
+
+@dataclass(frozen=True)
+class Reading:
+    """A data set's plan, with the facts that it rests on."""
+
+    found: Findings
+    plan: Plan
+    """What the images are read by."""
+    given: Plan | None
+    """The plan that the settings hold, from an earlier start or from another site."""
+    derived: Plan
+    """The plan that these images alone would get."""
+
+
+@contextmanager
+def planned(
+    places: Sequence[Place], store: Path | None, shape: tuple[int, int, int]
+) -> Iterator[Reading]:
+    """Within the `with` block, the images at all `places` are read by one plan.
+
+    Raises:
+        DataError: if the images need different plans, and no setting chooses one.
+    """
+    rules, found = RULES.get(), Findings()
+    for place in places:
+        with suppress(DataError):  # reading the images reports it
+            source = images_at(place) if isinstance(place, Path) else Arrays(place)
+            found += _findings(source, store, counts_color=shape[0] == 1)
+    at = ", ".join(str(place) for place in places[:3] if isinstance(place, Path)) or "data"
+    derived, given = _derived(found, at), rules.plan or Plan({})
+    plan = Plan({**derived.windows, **given.windows}, given.plane or derived.plane)
+    with changed_rules(plan=plan):
+        yield Reading(found, plan, rules.plan, derived)
+
+
+@contextmanager
+def unless_planned(
+    places: Sequence[Place], store: Path | None, shape: tuple[int, int, int]
+) -> Iterator[None]:
+    """Like `planned`, for the readers that may be called outside a run."""
+    if RULES.get().plan is not None or not RULES.get().is_planned:
+        yield
+        return
+    with planned(places, store, shape):
+        yield
+
+
+def _derived(found: Findings, at: str) -> Plan:
+    rules = RULES.get()
+    if rules.is_private:
+        return Plan({})
+    windows, plane, given = {}, "", rules.plan or Plan({})
+    if rules.window == "auto":
+        windows = _levels.agreed(found.levels)
+        if windows.keys() - given.windows.keys():
+            _levels.check_one_scale(found.levels, at)
+    if rules.axis == "auto" and found.planes:
+        votes = found.planes + Counter(axial=found.planes["any"])
+        plane = max(reversed(PLANES), key=votes.__getitem__)
+        others = found.planes.total() - found.planes["any"] - found.planes[plane]
+        if others > max(1, found.planes.total() / 5) and not given.plane:
+            counts = ", ".join(f"{votes[name]:,} {name}" for name in PLANES if votes[name])
+            raise DataError(
+                message=f"the volumes were scanned in different planes: {counts}",
+                at=at,
+                hint=f"set `site.axis={plane}` to cut all of them in one plane, or "
+                "`site.axis=each` to mix the planes",
+            )
+    return Plan(windows, plane)
+
+
+def why_no_classes(sites: Mapping[str, Counter[str]]) -> str:
+    """Returns why a run does not use these sites' classes unasked, or "" if it does."""
+    labels = sum(sites.values(), Counter[str]())
+    if not labels:
+        return "the images have no labels"
+    if bare := [name for name, own in sites.items() if not own]:
+        return f"the images of {names_text(bare, 3)} have no labels"
+    if len(labels) == 1:
+        return "there is only one"
+    if len(labels) > CLASSES_MAX:
+        return f"there are more than {CLASSES_MAX}"
+    if labels.total() < CLASS_IMAGES_MIN * len(labels):
+        return f"they have fewer than {CLASS_IMAGES_MIN} images on average"
+    return ""
+
+
+def pixel_lines(reading: Reading, shape: tuple[int, int, int]) -> list[str]:
+    """Returns the plan's lines on size, color, gray levels and slices, each with its setting."""
+    found = reading.found
+    _, height, width = found.shape
+    lines = [
+        f"size: {shape[2]} x {shape[1]}; the median image has {width} x {height} (`size`)",
+        f"color: {_color_text(found, shape[0])} (`site.color`)",
+        f"gray levels: {_levels_text(reading)} (`site.window`)",
+    ]
+    if found.planes:
+        lines.append(f"slices: {_plane_text(reading)} (`site.axis`)")
+    return lines
+
+
+def _color_text(found: Findings, channels: int) -> str:
+    if not found.colored:
+        some = "no image has color"
+    elif channels == 1 or found.colored <= max(20, FEW_SHARE * found.sizes.total()):
+        some = f"{found.colored:,} of {found.sizes.total():,} files have color"
+        if found.colored_example and found.colored < found.sizes.total():
+            some += f", such as `{found.colored_example}`"
+    else:
+        some = "many images have color"
+    name = "gray" if channels == 1 else "color"
+    if RULES.get().color != "auto":
+        return f"{name}, as set; {some}"
+    return f"{name}, as {some}" if found.shape[0] == channels else f"{name}, as the model; {some}"
+
+
+def window_text(window: Window) -> str:
+    return f"{window.black:,.10g} is black and {window.white:,.10g} is white"
+
+
+def _kinds(reading: Reading) -> list[str]:
+    """Returns the kinds of images of more than 8 bits that the data set has."""
+    has_ct = "ct" in reading.plan.windows
+    images = (one for file in reading.found.levels for one in file)
+    kinds = {"ct" if has_ct and one.may_be_ct else one.kind for one in images}
+    return [kind for kind in _NAMES if kind in kinds or kind in reading.derived.windows]
+
+
+def _levels_text(reading: Reading) -> str:
+    rules, parts = RULES.get(), []
+    if not (kinds := _kinds(reading)):
+        return "as stored, in 8 bits"
+    if given := window_of(rules.window):
+        return f"{window_text(given)}, as set"
+    for kind in kinds:
+        if rules.window == "each" or (rules.is_private and kind not in reading.plan.windows):
+            text = "each image on its own"
+        elif window := reading.plan.windows.get(kind):
+            text = f"{window_text(window)}, {_reason(reading, kind, window)}"
+        else:
+            text = "each image on its own"
+        parts.append(f"{_NAMES[kind]}: {_OWN_WINDOWS.get(kind, text)}")
+    return "; ".join(parts)
+
+
+def _reason(reading: Reading, kind: str, window: Window) -> str:
+    if reading.given and kind in reading.given.windows:
+        return "as the run's plan says"
+    if kind != "ct":
+        return "the narrowest usual range that covers nearly all images"
+    if window == CT_WINDOWS["ct"]:
+        return "from air to bone, as most files name no common window"
+    return "as most files declare"
+
+
+def _plane_text(reading: Reading) -> str:
+    axis, planes, plane = RULES.get().axis, reading.found.planes, reading.plan.plane
+    if axis in PLANES:
+        return f"{axis}, as set"
+    if axis == "each" or not plane:
+        return "each volume in the plane of its thick slices, or else axial"
+    if reading.given and reading.given.plane:
+        return f"{plane}, as the run's plan says"
+    if not planes[plane]:
+        return f"{plane}, as most volumes have no thick slices"
+    return f"{plane}, as {planes[plane]:,} of {planes.total():,} volumes were scanned that way"
+
+
+def misfits(reading: Reading, shape: tuple[int, int, int]) -> list[str]:
+    """Returns warnings about how the images differ from the plan, and about idle settings."""
+    found, rules, lines = reading.found, RULES.get(), []
+    total, (_, height, width) = found.sizes.total(), found.shape
+    if shape[0] == 1 and found.colored and rules.color != "gray":
+        lines.append(f"{found.colored:,} of {total:,} files lose their color, as the model is gray")
+    if shape[0] == 3 and 0 < found.colored <= FEW_SHARE * total and rules.color == "auto":
+        lines.append(
+            f"only {found.colored:,} of {total:,} files have color; with `site.color=gray`, a new "
+            "run makes gray images"
+        )
+    if reading.given is not None:
+        lines += _differences(reading, reading.given)
+        if shape[0] == 3 and not found.colored and rules.color == "auto":
+            lines.append("these images are gray, but the run makes color images")
+    if 2 * max(height, width) <= min(shape[1:]):
+        lines.append(f"the images are enlarged from {width} x {height} to {shape[2]} x {shape[1]}")
+    alone = [kind for kind in _kinds(reading) if kind not in {*reading.plan.windows, "windowed"}]
+    if rules.is_private and rules.window == "auto" and alone:
+        lines.append(
+            "a private run scales each image on its own, so equal values may get different grays; "
+            "`site.window=BLACK..WHITE` gives all images one window"
+        )
+    if rules.window != "auto" and not found.levels:
+        lines.append("`site.window` has no effect, as no image has more than 8 bits")
+    if rules.channels and not found.with_channels:
+        lines.append("`site.channels` has no effect, as no file is a TIFF file with channels")
+    return [f"warning: {line}" for line in lines]
+
+
+def _differences(reading: Reading, given: Plan) -> list[str]:
+    """Returns the ways in which these images alone would get another plan than the run has."""
+    lines = []
+    for kind, window in reading.derived.windows.items():
+        if kind not in given.windows:
+            lines.append(
+                f"the run's plan has no window for {_NAMES[kind]}, so these images may be of "
+                f"another kind than the others; here {window_text(window)}"
+            )
+        elif given.windows[kind] != window:
+            lines.append(
+                f"on their own, these images ({_NAMES[kind]}) would get the window {window}, but "
+                f"the run's plan has {given.windows[kind]}"
+            )
+    if given.windows and not reading.found.levels:
+        lines.append(f"these images have 8 bits, so the run's plan (`{given}`) does not apply")
+    if given.plane and reading.derived.plane not in ("", given.plane):
+        lines.append(f"these volumes are {reading.derived.plane}, but are cut {given.plane}")
+    return lines

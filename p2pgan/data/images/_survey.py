@@ -1,0 +1,245 @@
+"""Collects what all the images of a site declare and hold, before any of them is resized.
+
+The facts about each file are cached, so that only new files are opened at the next start.
+"""
+
+import io
+import struct
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from contextlib import nullcontext, suppress
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+from typing import IO, Final
+
+import msgspec
+import numpy as np
+from PIL import Image
+
+from p2pgan.data.images import _levels, dicom
+from p2pgan.data.images._levels import Levels
+from p2pgan.data.images._rules import RULES, changed_rules, threads
+from p2pgan.data.images.archive import Archive, archive_of
+from p2pgan.data.images.arrays import ArrayPart
+from p2pgan.data.images.cache import private
+from p2pgan.data.images.decode import _DEEP, _UNREADABLE, _frames, _scans
+from p2pgan.data.images.fitting import _PROGRESS, CORES, _with_progress, silent
+from p2pgan.data.images.tree import ImageEntry, ImageTree
+from p2pgan.errors import DataError
+from p2pgan.files import made_whole
+
+FEW_SHARE: Final = 0.05
+"""Color in at most this share of the files may be a mistake, so that these files are counted."""
+
+_AT_ONCE: Final = 32
+"""The number of files that a thread opens in one task."""
+
+_THUMBNAIL: Final = 64
+
+_PNG: Final = struct.Struct(">16sIIBB")
+_PNG_START: Final = b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR"
+
+
+class _Facts(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """What the plan needs to know of one file."""
+
+    height: int
+    width: int
+    has_color: bool | None = False
+    """`None` if the file is stored in color, but its pixels were not looked at."""
+    levels: tuple[Levels, ...] = ()
+    plane: str = ""
+    has_channels: bool = False
+
+
+_Known = dict[str, tuple[tuple[int, int, int], _Facts]]
+
+
+@dataclass
+class Findings:
+    """The facts about the images of one or more sites. Each row of an array counts as a file."""
+
+    sizes: Counter[tuple[int, int]] = field(default_factory=Counter)
+    """The number of files of each height and width."""
+    colored: int = 0
+    """The number of files with color."""
+    colored_example: str = ""
+    levels: list[Sequence[Levels]] = field(default_factory=list)
+    """The measures of each file's images of more than 8 bits."""
+    planes: Counter[str] = field(default_factory=Counter)
+    """The number of volumes by the plane in which they were scanned."""
+    with_channels: int = 0
+
+    def __add__(self, other: "Findings") -> "Findings":
+        return Findings(
+            self.sizes + other.sizes,
+            self.colored + other.colored,
+            self.colored_example or other.colored_example,
+            self.levels + other.levels,
+            self.planes + other.planes,
+            self.with_channels + other.with_channels,
+        )
+
+    @property
+    def shape(self) -> tuple[int, int, int]:
+        """The number of channels that `site.color` and the images ask for, and the median size."""
+        rules = RULES.get()
+        has_color = self.colored > (self.sizes.total() / 2 if rules.is_private else 0)
+        if rules.color != "auto":
+            has_color = rules.color == "color"
+        heights, widths = np.sort([*self.sizes.elements()], axis=0).T
+        middle = (len(heights) - 1) // 2
+        return 3 if has_color else 1, int(heights[middle]), int(widths[middle])
+
+
+def of_arrays(parts: Sequence[ArrayPart]) -> Findings:
+    """Returns the facts about arrays, whose shape declares their color."""
+    found = Findings()
+    for part in parts:
+        count, channels, height, width = part.images.shape
+        found.sizes[height, width] += count
+        if channels >= 3:
+            found.colored += count
+        if part.levels:
+            found.levels.append(part.levels)
+    return found
+
+
+def of_files(tree: ImageTree, kept: Path | None, *, counts_color: bool = False) -> Findings:
+    """Returns the facts about all readable files of a tree, cached in the folder `kept`.
+
+    Gray images are often stored in color, so pixels decide about color. Once many files have shown
+    some, the others are taken at their word, unless `counts_color` asks for the exact number.
+    """
+    with changed_rules(plan=None):
+        cache = kept and kept / f"{RULES.get().decoding}.facts"
+        known = _read(cache)
+        enough = max(20, FEW_SHARE * len(tree.files))
+        if counts_color or RULES.get().is_private:
+            enough = len(tree.files)
+        found, fresh = Findings(), _Known()
+        steps = _with_progress(
+            _all_facts(tree, known, enough), len(tree.files), _PROGRESS.get() or silent, "surveyed"
+        )
+        for file, facts in steps:
+            if facts is not None:
+                fresh[_name(file)] = file.stamp, facts
+                _add(found, file, facts)
+    if cache and fresh != known:
+        with suppress(DataError), made_whole(cache, DataError) as part, private(part) as out:
+            out.write(msgspec.msgpack.encode(fresh))
+    return found
+
+
+def _name(file: ImageEntry) -> str:
+    return "/".join(file.stored)
+
+
+def _read(cache: Path | None) -> _Known:
+    with suppress(OSError, msgspec.DecodeError):
+        if cache:
+            return msgspec.msgpack.decode(cache.read_bytes(), type=_Known)
+    return {}
+
+
+def _add(found: Findings, file: ImageEntry, facts: _Facts) -> None:
+    found.sizes[facts.height, facts.width] += 1
+    found.with_channels += facts.has_channels
+    if facts.has_color is not False:
+        found.colored += 1
+        found.colored_example = found.colored_example or _name(file)
+    if facts.levels:
+        found.levels.append(facts.levels)
+    if facts.plane:
+        found.planes[facts.plane] += 1
+
+
+def _all_facts(
+    tree: ImageTree, known: _Known, enough: float
+) -> Iterator[tuple[ImageEntry, _Facts | None]]:
+    """Yields each file with its facts; color is looked for until over `enough` files have it."""
+    packed, colored, step = archive_of(tree.root), 0, _AT_ONCE * (CORES or 1)
+    Image.init()  # not by all threads at once
+    with (
+        Archive(packed) if packed else nullcontext() as archive,
+        dicom.without_warnings(),
+        threads(CORES) as pool,
+    ):
+        for first in range(0, len(tree.files), step):
+            files = tree.files[first : first + step]
+            tasks = [files[place : place + _AT_ONCE] for place in range(0, len(files), _AT_ONCE)]
+            survey = partial(_some_facts, tree.root, archive, known, colored <= enough)
+            results = [facts for some in pool.map(survey, tasks) for facts in some]
+            colored += sum(bool(facts and facts.has_color) for facts in results)
+            yield from zip(files, results, strict=True)
+
+
+def _some_facts(
+    root: Path, archive: Archive | None, known: _Known, looks: bool, files: Sequence[ImageEntry]
+) -> list[_Facts | None]:
+    """Returns the facts about some files; `None` for those that reading will report."""
+    results = []
+    for file in files:
+        stamp, facts = known.get(_name(file), (None, None))
+        if facts is None or stamp != file.stamp or (looks and facts.has_color is None):
+            facts, path = None, root.joinpath(*file.inside)
+            with (
+                suppress(DataError, dicom.UnreadableError, dicom.PassedOverError, *_UNREADABLE),
+                _opened(path, archive) as content,
+            ):
+                facts = _facts(path, content, looks)
+        results.append(facts)
+    return results
+
+
+def _opened(path: Path, archive: Archive | None) -> IO[bytes]:
+    if archive is None:
+        return path.open("rb")
+    return io.BytesIO(archive.read(path.relative_to(archive.path).parts))
+
+
+def _facts(path: Path, file: IO[bytes], looks: bool) -> _Facts:
+    # A PNG file's header says all that is needed in a tenth of the time that Pillow takes.
+    start, width, height, bits, color = _PNG.unpack(file.read(_PNG.size).ljust(_PNG.size))
+    if start == _PNG_START and bits <= 8 and (color == 0 or (color == 2 and not looks)):
+        return _Facts(height, width, False if color == 0 else None)
+    if (scans := _scans(path, file)) is not None:
+        return _of_scans(scans)
+    levels, has_color = [], False
+    with Image.open(file) as opened:
+        width, height = opened.size
+        for frame in _frames(opened):
+            if frame.mode in _DEEP:
+                levels.append(_levels.measured(np.asarray(frame)))
+            elif frame.mode not in ("1", "L", "LA") and not has_color:
+                if not looks and opened.format != "TIFF":
+                    return _Facts(height, width, None)
+                has_color = _has_color(frame)
+    return _Facts(height, width, has_color, tuple(levels))
+
+
+def _of_scans(frames: Iterator[dicom.DicomFrame]) -> _Facts:
+    levels, has_color, frame = [], False, None
+    for frame in frames:
+        if frame.levels:
+            levels.append(frame.levels)
+        has_color = has_color or (
+            frame.values.ndim == 3 and _has_color(Image.fromarray(frame.values))
+        )
+    if frame is None:
+        raise dicom.PassedOverError("blank volumes")
+    height, width = frame.values.shape[:2]
+    if frame.plane:  # the slices of a volume share one measure
+        levels = levels[:1]
+    return _Facts(height, width, has_color, tuple(levels), frame.plane, "channels" in frame.notes)
+
+
+def _has_color(image: Image.Image) -> bool:
+    """Returns whether more than a few stray pixels of an image have color."""
+    image.draft("RGB", (_THUMBNAIL, _THUMBNAIL))
+    if image.width * image.height > _THUMBNAIL**2:
+        image = image.resize((_THUMBNAIL, _THUMBNAIL), Image.Resampling.NEAREST)
+    red, green, blue = np.asarray(image.convert("RGB")).astype(np.int16).transpose(2, 0, 1)
+    tinted = np.count_nonzero(np.maximum(abs(red - green), abs(blue - green)) > 3)
+    return bool(tinted > max(2, red.size // 500))
