@@ -307,9 +307,10 @@ def _range(images: npt.NDArray[Any], ends: tuple[float, float], at: str) -> tupl
     if kind != np.uint8 and 1 + OVERSHOOT < ends[1] < DARK:
         expected = "pixel values that span most of 0 … 1, -1 … 1 or 0 … 255"
         raise DataError(expected=expected, got=_text(ends), at=at, hint=SCALE_HINT)
-    if PALE <= ends[0] < -OVERSHOOT * ends[1]:
+    windows = _levels.agreed([part.levels]).values()
+    if ends[0] >= PALE and (-1, 1) in windows:
         warn(f"{at} has values in {_text(ends)}, and is read with -1 as black and 1 as white")
-    return tuple(end for window in _levels.agreed([part.levels]).values() for end in window)
+    return tuple(end for black, white in windows for end in (black, max(1, white)))
 
 
 def _part(stack: Stack, ends: tuple[float, float], at: str) -> arrays.ArrayPart:

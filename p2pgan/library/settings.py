@@ -260,11 +260,12 @@ class SiteSettings(TypedDict, total=False):
     """How to group images, such as one patient's, so that no group is split between the training
     and test sets. `patient`: by the patient id in tables, file names or scans. `auto`: the same, if
     there are such ids and privacy is off. `folder`: by the subfolders of each class.
-    `name:SEPARATOR`: by the file name up to the separator, as in `name:_`. `none`: no groups.
+    `name:SEPARATOR`: by the file name up to the separator, as in `name:_`. `file`: the pages,
+    frames or slices of each file. `none`: no groups.
     """
     labels: str | None
     """A table that gives each image's class and patient (`--labels`). `None`: a `metadata.csv`,
-    `labels.csv` or `dataset.json` among the images."""
+    `metadata.jsonl`, `labels.csv` or `dataset.json` among the images."""
     label_column: str | None
     """The column of `site.labels` that holds the class. `None`: one with a common name, such as
     `label`."""
@@ -275,6 +276,27 @@ class SiteSettings(TypedDict, total=False):
     """How images are made square: `crop` keeps the center, and `pad` adds black borders."""
     keep_masks: bool
     """Also train on files that, by name and content, seem to be segmentation masks."""
+    keep_blank: bool
+    """Also train on the slices of CT, MRI and PET scans that show nothing."""
+    color: Literal["auto", "gray", "color"]
+    """Whether the model that a new run chooses makes gray or color images. `auto`: color if any
+    image has color, or in a private run, if most have."""
+    window: str
+    """The values that become black and white in images of more than 8 bits: `BLACK..WHITE`, or one
+    of the CT windows `ct`, `soft-tissue`, `lung`, `bone`, `brain`, `liver` and `mediastinum`.
+    `auto`: one window for each kind of image. `each`: every image or volume gets its own."""
+    axis: Literal["auto", "axial", "coronal", "sagittal", "each"]
+    """The plane in which volumes are cut; DICOM slices in another plane are skipped. `auto`: the
+    plane in which most volumes were scanned. `each`: every volume's own."""
+    channels: tuple[int, ...]
+    """The channels of scientific TIFF files to read, counted from 1: one as gray, or two or three
+    as red, green and blue. Empty: all, if there are at most three."""
+    plan: str | None
+    """The windows and the plane that `auto` stands for, such as `ct=-160..240 slices=axial`. A run
+    derives and stores them. Give the same value to nodes that start on their own."""
+    split: str
+    """Where the test images come from. `auto`: the folders, arrays or table column that mark them,
+    if there are any. `none`: they are always chosen by content. Any other value names a column."""
     test_share: float
     """Fraction of the images that is held out for scoring."""
     share_classes: bool

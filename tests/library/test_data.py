@@ -68,7 +68,7 @@ def test_what_could_be_misread_is_refused(data, said):
         held(data)
 
 
-@pytest.mark.parametrize(("data", "said"), [(X // 16, "dark"), (X / 255 - 0.01, "-1 as black")])
+@pytest.mark.parametrize(("data", "said"), [(X // 16, "dark"), (X / 255 - 0.3, "-1 as black")])
 def test_what_is_unusual_is_warned_of_at_the_callers_line(data, said):
     with pytest.warns(UserWarning, match=said) as caught:
         held(data)
