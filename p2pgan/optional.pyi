@@ -82,6 +82,8 @@ from p2pgan.gan.modules import network as module_network
 from p2pgan.gan.modules import state as module_state
 from p2pgan.run import single as single
 from p2pgan.run import own_step as own_step
+from p2pgan.run import _task_trial as task_trial
+from p2pgan.gan.modules import task_network as task_network
 from p2pgan.data import streams as streams
 from p2pgan.gan.modules import game as module_game
 
@@ -155,6 +157,8 @@ __all__ = [
     "swaps",
     "switch",
     "tape",
+    "task_network",
+    "task_trial",
     "updates",
     "xml",
 ]  # fmt: skip

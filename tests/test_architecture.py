@@ -78,7 +78,7 @@ ONLY_IN: dict[str, tuple[str, ...]] = {
 NOWHERE = {"pickle", "marshal", "shelve", "dill", "cloudpickle", "joblib", "random"}
 """Modules that run what they read, and a generator that everybody shares."""
 
-USERS_STEPS = ("gan/modules/stepping.py", "gan/modules/game.py")
+USERS_STEPS = ("gan/modules/_randomness.py", "gan/modules/game.py")
 """A user's step draws from the global generators, so these files seed and restore them."""
 
 HEAVY = {"torch", "networkx", "matplotlib", "scipy", "sklearn", "zmq", "opacus"}

@@ -124,7 +124,7 @@ def worded(document: Any, scorer: str | None = None, *, back: bool = False) -> A
     """Returns JSON-like data with the keys `fid` and `ms` renamed to `loss` and `accuracy`.
 
     This applies only if `scorer`, by default the entry `scorer` of `document`, is that of a non-GAN
-    network. `back` renames in the other direction.
+    network. `back` renames in the other direction. A task's own `metrics` keep their names.
     """
     if scorer is None:
         scorer = document.get("scorer", "") if isinstance(document, dict) else ""
@@ -133,4 +133,7 @@ def worded(document: Any, scorer: str | None = None, *, back: bool = False) -> A
     if isinstance(document, list):
         return [worded(part, scorer, back=back) for part in document]
     names = {title: key for key, title in titles_of(LOSS).items()} if back else titles_of(LOSS)
-    return {names.get(key, key): worded(part, scorer, back=back) for key, part in document.items()}
+    return {
+        names.get(key, key): part if key == "metrics" else worded(part, scorer, back=back)
+        for key, part in document.items()
+    }

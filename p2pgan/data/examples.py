@@ -34,13 +34,17 @@ class Examples:
 def examples_of(arrays: Mapping[str, Array], at: str) -> Examples | None:
     """Builds `Examples` from arrays named `x` and `y`, and optionally `x_test` and `y_test`.
 
-    Returns `None` if the arrays have other names, or if they are 8-bit images with class labels and
-    no test arrays. Errors give `at` as their location.
+    Without `y`, the inputs are their own targets, as for an autoencoder.
+    Returns `None` if the arrays have other names, or if they are 8-bit images with class labels or
+    none, and no test arrays. Errors give `at` as their location.
 
     Raises:
         DataError: if values are not finite numbers, or shapes do not match.
     """
     arrays = {ALIASES.get(name.lower(), name.lower()): array for name, array in arrays.items()}
+    if {*arrays} in ({"x"}, {"x", "x_test"}) and not _are_pixels(arrays["x"]):
+        arrays = {name: _numbers(array, name, at) for name, array in arrays.items()}
+        arrays |= {name.replace("x", "y"): array for name, array in arrays.items()}
     if {*arrays} not in map(set, NAMES):
         return None
     x, y = arrays["x"], arrays["y"]

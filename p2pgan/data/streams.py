@@ -24,6 +24,8 @@ class Stream:
     used unchanged."""
     part: tuple[int, int] = (0, 1)
     """This node's index, and the number of nodes that share the source."""
+    classes: tuple[str, ...] = ()
+    """The class names by label, if the data set has them."""
 
     @property
     def _is_indexed(self) -> bool:
@@ -54,12 +56,20 @@ class Stream:
         if not self._is_indexed:
             is_loader = isinstance(self.source, DataLoader)
             return _own_copy(self.source) if is_loader else DataLoader(self.source, batch)
+        examples = Subset(self.source, _Indices(self._indices(is_held_out=is_held_out)))
+        if is_held_out:
+            return DataLoader(examples, batch)
+        return DataLoader(examples, batch, shuffle=True, drop_last=len(examples) > batch)
+
+    def _indices(self, *, is_held_out: bool) -> np.ndarray:
         held = np.arange(self.size)[:: max(10, -(-self.size // _HELD_OUT_MAX))]
         if is_held_out:
-            return DataLoader(Subset(self.source, _Indices(whole_batches(held, batch))), batch)
-        own = np.delete(np.arange(self.size), held)[self.part[0] :: self.part[1]]
-        examples = Subset(self.source, _Indices(own))
-        return DataLoader(examples, batch, shuffle=True, drop_last=len(own) > batch)
+            return held
+        return np.delete(np.arange(self.size), held)[self.part[0] :: self.part[1]]
+
+    def _batch(self, indices: np.ndarray) -> Any:
+        """Returns the examples of an indexed data set at these positions, as one batch."""
+        return next(iter(DataLoader(Subset(self.source, _Indices(indices)), len(indices))))
 
     def some(self, batch: int, count: int, *, is_held_out: bool) -> Iterator[Any]:
         """Returns the first batches, which hold about `count` examples."""

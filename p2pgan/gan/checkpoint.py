@@ -20,6 +20,7 @@ import torch
 from safetensors import SafetensorError
 from torch import Tensor
 
+from p2pgan import optional
 from p2pgan.errors import CheckpointError
 from p2pgan.files import write_atomic
 from p2pgan.gan.models import Model
@@ -33,6 +34,10 @@ EMA: Final = "G_ema"
 
 KEPT: Final = "kept."
 """The name prefix of all other tensors in the file."""
+
+
+_LOCAL: Final = "store"
+"""The name of a task's local state among the other tensors."""
 
 
 class Rating(msgspec.Struct, frozen=True, kw_only=True):
@@ -59,6 +64,8 @@ class Checkpoint:
     """The remaining state needed to resume; empty if the checkpoint is not resumable."""
     rating: Rating | None = None
     """The generator's score, if this checkpoint was kept as the best so far."""
+    local: bytes = field(default=b"", repr=False)
+    """The state of a user's `Task` that the node does not exchange; empty for other models."""
 
     @property
     def generator(self) -> Tensor:
@@ -74,6 +81,11 @@ class Checkpoint:
                 hint="use the coordinator's checkpoint, which has the generator",
             )
         return self.vectors["G"] if self.ema is None else self.ema
+
+
+def with_local(model: Model, local: bytes) -> Model:
+    """Returns the model that samples and is scored with a task's `local` state, if there is any."""
+    return optional.task_network._with_state(model, local) if local else model
 
 
 def diverged(at: str) -> CheckpointError:
@@ -134,7 +146,10 @@ def encode(checkpoint: Checkpoint, model: Model) -> bytes:
     }
     if checkpoint.ema is not None:
         vectors[EMA] = checkpoint.ema
-    vectors |= {KEPT + name: checkpoint.kept[name] for name in sorted(checkpoint.kept)}
+    kept = dict(checkpoint.kept)
+    if checkpoint.local and _LOCAL not in kept:
+        kept[_LOCAL] = torch.frombuffer(bytearray(checkpoint.local), dtype=torch.uint8)
+    vectors |= {KEPT + name: kept[name] for name in sorted(kept)}
     tensors = {name: vector.contiguous().cpu() for name, vector in vectors.items()}
     about = CheckpointHeader(
         model=model.name,
@@ -184,7 +199,9 @@ def load(path: Path, model: Model) -> Checkpoint:
             message="the checkpoint is damaged: its content does not match its SHA-256",
             at=str(path),
         )
+    local = tensors.get(KEPT + _LOCAL) if model.step == "own" else None
     return Checkpoint(
+        local=b"" if local is None else local.numpy().tobytes(),
         vectors={net: tensors[net] for net in NETS if net in tensors},
         run=about.run,
         node=about.node,

@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, NamedTuple
 
 import torch
 from torch import nn
@@ -36,6 +36,15 @@ from p2pgan.gan.scoring import resnet
 from p2pgan.gan.sites.networks import SiteDiscriminator, SiteGenerator, new_generator, views_of
 from p2pgan.types import Net
 from p2pgan.user_code import Registry, identity, is_own
+
+
+class Completion(NamedTuple):
+    """Completes a user's model whose shapes depend on its data, and registers the result."""
+
+    from_data: "Callable[[Any], Model]"
+    """It takes a learner's real inputs, or a function that runs a task; `None` without data."""
+    from_outline: "Callable[[tuple[str, ...]], Model]"
+    """It takes the outline in a checkpoint."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -77,6 +86,8 @@ class Model:
     others: tuple[Callable[[], str], ...] = field(default=(), compare=False)
     """Functions that register other interpretations of the user's code, which a stored run may have
     used."""
+    completion: Completion | None = field(default=None, compare=False)
+    """Set while a user's model still needs real examples, as one with lazy layers does."""
 
     @property
     def networks(self) -> dict[Net, Network]:

@@ -5,7 +5,7 @@ Shape letters: K images, L latents on a path, Z latent, C H W image.
 
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import numpy as np
 import torch
@@ -13,7 +13,7 @@ from torch import Tensor
 
 from p2pgan import optional
 from p2pgan.errors import CheckpointError
-from p2pgan.gan.checkpoint import diverged
+from p2pgan.gan.checkpoint import diverged, with_local
 from p2pgan.gan.latents import ask_for, generated, latent_parts, unasked
 from p2pgan.gan.models import Model, is_mixture
 from p2pgan.gan.sites.networks import SiteGenerator
@@ -50,6 +50,8 @@ class Sampler:
     network."""
     stream: str = ""
     """The name of the latents' random stream. If it is empty, each node uses its own."""
+    local_states: Mapping[str, bytes] = field(default_factory=dict, repr=False)
+    """The state of a user's `Task` that each node has not exchanged."""
 
     def images(self, count: int, label: int | None = None) -> Floats:
         """Returns `count` images `(count, C, H, W)`, ordered by the node whose generator made them.
@@ -109,8 +111,8 @@ class Sampler:
 
     def _parts(self, count: int, label: int | None, first: int = 0) -> Iterator[tuple[str, Floats]]:
         counts = even_shares(count, len(self.generators), first)
-        for node, vector_P in self.generators.items() if count else ():
-            if label in unknown_classes(self.model, vector_P) and label is not None:
+        for node, vector_P in self.generators.items():
+            if count and label is not None and label in unknown_classes(self.model, vector_P):
                 raise CheckpointError(
                     message=f"the generator has not learned the class `{self.class_names[label]}`, "
                     "because no site has enough images of it",
@@ -128,7 +130,8 @@ class Sampler:
     def _of(self, node: str, z_KZ: Tensor) -> Iterator[Floats]:
         factors_Z = torch.ones(self.model.latent, dtype=z_KZ.dtype)
         factors_Z[: self.model.latent - len(self.class_names)] = self.truncation
-        for part in generated(self.model, self.generators[node], z_KZ * factors_Z):
+        model = with_local(self.model, self.local_states.get(node, b""))
+        for part in generated(model, self.generators[node], z_KZ * factors_Z):
             yield part.numpy()
 
 

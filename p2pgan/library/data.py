@@ -171,9 +171,7 @@ def _examples(value: object, node: str) -> Examples | None:
             parts = [*map(_array, value)]
     else:
         inputs, targets, _ = stack_of(value, at)
-        if targets is None:
-            raise DataError(expected="inputs and targets, `(x, y)`", got="inputs alone", at=at)
-        parts = [inputs, targets]
+        parts = [inputs] if targets is None else [inputs, targets]
     return examples_of(dict(zip(NAMES[1], parts, strict=False)), at)
 
 

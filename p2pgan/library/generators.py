@@ -3,7 +3,7 @@
 import io
 import math
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
@@ -15,7 +15,9 @@ from p2pgan.config.values import check
 from p2pgan.data.sheets import gif
 from p2pgan.errors import ConfigError, DataError, RecordError, unknown_name
 from p2pgan.files import write_atomic
-from p2pgan.gan.exports import KINDS, endings
+from p2pgan.gan.checkpoint import with_local
+from p2pgan.gan.exports import KINDS, TENSORS, endings
+from p2pgan.gan.modules._dependence import for_export
 from p2pgan.gan.sampler import Sampler, lacks_text, unknown_classes
 from p2pgan.gan.scoring.quality import Copies
 from p2pgan.inspect.pictures import tiles
@@ -95,6 +97,9 @@ def interpolation(
     Raises:
         ConfigError: before any frame is made, if a size is too small or the total too large.
     """
+    if sampler.model.step == "own":
+        message = "a `Task` draws its own noise, so there are no latents to interpolate"
+        raise ConfigError(message=message, at=sampler.model.place, hint="use `sample` instead")
     check_count("count", count)
     check_count("latents", latents, 2)
     check_count("frames", frames)
@@ -177,11 +182,20 @@ def write_export(run: Run, node: str | None, out: Path, data: Path | None, say: 
     copies = None if run.is_single else _compared(run, chosen.node, data, say)
     if lacking := unknown_classes(run.model, run.checkpoint(chosen.node).generator):
         say(f"{lacks_text(run.class_names, lacking)}; the export gives wrong images for them")
+    noun = "network" if run.is_single else "generator"
+    if run.model.step == "own":
+        saved, noun = run.checkpoint(chosen.node), "task"
+        model, notes = for_export(
+            with_local(run.model, saved.local), saved.generator, is_state_dict=out.suffix == TENSORS
+        )
+        run = replace(run, networks=model)
+        for line in notes:
+            say(line)
     exported = export(run, chosen, out, copies)
     for ending, content in exported.files.items():
         write_atomic(out.with_suffix(ending), content, RecordError)
     written = ", ".join(str(out.with_suffix(ending)) for ending in exported.files)
-    say(f"{'network' if run.is_single else 'generator'} of {chosen}: {written}")
+    say(f"{noun} of {chosen}: {written}")
     return exported.usage
 
 

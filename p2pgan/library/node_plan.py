@@ -20,7 +20,7 @@ from p2pgan.data.datasets import DATASETS, FOLDER, kind_of
 from p2pgan.data.images.cache import remember, remembered
 from p2pgan.data.memory import is_held
 from p2pgan.errors import ConfigError, DataError, unknown_name
-from p2pgan.gan.models import model
+from p2pgan.gan.models import model, task_of
 from p2pgan.library.briefing import Forecast
 from p2pgan.library.defaults import held_back, open_settings
 from p2pgan.library.node_options import NodeOptions, Role
@@ -31,7 +31,7 @@ from p2pgan.overlay.graph import composed
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.images import Say
+from p2pgan.run.images import Say, held_images
 from p2pgan.run.prepare import prepare, with_model, with_worker
 from p2pgan.text.escaping import shell_word
 from p2pgan.types import COORDINATOR
@@ -180,10 +180,16 @@ def _with_agreed_classes(config: RunConfig, options: NodeOptions) -> RunConfig:
     """
     if config.data is None or config.classes or options.id is None:
         return config
-    if not with_model(config).uses_labels:
+    if not (with_model(config).uses_labels or _may_read_labels(config)):
         return config
     keys = _keys_to_join(config, options)
     return replace(config, classes=classes_of_neighbors(config.overlay, options.id, keys))
+
+
+def _may_read_labels(config: RunConfig) -> bool:
+    """Whether a user's task or learner trains on files, which may have classes."""
+    is_users = is_own(config.model or "") and task_of(config.model) in ("own", "single")
+    return is_users and config.revision > 4 and held_images(config) is None
 
 
 def _tell_left_out(experiment: Experiment, node: str, say: Say) -> None:

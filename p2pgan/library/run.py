@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from itertools import zip_longest
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, Literal, TypedDict, Unpack
+from typing import TYPE_CHECKING, Any, Final, Literal, TypedDict, Unpack, cast
 
 import msgspec
 import numpy as np
@@ -19,13 +19,12 @@ from p2pgan.config.toml import to_tables
 from p2pgan.config.values import check
 from p2pgan.data.memory import MemoryImages
 from p2pgan.errors import ConfigError, RecordError
-from p2pgan.gan.checkpoint import diverged
+from p2pgan.gan.checkpoint import diverged, with_local
 from p2pgan.gan.exports import plain_discriminator
 from p2pgan.gan.models import OWN_MODELS
 from p2pgan.gan.modules.game import PlainGan
-from p2pgan.gan.modules.state import seeded
 from p2pgan.gan.modules.task import has
-from p2pgan.gan.modules.task_network import TaskNetwork
+from p2pgan.gan.modules.task_network import TaskNetwork, _sampled
 from p2pgan.gan.sampler import Sampler
 from p2pgan.inspect.summary import summarise
 from p2pgan.library import generators
@@ -35,6 +34,7 @@ from p2pgan.library.data import settings_of
 from p2pgan.library.evaluation import Evaluation, check_samples, quality_document, scores_document
 from p2pgan.library.generators import check_export, label_of, write_export
 from p2pgan.library.paths import PathLike, absolute, data_dir
+from p2pgan.library.remarks import warn
 from p2pgan.pixels import Floats
 from p2pgan.record.rundir import RunDirectory, skimmed
 from p2pgan.record.schema import Scores
@@ -43,7 +43,7 @@ from p2pgan.run.results import saved
 from p2pgan.run.results.best_node import taken
 from p2pgan.run.results.personal import personalise
 from p2pgan.run.scoring import spread_out
-from p2pgan.text.wording import count_text, number_text
+from p2pgan.text.wording import count_text, names_text, number_text
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import is_own
 
@@ -206,13 +206,20 @@ class Run:
     def task(self, node: str | int | None = None) -> Any:
         """Returns a copy of your `Task` with a node's trained weights, on the CPU and in eval mode.
 
-        By default it is that of the best-scored node. Tensors that the task marks as `local` are
-        not saved, so they have their initial values.
+        By default it is that of the best-scored node. It has that node's local state too, such as
+        its `local` networks, moving averages and optimizers.
         """
-        network = self._saved.model.generator
-        if not isinstance(network, TaskNetwork):
+        if self._saved.model.step != "own":
             raise ConfigError(message="this run did not train a `Task`", at="task")
-        return network.task_of(self._saved.checkpoint(self._node(node)).generator)
+        kept = self._saved.checkpoint(self._node(node))
+        network = cast(TaskNetwork, with_local(self._saved.model, kept.local).generator)
+        task = network.task_of(kept.generator)
+        if not kept.local and task.local:
+            warn(
+                f"the checkpoint of `{kept.node}` has only the shared tensors, so "
+                f"{names_text(task.local)} of `local` is untrained"
+            )
+        return task
 
     def discriminator(self, node: str | int | None = None) -> nn.Module:
         """Returns a node's discriminator (default: `best`), on the CPU and in eval mode.
@@ -225,7 +232,10 @@ class Run:
             task := self.task(node), PlainGan
         ):
             return task.discriminator
-        if "D" not in saved.vectors or model.objective or model.sites or model.step == "own":
+        if model.step == "own":
+            hint = "its networks are attributes of `run.task()`"
+            raise ConfigError(message="this run trained a `Task`", at="discriminator", hint=hint)
+        if "D" not in saved.vectors or model.objective or model.sites:
             message = f"node `{saved.node}` has saved no discriminator that works as a plain module"
             raise ConfigError(message=message, at="discriminator")
         return plain_discriminator(model, saved.vectors["D"])
@@ -279,8 +289,7 @@ class Run:
                 "no `everybody`, `label` or `truncation`, which a `Task` does not support",
                 options,
             )
-            with seeded(seed), torch.no_grad():
-                samples: Tensor = task.sample(count)
+            samples = _sampled(task, count, plain("seed", seed), self._saved.model.place)
             if samples.isnan().any():
                 raise diverged(str(self.path))
             return samples

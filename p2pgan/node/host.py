@@ -19,7 +19,7 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.messages import Chunk, Credit, Message, Nets, VectorAck
-from p2pgan.record.schema import Body, Evaluated, PeerRefused, Traffic
+from p2pgan.record.schema import Body, Evaluated, PeerRefused, RoundFinished, Traffic
 from p2pgan.types import Net
 
 REDIAL: Final = "redial"
@@ -180,6 +180,7 @@ class Host:
         self._beside: tuple[Body, ...] = ()
         """Records to log after the next scores."""
         self._is_single = False
+        self._metrics: dict[str, float | None] | None = None
         self._clock = 0
         """Lamport time of the latest record."""
         self._error: BaseException | None = None
@@ -244,6 +245,7 @@ class Host:
         self._error = done.error
         self._beside = done.beside or self._beside
         self._is_single |= done.is_single
+        self._metrics = done.metrics or self._metrics
         self._events.append(done.event)
 
     def feed(self, events: Iterable[ev.Event] = ()) -> None:
@@ -360,6 +362,9 @@ class Host:
             self._write_traffic(record.fields["rounds"], record.clock)
         if record.kind == "scores" and self._is_single:
             self._around.record(do.Record.of(Evaluated(**record.fields), record.clock))
+        elif record.kind == "round_finished" and self._metrics:
+            body = RoundFinished(**record.fields, metrics=self._metrics)
+            self._around.record(do.Record.of(body, record.clock))
         else:
             self._around.record(record)
         if record.kind == "round_finished":

@@ -70,6 +70,10 @@ class NodeWork:
         """Trains, and returns the mean losses of generator and discriminator."""
         self._cannot(iterations)
 
+    def step_metrics(self) -> dict[str, float | None] | None:
+        """Returns what the `step` of a user's `Task` has reported in this round, by name."""
+        return None
+
     def is_news(self) -> bool:
         """Returns whether the networks have changed enough after a round to be sent again."""
         return True
@@ -212,11 +216,15 @@ class JobDone:
     """Records to log after the job's scores."""
     is_single: bool = False
     """Whether the scores are those of a single network; see `NodeScores.is_single`."""
+    metrics: dict[str, float | None] | None = None
+    """What a task's `step` has reported, to log with the round."""
 
 
 def trained(work: NodeWork, event: ev.TrainingDone) -> JobDone:
     """Builds the result of a finished training job from its event and the node's new weights."""
-    return JobDone(event=event, snapshot=work.snapshot(), images=work.images())
+    return JobDone(
+        event=event, snapshot=work.snapshot(), images=work.images(), metrics=work.step_metrics()
+    )
 
 
 def perform(work: NodeWork, job: Job) -> JobDone:

@@ -45,6 +45,8 @@ def sum_up(
         RecordError, CheckpointError: if a log or a checkpoint cannot be read.
     """
     logged, history = read_summary(directory)
+    if isinstance(design, Experiment):
+        design.read_local_states({node: directory.checkpoint(node) for node in design.nodes})
     if design.attackers:
         honest = {*design.honest, COORDINATOR}
         counted = honest if counted is None else honest.intersection(counted)

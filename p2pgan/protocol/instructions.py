@@ -322,6 +322,8 @@ class Record(Instruction, frozen=True, kw_only=True, dict=True):
         kind, fields = kind_of(type(body)), asdict(body)
         if kind not in _WITH_ALL_FIELDS:
             fields = {name: value for name, value in fields.items() if value is not None}
+        elif kind == "round_finished" and fields["metrics"] is None:  # recordings do not have it
+            del fields["metrics"]
         record = cls(kind=kind, fields=fields, clock=clock)
         vars(record)["body"] = body  # fills the cache
         return record

@@ -328,6 +328,8 @@ class RoundFinished(Body, frozen=True, kw_only=True):
     """Seconds of training in the round."""
     exchange_s: float | None = None
     """Seconds of exchanging and mixing in the round, where it is known."""
+    metrics: dict[str, float | None] | None = None
+    """The round's mean of each value that a task's `step` returned, under its own name."""
 
 
 class UpdateClipped(Body, frozen=True, kw_only=True):

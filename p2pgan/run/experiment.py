@@ -6,9 +6,9 @@ same shard, initial weights, batches and latents in both.
 
 import hashlib
 import math
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cached_property
+from functools import cached_property, partial
 from operator import attrgetter
 from pathlib import Path
 
@@ -61,6 +61,22 @@ class Experiment(RunPlan):
     """Class names by label, for a node's own or in-memory images. Peers may have other names."""
     streams: Mapping[str, "optional.streams.Stream"] = field(default_factory=dict, repr=False)
     """Each node's data stream, if a `Task` trains on data that the program passed in."""
+    local_states: dict[str, Callable[[], bytes]] = field(default_factory=dict, repr=False)
+    """How to get each node's local state of a `Task`. The latest `cohort` of a node sets it."""
+
+    def local_state(self, node: str) -> bytes:
+        if node == EVERYONE:  # a preview shows the first node's generator
+            node = next(iter(self.local_states), node)
+        return self.local_states[node]() if node in self.local_states else b""
+
+    def read_local_states(self, checkpoints: Mapping[str, Path]) -> None:
+        """Makes scores and samples use the local states of a `Task` in these nodes' checkpoints."""
+
+        def read(path: Path) -> bytes:
+            return load(path, self.model).local if path.is_file() else b""
+
+        if self.model.step == "own":
+            self.local_states.update({n: partial(read, path) for n, path in checkpoints.items()})
 
     @property
     def architecture(self) -> str:

@@ -2,27 +2,42 @@
 
 import math
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
-from typing import Any, cast
+from functools import partial
+from pathlib import Path
+from typing import Any, NamedTuple, cast
 
 import numpy as np
 import torch
 from torch import Tensor
+from torch.utils._pytree import tree_leaves, tree_map_only
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.values import check
-from p2pgan.data.streams import Stream, whole_batches
+from p2pgan.data.streams import Stream
+from p2pgan.errors import ConfigError
+from p2pgan.gan.checkpoint import load, with_local
+from p2pgan.gan.cohort import Cohort, Trainees
+from p2pgan.gan.models import Model
 from p2pgan.gan.modules.stepping import OwnStep, in_range, on_device, own_randomness
-from p2pgan.gan.modules.task import Task, has
-from p2pgan.gan.modules.task_network import TaskNetwork, numbers_of
+from p2pgan.gan.modules.task import has
+from p2pgan.gan.modules.task_network import TaskLayer, TaskNetwork, _layer_of, numbers_of
 from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.pixels import as_inputs
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import dealt, held_images
 from p2pgan.run.scoring import Scoring
 from p2pgan.run.single import LossScoring
+from p2pgan.seeds import EVERYONE, stream
 from p2pgan.user_code import blamed
+
+
+def as_started(model: Model, seed: int) -> Model:
+    """Returns the model whose task a run with this seed starts from, local state included."""
+    network = cast(TaskNetwork, model.generator)
+    return replace(model, generator=network._started(stream(seed, EVERYONE, "initial-weights")))
 
 
 def streams_of(config: RunConfig, nodes: tuple[str, ...]) -> dict[str, Stream]:
@@ -49,63 +64,124 @@ def streams_of(config: RunConfig, nodes: tuple[str, ...]) -> dict[str, Stream]:
 
 
 def step_of(plan: Experiment, nodes: Sequence[str]) -> OwnStep:
-    """Returns the object that trains `nodes` by calling the `step` of the user's `Task`."""
-    (layer,), batch = cast(TaskNetwork, plan.model.generator).layers, plan.config.batch_size or 1
+    """Returns the object that trains `nodes` by calling the `step` of the user's `Task`.
+
+    From now on, `plan` scores and saves these nodes with that object's local states.
+    """
+    config, layer, batch = plan.config, _layer_of(plan.model), plan.config.batch_size or 1
     loaders = {node: plan.streams[node].loader(batch) if plan.streams else None for node in nodes}
-    return OwnStep(
-        layer, plan.config.seed, loaders, plan.exchange_every, plan.config.iterations, plan.device
-    )
+    step = OwnStep(layer, config.seed, loaders, plan.exchange_every, config.iterations, plan.device)
+    earlier = b""
+    if config.start_from is not None and config.revision > 4 and plan.given_vectors:
+        earlier = load(Path(config.start_from).expanduser(), plan.model).local
+    for index, node in enumerate(nodes):
+        if earlier:
+            step.start_from(index, earlier)
+        plan.local_states[node] = partial(step.remember, index)
+    return step
 
 
-def _batches(scoring: Scoring, task: Task, node: str, *, is_held_out: bool) -> Iterator[Any]:
-    plan, data = cast(Experiment, scoring.plan), scoring.dataset
-    batch, count = plan.config.batch_size or 1, plan.config.score.samples
+def step_metrics(cohort: Trainees, index: int) -> dict[str, float | None] | None:
+    """Returns what a node's `step` has reported in its latest round, for the log."""
+    return {**cast(OwnStep, cast(Cohort, cohort).task).metrics(index)} or None
+
+
+class _Batch(NamedTuple):
+    """A batch for a task, with its number of examples."""
+
+    own: Any
+    size: int
+    filled: Callable[[], Any] | None = None
+    """For a short batch, a function that returns it with examples repeated up to the batch size."""
+
+
+def _batches(plan: Experiment, node: str, count: int, *, is_held_out: bool) -> Iterator[_Batch]:
+    """Yields all of a node's held-out or training examples, or `count` that are evenly spread."""
+    size, data = plan.config.batch_size or 1, plan.dataset
     if plan.streams:
         own = plan.streams.get(node) or next(iter(plan.streams.values()))
-        yield from own.some(batch, count, is_held_out=is_held_out)
-        return
-    chosen, arrays = scoring.shards.get(node), (data.images, data.training_targets)
-    if is_held_out or chosen is None:
-        chosen, arrays = scoring.tests.get(node), (data.test_images, data.held_out_targets)
-    chosen = np.arange(len(arrays[0])) if chosen is None else chosen
-    inputs, targets = (
-        torch.from_numpy(one[whole_batches(chosen[:count], batch)]) for one in arrays
-    )
-    inputs = in_range(task, as_inputs(inputs)) if inputs.dtype == torch.uint8 else inputs
-    yield from zip(torch.split(inputs, batch), torch.split(targets, batch), strict=True)
+        if not own._is_indexed:
+            for batch in own.some(size, count, is_held_out=is_held_out):
+                tensors = (one for one in tree_leaves(batch) if isinstance(one, Tensor))
+                yield _Batch(batch, next((len(one) for one in tensors if one.dim()), 1))
+            return
+        chosen, read = own._indices(is_held_out=is_held_out), own._batch
+    elif is_held_out or node not in plan.shards:
+        chosen = plan.tests.get(node, np.arange(len(data.test_images)))
+        read = partial(_read, plan.model, data.test_images, data.held_out_targets)
+    else:
+        chosen = plan.shards[node]
+        read = partial(_read, plan.model, data.images, data.training_targets)
+    if len(chosen) > (most := max(count, size)):
+        chosen = chosen[np.arange(most) * len(chosen) // most]
+    for start in range(0, len(chosen), size):
+        part = chosen[start : start + size]
+        filled = np.resize(np.roll(chosen, -start), size)
+        yield _Batch(read(part), len(part), partial(read, filled) if len(part) < size else None)
+
+
+def _read(model: Model, inputs: np.ndarray, targets: np.ndarray, chosen: np.ndarray) -> Any:
+    """Returns the examples at the positions `chosen` as `step` gets them in training."""
+    task, x = _layer_of(model).task, as_inputs(torch.from_numpy(inputs[chosen]))
+    is_rescaled = x.dim() == 4 and task.range != (-1, 1)
+    return in_range(task, x) if is_rescaled else x, torch.from_numpy(targets[chosen])
 
 
 def _metrics(
     scoring: Scoring, vector_P: Tensor, node: str, *, is_held_out: bool = True
 ) -> dict[str, float]:
-    """Returns the metrics of a user's `Task` with the flat weights `vector_P`, by name.
+    """Returns the metrics of a node's `Task` with the flat weights `vector_P`, by name.
 
-    Each is the mean over batches of the node's held-out data or, without `is_held_out`, its
-    training data. They come from the task's `evaluate`, or else from `step` on a temporary copy.
+    Each is the mean over the node's held-out examples or, without `is_held_out`, its training
+    examples. They come from the task's `evaluate`, or else from `step` on a temporary copy.
     """
-    network, by_name = (
-        cast(TaskNetwork, scoring.plan.model.generator),
-        defaultdict[str, list[float]](list),
-    )
-    (layer,), values = (
-        network.layers,
-        [view[0] for view in network.views(vector_P[None].to(scoring.device))],
-    )
-    with torch.inference_mode(False), own_randomness(scoring.device) as seed:
+    plan = cast(Experiment, scoring.plan)
+    model = with_local(plan.model, plan.local_state(node))
+    layer, device = _layer_of(model), scoring.device
+    values = [view[0] for view in model.generator.views(vector_P[None].to(device))]
+    sums, sizes = defaultdict[str, float](float), defaultdict[str, int](int)
+    with torch.inference_mode(False), own_randomness(device) as seed:
         task = layer.loaded(values)
-        seed(scoring.plan.config.seed, "scores")
-        with blamed("data that can be read, and a task that takes it", layer.place):
-            for batch in _batches(scoring, task, node, is_held_out=is_held_out):
-                with torch.set_grad_enabled(not has(task, "evaluate")):
-                    measure = (
-                        task.evaluate
-                        if has(task, "evaluate")
-                        else layer.loaded(values).train().step
-                    )
-                    metrics = measure(on_device(batch, scoring.device))
-                for name, value in numbers_of(metrics, layer.place).items():
-                    by_name[name].append(value)
-    return {name: sum(each) / len(each) for name, each in by_name.items()}
+        seed(plan.config.seed, "scores")
+
+        def measure(batch: Any) -> dict[str, float]:
+            if not has(task, "evaluate"):
+                return _stepped(layer, values, on_device(batch, device), node)
+            with torch.no_grad(), blamed("`evaluate` to run without an error", layer.place):
+                return numbers_of(task.evaluate(on_device(batch, device)), layer.place)
+
+        with blamed("data that can be read", layer.place):
+            for batch in _batches(plan, node, plan.config.score.samples, is_held_out=is_held_out):
+                for name, value in _measured(measure, batch).items():
+                    sums[name] += value * batch.size
+                    sizes[name] += batch.size
+    return {name: total / sizes[name] for name, total in sums.items()}
+
+
+def _measured(measure: Callable[[Any], dict[str, float]], batch: _Batch) -> dict[str, float]:
+    """Returns a batch's metrics. A short batch is filled up if the task cannot take it."""
+    if batch.filled is None:
+        return measure(batch.own)
+    with suppress(ConfigError):
+        if all(map(math.isfinite, (metrics := measure(batch.own)).values())):
+            return metrics
+    return measure(batch.filled())
+
+
+def _stepped(layer: TaskLayer, values: Sequence[Tensor], batch: Any, node: str) -> dict[str, float]:
+    """Returns the metrics of one step of a disposable copy of a task."""
+
+    def step(name: str, *, with_optimizers: bool) -> dict[str, float]:
+        task, _ = layer._rebuilt(values, with_optimizers=with_optimizers)
+        task.node = name
+        with torch.enable_grad(), blamed("`step` to run on held-out data", layer.place):
+            own = tree_map_only(Tensor, Tensor.clone, batch)  # the step may change it
+            return numbers_of(task.step(own), layer.place)
+
+    with suppress(ConfigError):
+        return step("", with_optimizers=True)
+    # The step may need its node's id, and a scheduler may refuse to step past its end.
+    return step(node, with_optimizers=False)
 
 
 def _loss_in(metrics: Mapping[str, float], place: str) -> float:
@@ -119,7 +195,7 @@ class SampleScoring(Scoring):
 
     def score(self, vector_P: Tensor, node: str, shared: Reference | None = None) -> Scores:
         scores = super().score(vector_P, node, shared)
-        if not has(cast(TaskNetwork, self.plan.model.generator).layers[0].task, "evaluate"):
+        if not has(_layer_of(self.plan.model).task, "evaluate"):
             return scores
         return replace(scores, metrics=_metrics(self, vector_P, node))
 

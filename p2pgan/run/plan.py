@@ -168,10 +168,17 @@ class RunPlan(ABC):
         """The class names by label; empty if classes have no names."""
         return self.config.classes
 
+    def local_state(self, node: str) -> bytes:
+        """Returns the state of a user's `Task` that a node does not exchange; empty if none."""
+        del node
+        return b""
+
     @property
     def classes_told(self) -> str:
         """A hash of the class names, which peers compare when they connect; empty if unused."""
-        if not (self.class_names and self.config.uses_labels):
+        is_users = self.model.step == "own" or (self.model.outline and self.model.objective)
+        uses_labels = self.config.uses_labels or (is_users and self.config.revision > 4)
+        if not (self.class_names and uses_labels):
             return ""
         names = repr(self.class_names).encode()
         return hashlib.blake2b(names, digest_size=8).hexdigest()
@@ -408,7 +415,10 @@ def model_of(config: RunConfig) -> Model:
     Raises:
         ConfigError: if there is no such model.
     """
-    return for_classes(model(config.model or ""), config)
+    pair = for_classes(model(config.model or ""), config)
+    if pair.step == "own" and config.revision > 4:
+        return optional.own_step.as_started(pair, config.seed)
+    return pair
 
 
 def for_classes(pair: Model, config: RunConfig) -> Model:

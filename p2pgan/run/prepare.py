@@ -129,6 +129,10 @@ def prepare(
         streams=optional.own_step.streams_of(asked, overlay.nodes) if pair.step == "own" else {},
         secret=secrets.randbits(256) if has_secrets(config) else None,
     )
+    if pair.step == "own":
+        experiment = optional.task_trial.tried(experiment, clock, say)
+    elif pair.objective is not None and pair.outline:
+        experiment = optional.task_trial.for_learner(experiment, say)
     if experiment.scoring.can_score and pair.objective is None:
         check_scorer(experiment.scoring.scorer, images.dataset)
     _tell_of_sharing(experiment, say, is_alone=config.dataset == OWN)
@@ -217,6 +221,8 @@ def with_model(config: RunConfig) -> RunConfig:
     pair = model(
         config.model or (USUAL_MODEL[kind] if given is None else fitting_model(given.shapes))
     )
+    if pair.completion is not None and not pair.step:
+        pair = optional.single.completed(pair, config)
     if pair.objective is not None:
         named = config.score.scorer
         check(

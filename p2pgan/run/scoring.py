@@ -20,6 +20,7 @@ from torch import Tensor
 
 from p2pgan import optional
 from p2pgan.data.datasets import OWN, SITES, Dataset, to_float
+from p2pgan.gan.checkpoint import with_local
 from p2pgan.gan.hardware import products_in
 from p2pgan.gan.latents import images
 from p2pgan.gan.models import Model
@@ -121,12 +122,14 @@ class Scoring:
         rng = stream(self._seed, node, "scores")
         own = self.reference_of(node) if self.can_score else shared
         if self.dataset.name != OWN or not (self.plan.config.score.all_sites and self.shards):
-            return self.score_images(self._generated(vector_P, self._samples, rng), own, shared)
-        images_KCHW = self._generated(self.plan.for_site(vector_P, node), self._samples, rng)
+            return self.score_images(
+                self._generated(vector_P, self._samples, rng, node), own, shared
+            )
+        images_KCHW = self._generated(self.plan.for_site(vector_P, node), self._samples, rng, node)
         scores = self.score_images(images_KCHW, own)
         if shared is None:
             return scores
-        mixed = self.score_images(self._generated(vector_P, self._samples, rng), own, shared)
+        mixed = self.score_images(self._generated(vector_P, self._samples, rng, node), own, shared)
         return replace(scores, fid_all=mixed.fid_all)
 
     def score_images(
@@ -159,7 +162,7 @@ class Scoring:
         The latents are seeded by `node`, so images from several nodes can be pooled into one
         sample.
         """
-        return self._generated(vector_P, count, stream(self._seed, node, "together"))
+        return self._generated(vector_P, count, stream(self._seed, node, "together"), node)
 
     @cached_property
     def reference(self) -> Reference:
@@ -244,7 +247,7 @@ class Scoring:
         chosen = _choose(self.dataset.images, JUDGED_IMAGES, rng, self.shards[voter])
         if voter not in self._shard_references:
             self._shard_references[voter] = reference(self.scorer, chosen)
-        images_KCHW = self._generated(vector_P, self._samples, rng)
+        images_KCHW = self._generated(vector_P, self._samples, rng, voter)
         if not images_KCHW.isfinite().all():
             return math.inf
         return score(self.scorer, self._shard_references[voter], images_KCHW).fid
@@ -265,7 +268,7 @@ class Scoring:
             )
         if node not in self._shard_features:
             self._shard_features[node] = merit.mean_features(self.scorer, chosen)
-        images_KCHW = self._generated(vector_P, len(chosen), rng)
+        images_KCHW = self._generated(vector_P, len(chosen), rng, node)
         return merit.generator_merit(self.scorer, self._shard_features[node], images_KCHW)
 
     # Diagnostics: recognition, saved samples and the final quality.
@@ -302,7 +305,8 @@ class Scoring:
         """
         if not (self.sampled_nodes if node == COORDINATOR else node in self.sampled_nodes):
             return None
-        return self._generated(vector_P, self.plan.config.samples.images, sample_noise(self._seed))
+        count = self.plan.config.samples.images
+        return self._generated(vector_P, count, sample_noise(self._seed), node)
 
     @property
     def measured_nodes(self) -> list[str]:
@@ -312,7 +316,7 @@ class Scoring:
     def quality(self, vector_P: Tensor, node: str) -> Quality:
         """Computes FID, precision, recall and more from `score.final_samples` generated images."""
         count, rng = self.plan.config.score.final_samples, stream(self._seed, node, "quality")
-        return self.yardstick.quality(self._generated(vector_P, count, rng))
+        return self.yardstick.quality(self._generated(vector_P, count, rng, node))
 
     def quality_real(self) -> Quality:
         """Returns the quality metrics of real training images, as a perfect generator's baseline.
@@ -346,8 +350,10 @@ class Scoring:
     def _honest_generators(self) -> Sequence[str]:
         return [node for node in self.plan.generators if node not in self.plan.attackers]
 
-    def _generated(self, vector_P: Tensor, count: int, rng: np.random.Generator) -> Tensor:
-        config, model = self.plan.config, self.plan.model
+    def _generated(
+        self, vector_P: Tensor, count: int, rng: np.random.Generator, node: str = EVERYONE
+    ) -> Tensor:
+        config, model = self.plan.config, with_local(self.plan.model, self.plan.local_state(node))
         with products_in(config.engine.precision):
             return images(model, vector_P, count, rng, conditional=config.train.conditional)
 

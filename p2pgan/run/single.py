@@ -1,19 +1,29 @@
 """Checks the data of a single (non-GAN) network, and scores it."""
 
 import math
+import warnings
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
 from functools import cached_property
+from pathlib import Path
 from typing import Final
 
 import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan.data.datasets import Dataset
-from p2pgan.errors import DataError
+from p2pgan import optional
+from p2pgan.config.run import RunConfig
+from p2pgan.data.datasets import FOLDER, SITES, Dataset
+from p2pgan.data.examples import Examples, read_examples
+from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.models import Model
+from p2pgan.gan.modules.learner import Outputs
+from p2pgan.gan.objective import Objective
 from p2pgan.gan.scoring.scores import Reference, Scores
-from p2pgan.pixels import as_inputs
+from p2pgan.pixels import as_inputs, to_float
+from p2pgan.run.images import held_images
 from p2pgan.run.scoring import JUDGED_IMAGES, Scoring
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import Net
@@ -38,8 +48,13 @@ def check_examples(model: Model, data: Dataset) -> None:
     if wanted not in (shape, (math.prod(shape),)):
         hint = f"pass `input_shape={shape}` to `p2pgan.Learner`" if model.outline else ""
         refuse(f"inputs of shape {wanted} for `{model.name}`", f"shape {shape}", hint)
-    if data.targets is None and data.classes < 2 and not data.class_names:
-        refuse("labels or targets", "images without classes", "give each class a subfolder")
+    if _lacks_targets(data):
+        if objective.classifies or not model.outline:
+            refuse("labels or targets", "images without classes", "give each class a subfolder")
+        return  # `with_own_targets` checks them
+    is_alone = data.targets is not None and np.array_equal(data.targets, data.images)
+    if is_alone and (objective.classifies or _needs_other_targets(objective, shape)):
+        refuse("inputs and targets, `(x, y)`", "inputs alone")
     if objective.classifies and data.targets is not None:
         hint = "for regression, pass a loss, as in `p2pgan.Learner(module, loss=nn.MSELoss())`"
         refuse("an integer label of 0 or more for each example", "other targets", hint)
@@ -53,6 +68,56 @@ def check_examples(model: Model, data: Dataset) -> None:
         got = f"shape {tuple(targets.shape[1:])}"
         refuse(f"targets of shape {objective.outputs}, like the network's outputs", got, hint)
     objective.gradient(outputs[None], targets[None])
+
+
+def _lacks_targets(data: Dataset) -> bool:
+    return data.targets is None and data.classes < 2 and not data.class_names
+
+
+def _needs_other_targets(objective: Objective, inputs: tuple[int, ...]) -> bool:
+    """Returns whether a loss reads its targets, although they are not shaped like the outputs."""
+    if math.prod(objective.outputs) == math.prod(inputs):
+        return False
+    outputs, targets = torch.full((TRIED, *objective.outputs), 0.5), torch.zeros(TRIED, *inputs)
+    if isinstance(objective.function, Outputs):  # it picks among them
+        return False
+    with suppress(ConfigError), warnings.catch_warnings(action="ignore"):
+        return not objective.value(outputs, targets).equal(objective.value(outputs, targets + 1))
+    return True
+
+
+def with_own_targets(model: Model, data: Dataset) -> Dataset:
+    """Returns `data`, with the images as their own targets if they have no classes."""
+    assert model.objective is not None
+    if model.step or not len(data.images) or not _lacks_targets(data):
+        return data
+    shape = data.images.shape[1:]
+    if math.prod(model.objective.outputs) == math.prod(shape):
+        shape = model.objective.outputs
+    elif _needs_other_targets(model.objective, shape):
+        at, hint = f"data, with {model.place}", "give each class a subfolder"
+        raise DataError(
+            expected="labels or targets", got="images without classes", at=at, hint=hint
+        )
+    targets, tests = (to_float(one).reshape(-1, *shape) for one in (data.images, data.test_images))
+    return replace(data, targets=targets, test_targets=tests)
+
+
+def completed(model: Model, config: RunConfig) -> Model:
+    """Completes a learner that noise could not try, with the first inputs among a run's arrays."""
+    assert model.completion is not None
+    held, (kind, _, path) = held_images(config), config.dataset.partition(":")
+    site: object = None
+    if held is not None:
+        site = next(iter(held.sites.values()))
+    elif config.data is not None or kind == FOLDER:
+        site = Path(config.data or path).expanduser()
+    elif kind == SITES:
+        site = optional.own_images.site_places(Path(path).expanduser())[0][1]
+    if isinstance(site, Path):
+        site = read_examples(site)
+    inputs = torch.tensor(site.inputs[:AT_ONCE]) if isinstance(site, Examples) else None
+    return model.completion.from_data(inputs)
 
 
 class LossScoring(Scoring):

@@ -1,7 +1,6 @@
 """A user's own training step, against the same step in a plain loop."""
 
 import collections
-import copy
 import itertools
 import random
 import tempfile
@@ -302,13 +301,9 @@ def test_what_a_task_would_ignore_is_refused(more, at):
     assert at in caught.value.at
 
 
-def test_an_error_in_a_step_names_the_users_line_and_a_local_sampler_is_warned_of():
+def test_an_error_in_a_step_names_the_users_line():
     with pytest.raises(ConfigError, match=r"test_task\.py:\d+"):
         p2pgan.simulate(model=Adversaries, data=torch.randn(99, 5), iterations=5, **ALONE)
-    task = copy.deepcopy(Adversaries())
-    task.local = ("g",)
-    with pytest.warns(UserWarning, match="seems to use a network in `local`"):
-        p2pgan.simulate(model=task, data=X, iterations=5, **ALONE)
 
 
 class Intricate(p2pgan.Task):

@@ -1,137 +1,446 @@
 """Saves the attributes of a user's `Task` as plain data, and restores them.
 
-The data names no class and holds no code. It is restored into the attributes of a new task, and
-whatever could not be saved keeps the value that it has there.
+The data names no class to load and holds no code. It is restored into the attributes of a new task,
+in place where possible, so that optimizers, closures and aliases still refer to them. A value that
+cannot be saved is represented by a hash, so that restoring can name it if it has changed.
+
+A saved value is a pair of a tag and a state. Stored runs hold these tags, so none may be dropped.
 """
 
-import copy
+import hashlib
 import json
+import logging
 import sys
-from collections import deque
-from collections.abc import Collection, Mapping
-from types import SimpleNamespace
+from collections import Counter, OrderedDict, deque
+from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import suppress
+from enum import Enum
+from pathlib import PurePath
+from types import FunctionType, ModuleType, SimpleNamespace
 from typing import Any, Final
 
 import numpy as np
 import torch
 from torch import Tensor, nn
+from torch.nn.parameter import is_lazy
+from torch.optim import Optimizer
+from torch.optim.lr_scheduler import LRScheduler
+
+from p2pgan.gan.serialisation import packed
 
 _OF_MODULES: Final = vars(nn.Module()).keys()
 _TABLES: Final = ("_parameters", "_buffers")
-_DEPTH_MAX: Final = 10
-"""The nesting limit, which ends the recursion if objects refer to each other in a cycle."""
+_DEPTH_MAX: Final = 32
+_HASHING_MAX: Final = 4
+"""How many unsupported values within each other go into a hash."""
+_UNCHANGED: Final = ("other", None)
+_STATEFUL: Final = ("state", "module", "generator", "numpy", "numpy legacy", "python")
+"""The tags of objects without which training cannot resume."""
+
+_Pair = tuple[str, Any]
 
 
 def saved_module(module: nn.Module, skipped: Collection[str]) -> dict[str, Any]:
     """Returns the mutable state of a module and its submodules, except the `skipped` tensors."""
-    return {
-        name: [saved(_state(part, name, skipped)), saved(_gradients(part))]
-        for name, part in module.named_modules()
-    }
+    saver = _Saver(module, skipped)
+    states = saver.module(module, "", 0)
+    saver.mark_views()
+    return states
 
 
-def restore_module(module: nn.Module, states: Mapping[str, Any], device: torch.device) -> None:
-    """Restores what `saved_module` has returned."""
-    for name, (state, gradients) in states.items():
-        part = module.get_submodule(name)
-        own = restored(_state(part, name, ()), state, device)
-        for table in _TABLES:
-            getattr(part, table).update(own.pop(table))
-        vars(part).update(own)
-        for key, (is_trained, gradient) in restored({}, gradients, device).items():
-            part.get_parameter(key).requires_grad_(is_trained).grad = gradient
+def restore_module(
+    module: nn.Module,
+    states: Mapping[str, Any],
+    device: torch.device,
+    *,
+    is_strict: bool = True,
+    with_optimizers: bool = True,
+) -> list[str]:
+    """Restores what `saved_module` has returned, and returns the names of what it could not.
 
-
-def _state(part: nn.Module, prefix: str, skipped: Collection[str]) -> dict[str, Any]:
-    is_own = _is_users(type(part)) or not prefix
-    state = {
-        name: value
-        for name, value in vars(part).items()
-        if name == "training" or (name not in _OF_MODULES and (is_own or name[0] != "_"))
-    }
-    for table in _TABLES:
-        tensors = getattr(part, table).items()
-        state[table] = {k: v for k, v in tensors if f"{prefix}.{k}".lstrip(".") not in skipped}
-    return state
-
-
-def _gradients(part: nn.Module) -> dict[str, Any]:
-    return {k: (v.requires_grad, v.grad) for k, v in part.named_parameters(recurse=False)}
+    With `is_strict`, it raises `ValueError` if that includes a module, an optimizer or a random
+    generator. Without `with_optimizers`, optimizers and their schedulers stay as they are.
+    """
+    restorer = _Restorer(module, device, is_strict=is_strict, with_optimizers=with_optimizers)
+    restorer.module(module, states, "")
+    return [*dict.fromkeys(restorer.lost)]
 
 
 def saved(value: Any, depth: int = 0) -> tuple[str, Any]:
-    """Converts any attribute value to `(type tag, serializable state)`, for `restored`.
-
-    Unsupported values get the tag "other" and are not saved.
-    """
-    if isinstance(value, Tensor):
-        is_half = value.dtype == torch.bfloat16  # NumPy has no such type
-        return "tensor", (value.view(torch.int16) if is_half else value, is_half, value.is_cpu)
-    if isinstance(value, np.ndarray | np.generic | float | int | str | None):
-        return "plain", value
-    if isinstance(value, torch.Generator):
-        return "generator", value.get_state()
-    if isinstance(value, np.random.Generator):
-        return "numpy", json.dumps(value.bit_generator.state)
-    if isinstance(value, np.random.RandomState):
-        return "numpy legacy", saved(value.get_state())
-    if type(value).__module__ == "random":
-        return "python", saved(value.getstate())
-    if depth < _DEPTH_MAX and not isinstance(value, type):
-        if hasattr(value, "state_dict"):
-            return "state", saved(value.state_dict(), depth + 1)
-        if isinstance(value, dict) or type(value) in (list, tuple, deque):
-            items = value.items() if isinstance(value, dict) else enumerate(value)
-            kind = "dict" if isinstance(value, dict) else type(value).__name__
-            return kind, {k: saved(v, depth + 1) for k, v in items if isinstance(k, str | int)}
-        if hasattr(value, "__dict__") and _is_users(type(value)):
-            return "object", saved(vars(value), depth + 1)
-    return "other", None
-
-
-def _is_users(kind: type) -> bool:
-    """Returns whether the user defined a class. Library objects, such as loggers, are not saved."""
-    is_installed = "-packages" in (getattr(sys.modules.get(kind.__module__), "__file__", "") or "")
-    is_standard = kind.__module__.partition(".")[0] in sys.stdlib_module_names
-    return kind is SimpleNamespace or not (is_installed or is_standard)
+    """Converts any attribute value to `(type tag, serializable state)`, for `restored`."""
+    return _Saver(nn.Module(), ()).value(value, "", depth)
 
 
 def restored(value: Any, pair: Any, device: torch.device) -> Any:
     """Rebuilds a value from `pair`, the `(type tag, state)` that `saved` returned.
 
-    `value` is the attribute's current value. Parameters, random generators and other stateful
-    objects are updated in place and returned.
+    `value` is the attribute's current value. Containers, parameters, random generators and other
+    stateful objects are updated in place and returned.
     """
-    kind, state = pair
-    if kind == "plain":
-        return state
-    if kind == "tensor":
-        tensor = (state[0].view(torch.bfloat16) if state[1] else state[0]).to(
-            "cpu" if state[2] else device
+    return _Restorer(nn.Module(), device).value(value, pair, "")
+
+
+def _selected(states: Mapping[str, Any], is_kept: Callable[[str], bool]) -> dict[str, Any]:
+    """Returns the part of `saved_module`'s result whose dotted names satisfy `is_kept`."""
+
+    def kept(prefix: str, pair: _Pair) -> _Pair:
+        return "dict", {
+            key: kept(prefix, one) if key in _TABLES else one
+            for key, one in pair[1].items()
+            if key in _TABLES or is_kept(_joined(prefix, key))
+        }
+
+    return {name: [kept(name, pair) for pair in pairs] for name, pairs in states.items()}
+
+
+def _settings(module: nn.Module) -> dict[str, Any]:
+    """Returns the numbers and texts among the attributes of a module and its submodules."""
+    return {
+        _joined(prefix, name): value
+        for prefix, part in module.named_modules()
+        for name, value in _attributes(part).items()
+        if type(value) in (bool, int, float, str, type(None))
+    }
+
+
+def _joined(prefix: str, key: object) -> str:
+    return f"{prefix}.{key}" if prefix and key != "" else f"{prefix}{key}"
+
+
+def _package(value: object) -> str:
+    return type(value).__module__.partition(".")[0]
+
+
+def _attributes(part: nn.Module) -> dict[str, Any]:
+    """Returns a module's attributes that are neither parameters, buffers nor submodules."""
+    if isinstance(part, torch.jit.ScriptModule):
+        known = part._concrete_type.get_attributes()  # type: ignore[union-attr, operator]
+        names = [name for name in known if name[0] != "_" and name not in part._parameters]
+        return {name: getattr(part, name) for name in names if name not in part._buffers}
+    is_torch = _package(part) == "torch"
+    return {
+        name: value
+        for name, value in vars(part).items()
+        if name == "training" or not (name in _OF_MODULES or (is_torch and name[0] == "_"))
+    }
+
+
+def _is_plain_object(value: object) -> bool:
+    """Returns whether an object is saved by its attributes; Python's and PyTorch's own are not."""
+    if isinstance(value, SimpleNamespace | torch.distributions.Distribution):
+        return True
+    is_internal = _package(value) in sys.stdlib_module_names or _package(value) == "torch"
+    return hasattr(value, "__dict__") and not is_internal
+
+
+def _parts_by_name(root: nn.Module) -> dict[str, Any]:
+    return dict([*root.named_modules(), *root.named_parameters()])
+
+
+class _Saver:
+    """Converts the values within the module `root` to pairs. It leaves out `skipped` tensors."""
+
+    def __init__(self, root: nn.Module, skipped: Collection[str]) -> None:
+        self._root, self._skipped = root, skipped
+        self._names = {id(part): name for name, part in _parts_by_name(root).items()}
+        self._seen: dict[int, object] = {}
+        """The objects that were saved, and the containers that are being saved."""
+        self._storages, self._hashing = Counter[int](), 0
+        self._tensors: list[tuple[Tensor, list[Any]]] = []
+
+    def module(self, module: nn.Module, prefix: str, depth: int) -> dict[str, Any]:
+        states = {}
+        for name, part in module.named_modules():
+            at = _joined(prefix, name)
+            state = {
+                k: self.value(v, _joined(at, k), depth + 1) for k, v in _attributes(part).items()
+            }
+            for table in _TABLES:
+                state[table] = "dict", self._table(getattr(part, table).items(), at)
+            gradients = {
+                key: self.value((one.requires_grad, one.grad), "", depth)
+                for key, one in part._parameters.items()
+                if one is not None and not is_lazy(one)
+            }
+            states[name] = [("dict", state), ("dict", gradients)]
+        return states
+
+    def _table(self, tensors: Any, prefix: str) -> dict[str, _Pair]:
+        table = {}
+        for key, tensor in tensors:
+            if tensor is None:
+                table[key] = "plain", None
+            elif _joined(prefix, key) in self._skipped:
+                self._storages[tensor.untyped_storage().data_ptr()] += 1
+            else:
+                table[key] = self._tensor(tensor)
+        return table
+
+    def mark_views(self) -> None:
+        """Marks the saved tensors that share their memory with another tensor of the task."""
+        for tensor, state in self._tensors:
+            state.append(self._storages[tensor.untyped_storage().data_ptr()] > 1)
+
+    def value(self, value: Any, name: str, depth: int) -> _Pair:
+        if id(value) in self._names:
+            return "part", self._names[id(value)]
+        if isinstance(value, Tensor):
+            if name in self._skipped:
+                return "shared", self.value(value.grad, "", depth)
+            return self._tensor(value)
+        if (pair := _of_number(value) or self._of_generator(value)) is not None:
+            return pair
+        if id(value) in self._seen or isinstance(value, type | ModuleType | logging.Logger):
+            return _UNCHANGED
+        if depth >= _DEPTH_MAX:
+            return "unsaved", type(value).__name__
+        self._seen[id(value)] = value
+        if isinstance(value, nn.Module):
+            return "module", self.module(value, name, depth)
+        if hasattr(value, "state_dict") and hasattr(value, "load_state_dict"):
+            return "state", self.value(value.state_dict(), name, depth + 1)
+        if isinstance(value, dict | list | tuple | deque | set):
+            pair = self._container(value, name, depth + 1)
+            del self._seen[id(value)]
+            return pair
+        if _is_plain_object(value):
+            return "object", self._container(vars(value), name, depth + 1)
+        del self._seen[id(value)]
+        return "unsaved", self._hash(value)
+
+    def _tensor(self, tensor: Tensor) -> _Pair:
+        if is_lazy(tensor) or tensor.is_quantized:
+            return _UNCHANGED
+        if tensor.layout != torch.strided:
+            own = tensor.detach().to_sparse().coalesce()
+            return "sparse", (self._tensor(own.indices()), self._tensor(own.values()), own.shape)
+        is_half = tensor.dtype == torch.bfloat16  # NumPy has no such type
+        values = tensor.detach().view(torch.int16) if is_half else tensor.detach().resolve_conj()
+        state = [values, is_half, tensor.is_cpu]
+        self._storages[tensor.untyped_storage().data_ptr()] += 1
+        self._tensors.append((tensor, state))
+        return "tensor", state
+
+    def _of_generator(self, value: Any) -> _Pair | None:
+        if isinstance(value, torch.Generator):
+            return "generator", value.get_state()
+        if isinstance(value, np.random.Generator):
+            return "numpy", json.dumps(value.bit_generator.state, default=np.ndarray.tolist)
+        if isinstance(value, np.random.RandomState):
+            return "numpy legacy", self.value(value.get_state(), "", 0)
+        if type(value).__module__ == "random" and type(value).__name__ == "Random":
+            return "python", self.value(value.getstate(), "", 0)
+        return None
+
+    def _container(self, value: Any, name: str, depth: int) -> _Pair:
+        if isinstance(value, set):
+            return "set", sorted((self.value(one, name, depth) for one in value), key=packed)
+        if isinstance(value, dict):
+            items = [
+                (self.value(key, name, depth), self.value(one, _joined(name, _key(key)), depth))
+                for key, one in value.items()
+            ]
+            return "items" if type(value) in (dict, OrderedDict) else "mapping", items
+        items_by_place = {
+            place: self.value(one, _joined(name, place), depth) for place, one in enumerate(value)
+        }
+        if isinstance(value, deque):
+            return "queue", (value.maxlen, items_by_place)
+        if isinstance(value, list):
+            return "list", items_by_place
+        return "record" if hasattr(value, "_fields") else "tuple", items_by_place
+
+    def _hash(self, value: Any) -> str:
+        """Returns a text that changes with the type or the contents of an unsupported value."""
+        contents: list[Any] = []
+        with suppress(TypeError, ValueError, RuntimeError, NotImplementedError):
+            if isinstance(value, FunctionType):
+                cells = (cell.cell_contents for cell in value.__closure__ or ())
+                contents = [one for one in cells if isinstance(one, int | float)]
+            elif not (callable(value) or isinstance(value, PurePath)):
+                parts = value.__reduce_ex__(4)[1:]
+                contents = [[*part] if isinstance(part, Iterator) else part for part in parts]
+        if not contents:
+            return type(value).__name__
+        saver = _Saver(self._root, ())
+        saver._seen[id(value)], saver._hashing = value, self._hashing + 1
+        pair = saver.value(contents, "", 0) if saver._hashing < _HASHING_MAX else None
+        return f"{type(value).__name__} {hashlib.blake2b(packed(pair), digest_size=8).hexdigest()}"
+
+
+def _key(key: object) -> str:
+    return str(key) if isinstance(key, str | int) else type(key).__name__
+
+
+def _of_number(value: Any) -> _Pair | None:
+    """Returns the pair for a number, a text or an array, and `None` for other values."""
+    if isinstance(value, Enum):
+        return "member", value.name
+    if isinstance(value, np.ndarray | np.generic | complex):
+        if np.asarray(value).dtype.kind not in "biufcSU":
+            return None
+        return ("plain", value) if isinstance(value, np.ndarray) else ("scalar", np.asarray(value))
+    if isinstance(value, int) and abs(value) >= 2**63:
+        return "integer", hex(value)
+    if type(value) in (bool, int, float, str, bytes, type(None)):
+        return "plain", value
+    return None
+
+
+class _Restorer:
+    """Restores pairs into the values within the module `root`, and notes which are `lost`."""
+
+    def __init__(
+        self,
+        root: nn.Module,
+        device: torch.device,
+        *,
+        is_strict: bool = True,
+        with_optimizers: bool = True,
+    ) -> None:
+        self._root, self._parts, self._device = root, _parts_by_name(root), device
+        self._is_strict, self._with_optimizers = is_strict, with_optimizers
+        self.lost: list[str] = []
+
+    def module(self, module: nn.Module, states: Mapping[str, Any], prefix: str) -> None:
+        parts = dict(module.named_modules(remove_duplicate=False))
+        for name, ((_, state), (_, gradients)) in states.items():
+            at = _joined(prefix, name)
+            if (part := parts.get(name)) is None:
+                self._lose(None, "module", at)
+                continue
+            old = _attributes(part)
+            for key, pair in state.items():
+                if key in _TABLES:
+                    self._table(getattr(part, key), pair[1], at)
+                elif (new := self.value(old.get(key), pair, _joined(at, key))) is not old.get(key):
+                    is_script = isinstance(part, torch.jit.ScriptModule)
+                    (setattr if is_script else object.__setattr__)(part, key, new)
+                elif key not in old and pair[0] == "plain":
+                    vars(part)[key] = None
+            for key, pair in gradients.items():
+                if key in part._parameters and (own := part._parameters[key]) is not None:
+                    is_trained, gradient = self.value(None, pair, _joined(at, key))
+                    own.requires_grad_(is_trained).grad = gradient
+
+    def _table(self, table: Any, pairs: Mapping[str, _Pair], prefix: str) -> None:
+        for key, pair in pairs.items():
+            old = table[key] if key in table else None  # noqa: SIM401 - TorchScript has no `get`
+            if (new := self.value(old, pair, _joined(prefix, key))) is not old:
+                table[key] = new
+
+    def _lose(self, old: Any, kind: str, name: str) -> Any:
+        if self._is_strict and kind in _STATEFUL:
+            raise ValueError(f"`{name}` was created or replaced later; create it in `__init__`")
+        self.lost.append(name)
+        return old
+
+    def value(self, old: Any, pair: Any, name: str) -> Any:
+        kind, state = pair
+        if kind == "other":
+            return old
+        if kind == "part":
+            return self._parts[state] if state in self._parts else self._lose(old, kind, name)
+        if kind == "unsaved":
+            is_same = _Saver(self._root, ()).value(old, "", 0) == (kind, state)
+            return old if is_same else self._lose(old, kind, name)
+        if kind in ("plain", "scalar", "integer", "tensor", "sparse"):
+            return self._numbers(old, kind, state)
+        if kind in ("dict", "items", "mapping"):
+            return self._mapping(old, kind, state, name)
+        if kind in ("list", "tuple", "record", "deque", "queue", "set"):
+            return self._sequence(old, kind, state, name)
+        if old is None:
+            return self._lose(old, kind, name)
+        try:
+            return self._object(old, kind, state, name)
+        except (AttributeError, LookupError, TypeError, ValueError):  # another kind of object
+            return self._lose(old, kind, name)
+
+    def _numbers(self, old: Any, kind: str, state: Any) -> Any:
+        if kind == "tensor":
+            return self._tensor(old, *state)
+        if kind == "sparse":
+            indices, values = (self.value(None, pair, "") for pair in state[:2])
+            new = torch.sparse_coo_tensor(indices, values, state[2], check_invariants=True)
+            is_compressed = isinstance(old, Tensor) and old.layout == torch.sparse_csr
+            return new.to_sparse_csr() if is_compressed else new.coalesce()
+        new = state[()] if kind == "scalar" else int(state, 16) if kind == "integer" else state
+        return old if type(old) is type(new) and np.array_equal(old, new) else new
+
+    def _tensor(
+        self, old: Any, values: Tensor, is_half: bool, is_cpu: bool, is_view: bool = False
+    ) -> Tensor:
+        new = values.view(torch.bfloat16) if is_half else values
+        new = new.to("cpu" if is_cpu else self._device)
+        if not isinstance(old, Tensor) or old.layout != torch.strided:
+            return new
+        if is_lazy(old):
+            old.materialize(new.shape)  # type: ignore[attr-defined]
+        if (old.shape, old.dtype) != (new.shape, new.dtype):
+            if not isinstance(old, nn.Parameter):
+                return new
+            old.data = new
+        elif is_view or isinstance(old, nn.Parameter) or (old.requires_grad and old.is_leaf):
+            if 0 not in old.stride():  # an expanded tensor follows the one that it views
+                old.data.copy_(new)
+        elif old.device != new.device or not old.equal(new):
+            return new
+        return old
+
+    def _mapping(self, old: Any, kind: str, state: Any, name: str) -> Any:
+        if not isinstance(old, dict):
+            old = self._lose({}, kind, name) if kind == "mapping" else {}
+        if kind == "dict":  # it lacks the items whose keys are neither texts nor integers
+            items = dict.fromkeys(old, _UNCHANGED) | state
+        elif all(key[0] != "unsaved" for key, _ in state):
+            items = {self.value(None, key, name): pair for key, pair in state}
+        elif len(state) == len(old):
+            items = {key: pair for key, (_, pair) in zip(old, state, strict=True)}
+        else:
+            return self._lose(old, kind, name)
+        new = {k: self.value(old.get(k), one, _joined(name, _key(k))) for k, one in items.items()}
+        if len(new) != len(old) or any(old.get(k, self) is not one for k, one in new.items()):
+            old.clear()
+            for key, one in new.items():
+                old[key] = one
+        return old
+
+    def _sequence(self, old: Any, kind: str, state: Any, name: str) -> Any:
+        most, state = state if kind == "queue" else (getattr(old, "maxlen", None), state)
+        before = dict(enumerate(old)) if isinstance(old, list | tuple | deque) else {}
+        pairs = enumerate(state) if kind == "set" else state.items()
+        items = [self.value(before.get(n), pair, _joined(name, n)) for n, pair in pairs]
+        if kind in ("tuple", "record"):
+            if isinstance(old, tuple) and [*map(id, old)] == [*map(id, items)]:
+                return old
+            if kind == "tuple":
+                return tuple(items)
+            return old._make(items) if hasattr(old, "_make") else self._lose(old, kind, name)
+        empty = set() if kind == "set" else [] if kind == "list" else deque[Any](maxlen=most)
+        new = (
+            old if isinstance(old, type(empty)) and getattr(old, "maxlen", None) == most else empty
         )
-        if not (isinstance(value, nn.Parameter) or getattr(value, "requires_grad", False)):
-            return tensor
-        value.data.copy_(tensor)  # in place, because an optimizer refers to it
-    elif kind == "dict":
-        value = copy.copy(value) if isinstance(value, dict) else {}
-        for key, one in state.items():
-            value[key] = restored(value.get(key), one, device)
-    elif kind in ("list", "tuple", "deque"):
-        old = dict(enumerate(value or ()))
-        items = [restored(old.get(key), one, device) for key, one in state.items()]
-        if kind == "deque":
-            return deque(items, getattr(value, "maxlen", None))
-        return items if kind == "list" else tuple(items)
-    elif value is None and kind != "other":
-        raise ValueError("an object that `step` has created is missing; create it in `__init__`")
-    elif kind == "state":
-        value.load_state_dict(restored(value.state_dict(), state, device))
-    elif kind == "object":
-        vars(value).update(restored(vars(value), state, device))
-    elif kind == "generator":
-        value.set_state(state)
-    elif kind in ("numpy legacy", "python"):
-        (value.setstate if kind == "python" else value.set_state)(restored(None, state, device))
-    elif kind == "numpy":
-        value.bit_generator.state = json.loads(state)
-    return value
+        new.clear()
+        (new.update if isinstance(new, set) else new.extend)(items)
+        return new
+
+    def _object(self, old: Any, kind: str, state: Any, name: str) -> Any:
+        if kind == "member":
+            return type(old)[state]
+        if kind == "shared":
+            old.grad = self.value(None, state, name)
+        elif kind == "module":
+            self.module(old, state, name)
+        elif kind == "state":
+            if self._with_optimizers or not isinstance(old, Optimizer | LRScheduler):
+                old.load_state_dict(self.value(old.state_dict(), state, name))
+        elif kind == "object":
+            vars(old).update(self.value(dict(vars(old)), state, name))
+        elif kind == "generator":
+            old.set_state(state)
+        elif kind == "numpy":
+            old.bit_generator.state = json.loads(state)
+        else:
+            (old.setstate if kind == "python" else old.set_state)(self.value(None, state, name))
+        return old

@@ -5,11 +5,13 @@
 """
 
 import copy
+from collections import Counter, deque
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from types import CellType, FunctionType, ModuleType
 from typing import Any, TypeVar
 
+import torch
 from torch import Tensor, nn
 from torch.optim import Optimizer
 
@@ -27,8 +29,15 @@ def copy_of(task: Module) -> Module:
     functions = [one for one in parts if isinstance(one, FunctionType)]
     memo: dict[int, Any] = {id(one): _with_empty_cells(one) for one in functions}
     for one in parts:
+        if id(one) in memo:
+            continue
         if isinstance(one, Tensor) and not one.is_leaf:  # such as the weight of a spectral norm
             memo[id(one)] = one.detach().clone()
+        elif isinstance(one, torch.jit.ScriptModule):
+            memo |= _script_copies(one)
+    for one in _viewed(parts):  # its own `__deepcopy__` would detach it from its views
+        if id(one) not in memo:
+            memo[id(one)] = nn.Parameter(copy.deepcopy(one.data, memo), one.requires_grad)
     own = copy.deepcopy(task, memo)
     for one in parts:
         if isinstance(one, Optimizer) and id(one) in memo:
@@ -47,6 +56,34 @@ def copy_of(task: Module) -> Module:
     return own
 
 
+def _viewed(parts: list[Any]) -> list[nn.Parameter]:
+    """Returns the parameters among `parts` that share their memory with another tensor."""
+    dense = [
+        one for one in parts if type(one) in (Tensor, nn.Parameter) and one.layout == torch.strided
+    ]
+    users = Counter(one.untyped_storage().data_ptr() for one in dense)
+    parameters = (one for one in dense if isinstance(one, nn.Parameter))
+    return [one for one in parameters if users[one.untyped_storage().data_ptr()] > 1]
+
+
+def _script_copies(module: nn.Module) -> dict[int, Any]:
+    """Copies a TorchScript module, and returns its parts by the ids of the originals.
+
+    Its own `__deepcopy__` would turn parameters into tensors that no optimizer of the copy holds.
+    """
+    with torch.no_grad():
+        twin = copy.deepcopy(module)
+    copies: dict[int, Any] = {}
+    for old, new in zip(module.modules(), twin.modules(), strict=True):
+        copies[id(old)] = new
+        for name, one in old._parameters.items():
+            if one is not None:
+                parameter = nn.Parameter(getattr(new, name), one.requires_grad)
+                setattr(new, name, copies.setdefault(id(one), parameter))
+        copies |= {id(one): getattr(new, name) for name, one in old.named_buffers(recurse=False)}
+    return copies
+
+
 def _parts(value: Any, seen: set[int]) -> Iterator[Any]:
     """Yields every object that is reachable through attributes, containers, hooks and closures."""
     if id(value) in seen or isinstance(value, type | ModuleType | str | float | int):
@@ -57,10 +94,11 @@ def _parts(value: Any, seen: set[int]) -> Iterator[Any]:
     if isinstance(value, FunctionType):
         for cell in value.__closure__ or ():
             with suppress(ValueError):
-                inner += [cell.cell_contents] * isinstance(cell.cell_contents, FunctionType)
+                if isinstance(cell.cell_contents, FunctionType):
+                    inner.append(cell.cell_contents)
     elif isinstance(value, Tensor):
         inner = [hook for name in _HOOKS for hook in (getattr(value, name, None) or {}).values()]
-    elif isinstance(value, dict | list | tuple):
+    elif isinstance(value, dict | list | tuple | deque):
         inner = [*(value.values() if isinstance(value, dict) else value)]
     elif type(value).__module__ != "logging":
         inner = [*getattr(value, "__dict__", {}).values()]

@@ -36,14 +36,14 @@ class Learner:
     """
 
     module: nn.Module
-    """Maps a batch of float32 inputs to one tensor."""
+    """Maps a batch of float32 inputs, or of int64 token numbers, to one tensor."""
     loss: Callable[[Tensor, Tensor], Tensor] | None = None
     """`loss(outputs, targets)` returns a batch's mean loss or one loss per example. The default is
-    the cross-entropy of logits and labels."""
+    the cross-entropy of logits and labels. If the data have no targets, it gets the inputs."""
     _: KW_ONLY
     input_shape: tuple[int, ...] | None = None
     """The shape of one example. By default it is flat if the first layer is linear, and otherwise
-    that of a built-in data set."""
+    that of a built-in data set or of your arrays."""
     accuracy: bool | None = None
     """Whether to score it by accuracy too. By default that is done for cross-entropy and NLL."""
     batch_size: int = 32
@@ -102,13 +102,20 @@ class LearnerAdapter(Adapter):
     Several outputs are flattened and concatenated per example; `Outputs` splits them again.
     """
 
-    def __init__(self, module: nn.Module, original: nn.Module | None = None) -> None:
+    def __init__(
+        self, module: nn.Module, original: nn.Module | None = None, *, takes_integers: bool = False
+    ) -> None:
         super().__init__(module)
         del original
+        self.takes_integers = takes_integers
+
+    def outputs(self, inputs: Tensor) -> Any:
+        """Returns the module's outputs. Token numbers are stored as floats, and cast back."""
+        return self.module(inputs.long() if self.takes_integers else inputs)
 
     def forward(self, inputs: Tensor) -> Any:
         self.hook()
-        output = self.module(inputs)
+        output = self.outputs(inputs)
         if isinstance(output, tuple | list) and all(isinstance(one, Tensor) for one in output):
             return torch.cat([one.reshape(len(inputs), -1).to(inputs) for one in output], 1)
         is_half = isinstance(output, Tensor) and output.dtype in (torch.bfloat16, torch.float16)

@@ -1,20 +1,23 @@
 """Converts a user's modules, `Model`, `Learner` or `Task` into a model that nodes can train."""
 
 import hashlib
+import inspect
 import itertools
 import math
 import warnings
 from collections.abc import Callable
 from contextvars import copy_context
 from dataclasses import dataclass, replace
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import torch
 from torch import Tensor, nn
+from torch.nn.modules.batchnorm import _LazyNormBase
 
 from p2pgan.errors import ConfigError
 from p2pgan.gan import models
-from p2pgan.gan.modules import task_network, trial
+from p2pgan.gan.modules import _lazy, task_network, trial
+from p2pgan.gan.modules._randomness import all_seeded
 from p2pgan.gan.modules.adapters import (
     HOOKS,
     Adapter,
@@ -52,7 +55,7 @@ def register(code: Brought, text_of: Callable[[object], str] = repr) -> str:
     modules are test-run on random inputs. If they raise an exception, the test is repeated with
     non-negative inputs, and with the model's own batch size.
     """
-    with torch.inference_mode(False), torch.enable_grad(), seeded(0):
+    with torch.inference_mode(False), torch.enable_grad(), all_seeded(0):
         value = _called(code)
     sizes, failures = (trial.BATCH, getattr(value, "batch_size", 32)), []
     for setting in itertools.product(dict.fromkeys(sizes), (-1.0, 0.0)):
@@ -79,7 +82,7 @@ class _Reading:
     def register(self) -> str:
         context = copy_context()
         context.run(trial.TRIAL.set, self.trial)
-        with torch.inference_mode(False), torch.enable_grad(), seeded(0):
+        with torch.inference_mode(False), torch.enable_grad(), all_seeded(0):
             model = context.run(self._model)
         return models.OWN_MODELS.add(model.name, model)
 
@@ -92,9 +95,12 @@ class _Reading:
         elif not (self.has_images and _made(code).images):
             return _of_any_shape(code)
         else:
-            is_free = not trial.is_bounded(trial.latent_of(_made(code), code.place)[2])
+            samples = trial.latent_of(described := _made(code), code.place)[2]
+            if samples.dim() > 4 and described.image_shape is None and samples.shape[2] > 1:
+                return _of_any_shape(code)  # volumes or videos
             model = pair_of(code, sends_frozen=self.sends_frozen)
-            others = [replace(self, has_images=False).register] * is_free
+            if not trial.is_bounded(samples):
+                others.append(replace(self, has_images=False).register)
         if any(_FROZEN in line for line in model.outline):
             others.append(replace(self, sends_frozen=True).register)
         return replace(model, others=tuple(others))
@@ -106,13 +112,13 @@ def _task_of(code: Brought, text_of: Callable[[object], str]) -> models.Model:
         first: Task = copy_of(_called(code)).cpu()
 
     def made(seed: int) -> Task:
-        with torch.inference_mode(False), seeded(seed):
+        with torch.inference_mode(False), all_seeded(seed):
             return copy_of(_called(code)).cpu() if seed and _is_function(code.value) else first
 
     methods = [getattr(type(first), name) for name in ("step", "sample") if has(first, name)]
     layers = sorted({type(part).__name__ for part in first.modules() if part is not first})
     text = " ".join([*map(text_of, methods), *(name for name in layers if hasattr(nn, name))])
-    return task_network.model_of(made, code.label, code.place, text)
+    return _lazy.pending(task_network.model_of(made, code.label, code.place, text))
 
 
 def _of_any_shape(code: Brought) -> models.Model:
@@ -142,32 +148,76 @@ class _AnyGenerator(Adapter):
         return self.module(latents)
 
 
+class _InputForm(NamedTuple):
+    """The shape of one input of a `Learner`, and whether it consists of integers."""
+
+    shape: trial.Shape
+    is_integer: bool = False
+
+    def __str__(self) -> str:
+        return f"takes {self.shape} integers" if self.is_integer else f"takes {self.shape}"
+
+
+def _learner_adapter(
+    code: Brought, form: _InputForm, seed: int, *, sends_frozen: bool = False
+) -> LearnerAdapter:
+    """Returns a wrapped copy of a learner's module, with the initial weights for a seed."""
+    expected = f"a module that can be copied and takes inputs of shape {form.shape}"
+    with torch.inference_mode(False), all_seeded(seed):
+        own = _called(code).module
+        with blamed(expected, code.place):
+            adapter = LearnerAdapter(_for_training(own), takes_integers=form.is_integer)
+            _filled(adapter, form.shape, sends_frozen=sends_frozen)
+    return adapter
+
+
+def _with_targets(loss: Any) -> Any:
+    """Returns a learner's loss as a function of outputs and targets, even if it takes none."""
+    if loss is None or isinstance(loss, nn.Module):
+        return loss
+    try:
+        inspect.signature(loss).bind("outputs", "targets")
+    except TypeError:
+        return lambda outputs, _: loss(outputs)
+    except ValueError:  # PyTorch's built-in functions have no signature
+        pass
+    return loss
+
+
 def _single_of(
-    code: Brought, text_of: Callable[[object], str], *, sends_frozen: bool
+    code: Brought,
+    text_of: Callable[[object], str],
+    *,
+    sends_frozen: bool,
+    form: _InputForm | None = None,
 ) -> models.Model:
-    """Builds the internal model from a user's `Learner`, or from a function that returns one."""
+    """Builds the internal model from a user's `Learner`, or from a function that returns one.
+
+    `form` describes its inputs, if real examples have shown them.
+    """
     learner, place = _called(code), code.place
     if not any(parameter.requires_grad for parameter in learner.module.parameters()):
         message = "the module has no trainable parameters"
         raise ConfigError(message=message, at=place, hint="unfreeze it with `requires_grad_()`")
-    shape, function = input_shape(learner, place), learner.loss
+    form = form or _InputForm(input_shape(learner, place))
+    shape, function = form.shape, _with_targets(learner.loss)
     if isinstance(function, nn.Module) and any(one.requires_grad for one in function.parameters()):
         line = f"the parameters of the loss at {place} are not trained; {trial.OWN_STEP}"
         warnings.warn(line, stacklevel=1)
 
-    def adapter(seed: int) -> Adapter:
-        with torch.inference_mode(False), seeded(seed):
-            own = _called(code).module
-            with blamed(f"a module that can be copied and takes inputs of shape {shape}", place):
-                return _filled(LearnerAdapter(_for_training(own)), shape, sends_frozen=sends_frozen)
+    # A run builds its initial weights later, when the trial's inputs must still be at hand.
+    context = copy_context()
 
-    module, x = adapter(0), trial.noise(trial.batch(), *shape)
+    def adapter(seed: int) -> LearnerAdapter:
+        return context.copy().run(_learner_adapter, code, form, seed, sends_frozen=sends_frozen)
+
+    module, x = adapter(0), trial._inputs((trial.batch(),), shape)
     with blamed(f"a module that takes inputs of shape {shape}", place):
         y = copied(module)(x.clone())
         lines = tuple(
-            f"network: {line}" for line in (f"takes {shape}", *outline(module, x), *_frozen(module))
+            f"network: {line}" for line in (str(form), *outline(module, x), *_frozen(module))
         )
-        several = copied(module).module(x.clone())
+        several = copied(module).outputs(x.clone())
         steps = "\n".join(outline(module, x, training=True)).encode()
     is_batch = isinstance(y, Tensor) and y.shape[:1] == (trial.batch(),)
     if not is_batch or (classifies(learner) and (y.dim() != 2 or y.shape[1] < 2)):
@@ -261,7 +311,8 @@ def pair_of(code: Brought, *, sends_frozen: bool = False) -> models.Model:
             lines = [
                 f"{title}: {line}" for line in (f"takes {shapes[net]}", *lines, *_frozen(module))
             ]
-            lines += [f"{title}: in {model.range}"] * bool(model.range)
+            if model.range:
+                lines.append(f"{title}: in {model.range}")
             return ModuleNetwork((layer,), tuple(lines), lambda seed: adapter(net, seed))
 
         generator, discriminator = network("G", "generator"), network("D", "discriminator")
@@ -348,7 +399,7 @@ def _for_training(module: nn.Module) -> nn.Module:
     if isinstance(module, nn.DataParallel | nn.parallel.DistributedDataParallel):
         return _for_training(module.module)
     if any(isinstance(part, torch.jit.ScriptModule) for part in module.modules()):
-        raise TypeError("TorchScript modules are not supported; pass the original module")
+        raise TypeError("TorchScript modules need a `p2pgan.Task`; or pass the original module")
     if any(t.is_complex() for t in (*module.parameters(), *module.buffers())):
         raise TypeError(
             "complex tensors are not supported; use `torch.view_as_complex` on real ones"
@@ -367,21 +418,27 @@ def _filled(adapter: Adapter, shape: trial.Shape, *, sends_frozen: bool) -> Adap
     It initializes lazy layers with one forward pass. Unless `sends_frozen` is set, it also marks
     large frozen weights as constants that are neither exchanged nor saved.
     """
-    x = trial.noise(trial.batch(), *shape)
+    x, tensors = trial._inputs((trial.batch(),), shape), (*adapter.parameters(), *adapter.buffers())
     with torch.no_grad():
-        if any(map(nn.parameter.is_lazy, (*adapter.parameters(), *adapter.buffers()))):
+        if any(map(nn.parameter.is_lazy, tensors)):
+            before = {one: one.clone() for one in tensors if not nn.parameter.is_lazy(one)}
+            norms = [one for one in adapter.modules() if isinstance(one, _LazyNormBase)]
             adapter(x.clone())
+            for one, values in before.items():  # the trial's inputs must leave no trace
+                one.copy_(values)
+            for norm in norms:
+                norm.reset_running_stats()
         vars(adapter)["frozen"] = "" if sends_frozen else fix_frozen(adapter, lambda one: one(x))
     return adapter
 
 
 def _frozen(adapter: Adapter) -> list[str]:
     digest = vars(adapter)["frozen"]
-    return [f"{_FROZEN} {digest}, which are not sent or saved"] * bool(digest)
+    return [f"{_FROZEN} {digest}, which are not sent or saved"] if digest else []
 
 
 def _layer(module: Adapter, shape: trial.Shape, place: str, title: str) -> ModuleLayer:
-    layer, x = trial.tried_layer(module, shape, place), trial.noise(trial.batch(), *shape)
+    layer, x = trial.tried_layer(module, shape, place), trial._inputs((trial.batch(),), shape)
     trial.warn_of_idle(module, x, title, place)
     is_plain = not has_hooks(module, x)
     layer = layer if is_plain else replace(layer, traits=ModuleTraits(), chain=None)

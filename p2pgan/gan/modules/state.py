@@ -86,7 +86,7 @@ def entries_of(module: nn.Module) -> tuple[Entry, ...]:
     """Lists the module's tensors that make up a node's flat weights, trainable ones first.
 
     It omits frozen weights marked by `fix_frozen`, constant tensors with infinities (such as
-    attention masks, which peers would reject), and unused batch-norm counters.
+    attention masks, which peers would reject), sparse tensors, and unused batch-norm counters.
     """
     names_of: dict[Tensor, list[str]] = {}
     for prefix, part in module.named_modules():
@@ -102,6 +102,8 @@ def entries_of(module: nn.Module) -> tuple[Entry, ...]:
 
 
 def _is_left_out(owner: nn.Module, tensor: Tensor) -> bool:
+    if nn.parameter.is_lazy(tensor) or tensor.layout != torch.strided:
+        return True
     if any(tensor is getattr(owner, name) for name in getattr(owner, _CONSTANTS, ())):
         return True
     if isinstance(owner, _NormBase) and tensor is owner.num_batches_tracked:

@@ -1,11 +1,8 @@
 """Trains the copies of a user's `Task`, one for each node of a cohort."""
 
-import random
 import warnings
-import zlib
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
 from functools import partial
 from typing import Any, Final
 
@@ -16,11 +13,20 @@ from torch.utils._pytree import tree_map_only
 
 from p2pgan.errors import ConfigError
 from p2pgan.gan.latents import to_device
-from p2pgan.gan.modules.attributes import restore_module, restored, saved, saved_module
+from p2pgan.gan.modules._randomness import own_randomness as own_randomness
+from p2pgan.gan.modules._shared import moved, put, values_in
+from p2pgan.gan.modules.attributes import (
+    _selected,
+    _settings,
+    restore_module,
+    restored,
+    saved,
+    saved_module,
+)
 from p2pgan.gan.modules.copies import copy_of, in_training
-from p2pgan.gan.modules.state import CPU, seeded, values_of
+from p2pgan.gan.modules.state import CPU
 from p2pgan.gan.modules.task import Task, has
-from p2pgan.gan.modules.task_network import TaskLayer, numbers_of, put
+from p2pgan.gan.modules.task_network import TaskLayer, _warn_of_lost, numbers_of
 from p2pgan.gan.serialisation import packed, unpacked
 from p2pgan.gan.tasks import Losses
 from p2pgan.gan.training_step import Block, Feed
@@ -29,33 +35,6 @@ from p2pgan.user_code import blamed
 
 _WATCHED: Final = 32
 """The number of steps within which every trainable parameter should get a gradient."""
-
-
-@contextmanager
-def own_randomness(device: torch.device) -> Iterator[Any]:
-    """Lets a `with` block reseed the global RNGs of PyTorch, NumPy and Python temporarily.
-
-    It yields a function that seeds them all from a hash of its arguments. Their previous states are
-    restored on exit.
-    """
-    before = random.getstate(), np.random.get_state()  # noqa: NPY002 - transforms draw from it
-    with seeded(0) as generator, seeded(0, device) as on_device:
-
-        def seed(*names: object) -> None:
-            number = zlib.crc32(repr(names).encode())
-            for function in (
-                generator.manual_seed,
-                on_device.manual_seed,
-                random.seed,
-                np.random.seed,
-            ):
-                function(number)
-
-        try:
-            yield seed
-        finally:
-            random.setstate(before[0])
-            np.random.set_state(before[1])  # noqa: NPY002
 
 
 def on_device(batch: Any, device: torch.device) -> Any:
@@ -72,6 +51,15 @@ def in_range(task: Task, images: Tensor) -> Tensor:
     return (images + 1) * ((task.range[1] - task.range[0]) / 2) + task.range[0]
 
 
+def _local_state(layer: TaskLayer, task: Task) -> dict[str, Any]:
+    """Returns all of a trained copy of the layer's task that its vector does not hold exactly."""
+    exact = {name for one in layer.entries if one.dtype == torch.float32 for name in one.names}
+    first, now = _settings(layer.task), _settings(task)
+    constant = [name for name in now if name in first and first[name] == now[name]]
+    with blamed("a task whose state can be saved", layer.place):
+        return {"modules": saved_module(task, exact), "constant": constant}
+
+
 class _Node:
     """Holds one node's copy of the user's `Task`, and its position in its data loader.
 
@@ -82,6 +70,8 @@ class _Node:
         self.task, self.name, self.loader = task, name, loader
         self.iterations = self._passes = self._taken = 0
         self.sums: dict[str, list[float]] = defaultdict(list)
+        self.means: dict[str, float] = {}
+        """The mean of each metric over the last finished round."""
         self._batches: Iterator[Any] | None = None
         sampler = getattr(getattr(loader, "batch_sampler", None), "sampler", None)
         self._generators = [getattr(one, "generator", None) for one in (loader, sampler)]
@@ -109,13 +99,12 @@ class _Node:
             self._batches, self._passes, self._taken = None, self._passes + 1, 0
             self._pass_began = saved(self._generators)
 
-    def state(self, shared: set[str]) -> dict[str, Any]:
-        counts = self.iterations, self._passes, self._taken, self._pass_began, dict(self.sums)
-        return {"modules": saved_module(self.task, shared), "counts": counts}
+    @property
+    def counts(self) -> tuple[Any, ...]:
+        return self.iterations, self._passes, self._taken, self._pass_began, dict(self.sums)
 
-    def restore(self, state: dict[str, Any], device: torch.device) -> None:
-        restore_module(self.task, state["modules"], device)
-        self.iterations, self._passes, self._taken, self._pass_began, sums = state["counts"]
+    def go_on_from(self, counts: Sequence[Any]) -> None:
+        self.iterations, self._passes, self._taken, self._pass_began, sums = counts
         self.sums, self._batches = defaultdict(list, sums), None
 
 
@@ -141,7 +130,7 @@ class OwnStep:
         self._nodes: list[_Node] = []
         with torch.inference_mode(False):
             for node, loader in loaders.items():
-                task = in_training(copy_of(layer.task).to(device))
+                task = in_training(moved(copy_of(layer.task), layer.entries, device))
                 task.node = node
                 self._nodes.append(_Node(task, (seed, node), loader))
         self._idle: dict[str, Any] = {}
@@ -163,7 +152,7 @@ class OwnStep:
         self._watched += iterations * (index == 0)
         if self._idle and self._watched >= self._watched_max:
             self._warn_of_idle(self._watched)
-        for row, values in zip(rows, values_of(node.task, layer.entries), strict=True):
+        for row, values in zip(rows, values_in(node.task, layer.entries, layer.place), strict=True):
             row.copy_(values)
         loss_g = next((metrics[k] for k in ("loss_g", "loss", *metrics) if k in metrics), np.nan)
         return Losses(*np.array([[metrics.get("loss_d", np.nan)], [loss_g]], np.float32))
@@ -188,7 +177,8 @@ class OwnStep:
                         node.sums[name].append(value)
                     returned.clear()
                     if node.iterations % self._every == 0:
-                        task.on_round(node.iterations // self._every, _means(node.sums))
+                        node.means = _means(node.sums)
+                        task.on_round(node.iterations // self._every, dict(node.means))
                         node.sums.clear()
         return _means(metrics)
 
@@ -203,7 +193,7 @@ class OwnStep:
     def _watch_gradients(self, task: Task) -> None:
         """Records which parameters of a task get a gradient, until `_warn_of_idle` is called."""
         for name, parameter in task.named_parameters():
-            if parameter.requires_grad:
+            if parameter.requires_grad and not torch.nn.parameter.is_lazy(parameter):
                 self._idle[name] = parameter.register_hook(partial(self._got_gradient, name))  # type: ignore[no-untyped-call]
 
     def _got_gradient(self, name: str, _: Tensor) -> None:
@@ -220,22 +210,40 @@ class OwnStep:
             warnings.warn(line, stacklevel=1)
         self._idle.clear()
 
+    def metrics(self, node: int) -> dict[str, float]:
+        """Returns the means of what `step` returned in a node's latest round, by name."""
+        return _means(self._nodes[node].sums) or self._nodes[node].means
+
     def remember(self, node: int) -> bytes:
-        """Serializes the task state that a node does not exchange, for a checkpoint.
+        """Serializes a node's local state, which is all that its vector does not hold.
 
         That includes its local tensors, its optimizers and its position in its data.
         """
-        shared = {name for one in self._layer.entries for name in one.names}
-        return packed(self._nodes[node].state(shared))
+        own = self._nodes[node]
+        return packed(_local_state(self._layer, own.task) | {"counts": own.counts})
 
     def recall(self, node: int, state: bytes) -> None:
         """Restores a node's task from the result of `remember`, without unpickling any code."""
-        with (
-            torch.inference_mode(False),
-            blamed("a saved state that fits the task", self._layer.place),
-        ):
-            if state:
-                self._nodes[node].restore(unpacked(state, CPU), self._device)
+        if state:
+            self._nodes[node].go_on_from(self._restore(node, state, with_optimizers=True))
+
+    def start_from(self, node: int, state: bytes) -> None:
+        """Gives a node the local state of an earlier run, but new optimizers and schedulers."""
+        self._restore(node, state, with_optimizers=False)
+
+    def _restore(self, node: int, state: bytes, *, with_optimizers: bool) -> Any:
+        """Restores the attributes of a node's task, and returns the saved counts."""
+        own, place = self._nodes[node], self._layer.place
+        with torch.inference_mode(False), blamed("a saved state that fits the task", place):
+            kept = unpacked(state, CPU)
+            states = kept["modules"]
+            if not with_optimizers:  # a new run has the settings of its own code
+                constant = {*kept.get("constant", ())}
+                states = _selected(states, lambda name: name not in constant)
+            lost = restore_module(own.task, states, self._device, with_optimizers=with_optimizers)
+        own.task.node = own.name[1]
+        _warn_of_lost(lost, place)
+        return kept["counts"]
 
 
 def _value(tensor: Tensor) -> Tensor:

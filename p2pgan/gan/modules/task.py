@@ -11,8 +11,9 @@ Metrics = Mapping[str, Tensor | float] | Tensor | float | None
 class Task(nn.Module):
     """A module that holds networks and their optimizers, and says how they train.
 
-    Every node trains a copy. Its parameters and buffers are exchanged, except those in `local`.
-    Attributes with a `state_dict`, random generators, tensors and numbers are saved for resuming.
+    Every node trains a copy. Its parameters, its buffers and whatever its optimizers train are
+    exchanged, except those in `local`. All its other state stays at the node and is saved, so that
+    `sample`, `evaluate`, `Run.task` and a resumed run see the task as it was trained.
 
     >>> import torch, p2pgan
     >>> class Line(Task):
@@ -32,7 +33,7 @@ class Task(nn.Module):
     """
 
     local: tuple[str, ...] = ()
-    """The attributes whose parameters and buffers never leave a node."""
+    """The attributes whose tensors are not exchanged, such as `"critic"` or `"net.head"`."""
     batch_size: int = 32
     """The number of examples per step, unless the run's settings or a `DataLoader` override it."""
     range: tuple[float, float] = (-1, 1)
@@ -42,18 +43,18 @@ class Task(nn.Module):
     images: bool = True
     """Whether samples that have the shape of an image are scored as images."""
     node: str = ""
-    """The id of the node that trains this copy."""
+    """The id of the node that trains this copy; empty in a copy whose steps are thrown away."""
 
     def step(self, batch: Any) -> Metrics:
         """Trains on one batch, and returns its loss, or several losses by name."""
         raise NotImplementedError
 
     def sample(self, count: int) -> Tensor:
-        """Returns `count` generated examples. It is optional, and must not use `local` networks."""
+        """Returns `count` generated examples. It is optional."""
         raise NotImplementedError
 
     def evaluate(self, batch: Any) -> Metrics:
-        """Optionally, returns metrics on a held-out batch, without using networks named in `local`.
+        """Optionally, returns metrics on a held-out batch. The last batch may be short.
 
         If the task does not generate images, the metric named `loss` (or else the first one) is its
         main score, and lower is better.

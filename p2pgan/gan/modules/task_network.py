@@ -4,44 +4,32 @@ import hashlib
 import warnings
 import zlib
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
-from functools import cached_property
+from dataclasses import dataclass, field, replace
+from functools import cached_property, lru_cache
 from typing import Any, cast
 
 import numpy as np
 import torch
 from torch import Tensor, nn
+from torch.nn.parameter import is_lazy
 
 from p2pgan.errors import ConfigError
 from p2pgan.gan import models
 from p2pgan.gan.layers import Layer, Linear, Slot
+from p2pgan.gan.modules import _shared
+from p2pgan.gan.modules._randomness import all_seeded, reseed
+from p2pgan.gan.modules._shared import put as put
+from p2pgan.gan.modules._shared import shared_entries as shared_entries
 from p2pgan.gan.modules.adapters import Adapter
-from p2pgan.gan.modules.copies import copy_of
-from p2pgan.gan.modules.state import (
-    Entry,
-    entries_of,
-    renewed,
-    seeded,
-    tensors_of,
-    values_of,
-)
+from p2pgan.gan.modules.attributes import _selected, restore_module
+from p2pgan.gan.modules.copies import copy_of, in_training
+from p2pgan.gan.modules.state import CPU, Entry, renewed
 from p2pgan.gan.modules.task import Task, has
 from p2pgan.gan.networks import Init, Network
 from p2pgan.gan.objective import Objective
+from p2pgan.gan.serialisation import unpacked
+from p2pgan.text.wording import names_text
 from p2pgan.user_code import blamed, own_name
-
-
-def shared_entries(task: Task) -> tuple[Entry, ...]:
-    """Returns the task's tensors that are exchanged, which are all except those in `local`."""
-    entries = entries_of(task)
-    return tuple(one for one in entries if not {n.split(".")[0] for n in one.names} & {*task.local})
-
-
-def put(task: Task, entries: Sequence[Entry], values: Sequence[Tensor]) -> None:
-    """Copies weights into a task's tensors in place, so that its optimizers still refer to them."""
-    with torch.no_grad():
-        for entry, own, new in zip(entries, tensors_of(task, entries), values, strict=True):
-            own.copy_(entry.for_module(new))
 
 
 def numbers_of(metrics: Any, place: str) -> dict[str, float]:
@@ -51,6 +39,31 @@ def numbers_of(metrics: Any, place: str) -> dict[str, float]:
     )
     with blamed("`step` and `evaluate` to return a number or a dict of numbers", place):
         return {str(k): float(v.detach() if isinstance(v, Tensor) else v) for k, v in named.items()}
+
+
+def _warn_of_lost(names: Sequence[str], place: str) -> None:
+    if names:
+        warnings.warn(
+            f"checkpoints cannot hold {names_text(names)} of the task at {place}, which results "
+            "and resumed runs therefore see as `__init__` left it; create such objects in "
+            "`__init__`, and keep what changes in tensors, numbers or a `state_dict`",
+            stacklevel=1,
+        )
+
+
+def _sampled(task: Task, count: int, seed: int, place: str, device: torch.device = CPU) -> Tensor:
+    """Calls `sample` on a disposable copy of a task, with all its random generators seeded."""
+    reseed(task, seed)
+    with (
+        all_seeded(seed, device),
+        torch.inference_mode(False),
+        torch.no_grad(),
+        blamed("`sample(count)` to return a tensor of `count` examples", place),
+    ):
+        samples = task.sample(count)
+        if samples.shape[:1] != (count,):
+            raise ValueError(f"sample({count}) returned the shape {tuple(samples.shape)}")
+    return samples
 
 
 class Samples(Adapter):
@@ -68,11 +81,14 @@ class Samples(Adapter):
         samples = (
             task.sample(latents.shape[0]) if has(task, "sample") else torch.zeros_like(latents)
         )
-        if self.ends is None:
-            return samples
-        return (2 * (samples.float() - self.ends[0]) / (self.ends[1] - self.ends[0]) - 1).clamp(
-            -1, 1
-        )
+        return _as_images(samples, self.ends)
+
+
+def _as_images(samples: Tensor, ends: tuple[float, float] | None) -> Tensor:
+    """Rescales samples from the pixel range `ends` to [-1, 1], unless that is `None`."""
+    if ends is None:
+        return samples
+    return (2 * (samples.float() - ends[0]) / (ends[1] - ends[0]) - 1).clamp(-1, 1)
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -86,34 +102,51 @@ class TaskLayer(Layer):
     """The task in its initial state. It is copied, and never changed."""
     place: str
     is_image: bool
+    state: bytes = b""
+    """A node's local state, from `OwnStep.remember`; empty for the initial one."""
+    sharing: Callable[[Task], tuple[Entry, ...]] = shared_entries
 
     @cached_property
     def entries(self) -> tuple[Entry, ...]:
-        return shared_entries(self.task)
+        return self.sharing(self.task)
 
     def slots(self) -> tuple[Slot, ...]:
         return tuple(entry.slot for entry in self.entries)
 
     def loaded(self, values: Sequence[Tensor]) -> Task:
         """Returns a copy of the task in evaluation mode, with `values` as its exchanged tensors."""
-        with torch.inference_mode(False):
-            task = copy_of(self.task).to(values[0].device)
-            put(task, self.entries, renewed(task, self.entries, [one.clone() for one in values]))
+        task, lost = self._rebuilt(values)
+        _warn_of_lost(lost, self.place)
         return task.eval()
+
+    def _rebuilt(
+        self, values: Sequence[Tensor], *, with_optimizers: bool = True
+    ) -> tuple[Task, list[str]]:
+        """Returns a copy of the task that is ready to step, and the names of its lost state."""
+        device, lost = values[0].device, []
+        with torch.inference_mode(False), blamed("a saved state that fits the task", self.place):
+            task = in_training(_shared.moved(copy_of(self.task), self.entries, device))
+            if self.state:
+                state = unpacked(self.state, CPU)
+                # A setting that training has not changed, such as a sampler's, follows the code.
+                constant = {*state.get("constant", ())}
+                states = _selected(state["modules"], lambda name: name not in constant)
+                lost = restore_module(
+                    task, states, device, is_strict=False, with_optimizers=with_optimizers
+                )
+            put(task, self.entries, renewed(task, self.entries, [one.clone() for one in values]))
+        return task, lost
 
     def apply(self, tensors: Sequence[Tensor], x: Tensor, *, training: bool) -> Tensor:
         del training
+        if not has(self.task, "sample"):
+            return torch.zeros_like(x)
         outputs = []
         for node, latents in enumerate(x):
-            samples = Samples(self.loaded([one[node] for one in tensors]), is_image=self.is_image)
+            task = self.loaded([one[node] for one in tensors])
             seed = zlib.crc32(latents.cpu().numpy().tobytes())
-            with (
-                seeded(seed, x.device),
-                torch.inference_mode(False),
-                torch.no_grad(),
-                blamed("`sample` to run without an error", self.place),
-            ):
-                outputs.append(samples(latents))
+            samples = _sampled(task, len(latents), seed, self.place, x.device)
+            outputs.append(_as_images(samples, task.range if self.is_image else None))
         return torch.stack(outputs)
 
 
@@ -125,17 +158,28 @@ class TaskNetwork(Network):
     outline: tuple[str, ...]
     made: Callable[[int], Task]
     """A function that builds the task with the initial weights for a seed."""
+    _seed: int = field(default=0, compare=False)
+    """The seed with which the layer's task was built."""
 
     def digest(self) -> str:
         return hashlib.blake2b("\n".join(self.outline).encode(), digest_size=8).hexdigest()
 
     def initial_vector(self, rng: np.random.Generator, init: Init) -> Tensor:
         del init
-        task, entries = self.made(int(rng.integers(2**63))), self.layers[0].entries
-        if shared_entries(task) != entries:
+        (layer,) = self._started(rng).layers
+        values = _shared.values_in(layer.task, layer.entries, layer.place)
+        return torch.cat([one.flatten() for one in values])
+
+    def _started(self, rng: np.random.Generator) -> "TaskNetwork":
+        """Returns the network with the task that a run starts from, given its random stream."""
+        (layer,), seed = self.layers, int(rng.integers(2**63))
+        if seed == self._seed:
+            return self
+        started = replace(layer, task=self.made(seed))
+        if started.entries != layer.entries:
             message = "your function must build a `Task` with the same architecture on every call"
-            raise ConfigError(message=message, at=self.layers[0].place)
-        return torch.cat([values.flatten() for values in values_of(task, entries)])
+            raise ConfigError(message=message, at=layer.place)
+        return replace(self, layers=(started,), _seed=seed)
 
     def task_of(self, vector_P: Tensor) -> Task:
         """Returns a CPU copy of the user's `Task`, loaded with a node's flat weights `vector_P`."""
@@ -146,7 +190,20 @@ class TaskNetwork(Network):
     def with_weights(self, vector_P: Tensor) -> nn.Module:
         """Returns a module that calls the task's `sample` with the flat weights `vector_P`."""
         samples = Samples(self.task_of(vector_P), is_image=self.layers[0].is_image)
-        return samples.eval().requires_grad_(False)
+        for parameter in samples.parameters():
+            parameter.requires_grad = False
+        return samples.eval()
+
+
+def _layer_of(model: models.Model) -> TaskLayer:
+    return cast(TaskNetwork, model.generator).layers[0]
+
+
+def _with_state(model: models.Model, state: bytes) -> models.Model:
+    """Returns the model of a task with a node's local state, for sampling and scoring."""
+    layer = replace(_layer_of(model), state=state)
+    vars(layer)["entries"] = _layer_of(model).entries  # fills the cache
+    return replace(model, generator=replace(model.generator, layers=(layer,)))
 
 
 def model_of(made: Callable[[int], Task], label: str, place: str, code: str) -> models.Model:
@@ -157,70 +214,106 @@ def model_of(made: Callable[[int], Task], label: str, place: str, code: str) -> 
 
     Raises:
         ConfigError: if the task has no `step`, an invalid `local`, no trainable parameter to
-            exchange, a tensor of an unsupported dtype, or a `sample` that fails.
+            exchange, a tensor that cannot be exchanged, or a `sample` that fails.
     """
+    made = lru_cache(maxsize=1)(made)
     task = made(0)
-    entries, own = shared_entries(task), {name.split(".")[0] for name in task.state_dict()}
-    reasons = {
-        "your `Task` must define a method `step(self, batch)`": not has(task, "step"),
-        f"`Task.local` must be a tuple of attribute names from {sorted(own)}": type(task.local)
-        not in (tuple, list)
-        or not own >= {*task.local},
-        "your `Task` has nothing to exchange: it needs a trainable parameter outside `local`": all(
-            e.slot.is_buffer for e in entries
-        ),
-        "a shared tensor must be float32 or integer; for lower precision use `torch.autocast`": any(
-            e.dtype.is_complex or (e.dtype.is_floating_point and e.dtype != torch.float32)
-            for e in entries
-        ),
-    }
-    if reason := next((text for text, holds in reasons.items() if holds), None):
-        raise ConfigError(message=reason, at=place)
+    _check(task, place)
     shape = _sample_shape(task, place) if has(task, "sample") else ()
     is_image = task.images and len(shape) == 3 and shape[0] in (1, 3) and min(shape[1:]) >= 4
-    lines = (
-        f"task: code {hashlib.sha256(code.encode()).hexdigest()[:16]}",
-        *(f"task: {e.names[0]} of {e.shape}" for e in entries),
-    )
-    network = TaskNetwork((TaskLayer(task, place, is_image),), lines, made)
-    weights = b"".join(values.numpy().tobytes() for values in values_of(task, entries))
-    return models.Model(
-        name=own_name(label or type(task).__name__.lower(), network.digest()),
+    layer = TaskLayer(task, place, is_image)
+    head = (f"task: code {hashlib.sha256(code.encode()).hexdigest()[:16]}",)
+    head += tuple(f"task: {name} is lazy" for name in _lazy_names(task))
+    model = models.Model(
+        name=own_name(label or type(task).__name__.lower(), ""),
         latent=1,
         image_shape=(shape[0], shape[1], shape[2]) if is_image else task.image_shape,
         classes=0,
-        generator=network,
+        generator=Network(()),
         discriminator=Network((Linear(1, 1),)),
         batch_size=task.batch_size,
         learning_rate=0.0,
-        outline=lines,
-        fingerprint=hashlib.blake2b(weights, digest_size=8).hexdigest(),
         place=place,
         objective=None if is_image else Objective(outputs=(), classifies=False, place=place),
         step="own",
     )
 
+    def named(layer: TaskLayer) -> models.Model:
+        whole = _with_layer(model, layer, head, made)
+        name = own_name(label or type(task).__name__.lower(), whole.generator.digest())
+        return replace(whole, name=name)
+
+    new, old = named(layer), replace(layer, sharing=_shared.registered_entries)
+    if len(head) > 1 or old.entries == layer.entries or not old.entries:
+        return new
+    stored = named(old)
+    models.OWN_MODELS.add(stored.name, stored)
+    return replace(new, others=(lambda: stored.name,))
+
+
+def _with_layer(
+    model: models.Model, layer: TaskLayer, head: tuple[str, ...], made: Callable[[int], Task]
+) -> models.Model:
+    """Returns `model` with the network of `layer`, whose outline begins with the lines `head`."""
+    lines = (*head, *(f"task: {e.names[0]} of {e.shape}" for e in layer.entries))
+    values = _shared.values_in(layer.task, layer.entries, layer.place)
+    weights = b"".join(one.numpy().tobytes() for one in values)
+    return replace(
+        model,
+        generator=TaskNetwork((layer,), lines, made),
+        outline=lines,
+        fingerprint=hashlib.blake2b(weights, digest_size=8).hexdigest(),
+    )
+
+
+def _lazy_names(task: Task) -> list[str]:
+    """Returns the names of the task's tensors that get their shapes from a first input."""
+    return [name for name, one in (*task.named_parameters(), *task.named_buffers()) if is_lazy(one)]
+
+
+def _check(task: Task, place: str) -> None:
+    """Raises a `ConfigError` if a task cannot be trained or exchanged."""
+    if not has(task, "step"):
+        raise ConfigError(message="your `Task` must define a method `step(self, batch)`", at=place)
+    is_list = isinstance(task.local, tuple | list) and all(type(one) is str for one in task.local)
+    expected = '`Task.local` to be a tuple of attribute names, such as `("critic", "net.head")`'
+    if not is_list:
+        raise ConfigError(expected=expected, got=f"`{task.local!r}`", at=place)
+    for name in task.local:
+        try:
+            _shared.part_at(task, name)
+        except LookupError:
+            own = sorted({key.split(".")[0] for key in task.state_dict()})
+            hint = f"the task has {names_text(own)}"
+            raise ConfigError(expected=expected, got=f"`{name}`", at=place, hint=hint) from None
+    if strays := _shared.stray_optimizers(task):
+        raise ConfigError(
+            message=f"the optimizer {names_text(strays)} holds tensors that are no part of the "
+            "task, so nodes would not train them",
+            at=place,
+            hint="keep every network in an attribute of the task, not in a global or a closure",
+        )
+    entries = shared_entries(task)
+    if all(entry.slot.is_buffer for entry in entries) and not _lazy_names(task):
+        message = (
+            "your `Task` has nothing to exchange: it needs a trained parameter outside `local`"
+        )
+        raise ConfigError(message=message, at=place)
+    if names := [entry.names[0] for entry in entries if entry.dtype.is_complex]:
+        raise ConfigError(
+            message=f"complex tensors cannot be exchanged: {names_text(names)}",
+            at=place,
+            hint="name them in `local`, or keep real ones and use `torch.view_as_complex`",
+        )
+
 
 def _sample_shape(task: Task, place: str) -> tuple[int, ...]:
-    """Returns the shape of one example from `task.sample`.
-
-    It warns if `sample` uses a network named in `task.local`. Only exchanged weights are loaded for
-    sampling, so that network would be untrained.
-    """
-    tried, shaken = copy_of(task).eval(), copy_of(task).eval()
-    with (
-        torch.no_grad(),
-        blamed("`sample(count)` to return a tensor of `count` examples", place),
-    ):
-        for name, parameter in shaken.named_parameters():
-            parameter.add_(0.1 * (parameter.requires_grad and name.split(".")[0] in task.local))
-        with seeded(0):
-            first = tried.sample(2)
-        with seeded(0):
-            second = shaken.sample(2)
-        if len(first) != 2:
-            raise ValueError(f"sample(2) returned {len(first)} examples")
-    if task.local and not torch.allclose(first, second, equal_nan=True):
-        line = f"`sample` at {place} seems to use a network in `local`, which will be untrained"
-        warnings.warn(line, stacklevel=1)
+    """Returns the shape of one example from `task.sample`, and warns if it ignores the seed."""
+    first, second = (_sampled(copy_of(task).eval(), 2, seed, place) for seed in (0, 1))
+    if first.is_floating_point() and first.equal(second) and not first[0].equal(first[1]):
+        warnings.warn(
+            f"`sample` at {place} returns the same examples for every seed, so large samples "
+            "repeat them; draw from a random generator, and do not seed it in `sample`",
+            stacklevel=1,
+        )
     return tuple(first.shape[1:])

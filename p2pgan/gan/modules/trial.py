@@ -40,6 +40,9 @@ KEEP_RANGE: Final = (
 BOUNDED: Final = frozenset({"sigmoid", "tanh", "hardsigmoid", "hardtanh", "clamp", "clip"})
 """The functions whose output is bounded."""
 
+_POSITIVE: Final = ("Relu", "Softplus", "Abs", "Exp", "Clamp", "Hardtanh")
+"""The name prefixes of autograd operations whose output may be bounded below by 0."""
+
 _LABEL_NAMES: Final = (["y"], ["c"], ["cond"], ["condition"], ["label"], ["labels"], ["classes"])
 
 Shape = tuple[int, ...]
@@ -47,6 +50,9 @@ Shape = tuple[int, ...]
 
 TRIAL: Final[ContextVar[tuple[int, float]]] = ContextVar("trial", default=(BATCH, -1.0))
 """The batch size and the lowest input value of the trials. Others are tried if these fail."""
+
+_EXAMPLES: Final[ContextVar[Tensor | None]] = ContextVar("examples", default=None)
+"""The real inputs of the current trial, if it has any."""
 
 OWN_STEP: Final = "for other kinds of model, write your own training step as a `p2pgan.Task`"
 _LABELS_HINT: Final = (
@@ -63,6 +69,13 @@ def noise(*shape: int) -> Tensor:
     """Returns reproducible uniform random inputs of this shape, to test-run a user's module."""
     values = np.random.default_rng(0).uniform(TRIAL.get()[1], 1, shape)
     return torch.from_numpy(values.astype(np.float32))
+
+
+def _inputs(batches: tuple[int, ...], shape: Shape) -> Tensor:
+    """Returns trial inputs of the shape `(*batches, *shape)`: real examples, or else noise."""
+    if (real := _EXAMPLES.get()) is None:
+        return noise(*batches, *shape)
+    return real[torch.arange(math.prod(batches)) % len(real)].reshape(*batches, *shape)
 
 
 def forms(model: Model, place: str) -> tuple[GeneratorForm, DiscriminatorForm]:
@@ -141,12 +154,19 @@ def _generator(model: Model, place: str) -> tuple[GeneratorForm, Shape]:
     own = tuple(output.shape[1:])
     form = GeneratorForm(
         latent_shape=shape,
-        labels=model.classes * bool(more),
+        labels=model.classes if more else 0,
         image_shape=_image_shape(own, model.image_shape, _place_of(model.generator, place)),
         is_unit=_ends_with(output, "Sigmoid") or _spans_unit(model.generator, shape, *more),
         is_one_hot=bool(more) and more[0].dim() > 1,
         range=model.range,
     )
+    is_positive = _ends_with(output, *_POSITIVE) and bool(output.min() >= 0)
+    if is_positive and not (form.is_unit or model.range):
+        warnings.warn(
+            f"the generator at {place} makes no values below 0, but gets real images in [-1, 1]; "
+            "state its range, as in `p2pgan.Model(G, D, range=(0, 1))`",
+            stacklevel=1,
+        )
     return form, own
 
 
@@ -184,11 +204,11 @@ def _image_shape(made: Shape, said: Sequence[int] | None, at: str) -> tuple[int,
         if is_laid_out and channels * height * width == values:
             return channels, height, width
     wanted = "(channels, height, width), with 1 or 3 channels" if said is None else tuple(said)
-    hint = "if the images are not square, pass `image_shape=(C, H, W)` to `p2pgan.Model`"
-    is_open = said is None and len(made) == 1
-    hint = (
-        f"{hint}; " * is_open + "for data other than images, use `p2pgan.Model(G, D, images=False)`"
-    )
+    hint = "for data other than images, use `p2pgan.Model(G, D, images=False)`"
+    if said is None and len(made) == 1:
+        hint = (
+            f"if the images are not square, pass `image_shape=(C, H, W)` to `p2pgan.Model`; {hint}"
+        )
     raise _error(f"generated images of shape {wanted}", f"shape {made}", at, hint)
 
 
@@ -401,7 +421,7 @@ def tried_layer(module: nn.Module, shape: Shape, place: str) -> ModuleLayer:
     Raises:
         ConfigError: if the module does not work with a node's tensors substituted for its own.
     """
-    layer, x = ModuleLayer(module, place), noise(2, batch(), *shape)
+    layer, x = ModuleLayer(module, place), _inputs((2, batch()), shape)
     try:
         output = layer.apply(_of_two(layer), x, training=True)
     except ConfigError:
@@ -453,7 +473,8 @@ def _draws_and_couples(layer: ModuleLayer, x: Tensor) -> tuple[bool, bool]:
     for weight in tensors_of(shaken, layer.entries[: layer.trained]):
         weight.add_(noise(weight.numel()).view(weight.shape), alpha=0.01)
     outputs = []
-    for inputs in (x.clone(), torch.cat([x[:1], x[:1] + x[1:] / 100])):
+    others = x[:1] + x[1:] / 100 if _EXAMPLES.get() is None else x[:1].expand_as(x[1:])
+    for inputs in (x.clone(), torch.cat([x[:1], others])):
         with seeded(0) as generator, blamed("the module to run without an error", layer.place):
             before = generator.get_state()
             outputs.append(copied(shaken)(inputs)[0])

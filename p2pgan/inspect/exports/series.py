@@ -78,6 +78,8 @@ class Series:
                 case RoundFinished():
                     self._reached[record.node] = body.iterations
                     losses = {"loss/discriminator": body.loss_d, "loss/generator": body.loss_g}
+                    if body.metrics:
+                        losses = {f"step/{_plain(k)}": v for k, v in body.metrics.items()}
                     yield from self._of_node(record, body.iterations, losses)
                 case Scores():
                     yield from self._of_node(record, body.iterations, _scores(body))
@@ -145,12 +147,14 @@ def _of(node: str) -> str:
     return f"nodes/{node}"
 
 
+def _plain(name: str) -> str:
+    return re.sub(r"[^A-Za-z0-9_]", "_", name)
+
+
 def _scores(body: Scores) -> dict[str, float | None]:
     """Returns a record's scores by metric name, such as `score/fid`; NaN if training diverged."""
     values = {name: getattr(body, name) for name in ("fid", "ms", "fid_all", "epsilon")}
-    values |= {
-        f"own_{re.sub(r'[^A-Za-z0-9_]', '_', k)}": v for k, v in (body.metrics or {}).items()
-    }
+    values |= {f"own_{_plain(k)}": v for k, v in (body.metrics or {}).items()}
     if body.fid is None:
         values |= {"fid": math.nan, "ms": None if isinstance(body, Evaluated) else math.nan}
     if body.fid_all is None and body.nodes_all:

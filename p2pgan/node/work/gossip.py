@@ -197,6 +197,11 @@ class CohortWork(ScoredWork):
             loss_g = math.nan if is_sound else math.inf
         return loss_g, loss_d
 
+    def step_metrics(self) -> dict[str, float | None] | None:
+        if self._experiment.model.step != "own":
+            return None
+        return optional.own_step.step_metrics(self._cohort, self._index)
+
     def is_news(self) -> bool:
         """Returns whether the networks changed enough to be sent; always true in mid-round."""
         is_amid = self._played and self._iterations < self._experiment.config.iterations
@@ -347,7 +352,7 @@ class CohortWork(ScoredWork):
             state: the serialized state of the protocol's state machine. If it is empty, the
                 checkpoint holds only weights and cannot be resumed.
         """
-        vectors = self._cohort.vectors
+        vectors, is_task = self._cohort.vectors, self._experiment.model.step == "own"
         memory = self._cohort.remember(self._index) if state else Memory()
         kept = WorkState(
             sealed=state, memory=msgspec.structs.replace(memory, moments={}, store=b"")
@@ -364,6 +369,7 @@ class CohortWork(ScoredWork):
             node=self._node,
             iterations=self._iterations,
             kept=tensors,
+            local=memory.store if state and is_task else self._experiment.local_state(self._node),
             state=kept.encode() if state else b"",
         )
 

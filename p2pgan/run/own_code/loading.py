@@ -12,10 +12,10 @@ from p2pgan.user_code import Brought, absolute, brought, is_source
 
 
 def _model(code: Brought) -> str:
-    from p2pgan.gan.modules.pair import register
+    from p2pgan.gan.modules._untried import register_or_defer
     from p2pgan.run.own_code.digest import code_text
 
-    return register(code, code_text)
+    return register_or_defer(code, code_text)
 
 
 def _algorithm(code: Brought) -> str:
@@ -98,4 +98,14 @@ def sources_of(settings: Mapping[str, Any]) -> tuple[tuple[str, str], ...]:
 
     A child process needs these to load the same code. `settings` has dotted keys.
     """
-    return tuple(source for name, source in _sources.items() if name in settings.values())
+    return tuple(source for name, source in _sources.items() if _is_used(name, settings))
+
+
+def _is_used(name: str, settings: Mapping[str, Any]) -> bool:
+    if name in settings.values():
+        return True
+    from p2pgan.gan.models import as_stored, task_of
+
+    return task_of(name) == "own" and as_stored(name, settings.get("model")) == settings.get(
+        "model"
+    )

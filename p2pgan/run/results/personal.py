@@ -17,6 +17,7 @@ from p2pgan.data.datasets import OWN
 from p2pgan.data.types import Indices
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.gan.checkpoint import Checkpoint, save
+from p2pgan.gan.scoring.scores import Scores
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.record.rundir import to_json, write_text_atomic
 from p2pgan.run.experiment import Experiment
@@ -56,7 +57,8 @@ def personalise(
         config = msgspec.structs.replace(
             whole.config, train=train, replay=ReplayConfig(), start_from=str(run.file(source))
         )
-        cohort = replace(whole, config=config).cohort([node])
+        tuning = replace(whole, config=config, local_states={})
+        cohort = tuning.cohort([node])
         cohort.train(iterations)
         for rows_1P in (cohort.vectors["G"], cohort.scored):
             rows_1P[0] = whole.for_site(rows_1P[0], node)
@@ -66,6 +68,7 @@ def personalise(
             run=shared.run,
             node=node,
             iterations=shared.iterations + iterations,
+            local=tuning.local_state(node),
         )
         judges = {"own": replace(whole, tests={node: own_tests(whole, node)})}
         if config.dataset != OWN:
@@ -74,7 +77,7 @@ def personalise(
             whose: {
                 when: {"fid": scores.fid, "ms": scores.ms, "samples": scores.samples}
                 for when, networks in (("before", shared), ("after", personal[node]))
-                for scores in [judge.score(networks.generator, node)]
+                for scores in [_scored(judge, networks, node)]
             }
             for whose, judge in judges.items()
         }
@@ -83,6 +86,11 @@ def personalise(
     document = {"scorer": run.config.scorer, "iterations": iterations, "nodes": rows}
     write_text_atomic(run.directory.path / "personal.json", to_json(worded(document)))
     return document
+
+
+def _scored(judge: Experiment, networks: Checkpoint, node: str) -> Scores:
+    judge.local_states[node] = lambda: networks.local
+    return judge.score(networks.generator, node)
 
 
 def own_tests(experiment: Experiment, node: str) -> Indices:

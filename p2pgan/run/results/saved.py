@@ -24,10 +24,11 @@ from p2pgan.data.datasets import OWN
 from p2pgan.data.images.cache import remembered
 from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import CheckpointError, ConfigError, P2PGanError, RecordError, unknown_name
-from p2pgan.gan.checkpoint import Checkpoint, about_of, load
+from p2pgan.gan.checkpoint import Checkpoint, about_of, diverged, load, with_local
 from p2pgan.gan.exports import plain_generator
 from p2pgan.gan.latents import images
-from p2pgan.gan.models import Model, as_stored
+from p2pgan.gan.models import OWN_MODELS, Model, as_stored
+from p2pgan.gan.modules.network import ModuleNetwork
 from p2pgan.gan.sampler import Sampler
 from p2pgan.gan.scoring.quality import Quality
 from p2pgan.gan.scoring.scores import Scores
@@ -78,6 +79,7 @@ def _made(run_toml: Path, path: Path, digest: str) -> SampleStrip | None:
         if model.objective is not None:
             return None
         saved = load(path, model)
+        model = with_local(model, saved.local)
         count, noise = (
             config.samples.images or RunConfig().samples.images,
             sample_noise(config.seed),
@@ -135,7 +137,12 @@ class Run:
             config = msgspec.structs.replace(config, device="auto")
         if model is None:
             return cls(directory, config)
-        run = cls(directory, msgspec.structs.replace(config, model=as_stored(model, config.model)))
+        model = as_stored(model, config.model)
+        if model in OWN_MODELS and (completion := OWN_MODELS[model].completion) is not None:
+            headers = map(about_of, sorted(directory.path.glob("nodes/*/*.safetensors")))
+            if outline := next((one.outline for one in headers if one and one.outline), None):
+                completion.from_outline(outline)
+        run = cls(directory, msgspec.structs.replace(config, model=model))
         if identity(run.model.name) != identity(config.model or ""):
             if run.model.outline and is_own(config.model or "") and run.saved_nodes:
                 run.checkpoint(run.saved_nodes[0])  # raises with the details of the difference
@@ -194,6 +201,14 @@ class Run:
 
     def check_generates(self) -> None:
         """Raises a `ConfigError` if the run trained a non-GAN network, which makes no images."""
+        name = self.config.model or ""
+        if self.is_single and name in OWN_MODELS and self.model.step == "own":
+            raise ConfigError(
+                message="the task of this run makes no images",
+                at=str(self.directory.path),
+                hint="in Python, `run.task()` returns the trained task, and `run.sample()` the "
+                "results of its `sample`",
+            )
         if self.is_single:
             raise ConfigError(
                 message="this run trained a single network, not a GAN, so it generates no images",
@@ -267,8 +282,13 @@ class Run:
         Raises:
             RecordError, CheckpointError: if the node is unknown or its checkpoint cannot be read.
         """
-        vector_P, conditional = self.checkpoint(node).generator, self.config.train.conditional
-        return plain_generator(self.model, vector_P, conditional=conditional).native
+        saved, conditional = self.checkpoint(node), self.config.train.conditional
+        model = with_local(self.model, saved.local)
+        if model.objective and isinstance(model.generator, ModuleNetwork):
+            if not saved.generator.isfinite().all():
+                raise diverged(f"node `{node}`")
+            return model.generator.with_weights(saved.generator).get_submodule("module")
+        return plain_generator(model, saved.generator, conditional=conditional).native
 
     def images(self, node: str, count: int, seed: int, label: int | None = None) -> np.ndarray:
         """Generates `count` images `(K, C, H, W)` in [-1, 1] with a node's saved generator.
@@ -305,7 +325,13 @@ class Run:
         self.check_generates()
         is_factor = type(truncation) in (int, float) and 0 <= truncation <= 1
         check(is_factor, "--truncation", "a number from 0 to 1", truncation)
-        generators = {node: self.checkpoint(node).generator for node in nodes}
+        has_latents = self.model.step != "own"
+        expected = "1, since a `Task` draws its own noise"
+        check(has_latents or truncation == 1, "--truncation", expected, truncation)
+        generators, local_states = {}, {}
+        for node in nodes:
+            saved = self.checkpoint(node)
+            generators[node], local_states[node] = saved.generator, saved.local
         return Sampler(
             self.model,
             generators,
@@ -313,6 +339,7 @@ class Run:
             seed,
             truncation,
             "study" if self.study else "",
+            local_states,
         )
 
     def scores(
@@ -384,7 +411,9 @@ class Run:
             # Images given by the user are compared with the generator's output for all sites.
             own = msgspec.structs.replace(score, all_sites=score.all_sites and data is None)
             changed = msgspec.structs.replace(config, data=place, score=own, **whole)
-            return prepare(changed, data_dir, self.say)
+            experiment = prepare(changed, data_dir, self.say)
+            experiment.read_local_states({node: self.file(node) for node in self.saved_nodes})
+            return experiment
 
         def of_node(node: str) -> Experiment:
             if data is None and config.dataset == OWN:

@@ -40,6 +40,7 @@ def draw_comparison(plan: Experiment, directory: RunDirectory) -> None:
     best = directory.read_summary()["best"]
     node = best["node"] if best else Run.open(directory.path).saved_nodes[0]
     generator_P = load(directory.checkpoint(node), plan.model).generator
+    plan.read_local_states(dict.fromkeys(plan.nodes, directory.checkpoint(node)))
     names, rows = site_names(plan.config, plan.nodes), {}
     for site in spread_out(plan.nodes, _SITES_MAX):
         chosen = stream(plan.config.seed, site, "sheet").permutation(plan.shards[site])[:_COLUMNS]

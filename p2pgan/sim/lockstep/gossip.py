@@ -9,6 +9,7 @@ classes.
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -344,9 +345,14 @@ class Lockstep(Simulation):
         matrices: dict[str, Tensor] = {net: self.cohort.vectors[net] for net in NETS}
         if self.experiment.config.train.ema:
             matrices["ema"] = self.cohort.scored
+        nodes, local = self.experiment.nodes, []
+        if self.experiment.model.step == "own":
+            own = (self.experiment.local_state(nodes[index]) for index in self.rank.own)
+            local = [state for _, state in self.rank.collect_bytes(own)]
         for index, vectors in self.rank.collect(matrices):
             networks = {net: vectors[net] for net in NETS}
-            yield self._checkpoint(self.experiment.nodes[index], networks, vectors.get("ema"))
+            saved = self._checkpoint(nodes[index], networks, vectors.get("ema"))
+            yield replace(saved, local=local[index]) if local else saved
 
     def _save(self) -> None:
         for checkpoint in self._checkpoints():
@@ -530,6 +536,11 @@ class Lockstep(Simulation):
             self.messages += sum(tally.messages for tally in body.sent.values())
             self.bytes_total += sum(tally.payload_bytes for tally in body.sent.values())
 
+    def _step_metrics(self, index: int) -> dict[str, float | None] | None:
+        if self.experiment.model.step != "own" or index not in self.rank.own:
+            return None
+        return optional.own_step.step_metrics(self.cohort, index - self.rank.own.start)
+
     def _record_round(self, figures_NK: np.ndarray, trained: Sequence[int]) -> None:
         for index in trained:
             loss_d, loss_g, train_s, exchange_s = figures_NK[index].tolist()
@@ -540,6 +551,7 @@ class Lockstep(Simulation):
                 loss_g=loss_g,
                 train_s=train_s,
                 exchange_s=exchange_s,
+                metrics=self._step_metrics(index),
             )
             self._record(body, self.experiment.nodes[index])
 

@@ -464,7 +464,11 @@ class VirtualRun:
         shared = self.design.everybody((len(one.nodes), one.data) for one in totals)
         epsilon = self.design.epsilon(state.iterations, None if node == COORDINATOR else node)
         networks = Checkpoint(
-            vectors=vectors, run=self.name, node=node, iterations=state.iterations
+            vectors=vectors,
+            run=self.name,
+            node=node,
+            iterations=state.iterations,
+            local=self.design.local_state(node),
         )
         body = score_and_keep(
             self.design, networks, self.directory.checkpoint(node), shared, epsilon

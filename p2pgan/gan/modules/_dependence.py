@@ -1,0 +1,93 @@
+"""Finds out which of a task's local attributes its results depend on, by leaving each one out."""
+
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import replace
+
+import torch
+from torch import Tensor
+
+from p2pgan.errors import ConfigError
+from p2pgan.gan.models import Model
+from p2pgan.gan.modules._shared import is_below
+from p2pgan.gan.modules.attributes import _selected
+from p2pgan.gan.modules.state import CPU
+from p2pgan.gan.modules.task import Task, has
+from p2pgan.gan.modules.task_network import TaskLayer, _layer_of, _sampled, _with_state
+from p2pgan.gan.serialisation import packed, unpacked
+from p2pgan.text.wording import names_text
+
+Observer = Callable[[Task], object]
+"""A function that returns a task's results as data that `packed` takes. It may change the task."""
+
+
+def samples_of(task: Task, place: str, device: torch.device = CPU) -> Tensor | None:
+    """Returns the same two samples at every call, or `None` if the task has no `sample`."""
+    return _sampled(task.eval(), 2, 0, place, device).double() if has(task, "sample") else None
+
+
+def observed(observe: Observer, task: Task) -> bytes:
+    """Returns a task's results as bytes to compare, which are empty if it fails."""
+    try:
+        return packed(observe(task))
+    except ConfigError:
+        return b""
+
+
+def attribute_names(layer: TaskLayer) -> list[str]:
+    """Returns the names in `local`, and those of the other attributes in the layer's state."""
+    names = [*layer.task.local]
+
+    def note(name: str) -> bool:
+        if not is_below(name, layer.task.local):
+            names.append(name.partition(".")[0])
+        return False
+
+    _selected(unpacked(layer.state, CPU)["modules"], note)
+    return [*dict.fromkeys(names)]
+
+
+def without(layer: TaskLayer, names: Collection[str]) -> TaskLayer:
+    """Returns a layer whose attributes `names` are in their initial state."""
+    state = unpacked(layer.state, CPU)
+    states = _selected(state["modules"], lambda name: not is_below(name, names))
+    return replace(layer, state=packed(state | {"modules": states}))
+
+
+def needed(
+    layer: TaskLayer, values: Sequence[Tensor], names: Sequence[str], observe: Observer
+) -> list[str]:
+    """Returns those of the attributes `names` whose trained state changes what `observe` sees."""
+
+    def results(left_out: Collection[str]) -> bytes:
+        return observed(observe, without(layer, left_out)._rebuilt(values)[0].eval())
+
+    whole = results(())
+    if not names or results(names) == whole or results(()) != whole:
+        return []
+    return [name for name in names if results([name]) != whole] or [*names]
+
+
+def for_export(model: Model, vector_P: Tensor, *, is_state_dict: bool) -> tuple[Model, list[str]]:
+    """Returns the model to export for a task with a node's state, and notes for the user.
+
+    An export is meant to leave the node, so of `local` it holds only what `sample` needs.
+    """
+    layer, notes = _layer_of(model), []
+    values = [view[0] for view in model.generator.views(vector_P[None])]
+    names = attribute_names(layer) if layer.state else []
+    used = needed(layer, values, names, lambda task: samples_of(task, layer.place))
+    if held := [name for name in layer.task.local if name in used]:
+        notes.append(f"the export holds {names_text(held)} of `local`, which `sample` needs")
+    if withheld := [name for name in layer.task.local if name not in used]:
+        notes.append(f"{names_text(withheld)} of `local` stays here; the export has it untrained")
+        model = _with_state(model, without(layer, withheld).state) if layer.state else model
+    if is_state_dict:
+        keys = _layer_of(model).loaded(values).state_dict()
+        shared = (entry.names[0].partition(".")[0] for entry in layer.entries)
+        missing = [one for one in {*used, *shared} if not any(is_below(k, [one]) for k in keys)]
+        if missing:
+            notes.append(
+                f"warning: the export is the task's `state_dict`, which lacks "
+                f"{names_text(missing)}; use `run.task()`, or keep it in a module or a buffer"
+            )
+    return model, notes

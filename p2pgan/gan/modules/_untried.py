@@ -1,0 +1,114 @@
+"""Defers the trial of a `Learner` that noise cannot run, until a run has real examples for it.
+
+Code is loaded before any data, and also where there are none, as when a run is opened. The name of
+such a learner therefore comes from its code alone.
+"""
+
+import re
+from collections.abc import Callable, Sequence
+from contextvars import copy_context
+from dataclasses import dataclass, replace
+
+import torch
+from torch import Tensor, nn
+
+from p2pgan.errors import ConfigError
+from p2pgan.gan import models
+from p2pgan.gan.layers import Linear
+from p2pgan.gan.modules import trial
+from p2pgan.gan.modules._randomness import all_seeded
+from p2pgan.gan.modules.layer import ModuleLayer
+from p2pgan.gan.modules.learner import Learner, classifies
+from p2pgan.gan.modules.network import ModuleNetwork
+from p2pgan.gan.modules.pair import _called, _InputForm, _learner_adapter, _single_of, register
+from p2pgan.gan.networks import Network
+from p2pgan.gan.objective import Objective
+from p2pgan.user_code import Brought, own_name
+
+
+def register_or_defer(code: Brought, text_of: Callable[[object], str]) -> str:
+    """Registers a user's model like `pair.register`, but lets a learner wait for real examples."""
+    try:
+        return register(code, text_of)
+    except ConfigError as error:
+        with torch.inference_mode(False), all_seeded(0):
+            learner = _called(code)
+        if not isinstance(learner, Learner):
+            raise
+        tensors = [
+            (name, None if nn.parameter.is_lazy(one) else tuple(one.shape))
+            for name, one in learner.module.state_dict(keep_vars=True).items()
+        ]
+        identity = f"{tensors} {classifies(learner)} {text_of(learner.loss)}"
+        name = own_name(code.label or "learner", identity)
+        untried = _Untried(code, text_of, learner, name, error)
+        return untried.registered(Network((Linear(1, 1),)), (1,), ("network: untried",)).name
+
+
+@dataclass(frozen=True)
+class _Untried:
+    """A learner whose trial on noise has failed with `error`."""
+
+    code: Brought
+    text_of: Callable[[object], str]
+    learner: Learner
+    name: str
+    error: ConfigError
+
+    def registered(
+        self, network: Network, shape: tuple[int, ...], outline: tuple[str, ...]
+    ) -> models.Model:
+        """Registers a model that can load weights, but needs real examples before it trains."""
+        place = self.code.place
+        objective = Objective(outputs=(), classifies=classifies(self.learner), place=place)
+        model = models.single(
+            network,
+            shape,
+            objective,
+            name=self.name,
+            batch_size=self.learner.batch_size,
+            learning_rate=self.learner.learning_rate or 0.0,
+            outline=outline,
+            place=place,
+        )
+        model = replace(model, completion=models.Completion(self.from_data, self.from_outline))
+        models.OWN_MODELS.add(self.name, model)
+        return model
+
+    def from_data(self, inputs: Tensor | None) -> models.Model:
+        """Tries the learner on real inputs: as floats, and then as integers if they are whole."""
+        if inputs is None:
+            raise self.error
+        shape = tuple(self.learner.input_shape or inputs.shape[1:])
+        if inputs[0].numel() != torch.Size(shape).numel():
+            raise self.error
+        try:
+            return self._tried(inputs, _InputForm(shape))
+        except ConfigError as error:
+            if not inputs.equal(inputs.round()):
+                raise
+            try:
+                return self._tried(inputs, _InputForm(shape, is_integer=True))
+            except ConfigError as other:
+                has_tokens = any(type(one) is nn.Embedding for one in self.learner.module.modules())
+                raise other if has_tokens else error from None
+
+    def _tried(self, inputs: Tensor, form: _InputForm) -> models.Model:
+        context = copy_context()
+        context.run(trial._EXAMPLES.set, inputs)
+        with torch.inference_mode(False), torch.enable_grad(), all_seeded(0):
+            model = context.run(_single_of, self.code, self.text_of, sends_frozen=False, form=form)
+        model = replace(model, name=self.name)
+        models.OWN_MODELS.add(self.name, model)
+        return model
+
+    def from_outline(self, outline: Sequence[str]) -> models.Model:
+        """Builds the model without a trial, for the inputs that a checkpoint's outline names."""
+        if not (match := re.fullmatch(r"network: takes \(([\d, ]+)\)( integers)?", outline[0])):
+            raise self.error
+        form = _InputForm(tuple(map(int, re.findall(r"\d+", match[1]))), bool(match[2]))
+        context = copy_context()
+        context.run(trial._EXAMPLES.set, torch.ones(1, *form.shape))
+        module = context.run(_learner_adapter, self.code, form, 0)
+        layers, lines = (ModuleLayer(module, self.code.place),), tuple(outline)
+        return self.registered(ModuleNetwork(layers, lines, lambda _: module), form.shape, lines)
