@@ -4,7 +4,7 @@ import random
 import zlib
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any
+from typing import Any, Final
 
 import numpy as np
 import torch
@@ -12,6 +12,8 @@ from torch import nn
 
 from p2pgan.gan.modules.copies import _parts
 from p2pgan.gan.modules.state import CPU, seeded
+
+GENERATORS: Final = (torch.Generator, np.random.Generator, np.random.RandomState, random.Random)
 
 
 @contextmanager
@@ -47,9 +49,11 @@ def own_randomness(device: torch.device) -> Iterator[Any]:
 def reseed(task: nn.Module, number: int) -> None:
     """Seeds the random generators that a task holds, each differently."""
     sequence = np.random.SeedSequence(number % 2**64)
-    for part in [*_parts(task, set())]:
-        if isinstance(part, torch.Generator | np.random.RandomState | random.Random):
-            own = int(sequence.spawn(1)[0].generate_state(1)[0])
-            (part.manual_seed if isinstance(part, torch.Generator) else part.seed)(own)
-        elif isinstance(part, np.random.Generator):
-            part.bit_generator.state = type(part.bit_generator)(sequence.spawn(1)[0]).state
+    for part in [one for one in _parts(task, set()) if isinstance(one, GENERATORS)]:
+        (own,) = sequence.spawn(1)
+        if isinstance(part, np.random.Generator):
+            part.bit_generator.state = type(part.bit_generator)(own).state
+        elif isinstance(part, torch.Generator):
+            part.manual_seed(int(own.generate_state(1)[0]))
+        else:
+            part.seed(int(own.generate_state(1)[0]))

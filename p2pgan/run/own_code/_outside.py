@@ -9,9 +9,9 @@ from functools import partial
 from typing import Any, Final
 
 import numpy as np
-import torch
 from torch import Tensor, nn
 
+from p2pgan.gan.modules._randomness import GENERATORS
 from p2pgan.gan.modules.attributes import restored, saved
 from p2pgan.gan.modules.copies import _parts
 from p2pgan.gan.modules.state import CPU
@@ -20,7 +20,6 @@ from p2pgan.run.own_code.digest import _outer, _Reader
 from p2pgan.text.wording import names_text
 
 _DATA: Final = (int, float, list, dict, set, deque, np.ndarray, Tensor, nn.Module)
-_GENERATORS: Final = (torch.Generator, np.random.Generator, np.random.RandomState)
 
 _VALUES_MAX: Final = 10_000_000
 """A variable with more numbers than this is taken for constant data, and is not copied."""
@@ -72,7 +71,7 @@ def _tensors(value: object) -> list[Tensor]:
 
 
 def _is_state(value: object) -> bool:
-    if not isinstance(value, _DATA + _GENERATORS):
+    if not isinstance(value, _DATA + GENERATORS):
         return False
     arrays = (one for one in _parts(value, set()) if isinstance(one, Tensor | np.ndarray))
     return sum(np.prod(one.shape) for one in arrays) <= _VALUES_MAX
