@@ -150,7 +150,7 @@ class _Trial:
         place = self._layer.place
         values = [one.clone() for one in values_in(task, self._layer.entries, place)]
         layer = replace(self._layer, state=packed(_local_state(self._layer, task)))
-        again, lost = layer._rebuilt(values)
+        again, lost = layer._rebuilt(values, is_strict=True)
         if lost and self._future(task) != self._future(again):
             raise ConfigError(
                 message=f"checkpoints cannot hold {names_text(lost)}, which `step` changes",

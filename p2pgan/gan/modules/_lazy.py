@@ -39,7 +39,7 @@ def _from_data(model: Model, use: Callable[[Task], object] | None) -> Model:
 
     for name, part in tried.named_modules():
         if isinstance(part, LazyModuleMixin):
-            part.register_forward_pre_hook(partial(note, name), with_kwargs=True)
+            cast(nn.Module, part).register_forward_pre_hook(partial(note, name), with_kwargs=True)
     if use is not None:
         use(tried)
     if names := _lazy_names(tried):

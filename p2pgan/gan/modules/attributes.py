@@ -37,6 +37,13 @@ _UNCHANGED: Final = ("other", None)
 _STATEFUL: Final = ("state", "module", "generator", "numpy", "numpy legacy", "python")
 """The tags of objects without which training cannot resume."""
 
+_DECODERS: Final[Mapping[str, Callable[[Any], Any]]] = {
+    "plain": lambda state: state,
+    "scalar": lambda state: state[()],
+    "integer": lambda state: int(state, 16),
+    "complex": lambda state: complex(*state),
+}
+
 _Pair = tuple[str, Any]
 
 
@@ -114,7 +121,7 @@ def _package(value: object) -> str:
 def _attributes(part: nn.Module) -> dict[str, Any]:
     """Returns a module's attributes that are neither parameters, buffers nor submodules."""
     if isinstance(part, torch.jit.ScriptModule):
-        known = part._concrete_type.get_attributes()  # type: ignore[union-attr, operator]
+        known = part._concrete_type.get_attributes()
         names = [name for name in known if name[0] != "_" and name not in part._parameters]
         return {name: getattr(part, name) for name in names if name not in part._buffers}
     is_torch = _package(part) == "torch"
@@ -276,7 +283,9 @@ def _of_number(value: Any) -> _Pair | None:
     """Returns the pair for a number, a text or an array, and `None` for other values."""
     if isinstance(value, Enum):
         return "member", value.name
-    if isinstance(value, np.ndarray | np.generic | complex):
+    if type(value) is complex:
+        return "complex", (value.real, value.imag)
+    if isinstance(value, np.ndarray | np.generic):
         if np.asarray(value).dtype.kind not in "biufcSU":
             return None
         return ("plain", value) if isinstance(value, np.ndarray) else ("scalar", np.asarray(value))
@@ -317,7 +326,7 @@ class _Restorer:
                     is_script = isinstance(part, torch.jit.ScriptModule)
                     (setattr if is_script else object.__setattr__)(part, key, new)
                 elif key not in old and pair[0] == "plain":
-                    vars(part)[key] = None
+                    object.__setattr__(part, key, None)
             for key, pair in gradients.items():
                 if key in part._parameters and (own := part._parameters[key]) is not None:
                     is_trained, gradient = self.value(None, pair, _joined(at, key))
@@ -331,7 +340,7 @@ class _Restorer:
 
     def _lose(self, old: Any, kind: str, name: str) -> Any:
         if self._is_strict and kind in _STATEFUL:
-            raise ValueError(f"`{name}` was created or replaced later; create it in `__init__`")
+            raise ValueError(f"`{name}` is made or replaced by `step`; create it in `__init__`")
         self.lost.append(name)
         return old
 
@@ -344,7 +353,7 @@ class _Restorer:
         if kind == "unsaved":
             is_same = _Saver(self._root, ()).value(old, "", 0) == (kind, state)
             return old if is_same else self._lose(old, kind, name)
-        if kind in ("plain", "scalar", "integer", "tensor", "sparse"):
+        if kind in (*_DECODERS, "tensor", "sparse"):
             return self._numbers(old, kind, state)
         if kind in ("dict", "items", "mapping"):
             return self._mapping(old, kind, state, name)
@@ -362,21 +371,21 @@ class _Restorer:
             return self._tensor(old, *state)
         if kind == "sparse":
             indices, values = (self.value(None, pair, "") for pair in state[:2])
-            new = torch.sparse_coo_tensor(indices, values, state[2], check_invariants=True)
+            sparse = torch.sparse_coo_tensor(indices, values, state[2], check_invariants=True)
             is_compressed = isinstance(old, Tensor) and old.layout == torch.sparse_csr
-            return new.to_sparse_csr() if is_compressed else new.coalesce()
-        new = state[()] if kind == "scalar" else int(state, 16) if kind == "integer" else state
+            return sparse.to_sparse_csr() if is_compressed else sparse.coalesce()
+        new = _DECODERS[kind](state)
         return old if type(old) is type(new) and np.array_equal(old, new) else new
 
     def _tensor(
         self, old: Any, values: Tensor, is_half: bool, is_cpu: bool, is_view: bool = False
-    ) -> Tensor:
+    ) -> Any:
         new = values.view(torch.bfloat16) if is_half else values
         new = new.to("cpu" if is_cpu else self._device)
         if not isinstance(old, Tensor) or old.layout != torch.strided:
             return new
         if is_lazy(old):
-            old.materialize(new.shape)  # type: ignore[attr-defined]
+            old.materialize(new.shape)
         if (old.shape, old.dtype) != (new.shape, new.dtype):
             if not isinstance(old, nn.Parameter):
                 return new
@@ -417,7 +426,7 @@ class _Restorer:
             if kind == "tuple":
                 return tuple(items)
             return old._make(items) if hasattr(old, "_make") else self._lose(old, kind, name)
-        empty = set() if kind == "set" else [] if kind == "list" else deque[Any](maxlen=most)
+        empty: Any = set() if kind == "set" else [] if kind == "list" else deque[Any](maxlen=most)
         new = (
             old if isinstance(old, type(empty)) and getattr(old, "maxlen", None) == most else empty
         )

@@ -15,6 +15,8 @@ import torch
 from torch import Tensor, nn
 from torch.optim import Optimizer
 
+from p2pgan.gan.modules.state import _lazy_buffers
+
 Module = TypeVar("Module", bound=nn.Module)
 
 _HOOKS: dict[str, Callable[..., Any]] = {
@@ -28,6 +30,7 @@ def copy_of(task: Module) -> Module:
     parts = [*_parts(task, set())]
     functions = [one for one in parts if isinstance(one, FunctionType)]
     memo: dict[int, Any] = {id(one): _with_empty_cells(one) for one in functions}
+    memo |= _lazy_buffers(task)
     for one in parts:
         if id(one) in memo:
             continue

@@ -163,11 +163,18 @@ def copied(module: Module, replaced: Mapping[Tensor, Tensor] | None = None) -> M
     which `deepcopy` refuses.
     """
     memo: dict[int, object] = {id(old): new for old, new in (replaced or {}).items()}
+    memo |= _lazy_buffers(module)
     for part in module.modules():
         for value in vars(part).values():
             if isinstance(value, Tensor) and not value.is_leaf:
                 memo[id(value)] = value.detach().clone()
     return copy.deepcopy(module, memo)
+
+
+def _lazy_buffers(module: nn.Module) -> dict[int, object]:
+    """Returns new buffers for those that have no shape yet, which `deepcopy` refuses, by id."""
+    lazy = (one for one in module.buffers() if nn.parameter.is_lazy(one))
+    return {id(one): nn.UninitializedBuffer(dtype=one.dtype) for one in lazy}
 
 
 @contextmanager

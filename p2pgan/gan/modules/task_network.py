@@ -120,11 +120,14 @@ class TaskLayer(Layer):
         return task.eval()
 
     def _rebuilt(
-        self, values: Sequence[Tensor], *, with_optimizers: bool = True
+        self, values: Sequence[Tensor], *, with_optimizers: bool = True, is_strict: bool = False
     ) -> tuple[Task, list[str]]:
         """Returns a copy of the task that is ready to step, and the names of its lost state."""
         device, lost = values[0].device, []
-        with torch.inference_mode(False), blamed("a saved state that fits the task", self.place):
+        with (
+            torch.inference_mode(False),
+            blamed("a task that a checkpoint can restore", self.place),
+        ):
             task = in_training(_shared.moved(copy_of(self.task), self.entries, device))
             if self.state:
                 state = unpacked(self.state, CPU)
@@ -132,7 +135,7 @@ class TaskLayer(Layer):
                 constant = {*state.get("constant", ())}
                 states = _selected(state["modules"], lambda name: name not in constant)
                 lost = restore_module(
-                    task, states, device, is_strict=False, with_optimizers=with_optimizers
+                    task, states, device, is_strict=is_strict, with_optimizers=with_optimizers
                 )
             put(task, self.entries, renewed(task, self.entries, [one.clone() for one in values]))
         return task, lost
@@ -222,8 +225,8 @@ def model_of(made: Callable[[int], Task], label: str, place: str, code: str) -> 
     shape = _sample_shape(task, place) if has(task, "sample") else ()
     is_image = task.images and len(shape) == 3 and shape[0] in (1, 3) and min(shape[1:]) >= 4
     layer = TaskLayer(task, place, is_image)
-    head = (f"task: code {hashlib.sha256(code.encode()).hexdigest()[:16]}",)
-    head += tuple(f"task: {name} is lazy" for name in _lazy_names(task))
+    lazy = [f"task: {name} is lazy" for name in _lazy_names(task)]
+    head = (f"task: code {hashlib.sha256(code.encode()).hexdigest()[:16]}", *lazy)
     model = models.Model(
         name=own_name(label or type(task).__name__.lower(), ""),
         latent=1,
@@ -244,7 +247,7 @@ def model_of(made: Callable[[int], Task], label: str, place: str, code: str) -> 
         return replace(whole, name=name)
 
     new, old = named(layer), replace(layer, sharing=_shared.registered_entries)
-    if len(head) > 1 or old.entries == layer.entries or not old.entries:
+    if lazy or old.entries == layer.entries or not old.entries:
         return new
     stored = named(old)
     models.OWN_MODELS.add(stored.name, stored)

@@ -1,6 +1,7 @@
 """Undoes and names the changes that a task's trial makes to globals and class attributes."""
 
 import inspect
+import math
 import warnings
 from collections import deque
 from collections.abc import Callable, Iterator
@@ -74,4 +75,4 @@ def _is_state(value: object) -> bool:
     if not isinstance(value, _DATA + GENERATORS):
         return False
     arrays = (one for one in _parts(value, set()) if isinstance(one, Tensor | np.ndarray))
-    return sum(np.prod(one.shape) for one in arrays) <= _VALUES_MAX
+    return sum(math.prod(one.shape) for one in arrays) <= _VALUES_MAX

@@ -164,8 +164,10 @@ class Scripted(Plain):
 
 
 class Lazy(Plain):
+    local = ("net.1",)
+
     def build(self):
-        self.net = nn.Sequential(nn.LazyLinear(3), nn.Linear(3, WIDTH))
+        self.net = nn.Sequential(nn.LazyLinear(3), nn.LazyBatchNorm1d(), nn.Linear(3, WIDTH))
 
 
 class OtherTypes(Plain):

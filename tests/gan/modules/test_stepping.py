@@ -79,7 +79,8 @@ def outcome(path, node):
     trained = run.task(node)
     plain, steps = kinds.Every(), []
     with torch.no_grad():
-        plain.kinds["Lazy"](torch.zeros(1, kinds.WIDTH))
+        plain.kinds["Lazy"].eval()(torch.zeros(1, kinds.WIDTH))
+    plain.train()
 
     def load(tensors):
         with torch.no_grad():
