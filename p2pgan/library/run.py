@@ -19,12 +19,12 @@ from p2pgan.config.toml import to_tables
 from p2pgan.config.values import check
 from p2pgan.data.memory import MemoryImages
 from p2pgan.errors import ConfigError, RecordError
-from p2pgan.gan.checkpoint import diverged, with_local
+from p2pgan.gan.checkpoint import Checkpoint, diverged, with_local
 from p2pgan.gan.exports import plain_discriminator
 from p2pgan.gan.models import OWN_MODELS
 from p2pgan.gan.modules.game import PlainGan
-from p2pgan.gan.modules.task import has
-from p2pgan.gan.modules.task_network import TaskNetwork, _sampled
+from p2pgan.gan.modules.task import Task, has
+from p2pgan.gan.modules.task_network import TaskNetwork, _layer_of, _sampled
 from p2pgan.gan.sampler import Sampler
 from p2pgan.inspect.summary import summarise
 from p2pgan.library import generators
@@ -34,7 +34,6 @@ from p2pgan.library.data import settings_of
 from p2pgan.library.evaluation import Evaluation, check_samples, quality_document, scores_document
 from p2pgan.library.generators import check_export, label_of, write_export
 from p2pgan.library.paths import PathLike, absolute, data_dir
-from p2pgan.library.remarks import warn
 from p2pgan.pixels import Floats
 from p2pgan.record.rundir import RunDirectory, skimmed
 from p2pgan.record.schema import Scores
@@ -43,7 +42,7 @@ from p2pgan.run.results import saved
 from p2pgan.run.results.best_node import taken
 from p2pgan.run.results.personal import personalise
 from p2pgan.run.scoring import spread_out
-from p2pgan.text.wording import count_text, names_text, number_text
+from p2pgan.text.wording import count_text, number_text
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import is_own
 
@@ -181,8 +180,8 @@ class Run:
             RecordError: if the run has no such node.
             ConfigError: if the run trained your own networks, and `open` was not given them.
         """
-        if self._saved.model.step == "own" and isinstance(task := self.task(node), PlainGan):
-            return task.generator
+        if self._is_plain_gan:
+            return cast(PlainGan, self.task(node)).generator
         self._saved.check_generates()
         return self._saved.module(self._node(node))
 
@@ -212,14 +211,12 @@ class Run:
         if self._saved.model.step != "own":
             raise ConfigError(message="this run did not train a `Task`", at="task")
         kept = self._saved.checkpoint(self._node(node))
+        self._saved._warn_if_shared_only(kept)
+        return self._task(kept)
+
+    def _task(self, kept: Checkpoint) -> Task:
         network = cast(TaskNetwork, with_local(self._saved.model, kept.local).generator)
-        task = network.task_of(kept.generator)
-        if not kept.local and task.local:
-            warn(
-                f"the checkpoint of `{kept.node}` has only the shared tensors, so "
-                f"{names_text(task.local)} of `local` is untrained"
-            )
-        return task
+        return network.task_of(kept.generator)
 
     def discriminator(self, node: str | int | None = None) -> nn.Module:
         """Returns a node's discriminator (default: `best`), on the CPU and in eval mode.
@@ -228,10 +225,8 @@ class Run:
         [-1, 1] to a real/fake logit, followed by one logit per class.
         """
         model, saved = self._saved.model, self._saved.checkpoint(self._node(node))
-        if isinstance(model.generator, TaskNetwork) and isinstance(
-            task := self.task(node), PlainGan
-        ):
-            return task.discriminator
+        if self._is_plain_gan:
+            return cast(PlainGan, self.task(node)).discriminator
         if model.step == "own":
             hint = "its networks are attributes of `run.task()`"
             raise ConfigError(message="this run trained a `Task`", at="discriminator", hint=hint)
@@ -277,11 +272,8 @@ class Run:
             seed: the seed of the latents; the same seed gives the same images.
         """
         generators.check_count("count", count := plain("count", count))
-        if (
-            self._saved.is_single
-            and self._saved.model.step
-            and has(task := self.task(node), "sample")
-        ):
+        model = self._saved.model if self._saved.is_single else None
+        if model is not None and model.step == "own" and has(_layer_of(model).task, "sample"):
             options = everybody, label, truncation
             check(
                 options == (False, None, 1),
@@ -289,7 +281,8 @@ class Run:
                 "no `everybody`, `label` or `truncation`, which a `Task` does not support",
                 options,
             )
-            samples = _sampled(task, count, plain("seed", seed), self._saved.model.place)
+            task = self._task(self._saved._for_samples(self._node(node)))
+            samples = _sampled(task, count, plain("seed", seed), model.place)
             if samples.isnan().any():
                 raise diverged(str(self.path))
             return samples
@@ -475,6 +468,11 @@ class Run:
         config = self._saved.config
         name = config.model or ""
         return config.virtual.train == "networks" and (not is_own(name) or name in OWN_MODELS)
+
+    @property
+    def _is_plain_gan(self) -> bool:
+        model = self._saved.model
+        return model.step == "own" and isinstance(_layer_of(model).task, PlainGan)
 
     def _worded(self, document: dict[str, Any]) -> dict[str, Any]:
         return dict(worded(document, self._saved.config.scorer))

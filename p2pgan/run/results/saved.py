@@ -3,6 +3,7 @@
 Only the directory is read, so runs of simulators and of daemons are treated alike.
 """
 
+import warnings
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -14,6 +15,7 @@ import msgspec
 import numpy as np
 from torch import nn
 
+from p2pgan import optional
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import OF_SINGLE
 from p2pgan.config.toml import config_from, read_settings, without_code
@@ -42,6 +44,7 @@ from p2pgan.run.prepare import prepare
 from p2pgan.run.results.summary import quality_summary
 from p2pgan.run.scoring import sample_noise, spread_out
 from p2pgan.run.systems import system_of
+from p2pgan.text.wording import names_text
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import identity, is_own, one_line
 
@@ -266,6 +269,23 @@ class Run:
             raise _not_kept(self.kept, path.parent)
         return load(path, self.model)
 
+    def _for_samples(self, node: str) -> Checkpoint:
+        saved = self.checkpoint(node)
+        if self.config.revision < 5:  # later runs are refused if samples would lack local state
+            self._warn_if_shared_only(saved)
+        return saved
+
+    def _warn_if_shared_only(self, saved: Checkpoint) -> None:
+        """Warns if a task has `local` attributes, and the checkpoint lacks their state."""
+        if self.model.step != "own" or saved.local:
+            return
+        if names := optional.task_network._layer_of(self.model).task.local:
+            warnings.warn(
+                f"the checkpoint of `{saved.node}` holds only the shared tensors, so the task's "
+                f"{names_text(names)} is untrained",
+                stacklevel=1,
+            )
+
     @property
     def class_names(self) -> tuple[str, ...]:
         """The classes that generators can be asked for, by label; empty if unconditional."""
@@ -330,7 +350,7 @@ class Run:
         check(has_latents or truncation == 1, "--truncation", expected, truncation)
         generators, local_states = {}, {}
         for node in nodes:
-            saved = self.checkpoint(node)
+            saved = self._for_samples(node)
             generators[node], local_states[node] = saved.generator, saved.local
         return Sampler(
             self.model,
