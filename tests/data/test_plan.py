@@ -1,0 +1,367 @@
+"""One plan reads a data set: seeded properties for every format, and what the plan decides."""
+
+import json
+from collections import Counter
+
+import numpy as np
+import pytest
+import tifffile
+from typer.testing import CliRunner
+
+from p2pgan.cli.app import app
+from p2pgan.config.toml import config_from
+from p2pgan.data.images import _tiff
+from p2pgan.data.images.sources import survey
+from p2pgan.errors import ConfigError, DataError
+from p2pgan.library.data import settings_of
+from p2pgan.run.defaults import with_settings
+from p2pgan.run.images import _common_reading, named, own_images
+from tests.data.formats import FORMATS, SIDE, dicom, organs, picture, stored, volume, write
+
+SEEDS = range(2)
+PRIVATE = {"privacy.epsilon": 1.0}
+
+
+@pytest.fixture(autouse=True)
+def store(tmp_path, monkeypatch):
+    monkeypatch.setattr("p2pgan.data.images.cache.usual_store", lambda: tmp_path / "store")
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.fixture
+def rng():
+    return np.random.default_rng(0)
+
+
+class Read:
+    """The images at one path, or at those of several sites, as a run reads them."""
+
+    def __init__(self, *paths, channels=1, **settings):
+        place = {"data": str(paths[0])} if paths else {}
+        if len(paths) > 1:
+            place = {"dataset": "sites:" + "".join(f"{path}|" for path in paths)}
+        self.config, lines = with_settings(config_from({}, at="test"), place | settings), []
+        self.images = own_images(self.config, (channels, SIDE, SIDE), lines.append)
+        self.data, self.said = self.images.dataset, "\n".join(lines)
+        self.all = np.concatenate([self.data.images, self.data.test_images]).astype(int)
+        self.warnings = "\n".join(line for line in lines if "warning: " in line)
+
+
+def unmatched(before, after):
+    """The number of images in `before` that no image in `after` is within 2 gray levels of."""
+    return sum(np.abs(after.all - image).max(axis=(1, 2, 3)).min() > 2 for image in before.all)
+
+
+def groups_of(name, rng, count=6):
+    return [stored(name, organs(rng, 3)) for _ in range(count)]
+
+
+def extreme(values, rng):
+    """A value that is as unusual as the number type allows."""
+    if values.dtype.kind == "f":
+        return rng.choice([-0.004, -900, 30_000])
+    return rng.choice([np.iinfo(values.dtype).min, np.iinfo(values.dtype).max])
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("name", FORMATS)
+def test_a_pixel_a_file_or_the_order_changes_no_other_image(tmp_path, name, seed):
+    rng = np.random.default_rng(seed)
+    groups = groups_of(name, rng)
+    before = Read(write(name, tmp_path / "before", groups))
+    assert (len(before.all), before.all.min() < 30, before.all.max() > 100) == (18, True, True)
+
+    shuffled = [groups[place] for place in rng.permutation(len(groups))]
+    assert unmatched(before, Read(write(name, tmp_path / "shuffled", shuffled))) == 0
+
+    odd = stored(name, organs(rng, 1))
+    odd[0, 4:12, 4:12] = extreme(odd, rng)
+    assert unmatched(before, Read(write(name, tmp_path / "added", [*groups, odd]))) == 0
+
+    groups[2][1, rng.integers(SIDE), rng.integers(SIDE)] = extreme(odd, rng)
+    assert unmatched(before, Read(write(name, tmp_path / "changed", groups))) <= 1
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("name", FORMATS)
+def test_images_are_read_alike_however_they_are_split_among_sites(tmp_path, name, seed):
+    rng = np.random.default_rng(seed)
+    gains = np.sort(rng.uniform(0.15, 1, 7))  # so that the first site is the darkest
+    groups = [stored(name, gain * organs(rng, 3)) for gain in gains]
+    cut = rng.integers(2, 6)
+    north = write(name, tmp_path / "north", groups[:cut])
+    south = write(name, tmp_path / "south", groups[cut:])
+    settings = {"site.together": "none"}
+    whole = Read(write(name, tmp_path / "whole", groups), **settings)
+    parts = Read(north, south, **settings)
+    assert sorted(map(bytes, whole.all)) == sorted(map(bytes, parts.all))
+    # A site that is given the plan reads its part alike on its own.
+    alone = Read(north, **settings, **_common_reading(named(parts.config, parts.images, print)))
+    assert {*map(bytes, alone.all)} <= {*map(bytes, whole.all)}
+
+
+def changed_units(one, other):
+    first, second = (Counter(map(bytes, each.data.images)) for each in (one, other))
+    return ((first - second) + (second - first)).total()
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("name", FORMATS)
+def test_one_private_image_changes_at_most_one_training_image(tmp_path, name, seed):
+    rng = np.random.default_rng(seed)
+    groups = [stored(name, rng.uniform(0.2, 1) * organs(rng, 5)) for _ in range(2)]
+    before = Read(write(name, tmp_path / "before", groups), **PRIVATE)
+    groups[0] = np.concatenate([stored(name, organs(rng, 1)), groups[0]])
+    groups[0][0, 2:14, 2:14] = extreme(groups[0], rng) if FORMATS[name][0] else groups[0].max()
+    after = Read(write(name, tmp_path / "after", groups), **PRIVATE)
+    assert changed_units(before, after) <= 1
+    assert before.images.plan is None
+
+
+def test_one_private_image_in_memory_does_not_rescale_the_others(rng):
+    images = organs(rng, 21)
+    images[20] = 2 * images[20] - 1
+    (first, _a), (second, _b) = (settings_of(images[:n], is_own=True) for n in (20, 21))
+    assert changed_units(Read(**first, **PRIVATE), Read(**second, **PRIVATE)) <= 1
+
+
+def test_one_private_file_does_not_switch_the_layout(tmp_path, rng):
+    images = stored("8-bit PNG", organs(rng, 32))
+    for number in range(30):
+        picture(tmp_path / "scans" / "train" / f"{number}.png", images[number])
+    before = Read(tmp_path / "scans", **PRIVATE)
+    for image, name in zip(images[30:], ("test/0.png", "loose.png"), strict=True):
+        picture(tmp_path / "scans" / name, image)
+        before, after = Read(tmp_path / "scans", **PRIVATE), before
+        assert changed_units(before, after) <= 1
+
+
+@pytest.mark.parametrize(
+    ("names", "together", "unit"),
+    [
+        (["patient{}/a", "patient{}/b"], "patient", "patient"),
+        (["patient{}/a", "other/{}"], "patient", "file"),
+        (["{}_a", "{}_b"], "name:_", "patient"),
+        (["{}_a", "{}"], "name:_", "file"),
+        (["{}_a", "{}_b"], "file", "file"),
+        (["patient{}/a", "patient{}/b"], "auto", "image"),
+    ],
+)
+def test_the_unit_is_the_patient_only_if_every_image_has_an_id(tmp_path, rng, names, together, unit):
+    for name in (form.format(number) for form in names for number in range(5)):
+        picture(tmp_path / "scans" / f"{name}.png", stored("8-bit PNG", organs(rng, 1))[0])
+    assert Read(tmp_path / "scans", **PRIVATE, **{"site.together": together}).data.unit == unit
+
+
+def ct_series(folder, rng, count=6, **tags):
+    for number in range(count):
+        units = np.where(organs(rng, 1)[0] > 0.3, 40, -1000).astype("i2")
+        units[0, number] = 2000 * (number % 2)
+        dicom(folder / f"{number}.dcm", units, **tags)
+    return folder
+
+
+def tissue(read):
+    return {*read.all[:, 0, 8, 8].tolist()}
+
+
+def test_ct_gets_one_window_from_the_setting_or_the_headers(tmp_path, rng):
+    soft = ct_series(tmp_path / "soft", rng, 8, WindowCenter=40, WindowWidth=400)
+    lung = ct_series(tmp_path / "lung", rng, WindowCenter=-600, WindowWidth=1500)
+    both = Read(soft, lung)
+    assert (tissue(both), both.images.plan) == ({128}, "ct=-160..240")
+    assert "lung: warning: 6 of 6 images" in both.warnings
+    assert tissue(Read(soft, lung, **{"site.window": "each"})) == {128, 236}
+    assert tissue(Read(soft, **{"site.window": "lung"})) == {236}
+    assert tissue(Read(soft, **{"site.window": "0..50"})) == {204}
+    assert tissue(Read(ct_series(tmp_path / "bare", rng))) == {133}
+
+
+@pytest.mark.parametrize("window", ["lungs", "5..5", "1..", "0...5", "0..inf", "40,400"])
+def test_a_malformed_window_is_refused(window):
+    with pytest.raises(ConfigError, match=r"site\.window"):
+        config_from({"site": {"window": window}}, at="test")
+
+
+def test_two_scales_need_a_choice(tmp_path, rng):
+    sites = [
+        write("16-bit PNG", tmp_path / str(white), [(white * organs(rng, 6)).astype("u2")])
+        for white in (4000, 64_000)
+    ]
+    with pytest.raises(DataError, match=r"site\.window=each"):
+        Read(*sites)
+    assert Read(*sites, **{"site.window": "each"}).all.max(axis=(1, 2, 3)).min() > 200
+
+
+def test_a_site_is_told_how_it_differs_from_the_plan(tmp_path, rng):
+    place = write("16-bit PNG", tmp_path / "scans", groups_of("16-bit PNG", rng))
+    told = Read(place, **{"site.plan": "integers=0..4095"})
+    assert (told.all.max() < 64, "0..1023" in told.warnings) == (True, True)
+    assert "another kind" in Read(place, **{"site.plan": ""}).warnings
+    assert not Read(place, **{"site.plan": "integers=0..1023"}).warnings
+
+
+def test_volumes_are_cut_in_one_plane_or_the_user_chooses(tmp_path, rng):
+    for number, sizes in enumerate([(0.7, 0.7, 1.25), (0.7, 0.7, 0.6), (1.2, 1, 1), (1, 1, 1)]):
+        volume(tmp_path / "scans" / f"{number}.nii", 500 * organs(rng, 5), sizes)
+    assert len(Read(tmp_path / "scans").all) == 20
+    for number in (4, 5):
+        volume(tmp_path / "scans" / f"{number}.nii", 500 * organs(rng, 5), (4, 1, 1))
+    with pytest.raises(DataError, match=r"site\.axis=axial"):
+        Read(tmp_path / "scans")
+    chosen = Read(tmp_path / "scans", **{"site.axis": "axial"})
+    assert (len(chosen.all), "10 of 30 images" in chosen.warnings) == (30, True)
+
+
+def test_dicom_slices_of_another_plane_are_counted(tmp_path, rng):
+    ct_series(tmp_path / "scans" / "a", rng, ImageOrientationPatient=[1, 0, 0, 0, 1, 0])
+    ct_series(tmp_path / "scans" / "b", rng, 2, ImageOrientationPatient=[1, 0, 0, 0, 0, -1])
+    assert "2 coronal, 6 axial" in Read(tmp_path / "scans").warnings
+    chosen = Read(tmp_path / "scans", **{"site.axis": "axial"})
+    assert (len(chosen.all), "2 coronal slices" in chosen.said) == (6, True)
+
+
+def test_blank_slices_and_label_maps_are_counted(tmp_path, rng):
+    for number in range(4):
+        slices = 500 * organs(rng, 6) * (np.arange(6) < 4)[:, None, None]
+        volume(tmp_path / "scans" / f"{number}.nii", slices + rng.uniform(0, 9, slices.shape))
+    regions = np.arange(6 * 64, dtype="i2").reshape(6, 4, SIDE).repeat(4, axis=1)
+    volume(tmp_path / "scans" / "aparc+aseg.nii", regions)
+    read = Read(tmp_path / "scans")
+    assert (len(read.all), "blank slices 8, masks 1" in read.said) == (16, True)
+    assert len(Read(tmp_path / "scans", **{"site.keep_blank": True}).all) == 24
+
+
+@pytest.mark.parametrize(
+    ("name", "patients"),
+    [
+        ("sub-site{0}x/anat/sub-site{0}x_T{1}w.nii", 6),
+        ("imagesTr/liver_{0}_000{1}.nii", 6),
+        ("scan{0}{1}.nii", None),
+    ],
+)
+def test_patients_are_claimed_only_if_their_ids_are_certain(tmp_path, rng, name, patients):
+    for number in range(12):
+        volume(tmp_path / "scans" / name.format(*divmod(number, 2)), 500 * organs(rng, 3))
+    read = Read(tmp_path / "scans")
+    assert {*read.data.patients}.isdisjoint(read.data.test_patients)
+    assert len({*read.data.patients, *read.data.test_patients}) == (patients or 12)
+    assert ("stay together" in read.said, "no patient id" in read.warnings) == (
+        bool(patients),
+        not patients,
+    )
+
+
+def fill(folder, rng, names):
+    for name, image in zip(names, stored("8-bit PNG", organs(rng, len(names))), strict=True):
+        picture(folder / name, image)
+    return folder
+
+
+def counts(read):
+    return len(read.data.images), len(read.data.test_images)
+
+
+def test_the_test_folder_of_nnunet_is_not_trained_on(tmp_path, rng):
+    names = [f"images{'Tr' if n < 7 else 'Ts'}/case{n}_0000.png" for n in range(12)]
+    assert counts(Read(fill(tmp_path / "scans", rng, names))) == (7, 5)
+
+
+@pytest.mark.parametrize("column", ["split", "Gruppe"])
+@pytest.mark.parametrize("kind", ["csv", "jsonl"])
+def test_a_table_gives_the_split(tmp_path, rng, kind, column):
+    scans = fill(tmp_path / "scans", rng, [f"{n}.png" for n in range(20)])
+    rows = [
+        {"file_name": f"{n}.png", "label": n % 2, column: "train" if n < 12 else "Test"}
+        for n in range(20)
+    ]
+    lines = [",".join(rows[0]), *(",".join(map(str, row.values())) for row in rows)]
+    (scans / f"metadata.{kind}").write_text("\n".join(lines if kind == "csv" else map(json.dumps, rows)))
+    read = Read(scans, **{"train.conditional": True})
+    assert (counts(read), read.images.classes) == ((12, 8), ("0", "1"))
+    assert counts(Read(scans, **{"site.split": "none"}))[0] > 12
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "cause"),
+    [
+        ("metadata.csv", "file,split\n0.png,train\n1.png,later", "`later`"),
+        ("metadata.csv", "file,split\n0.png,train\n0.png,test", "line 3"),
+        ("metadata.jsonl", '{"file_name": "0.png"}\n[1]', "line 2"),
+    ],
+)
+def test_a_doubtful_table_is_refused(tmp_path, rng, name, text, cause):
+    (fill(tmp_path / "scans", rng, [f"{n}.png" for n in range(6)]) / name).write_text(text)
+    with pytest.raises(DataError, match=cause):
+        Read(tmp_path / "scans", **{"train.conditional": True})
+
+
+@pytest.mark.parametrize("tests", ["test/{}.png", "test1/unknown/{}.png"])
+def test_unlabeled_test_images_are_counted_and_replaced(tmp_path, rng, tests):
+    names = [f"train/{'ab'[n % 2]}/{n}.png" for n in range(20)] + [*map(tests.format, range(5))]
+    read = Read(fill(tmp_path / "scans", rng, names), **{"train.conditional": True})
+    assert (len(read.all), read.images.classes) == (20, ("a", "b"))
+    assert "warning: 5 images, such as `test" in read.warnings
+
+
+def test_classes_that_a_run_drops_are_counted(tmp_path, rng):
+    north = fill(tmp_path / "north", rng, [f"{'ab'[n % 2]}/{n}.png" for n in range(8)])
+    south = fill(tmp_path / "south", rng, [f"{n}.png" for n in range(8)])
+    assert "2 labels" in (warnings := Read(north, south).warnings)
+    assert "`south`" in warnings
+
+
+def test_color_is_found_in_any_file_but_not_in_one_pixel(tmp_path, rng):
+    images = stored("8-bit PNG", organs(rng, 70))[..., None].repeat(3, axis=3)
+    images[0, 8, 8] = 255, 0, 0
+    for number, image in enumerate(images):
+        picture(tmp_path / "scans" / f"{number:02}.png", image)
+    assert survey(tmp_path / "scans").shape[0] == 1
+    picture(tmp_path / "scans" / "41.png", images[41] * np.uint8([1, 0, 1]))
+    assert survey(tmp_path / "scans").shape[0] == 3
+    assert "1 of 70 files lose their color" in Read(tmp_path / "scans").warnings
+
+
+@pytest.mark.parametrize("compression", [None, "zlib"])
+def test_many_bands_need_a_choice(tmp_path, rng, compression):
+    bands = stored("TIFF stack", organs(rng, 5)).transpose(1, 2, 0)
+    (tmp_path / "scans").mkdir()
+    for number in range(6):
+        options = {"photometric": "minisblack", "planarconfig": "contig", "compression": compression}
+        tifffile.imwrite(tmp_path / "scans" / f"{number}.tif", np.roll(bands, number, 0), **options)
+    with pytest.raises(DataError, match=r"5 channels.*site\.channels"):
+        Read(tmp_path / "scans")
+    read = Read(tmp_path / "scans", channels=3, **{"site.channels": [5, 1, 2]})
+    right = bands[..., [4, 0, 1]].transpose(2, 0, 1) * (255 / 4095)
+    assert np.abs(read.all - right).max(axis=(1, 2, 3)).min() <= 1
+
+
+@pytest.mark.parametrize("name", ["float64 stack", "ImageJ channels"])
+def test_without_tifffile_the_extra_is_named(tmp_path, rng, monkeypatch, name):
+    monkeypatch.setattr(_tiff, "is_installed", lambda: False)
+    with pytest.raises(DataError, match=r"p2pgan\[tiff\]"):
+        Read(write(name, tmp_path / "scans", groups_of(name, rng)))
+
+
+@pytest.mark.parametrize(
+    ("suffix", "name"), [("h5", "HDF5"), ("parquet", "Parquet"), ("hdr", "Analyze"), ("mgz", "MGZ")]
+)
+def test_an_unread_format_is_named(tmp_path, suffix, name):
+    (tmp_path / "scans").mkdir()
+    (tmp_path / "scans" / f"a.{suffix}").write_text("some content")
+    for path in (tmp_path / "scans", tmp_path / "scans" / f"a.{suffix}"):
+        with pytest.raises(DataError, match=name):
+            Read(path)
+
+
+def test_check_shows_each_site_and_class_and_what_is_skipped(tmp_path, rng, monkeypatch):
+    rows = {}
+    monkeypatch.setattr("p2pgan.library._checking.image_rows", lambda drawn, _: rows.update(drawn))
+    for site in ("north", "south"):
+        fill(tmp_path / site, rng, [f"{'ab'[n % 2]}/{n}.png" for n in range(10)])
+    picture(tmp_path / "south" / "a" / "0_mask.png", np.tri(SIDE, dtype="u1"))
+    report = json.loads(CliRunner().invoke(app, ["data", "check", "north", "south", "--json"]).stdout)
+    assert [*rows] == ["north: a", "north: b", "south: a", "south: b", "skipped: masks"]
+    assert rows["skipped: masks"].max() == 1
+    assert (report["skipped"], [*report["sites"]]) == ({"masks": 1}, ["north", "south"])
+    assert len(report["plan"]) == 7
