@@ -7,10 +7,9 @@ from typing import Final
 import numpy as np
 
 from p2pgan.data.images._plan import Reading, misfits, pixel_lines, why_no_classes
-from p2pgan.data.images._rules import RULES
 from p2pgan.data.images.sources import _is_id
 from p2pgan.data.own import OwnImages
-from p2pgan.text.wording import count_text, names_text
+from p2pgan.text.wording import names_text
 
 HEADING: Final = "the images are read by this plan (the settings in parentheses change it):"
 
@@ -27,7 +26,7 @@ def plan_lines(
         return []
     classes, warnings = _classes(sites, uses_classes)
     skipped = sum((own.skipped for own in sites.values()), Counter[str]())
-    counts = ", ".join(f"{kind} {count:,}" for kind, count in skipped.items())
+    counts = ", ".join(f"{count:,} {kind}" for kind, count in skipped.items())
     lines = [
         *pixel_lines(reading, shape),
         f"classes: {classes} (`train.conditional`, `classes`, `site.labels`)",
@@ -58,12 +57,12 @@ def _classes(sites: Mapping[str, OwnImages], are_used: bool) -> tuple[str, list[
         return "none, as the subfolders are named like patients or storage", []
     if not (reason := why_no_classes(counts)):
         return f"{len(names)} are found, but the model is not conditional", []
-    if len(names) < 2 or RULES.get().needs_labels:
+    if len(names) < 2:
         return f"none, as {reason}", []
     remedy = "label them to use the classes"
     if all(counts.values()):
         remedy = "`train.conditional=true` uses them"
-    lost = f"{count_text(len(names), 'label')}, such as `{min(names)}`"
+    lost = f"{len(names):,} labels, such as `{min(names)}`"
     return f"none, as {reason}", [f"warning: {lost}, are not used as classes: {reason}; {remedy}"]
 
 

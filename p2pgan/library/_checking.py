@@ -1,7 +1,7 @@
 """`p2pgan data check`: reports how a new run would read the images at some paths."""
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from statistics import median_low
@@ -12,6 +12,7 @@ import numpy as np
 from p2pgan.config.toml import flat
 from p2pgan.data._briefing import HEADING
 from p2pgan.data.images.fitting import _spread, reading_progress
+from p2pgan.data.images.sources import _is_id
 from p2pgan.data.own import OwnImages
 from p2pgan.gan.models import model
 from p2pgan.inspect.pictures import image_rows
@@ -72,8 +73,7 @@ def checked(sources: Sources, paths: Sequence[Path], sheet: Path, say: Say) -> d
 
 
 def _counts(owns: Sequence[OwnImages]) -> dict[str, int]:
-    rows = [row for number, own in enumerate(owns) for row in _rows(number, own)]
-    return _counted(rows)
+    return _counted([row for number, own in enumerate(owns) for row in _rows(number, own)])
 
 
 _Row = tuple[int, bool, tuple[int, str]]
@@ -107,12 +107,17 @@ def _counted(rows: Sequence[_Row]) -> dict[str, int]:
     return {name: len(part) for name, part in parts.items()} | patients
 
 
+def _are_classes(names: Collection[str]) -> bool:
+    """Returns whether labels that the run does not use are still worth a row each."""
+    return len(names) <= _LISTED_MAX and not all(map(_is_id, names))
+
+
 def _draw(sites: Mapping[str, OwnImages], sheet: Path, *, by_class: bool, say: Say) -> None:
     """Writes a picture with a row of training images for each site and class, and skipped ones."""
     kinds = {}
     for site, own in sites.items():
         labels, places = own.dataset.labels, np.arange(len(own.dataset.labels))
-        if not own.classes or (len(own.classes) > _LISTED_MAX and not by_class):
+        if not own.classes or not (by_class or _are_classes(own.classes)):
             kinds[site or "images"] = own, places
             continue
         for label in np.unique(labels).tolist():
@@ -141,8 +146,9 @@ def report_lines(report: dict[str, Any]) -> list[str]:
     if sizes:
         header += [f"{group}s in training", f"{group}s in tests"]
     classes = [*report["classes"].items()]
-    if len(classes) > _LISTED_MAX:
-        classes = classes[:_LISTED_MAX] if report["uses_classes"] else []
+    if not report["uses_classes"] and not _are_classes(report["classes"]):
+        classes = []
+    classes = classes[:_LISTED_MAX]
     sites = [(f"site {name}", counts) for name, counts in report["sites"].items()]
     rows = [*classes, *sites, ("all", report["all"])]
     side = max(5, *(len(name) for name, _ in rows))

@@ -1,5 +1,7 @@
 """Writes the same images in each format that has more than 8 bits, or several images a file."""
 
+import hashlib
+
 import nibabel
 import numpy as np
 import tifffile
@@ -98,3 +100,19 @@ def write(name, place, groups):
     for number, images in enumerate(groups):
         writer(place / f"{number:02}", images)
     return place
+
+
+def misread(folder):
+    """Writes data sets that revision 4 reads in another way than a plan does; returns the paths."""
+    rng = np.random.default_rng(0)
+    floats, mri = stored("float array", organs(rng, 30)), stored("MRI in NIfTI", organs(rng, 24))
+    floats[0, 0, 0], mri[0, 0, 0] = -0.004, -1000
+    for number in range(6):
+        name = f"sub-a{number // 2}/sub-a{number // 2}_T{number % 2}w.nii"
+        volume(folder / "bids" / name, mri[4 * number : 4 * number + 4], (1, 1, 1.2))
+    return [write("float array", folder / "floats", [floats]), folder / "bids"]
+
+
+def digest(data):
+    content = data.images.tobytes() + b"|" + data.test_images.tobytes()
+    return hashlib.sha256(content).hexdigest()[:12]

@@ -16,7 +16,18 @@ from p2pgan.errors import ConfigError, DataError
 from p2pgan.library.data import settings_of
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.images import _common_reading, named, own_images
-from tests.data.formats import FORMATS, SIDE, dicom, organs, picture, stored, volume, write
+from tests.data.formats import (
+    FORMATS,
+    SIDE,
+    dicom,
+    digest,
+    misread,
+    organs,
+    picture,
+    stored,
+    volume,
+    write,
+)
 
 SEEDS = range(2)
 PRIVATE = {"privacy.epsilon": 1.0}
@@ -147,7 +158,9 @@ def test_one_private_file_does_not_switch_the_layout(tmp_path, rng):
         (["patient{}/a", "patient{}/b"], "auto", "image"),
     ],
 )
-def test_the_unit_is_the_patient_only_if_every_image_has_an_id(tmp_path, rng, names, together, unit):
+def test_the_unit_is_the_patient_only_if_every_image_has_an_id(
+    tmp_path, rng, names, together, unit
+):
     for name in (form.format(number) for form in names for number in range(5)):
         picture(tmp_path / "scans" / f"{name}.png", stored("8-bit PNG", organs(rng, 1))[0])
     assert Read(tmp_path / "scans", **PRIVATE, **{"site.together": together}).data.unit == unit
@@ -228,7 +241,7 @@ def test_blank_slices_and_label_maps_are_counted(tmp_path, rng):
     regions = np.arange(6 * 64, dtype="i2").reshape(6, 4, SIDE).repeat(4, axis=1)
     volume(tmp_path / "scans" / "aparc+aseg.nii", regions)
     read = Read(tmp_path / "scans")
-    assert (len(read.all), "blank slices 8, masks 1" in read.said) == (16, True)
+    assert (len(read.all), "8 blank slices, 1 masks" in read.said) == (16, True)
     assert len(Read(tmp_path / "scans", **{"site.keep_blank": True}).all) == 24
 
 
@@ -276,7 +289,9 @@ def test_a_table_gives_the_split(tmp_path, rng, kind, column):
         for n in range(20)
     ]
     lines = [",".join(rows[0]), *(",".join(map(str, row.values())) for row in rows)]
-    (scans / f"metadata.{kind}").write_text("\n".join(lines if kind == "csv" else map(json.dumps, rows)))
+    (scans / f"metadata.{kind}").write_text(
+        "\n".join(lines if kind == "csv" else map(json.dumps, rows))
+    )
     read = Read(scans, **{"train.conditional": True})
     assert (counts(read), read.images.classes) == ((12, 8), ("0", "1"))
     assert counts(Read(scans, **{"site.split": "none"}))[0] > 12
@@ -327,7 +342,11 @@ def test_many_bands_need_a_choice(tmp_path, rng, compression):
     bands = stored("TIFF stack", organs(rng, 5)).transpose(1, 2, 0)
     (tmp_path / "scans").mkdir()
     for number in range(6):
-        options = {"photometric": "minisblack", "planarconfig": "contig", "compression": compression}
+        options = {
+            "photometric": "minisblack",
+            "planarconfig": "contig",
+            "compression": compression,
+        }
         tifffile.imwrite(tmp_path / "scans" / f"{number}.tif", np.roll(bands, number, 0), **options)
     with pytest.raises(DataError, match=r"5 channels.*site\.channels"):
         Read(tmp_path / "scans")
@@ -360,8 +379,27 @@ def test_check_shows_each_site_and_class_and_what_is_skipped(tmp_path, rng, monk
     for site in ("north", "south"):
         fill(tmp_path / site, rng, [f"{'ab'[n % 2]}/{n}.png" for n in range(10)])
     picture(tmp_path / "south" / "a" / "0_mask.png", np.tri(SIDE, dtype="u1"))
-    report = json.loads(CliRunner().invoke(app, ["data", "check", "north", "south", "--json"]).stdout)
+    report = json.loads(
+        CliRunner().invoke(app, ["data", "check", "north", "south", "--json"]).stdout
+    )
     assert [*rows] == ["north: a", "north: b", "south: a", "south: b", "skipped: masks"]
     assert rows["skipped: masks"].max() == 1
     assert (report["skipped"], [*report["sites"]]) == ({"masks": 1}, ["north", "south"])
     assert len(report["plan"]) == 7
+
+
+def test_a_stored_run_keeps_the_images_and_the_split_of_its_revision(tmp_path):
+    written_by_revision_4 = ["663b2182c3f6", "3fcccbf007f4"]
+    for path, right in zip(misread(tmp_path), written_by_revision_4, strict=True):
+        assert digest(Read(path, revision=4).data) == right
+        assert digest(Read(path).data) != right
+        assert digest(Read(path, revision=4).data) == right
+
+
+def test_a_stored_plan_outlasts_new_images(tmp_path, rng):
+    place = write("16-bit PNG", tmp_path / "scans", groups_of("16-bit PNG", rng))
+    first = Read(place)
+    for number, image in enumerate(1800 * organs(rng, 10)):
+        picture(place / f"new{number}.png", image.astype("u2"))
+    later = Read(place, **{"site.plan": named(first.config, first.images, print).site.plan})
+    assert (unmatched(first, later), "10 of 28 images" in later.warnings) == (0, True)

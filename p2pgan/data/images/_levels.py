@@ -116,6 +116,8 @@ def is_blank(pixels: ImagesU8) -> bool:
 def shown(values: Values, levels: Levels) -> tuple[ImagesU8, tuple[str, ...]]:
     """Converts an image to 8 bits; returns it with the keys of the notes for the user."""
     (black, white), notes = window_for(levels)
+    if values.dtype.kind == "f" and not np.isfinite(values).all():
+        notes += ("not finite",)
     scaled = (values.astype(np.float32) - black) * (255 / (white - black))
     return np.rint(np.nan_to_num(scaled).clip(0, 255)).astype(np.uint8), notes
 

@@ -90,10 +90,10 @@ def _is_label_map(volume: np.ndarray) -> bool:
 def _opened(content: bytes) -> tuple[np.ndarray, list[float], tuple[str, ...]]:
     try:
         return _volume(gzip.decompress(content) if content[0] == 0x1F else content)
-    except MemoryError:
+    except (MemoryError, UnreadableError):
         raise
     except Exception:  # noqa: BLE001 - nibabel raises many kinds for damaged files
-        raise UnreadableError("a NIfTI file that is damaged or is not grayscale", "") from None
+        raise UnreadableError("a damaged NIfTI file", "") from None
 
 
 def _earlier_slices(
@@ -123,6 +123,8 @@ def _volume(content: bytes) -> tuple[np.ndarray, list[float], tuple[str, ...]]:
 
     kind: Any = nifti2.Nifti2Image if content[4:7] == b"n+2" else nifti1.Nifti1Image
     image = kind.from_bytes(content)
+    if image.get_data_dtype().names:
+        raise UnreadableError("a NIfTI volume in color", "save its slices as PNG files")
     notes = ("volumes",) if np.prod(image.shape[3:]) > 1 else ()
     first = (*[slice(None)] * 3, *[0] * 4)[: image.ndim]
     values = np.atleast_3d(image.dataobj[first]).astype(np.float32)

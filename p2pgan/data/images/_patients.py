@@ -23,7 +23,8 @@ _BIDS: Final = re.compile(r"(?:^|/)(sub)-(?![0-9]+[_/.])([a-zA-Z0-9]+)[_/]")
 """Matches a BIDS subject whose label has letters, such as `sub-siteA03`."""
 
 _NNUNET: Final = re.compile(
-    r"(?:^|/)imagesT[rs]/([^/]+)_[0-9]{4}\.[^/]+$|(?:^|/)([^/]*[0-9][^/]*)_000[0-9]\.nii(?:\.gz)?$"
+    r"(?:^|/)imagesT[rs]/([^/]+)_[0-9]{4}\.[^/]+$"
+    r"|(?:^|/)([^/]*[-_0-9][0-9])_000[0-9]\.nii(?:\.gz)?$"
 )
 """Matches one channel of an nnU-Net case, such as `liver_012_0001.nii.gz`."""
 
@@ -47,7 +48,7 @@ class Groups(NamedTuple):
     def text(self) -> str:
         """Says where the ids come from, for the reading plan."""
         if self.together == "none":
-            return "not grouped" if any(self.sources) else "no ids are used"
+            return "images are not grouped" if any(self.sources) else "no ids are known"
         sources = " and ".join(sorted({*self.sources} - {""}))
         if all(self.sources):
             return f"from {sources}"

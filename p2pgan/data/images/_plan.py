@@ -176,12 +176,11 @@ def _levels_text(reading: Reading) -> str:
     if given := window_of(rules.window):
         return f"{window_text(given)}, as set"
     for kind in kinds:
-        if rules.window == "each" or (rules.is_private and kind not in reading.plan.windows):
-            text = "each image on its own"
-        elif window := reading.plan.windows.get(kind):
+        text = "each image on its own"
+        if rules.window == "auto" and (window := reading.plan.windows.get(kind)):
             text = f"{window_text(window)}, {_reason(reading, kind, window)}"
-        else:
-            text = "each image on its own"
+        elif kind == "ct":
+            text = f"as each file declares, or else {window_text(CT_WINDOWS['ct'])}"
         parts.append(f"{_NAMES[kind]}: {_OWN_WINDOWS.get(kind, text)}")
     return "; ".join(parts)
 
@@ -226,7 +225,9 @@ def misfits(reading: Reading, shape: tuple[int, int, int]) -> list[str]:
             lines.append("these images are gray, but the run makes color images")
     if 2 * max(height, width) <= min(shape[1:]):
         lines.append(f"the images are enlarged from {width} x {height} to {shape[2]} x {shape[1]}")
-    alone = [kind for kind in _kinds(reading) if kind not in {*reading.plan.windows, "windowed"}]
+    alone = {*_kinds(reading)} - {*reading.plan.windows, "windowed", "ct"}
+    if rules.is_private and len({one.declared for file in found.levels for one in file}) > 1:
+        alone.add("ct")
     if rules.is_private and rules.window == "auto" and alone:
         lines.append(
             "a private run scales each image on its own, so equal values may get different grays; "
@@ -234,6 +235,8 @@ def misfits(reading: Reading, shape: tuple[int, int, int]) -> list[str]:
         )
     if rules.window != "auto" and not found.levels:
         lines.append("`site.window` has no effect, as no image has more than 8 bits")
+    if rules.axis != "auto" and not (found.planes or found.levels):
+        lines.append("`site.axis` has no effect, as no file is a volume or a slice of one")
     if rules.channels and not found.with_channels:
         lines.append("`site.channels` has no effect, as no file is a TIFF file with channels")
     return [f"warning: {line}" for line in lines]

@@ -129,6 +129,8 @@ def of_files(tree: ImageTree, kept: Path | None, *, counts_color: bool = False) 
     if cache and fresh != known:
         with suppress(DataError), made_whole(cache, DataError) as part, private(part) as out:
             out.write(msgspec.msgpack.encode(fresh))
+        for other in {*cache.parent.glob("*.facts")} - {cache}:  # they may name removed files
+            other.unlink(missing_ok=True)
     return found
 
 

@@ -46,8 +46,10 @@ def frames(file: IO[bytes]) -> list[DicomFrame] | None:
     Raises:
         UnreadableError: if it is damaged or too large, or needs a decoder or a choice of channels.
     """
+    problem = _pillow_problem(file)
     if not is_installed():
-        _check_plain(file)
+        if problem:
+            raise UnreadableError(problem, INSTALL)
         return None
     import tifffile
 
@@ -55,12 +57,12 @@ def frames(file: IO[bytes]) -> list[DicomFrame] | None:
     try:
         with tifffile.TiffFile(file, name="image.tif", _multifile=False) as tiff:
             stacks = [one for one in tiff.series if not one.keyframe.is_reduced]
-            stacks = stacks if any(map(_is_scientific, stacks)) else []
+            stacks = stacks if problem or any(map(_is_scientific, stacks)) else []
             return [frame for one in stacks for frame in _frames(one, file)] or None
     except (UnreadableError, MemoryError):
         raise
     except Exception as error:  # noqa: BLE001 - tifffile raises many kinds for damaged files
-        if not stacks or stacks[0].keyframe.photometric == _RGB:
+        if not stacks or (not problem and stacks[0].keyframe.photometric == _RGB):
             return None
         if "imagecodecs" in str(error):
             hint = "`pip install imagecodecs` has one"
@@ -68,14 +70,19 @@ def frames(file: IO[bytes]) -> list[DicomFrame] | None:
         raise UnreadableError("a damaged file", "") from None
 
 
-def _check_plain(file: IO[bytes]) -> None:
+def _pillow_problem(file: IO[bytes]) -> str:
+    """Returns why Pillow cannot read a TIFF file rightly, or "". It rewinds the file."""
     try:
         with Image.open(file) as opened:
             about = str(getattr(opened, "tag_v2", {}).get(_DESCRIPTION, ""))
-            if len(opened.getbands()) == 1 and _CHANNELS.search(about):
-                raise UnreadableError("a TIFF file whose pages are channels", INSTALL)
+            has_channels = len(opened.getbands()) == 1 and _CHANNELS.search(about)
+            return "a TIFF file whose pages are channels" if has_channels else ""
     except UnidentifiedImageError:
-        raise UnreadableError("a kind of TIFF file that needs tifffile", INSTALL) from None
+        return "a kind of TIFF file that needs tifffile"
+    except Image.DecompressionBombError:  # reading the file reports it
+        return ""
+    finally:
+        file.seek(0)
 
 
 def _is_scientific(stack: Any) -> bool:

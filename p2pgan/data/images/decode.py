@@ -225,6 +225,8 @@ def _pages(path: Path, file: IO[bytes], shape: tuple[int, int, int], name: str) 
     if (scans := _scans(path, file)) is None:
         with Image.open(file) as opened:
             pages = [_page(frame, shape) for frame in _frames(opened)]
+            if opened.format not in ("TIFF", "MPO") and getattr(opened, "is_animated", False):
+                pages = [replace(pages[0], notes=(*pages[0].notes, "animated"))]
         return _as_one(pages, name) if RULES.get().is_planned else tuple(pages)
     pages = []
     for frame in scans:

@@ -61,6 +61,8 @@ _NOTES: Final = {
     "empty": "warning: {} are blank or nearly black, and are trained on",
     "labels": "warning: {} are from volumes of flat regions, as segmentations are",
     "channels": "{} are made of their files' channels, as red, green and blue (`site.channels`)",
+    "not finite": "warning: {} have pixels that are NaN, which become black, or infinite",
+    "animated": "warning: {} are the first frames of animations, whose other frames are not read",
     "clipped": "warning: {} exceed the window, and are clipped (`site.window`)",
     "own window": "warning: {} lie far outside the window, and each is scaled on its own",
     "other window": "warning: {} name another window than the one that all CT gets (`site.window`)",

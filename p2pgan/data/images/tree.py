@@ -250,7 +250,7 @@ def _is_mask(file: ImageEntry, read: Callable[[], bytes]) -> bool:
         return False
     if is_volume and rules.is_planned and rules.is_private and not rules.has_whole_files:
         # One slice must not decide about the others, so the name alone does.
-        return bool(_MASK.search("/".join(file.inside[-2:])))
+        return bool(_MASK.search("/".join(file.inside[-2:])) or _LABEL_MAP.search(file.inside[-1]))
     if key not in _KNOWN_MASKS:
         _KNOWN_MASKS[key] = is_volume and _nifti.is_mask(read)
         with suppress(*_UNREADABLE), Image.open(io.BytesIO(read())) as image:
