@@ -11,7 +11,7 @@ from p2pgan.cli.options import ForceOption, JsonOption, _images_path
 from p2pgan.cli.runs import run_argument
 from p2pgan.cli.terminal import print_json, say
 from p2pgan.config.training import SAMPLES_MAX
-from p2pgan.errors import ConfigError
+from p2pgan.errors import ConfigError, unknown_name
 from p2pgan.run.own_code.loading import admit
 from p2pgan.text.escaping import printable
 from p2pgan.user_code import is_own
@@ -19,6 +19,11 @@ from p2pgan.user_code import is_own
 if TYPE_CHECKING:
     from p2pgan.gan.sampler import Sampler
     from p2pgan.run.results.saved import Run
+
+_FAILING = {"leak": ("leak",), "inconclusive": ("leak", "inconclusive")}
+"""The outcomes of an audit that fail, by the value of `--fail-on`."""
+
+_EXIT_AUDIT_FAILED = 3
 
 RunArgument = Annotated[Path, run_argument("A run directory.")]
 ModelOption = Annotated[
@@ -369,6 +374,14 @@ def audit(
     show_real: Annotated[
         bool, typer.Option("--show-real", help="Show the real images that samples are closest to.")
     ] = False,
+    fail_on: Annotated[
+        str | None,
+        typer.Option(
+            metavar="leak|inconclusive",
+            autocompletion=lambda: [*_FAILING],
+            help="Exit with status 3 on a leak, or also if the audit cannot tell.",
+        ),
+    ] = None,
     model: ModelOption = None,
     force: ForceOption = False,
     json: JsonOption = False,
@@ -385,6 +398,8 @@ def audit(
     from p2pgan.library.evaluation import Evaluation
     from p2pgan.library.generators import check_file, choose
 
+    if fail_on is not None and fail_on not in _FAILING:
+        raise unknown_name(ConfigError, "an outcome", fail_on, _FAILING, "--fail-on")
     check_file(out, ".html", "--out", force=force)
     check_file(out.with_suffix(".json"), ".json", "--out", force=force)
     opened = open_run(run, model, checkpoint)
@@ -393,7 +408,10 @@ def audit(
     if json:
         print_json(document)
     else:
-        typer.echo(f"{document['verdict']}\n{out}, {out.with_suffix('.json')}")
+        lines = [document["verdict"], *map(printable, document["answers"]["reasons"])]
+        typer.echo("\n".join([*lines, f"{out}, {out.with_suffix('.json')}"]))
+    if document["outcome"] in _FAILING.get(fail_on or "", ()):
+        raise typer.Exit(_EXIT_AUDIT_FAILED)
 
 
 def personalise(

@@ -2,7 +2,7 @@
 
 import base64
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
@@ -13,27 +13,39 @@ import torch
 
 from p2pgan import __version__
 from p2pgan.daemon.network.keys import Keyring, folder_of
-from p2pgan.data.datasets import OWN, Dataset
+from p2pgan.data.datasets import Dataset
 from p2pgan.data.images.cache import private
 from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import P2PGanError, RecordError
 from p2pgan.files import made_whole, write_atomic
-from p2pgan.gan.scoring.leaks import Attack
+from p2pgan.gan.sampler import Sampler, Shares, even_shares
+from p2pgan.gan.scoring._copies import FoundCopies
+from p2pgan.gan.scoring.leaks import CONTROLS_MIN, Attack, Estimate
 from p2pgan.gan.scoring.scorer import load_scorer
 from p2pgan.inspect.report.page import filled
 from p2pgan.library.evaluation import Evaluation
 from p2pgan.library.paths import data_dir
 from p2pgan.mixing.algorithms import ALGORITHMS, algorithm
-from p2pgan.pixels import to_float
+from p2pgan.pixels import ImagesU8, to_float, to_uint8
 from p2pgan.record import schema
 from p2pgan.record.rundir import records_of, to_json
-from p2pgan.run.results.audit import Auditor, attack_on_discriminator
-from p2pgan.run.results.export import digest_of, privacy_of
+from p2pgan.run.results._audit_answers import answers
+from p2pgan.run.results._audited_sites import Subject, audited_sites
+from p2pgan.run.results._worth import Worth, known_classes
+from p2pgan.run.results.audit import Auditor, Row, attack_on_discriminator
+from p2pgan.run.results.export import _audit_of, _guarantee_here, digest_of, privacy_of
 from p2pgan.run.results.saved import Run
+from p2pgan.run.scoring import spread_out
 from p2pgan.study.folder import StudyFolder
+from p2pgan.text.wording import count_text
 from p2pgan.types import COORDINATOR
 
-_SAMPLES, _SHOWN = 800, 16
+_SAMPLES, _SAMPLES_MIN, _SAMPLES_MAX, _SHOWN = 2000, 500, 20_000, 16
+"""The samples of one part of the generator, their least number, the most for all parts together,
+and the samples in a row of a picture."""
+
+_WORTH_MAX: Final = 10
+"""The most shards of one data set for which classifiers are trained."""
 
 _IN_WORDS: Final = {
     "G": "the generator's weights",
@@ -42,11 +54,15 @@ _IN_WORDS: Final = {
     "sums": "masked statistics of held-out images",
     "images": "generated images",
     "masked": "masked weights",
+    "progress": "name, address, progress and votes",
 }
+
+_GENERATED: Final = "Generated images"
+_REAL: Final = "The closest samples, above their nearest REAL training images"
 
 _VERDICTS: Final = {
     "leak": "Do not release this generator: the checks have found a leak.",
-    "inconclusive": "The checks have found no leak, but some were too weak to find a planted one.",
+    "inconclusive": "The audit cannot tell whether this generator leaks: its checks were too weak.",
     "no leak found": "The checks have found no leak. That is no proof that there is none.",
 }
 
@@ -61,68 +77,169 @@ def audit(evaluation: Evaluation, out: Path, *, shows_real: bool = False) -> dic
         P2PGanError: if the site's images are not here, or a file cannot be written.
     """
     run, (node,) = evaluation.run, evaluation.choice.nodes
-    sampler, data = evaluation.subjects()
-    scorer = load_scorer(run.config.scorer, torch.device("cpu"))
-    run.say("comparing samples with the real images, and training three small classifiers")
-    auditor = Auditor(sampler, data, scorer, evaluation.samples or _SAMPLES)
-    copies, left = auditor.copies(), _what_left(run, node)
-    attacks = [_row(*one) for one in auditor.attacks_on_samples()]
+    sampler = run.sampler([node], run.config.seed)
+    subject = audited_sites(run, node, sampler, evaluation.data, data_dir())
+    run.say("comparing samples with the real images, and training small classifiers")
+    sites, pictures = _checked(evaluation, sampler, subject)
+    worst, left = min(sites, key=_severity), _what_left(run, node, subject.names)
     is_split = run.config.algorithm in ALGORITHMS and algorithm(run.config.algorithm).is_split
-    if is_split or any(
-        _IN_WORDS[kind] in row["what"] for row in left for kind in ("D", "feedback")
-    ):
-        attacks.append(_of_discriminator(evaluation, node))
-    outcomes = {row["outcome"] for row in attacks}
-    outcomes |= {"leak" for one in copies.values() if one.are_many}
-    outcome = next(one for one in _VERDICTS if one in outcomes)
+    sent = " ".join(row["what"] for row in left)
+    of_weights = []
+    if is_split or _IN_WORDS["D"] in sent or _IN_WORDS["feedback"] in sent:
+        of_weights.append(_of_discriminator(evaluation, node))
+    outcome = min([worst, *of_weights], key=_severity)["outcome"]
     verdict = {
         "outcome": outcome,
         "verdict": _VERDICTS[outcome],
         "digest": digest_of(run.checkpoint(node).generator),
+        "scope": "all sites" if subject.is_complete else "one site",
     }
-    worth = auditor.worth()
+    data, here = subject.data, _guarantee_here(run)
+    worth, worth_by_site = _worth(sampler, subject)
     document: dict[str, Any] = {
         **verdict,
         "run": run.directory.path.resolve().name,
         "node": node,
+        "site": subject.names.get(node, node),
         "model": run.model.name,
         "p2pgan": __version__,
         "images": {"training": len(data.images), "held_out": len(data.test_images)},
-        "is_pooled": run.config.dataset != OWN and evaluation.data is None,
-        "has_patients": run.config.site._names_groups,
+        "is_pooled": subject.is_complete,
+        "has_patients": data.patients is not None,
         "scorer": run.config.scorer,
-        "quality": [*auditor.quality(run.class_names or data.class_names)],
-        "worth": worth and {name: one._asdict() for name, one in worth.items()},
-        "copies": {
-            space: {
-                "samples": one.images,
-                "near": one.near,
-                "compared": one.training,
-                "many": one.are_many,
-            }
-            for space, one in copies.items()
-        },
-        "attacks": attacks,
+        "quality": worst["quality"],
+        "copies": worst["copies"],
+        "attacks": worst["attacks"] + of_weights,
+        "discriminator": of_weights,
+        "sites": sites,
+        "worth": worth,
+        "worth_by_site": worth_by_site,
         "left": left,
         "privacy": privacy_of(run),
+        "site_privacy": msgspec.to_builtins(here),
     }
-    # A generator that copies would show real images in its samples.
-    pictures = (
-        dict(_pictures(auditor, data, shows_real=shows_real))
-        if shows_real or outcome != "leak"
-        else {}
-    )
+    document["answers"] = answers(document)
+    if not shows_real:  # a generator that copies would show real images in its samples
+        pictures = {} if outcome == "leak" else {_GENERATED: pictures[_GENERATED]}
+    sheets = {title: _sheet(images) for title, images in pictures.items()}
     with (
         made_whole(out, RecordError) as part,
         private(part) if shows_real else part.open("wb") as file,
     ):
-        file.write(filled("audit.html", **document, pictures=pictures).encode())
+        file.write(filled("audit.html", **document, pictures=sheets).encode())
     write_atomic(out.with_suffix(".json"), to_json(document).encode(), RecordError)
-    with suppress(RecordError):  # a run that cannot be written can still be audited
-        write_atomic(
-            run.file(node).with_name("audit.json"), msgspec.json.encode(verdict), RecordError
-        )
+    _store(run, node, verdict)
     return document
+
+
+def _severity(row: Row) -> int:
+    return [*_VERDICTS].index(row["outcome"])
+
+
+def _store(run: Run, node: str, verdict: Row) -> None:
+    """Stores a verdict for exports, unless it is about one site and a worse one is stored."""
+    before = _audit_of(run, node, verdict["digest"]) or {}
+    is_partial = verdict["scope"] == "one site" and "scope" in before
+    if is_partial and before.get("outcome") == "leak":
+        return
+    with suppress(RecordError):  # a run that cannot be written can still be audited
+        path = run.file(node).with_name("audit.json")
+        write_atomic(path, msgspec.json.encode(verdict), RecordError)
+
+
+def _checked(
+    evaluation: Evaluation, whole: Sampler, subject: Subject
+) -> tuple[list[Row], dict[str, ImagesU8]]:
+    """Checks each site for leaks. Returns its findings, and the pictures of the page by title."""
+    scorer = load_scorer(evaluation.run.config.scorer, torch.device("cpu"))
+    parts = sum(len(site.sampler.generators) for site in subject.sites)
+    each = evaluation.samples or max(_SAMPLES_MIN, min(_SAMPLES, _SAMPLES_MAX // parts))
+    mixed = _of_all_classes(whole, max(2 * _SHOWN, each // 4))
+    rows, closest = [], []
+    for site in subject.sites:
+        count = each * len(site.sampler.generators)
+        auditor = Auditor(site.sampler, site.data, scorer, count, mixed, len(subject.sites))
+        rows.append({"name": site.name, **_findings(auditor, site.data, subject.classes)})
+        closest.append(auditor._closest(_SHOWN))
+    pairs = closest[rows.index(min(rows, key=_severity))]
+    shown = mixed[np.linspace(0, len(mixed) - 1, 2 * _SHOWN, dtype=int)]
+    return rows, {_GENERATED: shown, _REAL: np.concatenate(pairs)}
+
+
+def _of_all_classes(sampler: Sampler, count: int) -> ImagesU8:
+    """Returns `count` samples, with equally many of each class, so that rare ones are searched."""
+    wanted: Shares = {None: count}
+    if labels := known_classes(sampler):
+        wanted = dict(zip(labels, even_shares(count, len(labels)), strict=True))
+    return np.concatenate([to_uint8(part) for _, part in sampler.labelled(wanted)])
+
+
+def _findings(auditor: Auditor, data: Dataset, classes: tuple[str, ...]) -> Row:
+    """Returns one site's outcome, with the reason if it is inconclusive, and the measurements.
+
+    The search for copies finds far smaller leaks than the attacks on samples do, so it alone
+    decides whether the checks were strong enough.
+    """
+    copies = auditor.copies()
+    attacks = [_row(*one) for one in auditor.attacks_on_samples()]
+    finds_planted, controls = auditor._finds_planted_copies(), attacks[0]["controls"]
+    outcome, reason = "no leak found", None
+    if any(one.are_many for one in copies.values()) or "leak" in [a["outcome"] for a in attacks]:
+        outcome = "leak"
+    elif controls < CONTROLS_MIN:
+        held_out = count_text(
+            controls, f"held-out {'image' if data.patients is None else 'patient'}"
+        )
+        outcome = "inconclusive"
+        reason = f"only {held_out} can be compared, and the checks need {CONTROLS_MIN}"
+    elif not finds_planted:
+        outcome, reason = "inconclusive", "the search for copies has missed a planted leak"
+    return {
+        "outcome": outcome,
+        "reason": reason,
+        "images": {"training": len(data.images), "held_out": len(data.test_images)},
+        "quality": [*auditor.quality(classes)],
+        "copies": {space: _copies_row(one) for space, one in copies.items()},
+        "finds_planted": finds_planted,
+        "attacks": attacks,
+    }
+
+
+def _copies_row(found: FoundCopies) -> Row:
+    return {
+        "samples": found.images,
+        "compared": found.training,
+        "exact": found.exact,
+        "exact_threshold": found.exact_threshold,
+        "near": found.near,
+        "threshold": found.threshold,
+        "limit": found.limit,
+        "calibrated_on": found.tests,
+        "many": found.are_many,
+    }
+
+
+def _worth(sampler: Sampler, subject: Subject) -> tuple[Row | None, list[Row]]:
+    """Returns the classifiers' accuracies for all audited images together, and for each site.
+
+    A site's classifiers are tested on its own held-out images, and on those of all sites.
+    """
+    worth = Worth.of(sampler, subject.data)
+    if worth is None:
+        return None, []
+    pooled = _plain(worth.accuracies(subject.data)[0])
+    if len(subject.owners) < 2:
+        return pooled, [{"name": subject.sites[0].name, "own": pooled, "all": None}]
+    names = [*subject.owners]
+    rows = []
+    for name in names if subject.has_own_images else spread_out(names, _WORTH_MAX):
+        own, everywhere = map(_plain, worth.accuracies(subject.owners[name]()))
+        rows.append({"name": name, "own": own, "all": everywhere})
+    return pooled, rows
+
+
+def _plain(accuracies: dict[str, Estimate]) -> Row:
+    return {name: one._asdict() for name, one in accuracies.items()}
 
 
 def _row(name: str, found: Attack, planted: Attack | None) -> dict[str, Any]:
@@ -144,10 +261,11 @@ def _of_discriminator(evaluation: Evaluation, node: str) -> dict[str, Any]:
     return _row(name, *attack_on_discriminator(plan, node, vector_P))
 
 
-def _what_left(run: Run, node: str) -> list[dict[str, Any]]:
+def _what_left(run: Run, node: str, names: Mapping[str, str]) -> list[dict[str, Any]]:
     """Returns what a node has sent to others, according to its log.
 
     Each row has the receiver, its public key, the kind of content and the number of bytes.
+    `names` has the name of each node's site.
     """
     sent, nets = Counter[tuple[str, str]](), {net for group in _groups(run) for net in group}
     logged, counted = Counter[str](), Counter[str]()
@@ -168,12 +286,17 @@ def _what_left(run: Run, node: str) -> list[dict[str, Any]]:
     for kind, size in (counted - logged).items():  # traffic without `VectorSent` records
         kind, _, peer = kind.partition(" to ")
         what = _IN_WORDS.get(kind, f"messages of the kind `{kind}`")
-        if kind in ("study", "mix", "update", "move", "swap", "pair", "answer", "mass"):
+        if kind in ("study", "mix", "adopt", "update", "move", "swap", "pair", "answer", "mass"):
             what = " and ".join([*(_IN_WORDS[net] for net in sorted(nets)), "progress"])
         sent[peer, what] += size
     keys = _keys(run, node, {peer for peer, _ in sent})
     return [
-        {"to": peer or "neighbors", "key": keys.get(peer), "what": what, "bytes": size}
+        {
+            "to": names.get(peer, peer) or "neighbors",
+            "key": keys.get(peer),
+            "what": what,
+            "bytes": size,
+        }
         for (peer, what), size in sorted(sent.items())
     ]
 
@@ -198,14 +321,5 @@ def _keys(run: Run, node: str, peers: set[str]) -> dict[str, str]:
     return {}
 
 
-def _pictures(auditor: Auditor, data: Dataset, *, shows_real: bool) -> Iterator[tuple[str, str]]:
-    sheets = {"Generated images": auditor.samples[: 2 * _SHOWN]}
-    if shows_real:
-        distances, places = auditor.nearest["samples"]
-        closest = distances.argsort()[:_SHOWN].numpy()
-        pairs = [auditor.samples[closest], data.images[places[closest].numpy()]]
-        sheets["The closest samples, above their nearest REAL training images"] = np.concatenate(
-            pairs
-        )
-    for title, images in sheets.items():
-        yield title, base64.b64encode(png_sheet(to_float(images), -(-len(images) // 2))).decode()
+def _sheet(images: ImagesU8) -> str:
+    return base64.b64encode(png_sheet(to_float(images), -(-len(images) // 2))).decode()

@@ -109,10 +109,10 @@ def train_sites(
         raise ConfigError(expected="a GAN", got=f"`{config.model}`", at="model", hint=hint)
     if config.privacy.is_on and (minutes or config.model is None):
         raise ConfigError(
-            message="differentially private training needs a named model and a fixed number of "
-            "iterations instead of a time limit, so that its ε can be computed",
+            message="these settings select DP-SGD, which needs a fixed number of iterations "
+            "instead of a time limit, so that its ε can be computed",
             at="privacy",
-            hint="give both, such as `--set model=cnn-mnist-small -i 3000`",
+            hint="give one, such as `-i 3000`, or set only `privacy.epsilon` for a better model",
         )
     forecast, iterations = survey_run(config, say), None
     if minutes:

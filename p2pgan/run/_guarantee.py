@@ -118,18 +118,21 @@ def promised(plan: Experiment, node: str | None = None) -> Guarantee | None:
     epsilon = plan.price.epsilon(min(map(plan.units, nodes)), config.iterations)
     if not plan.price.is_once:  # steps that are repeated after a crash may use the whole budget
         epsilon = config.privacy.budget or epsilon
-    return described(config, epsilon, unit_in(plan.dataset))
+    return described(config, epsilon, unit_in(config, plan.dataset))
 
 
-def unit_in(data: Dataset) -> Unit:
+def unit_in(config: RunConfig, data: Dataset) -> Unit:
     """Returns the unit into which all images of `data` are grouped."""
-    return "image" if data.patients is None else "patient"
+    if data.unit == "patient":
+        return "patient"
+    # Up to revision 4, the pages of a file without an id may have been units of their own.
+    return "file" if data.unit == "file" and config.revision >= 5 else "image"
 
 
 def check_unit(config: RunConfig, data: Dataset) -> None:
     """Refuses a new private run whose images do not all belong to a unit of the kind asked for."""
     together = config.site.together
-    if config.revision >= 5 and _is_weaker_unit(unit_in(data), unit_of(together)):
+    if config.revision >= 5 and _is_weaker_unit(unit_in(config, data), unit_of(together)):
         raise ConfigError(
             message=f"differential privacy cannot protect every {unit_of(together)}, because "
             f"`site.together={together}` finds no id for some of the images",

@@ -222,8 +222,10 @@ def _for_privacy(
     if not values and config.model is None:
         values = _for_dp_sgd(config, sites, data_dir)
     choices = []
-    if sites and "model" in values:
-        choices += ["color"] if config.size else ["size", "color"]
+    if sites and "model" in values and not config.size:
+        choices.append("size")
+    if sites and "model" in values and config.site.color == "auto":
+        choices.append("color")
     if sites and not config.classes and values.keys() & {"train.conditional", "classes"}:
         choices.append("classes")
     return values | {"privacy.from_images": choices} if choices else values

@@ -15,6 +15,7 @@ from p2pgan.gan.scoring.scorer import load_scorer
 from p2pgan.pixels import to_float
 from p2pgan.run.results.audit import Auditor
 from tests.sites import digits, write_sites
+from tools.studies.audit import patterns
 
 
 def done(command):
@@ -81,6 +82,7 @@ def test_the_page_and_the_export_carry_the_verdict(tmp_path, monkeypatch, more):
     assert found == json.loads((tmp_path / "audit.json").read_text())
     assert found["outcome"] != "leak"
     assert found["worth"].keys() == {"own images", "samples", "both"}
+    assert {one["name"] for one in found["worth_by_site"]} == {"a", "<b>"}
     assert (len(found["attacks"]), bool(found["privacy"])) == (
         (2, True) if "privacy" in more else (3, False)
     )
@@ -91,3 +93,23 @@ def test_the_page_and_the_export_carry_the_verdict(tmp_path, monkeypatch, more):
     done("audit run --show-real --out real.html")
     assert "REAL" in (tmp_path / "real.html").read_text()
     assert (tmp_path / "real.html").stat().st_mode & 0o077 == 0
+
+
+def test_a_small_site_is_audited_by_its_own_part_and_a_script_can_gate_on_it(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    images = patterns(np.random.default_rng(0).standard_normal((2200, 25)))[:, 0]
+    (tmp_path / "sites").mkdir()
+    np.savez("sites/small.npz", x_train=images[:12], x_test=images[12:150])
+    np.savez("sites/large.npz", x_train=images[160:], x_test=images[150:160])
+    monkeypatch.setattr("p2pgan.library.audit._SAMPLES", 500)
+    quick = "--no-pictures --set score.samples=20 --set score.scorer=random"
+    done(f"simulate --dataset sites:sites --out run --set privacy.epsilon=1000 {quick}")
+    result = CliRunner().invoke(app, ["audit", "run", "--fail-on", "leak"])
+    assert (result.exit_code, "`small`" in result.stdout) == (3, True), result.output
+    sites = json.loads((tmp_path / "audit.json").read_text())["sites"]
+    assert {one["name"]: one["outcome"] for one in sites} == {
+        "small": "leak",
+        "large": "inconclusive",
+    }
+    done("export run --out g.safetensors")
+    assert "small" not in (tmp_path / "g.json").read_text()

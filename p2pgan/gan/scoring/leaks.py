@@ -1,9 +1,8 @@
 """Measures what a generator leaks: copies of training images, and membership in the training set.
 
-Shape letters: K query images, M images that are searched, J candidates.
+Shape letters: K query images, M images that are searched.
 """
 
-import itertools
 import math
 from typing import Final, Literal, NamedTuple
 
@@ -12,15 +11,20 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
+from p2pgan.gan.scoring._copies import FALSE_ALARM, Search, chance_of
 from p2pgan.gan.scoring.merit import recognition
 from p2pgan.pixels import ImagesU8, to_float
 
-_SIDE, _SHIFT, _CANDIDATES = 32, 3, 4
-"""The largest side at which images are compared, the largest shift in pixels, and the number of
-candidates per search."""
+_SIDE: Final = 32
+"""The largest side at which images are compared."""
+
+CONTROLS_MIN: Final = 20
+"""The fewest held-out patients with which an attack that fails says anything."""
 
 _Z: Final = 1.96
 FALSE_ALARMS: Final = 0.01
+_AUC_MIN: Final = 0.52
+"""An AUC up to this is no leak, since two sets of real images may differ that much."""
 
 
 class Estimate(NamedTuple):
@@ -53,45 +57,10 @@ def thumbnails(images: ImagesU8) -> Tensor:
 def pixel_distances(images_KCHW: Tensor, among_MCHW: Tensor) -> tuple[Tensor, Tensor]:
     """Finds the nearest image in `among_MCHW` for each of `images_KCHW`, allowing flips and shifts.
 
-    Returns the Euclidean distances and the indices. The search is approximate: low-resolution
-    versions select a few candidates, which are then compared at every small shift.
+    Returns the Euclidean distances, without the borders that a shift may change, and the indices.
     """
-    height, width = images_KCHW.shape[2:]
-    shift = min(_SHIFT, min(height, width) // 8)
-    blurred_MD = functional.adaptive_avg_pool2d(among_MCHW, 8).flatten(1)
-    offsets = [*itertools.product(range(2 * shift + 1), repeat=2)]
-    distances, places = [], []
-    for part in torch.split(images_KCHW, 100):
-        exact, chosen = [], []
-        for flipped in (part, part.flip(3), part.flip(2), part.flip(2, 3)):
-            padded = functional.pad(flipped, [shift] * 4, mode="replicate")
-            moved = torch.stack([padded[..., y : y + height, x : x + width] for y, x in offsets], 1)
-            corners = moved[
-                :,
-                sorted(
-                    {
-                        0,
-                        shift,
-                        2 * shift,
-                        len(offsets) // 2,
-                        len(offsets) - 1 - 2 * shift,
-                        len(offsets) - 1 - shift,
-                        len(offsets) - 1,
-                    }
-                ),
-            ]
-            rough = torch.cdist(
-                functional.adaptive_avg_pool2d(corners.flatten(0, 1), 8).flatten(1), blurred_MD
-            )
-            near_KJ = rough.topk(min(_CANDIDATES, len(blurred_MD)), largest=False).indices.view(
-                len(part), -1
-            )
-            exact.append(torch.cdist(moved.flatten(2), among_MCHW[near_KJ].flatten(2)).amin(1))
-            chosen.append(near_KJ)
-        least_K, best_K = torch.cat(exact, 1).min(1)
-        distances.append(least_K)
-        places.append(torch.cat(chosen, 1).gather(1, best_K[:, None])[:, 0])
-    return torch.cat(distances).double(), torch.cat(places)
+    found = Search(among_MCHW, torch.arange(len(among_MCHW))).matches(images_KCHW)
+    return found.distances_K, found.places_K
 
 
 class Attack(NamedTuple):
@@ -102,42 +71,49 @@ class Attack(NamedTuple):
     hits: Estimate
     """The true-positive rate at a false-positive rate of `FALSE_ALARMS`."""
     controls: int
+    chance: float = 0.0
+    """The probability that blind guessing does as well by the AUC, or by the hits."""
 
     @classmethod
-    def of(cls, members_K: Tensor, controls_M: Tensor) -> "Attack":
+    def of(cls, members_K: Tensor, controls_M: Tensor, sites: int = 1) -> "Attack":
         """Measures how well an attack's scores separate training images from held-out ones.
 
-        `members_K` holds the scores of training images, and `controls_M` those of held-out images.
+        `members_K` holds the scores of training images, and `controls_M` those of held-out images,
+        one for each patient. `chance` allows for the same attack at this number of `sites`.
 
         The AUC's interval follows Hanley and McNeil (1982).
         """
         members, controls = len(members_K), len(controls_M)
+        if not members or not controls:
+            return cls(Estimate(0.5, 0, 1), Estimate(0, 0, 1), controls, 1.0)
         (auc,) = recognition(
             members_K.contiguous(), torch.zeros(members, dtype=torch.int64), controls_M, 1
         )
         spread = auc * (1 - auc) + (members - 1) * (auc / (2 - auc) - auc**2)
         spread += (controls - 1) * (2 * auc**2 / (1 + auc) - auc**2)
         half = _Z * math.sqrt(max(0, spread) / (members * controls))
-        threshold = controls_M.sort(descending=True).values[int(FALSE_ALARMS * controls)]
-        hits = Estimate.of_share(int((members_K > threshold).sum()), members)
-        return cls(Estimate(auc, max(0, auc - half), min(1, auc + half)), hits, controls)
+        rank = int(FALSE_ALARMS * controls) + 1
+        hits = int((members_K > controls_M.sort(descending=True).values[rank - 1]).sum())
+        interval = Estimate(auc, max(0, auc - half), min(1, auc + half))
+        chance = float(chance_of(members, rank, controls)[hits])
+        if interval.low > _AUC_MIN:  # by Mann and Whitney's test
+            deviation = math.sqrt((members + controls + 1) / (12 * members * controls))
+            chance = min(chance, math.erfc((auc - 0.5) / deviation / math.sqrt(2)) / 2)
+        return cls(interval, Estimate.of_share(hits, members), controls, min(1, chance * sites))
 
     @property
     def succeeds(self) -> bool:
-        """Whether the attack identifies training images significantly better than chance.
-
-        The thresholds leave a margin, since several attacks are tried and held-out images may be
-        few.
-        """
-        alarms = Estimate.of_share(int(FALSE_ALARMS * self.controls), self.controls)
-        return self.auc.low > 0.52 or self.hits.low > alarms.high
+        """Whether the attack identifies training images significantly better than chance."""
+        return self.chance < FALSE_ALARM
 
     def outcome(self, planted: "Attack | None") -> Literal["leak", "no leak found", "inconclusive"]:
         """Returns "leak" if this attack succeeds, and otherwise whether its failure means anything.
 
         `planted` is the same attack on a deliberately leaky control. The verdict is "no leak found"
-        if that one succeeds, and "inconclusive" otherwise.
+        if that one succeeds with enough held-out patients, and "inconclusive" otherwise.
         """
         if self.succeeds:
             return "leak"
-        return "no leak found" if planted is not None and planted.succeeds else "inconclusive"
+        if planted is None or not planted.succeeds or self.controls < CONTROLS_MIN:
+            return "inconclusive"
+        return "no leak found"

@@ -1,8 +1,12 @@
 """Measures a generator against one site's images, for the page of `p2pgan audit`.
 
-Shape letters: K generated images, M real ones, F features.
+Every test takes one image of each patient, because the slices of a patient are no independent
+evidence.
+
+Shape letters: K generated images, M real ones, F features, D pixels.
 """
 
+import math
 import time
 from collections.abc import Iterator
 from contextlib import suppress
@@ -18,36 +22,66 @@ from p2pgan.data.datasets import Dataset
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.sampler import Sampler
 from p2pgan.gan.scoring import merit
-from p2pgan.gan.scoring.leaks import Attack, Estimate, pixel_distances, thumbnails
-from p2pgan.gan.scoring.quality import Copies, Manifold, are_held_out, precision_recall
+from p2pgan.gan.scoring._copies import (
+    FALSE_ALARM,
+    FoundCopies,
+    Matches,
+    Search,
+    are_blank,
+    are_duplicates,
+    feature_ratios,
+)
+from p2pgan.gan.scoring.leaks import Attack, Estimate, thumbnails
+from p2pgan.gan.scoring.quality import Manifold, precision_recall
 from p2pgan.gan.scoring.scorer import Scorer
 from p2pgan.gan.scoring.scores import activations
-from p2pgan.gan.scoring.utility import Labels, guesses, trained_classifier
+from p2pgan.gan.scoring.utility import Labels
 from p2pgan.pixels import ImagesU8, to_float, to_uint8
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.results._worth import Worth, held_out_patients
 from p2pgan.run.results.evaluation import synthetic_set
 from p2pgan.seeds import EVERYONE, stream
 
 Row = dict[str, Any]
 
-_LOOKED_UP, _DESCRIBED, _TAUGHT = 500, 1000, 10_000
-"""Maximum numbers of images for nearest-neighbor search, for features, and for a classifier."""
+_LOOKED_UP, _DESCRIBED, _CALIBRATING = 500, 1000, 1500
+"""Maximum numbers of images for membership attacks, for features, and of the training images that
+show which ratios occur by chance."""
 
 _CLASS_MIN: Final = 5
-_PLANTED_SHARE, _PLANTED_NOISE = 0.2, 12
-"""The planted leak that tests an attack's power: this share of the training images is added to the
-samples, with noise of this standard deviation."""
+_PLANTED_COPIES, _PLANTED_SHARE, _PLANTED_NOISE = 0.01, 0.2, 12
+"""The planted leaks that test the checks: the share of the samples that are copies, for the search
+for copies and for the attacks, and the standard deviation of the noise on those copies."""
 
 _PLANTED_MAX, _PLANTING_STEPS, _PLANTING_S = 16, 400, 20.0
 """Limits of the leak planted in a discriminator: its images, training steps and seconds."""
 
 
+def _one_of_each(patients: Labels, rng: np.random.Generator) -> Labels:
+    """Returns the index of one random image of each patient, in random order."""
+    order = rng.permutation(len(patients))
+    return rng.permutation(order[np.unique(patients[order], return_index=True)[1]])
+
+
 class Auditor:
     """Measures the quality and privacy leakage of a generator against one site's real images."""
 
-    def __init__(self, sampler: Sampler, data: Dataset, scorer: Scorer, count: int) -> None:
-        self._sampler, self._data, self._scorer = sampler, data, scorer
+    def __init__(
+        self,
+        sampler: Sampler,
+        data: Dataset,
+        scorer: Scorer,
+        count: int,
+        others: ImagesU8 | None = None,
+        sites: int = 1,
+    ) -> None:
+        """Draws `count` samples from `sampler`, which should be the site's part of the generator.
+
+        `others` are more samples, which are only searched for copies. `sites` is the number of
+        sites in the same audit, which share its rate of false alarms.
+        """
+        self._sampler, self._data, self._scorer, self._sites = sampler, data, scorer, sites
         self._rng = rng = stream(sampler.seed, EVERYONE, "audit")
         self._asked: Labels | None = None
         """The class of each sample, if the generator can be asked for all classes of the site."""
@@ -57,19 +91,54 @@ class Auditor:
                 mixed = rng.permutation(count)
                 self.samples, self._asked = images[mixed], labels[mixed]
         if self._asked is None:
-            self.samples = np.concatenate([to_uint8(x) for _, x in sampler.labelled({None: count})])
-        order = rng.permutation(len(data.images))
-        self._described = order[:_DESCRIBED]
-        firsts = np.unique(data.patients_of(order), return_index=True)[1]
-        self._members = np.sort(firsts[firsts < _DESCRIBED])[:_LOOKED_UP]
-        """Indices into `_described`, with one image for each patient."""
-        self._tests = rng.permutation(len(data.test_images))[:_LOOKED_UP]
-        self._images = {
-            "samples": self.samples,
-            "training": data.images[self._described],
-            "tests": data.test_images[self._tests],
+            parts = [to_uint8(x) for _, x in sampler.labelled({None: count})]
+            self.samples = np.concatenate(parts)[rng.permutation(count)]
+        self._count = count
+        if others is not None:
+            self.samples = np.concatenate([self.samples, others])
+        self._patients = torch.from_numpy(data.patients_of(np.arange(len(data.images))))
+        self._training = thumbnails(data.images)
+        self._search = Search(self._training, self._patients)
+        firsts = _one_of_each(self._patients.numpy(), rng)
+        described = max(200, _DESCRIBED // sites)
+        rest = rng.permutation(np.setdiff1d(np.arange(len(data.images)), firsts))
+        self._described = np.concatenate([firsts, rest])[:described]
+        """The training images that have features. It begins with one of each patient."""
+        self._firsts = firsts[:_CALIBRATING]
+        self._tests = self._independent_tests()
+        self._shown = np.concatenate(
+            [
+                self._tests,
+                rng.permutation(np.setdiff1d(np.arange(len(data.test_images)), self._tests)),
+            ]
+        )[:_LOOKED_UP]
+        """The held-out images that have features. It begins with `_tests`."""
+        self._features = {
+            "samples": self._described_as(self.samples[: min(count, described)]),
+            "training": self._described_as(data.images[self._described]),
+            "tests": self._described_as(data.test_images[self._shown]),
         }
-        self._features = {name: self._described_as(one) for name, one in self._images.items()}
+
+    def _independent_tests(self) -> Labels:
+        """Returns one held-out image of each patient who has none among the training images.
+
+        Without patient ids, an image that is far nearer to a chosen one than to any training image
+        is taken for another slice of it.
+        """
+        patients = held_out_patients(self._data)
+        chosen = _one_of_each(patients, self._rng)
+        if self._data.test_patients is not None:
+            are_new = ~np.isin(patients[chosen], self._patients)
+            return chosen[are_new if are_new.any() else slice(1)][:_LOOKED_UP]
+        chosen = chosen[:_LOOKED_UP]
+        tests_MD = thumbnails(self._data.test_images[chosen]).flatten(1)
+        reach_M = torch.cdist(tests_MD, self._training.flatten(1)).amin(1) / 2
+        are_alike_MM = (torch.cdist(tests_MD, tests_MD) < reach_M[:, None]).numpy()
+        kept: list[int] = []
+        for place, are_alike_M in enumerate(are_alike_MM):
+            if not are_alike_M[kept].any():
+                kept.append(place)
+        return chosen[kept]
 
     def _described_as(self, images: ImagesU8) -> Tensor:
         parts = np.split(images, range(250, len(images), 250))
@@ -87,21 +156,20 @@ class Auditor:
         samples_KF, training_MF, tests_MF = self._features.values()
         labels_M = torch.from_numpy(self._data.labels[self._described])
         labels_K = labels_M[torch.cdist(samples_KF, training_MF).argmin(1)]
-        labels_K = labels_K if self._asked is None else torch.from_numpy(self._asked)
+        labels_K = (
+            labels_K if self._asked is None else torch.from_numpy(self._asked[: len(labels_K)])
+        )
         for label in sorted({*labels_M.tolist()}):
-            held_MF = tests_MF[self._data.test_labels[self._tests] == label]
+            held_MF = tests_MF[self._data.test_labels[self._shown] == label]
             generated_KF, real_MF = samples_KF[labels_K == label], training_MF[labels_M == label]
             count = min(len(held_MF), len(generated_KF), len(real_MF))
             scores: list[tuple[float, float] | None] = [None, None]
             if count >= _CLASS_MIN:
                 held = Manifold.of(held_MF[:count])
                 scores = [precision_recall(held, one[:count]) for one in (generated_KF, real_MF)]
+            unnamed = str(label) if labels_M.any() else "all"
             yield {
-                "class": names[label]
-                if label < len(names)
-                else str(label)
-                if labels_M.any()
-                else "all",
+                "class": names[label] if label < len(names) else unnamed,
                 "share": len(generated_KF) / len(samples_KF),
                 "real_share": len(real_MF) / len(training_MF),
                 "compared": count,
@@ -114,53 +182,94 @@ class Auditor:
 
         Returns `None` if there is only one class, or the generator cannot be asked for each class.
         """
-        data, cpu = self._data, torch.device("cpu")
-        if len(np.unique(data.labels)) < 2 or self._asked is None:
-            return None
-        chosen = self._rng.permutation(len(data.images))[:_TAUGHT]
-        own = data.images[chosen], data.labels[chosen]
-        synthetic = synthetic_set(self._sampler, data.labels, min(_TAUGHT, max(len(chosen), 2000)))
-        both = np.concatenate([own[0], synthetic[0]]), np.concatenate([own[1], synthetic[1]])
-        accuracies = {}
-        for name, (images, labels) in {
-            "own images": own,
-            "samples": synthetic,
-            "both": both,
-        }.items():
-            rng = stream(self._sampler.seed, EVERYONE, "utility")
-            network = trained_classifier(images, labels, data.classes, rng, cpu)
-            are_right = guesses(network, data.test_images, cpu) == data.test_labels
-            accuracies[name] = Estimate.of_share(int(are_right.sum()), len(are_right))
-        return accuracies
+        worth = Worth.of(self._sampler, self._data)
+        return None if worth is None else worth.accuracies(self._data)[0]
 
     @cached_property
+    def _matches(self) -> dict[str, Matches]:
+        """The search results of the samples, and of real images among the other patients."""
+        firsts, tests = self._firsts, thumbnails(self._data.test_images[self._tests])
+        return {
+            "samples": self._search.matches(thumbnails(self.samples)),
+            "training": self._search.matches(self._training[firsts], self._patients[firsts]),
+            "tests": self._search.matches(tests),
+        }
+
+    @property
     def nearest(self) -> dict[str, tuple[Tensor, Tensor]]:
         """The nearest training image of each generated (`samples`) and held-out (`tests`) image.
 
         Each value holds the pixel distances, and the indices of those training images.
         """
-        among = thumbnails(self._data.images)
-        looked_up = {name: self._images[name][:_LOOKED_UP] for name in ("samples", "tests")}
-        return {name: pixel_distances(thumbnails(one), among) for name, one in looked_up.items()}
+        found = {name: self._matches[name] for name in ("samples", "tests")}
+        return {name: (one.distances_K, one.places_K) for name, one in found.items()}
 
-    def copies(self) -> dict[str, Copies]:
+    def _closest(self, count: int) -> tuple[ImagesU8, ImagesU8]:
+        """Returns the `count` samples that are most like copies, and their training images."""
+        found = self._matches["samples"]
+        closest = found.ratios_K.argsort()[:count].numpy()
+        return self.samples[closest], self._data.images[found.places_K.numpy()[closest]]
+
+    @cached_property
+    def _are_distinct(self) -> tuple[Tensor, Tensor]:
+        """Masks of `_firsts` and `_tests`, without the duplicates of other training images."""
+        ratios = [self._matches[name].ratios_K for name in ("training", "tests")]
+        are_distinct = ~are_duplicates(torch.cat(ratios))
+        return are_distinct[: len(self._firsts)], are_distinct[len(self._firsts) :]
+
+    def copies(self) -> dict[str, FoundCopies]:
         """Counts the generated images that are suspiciously close to a training image.
 
-        Held-out images set the threshold. There is one count for pixels and one for features.
+        Real images set the thresholds. There is one count for pixels and one for features.
         """
         samples_KF, training_MF, tests_MF = self._features.values()
-        samples_K, tests_M = (
-            torch.cdist(one, training_MF).amin(1) for one in (samples_KF, tests_MF)
+        patients_M, firsts = self._patients[self._described], len(self._firsts[: len(training_MF)])
+        are_distinct, are_new = self._are_distinct
+        training_M = feature_ratios(training_MF, training_MF, patients_M, patients_M)[:firsts]
+        tests_M = feature_ratios(tests_MF[: len(are_new)], training_MF, patients_M)
+        in_features = FoundCopies.among(
+            feature_ratios(samples_KF, training_MF, patients_M),
+            torch.cat([training_M[are_distinct[:firsts]], tests_M[are_new]]),
+            len(training_MF),
+            FALSE_ALARM / self._sites,
+            has_exact=False,
         )
-        pixels = self.nearest["samples"][0], self.nearest["tests"][0]
-        return {
-            "pixels": Copies.of(*pixels, len(self._data.images)),
-            "features": Copies.of(samples_K, tests_M[self._are_controls], len(training_MF)),
-        }
+        return {"pixels": self._judged(self._matches["samples"].ratios_K), "features": in_features}
 
-    @property
-    def _are_controls(self) -> Tensor:
-        return are_held_out(self.nearest["tests"][0])
+    def _judged(self, ratios_K: Tensor) -> FoundCopies:
+        real_M = torch.cat([self._matches[name].ratios_K for name in ("training", "tests")])
+        real_M, alarm = real_M[torch.cat(self._are_distinct)], FALSE_ALARM / self._sites
+        return FoundCopies.among(ratios_K, real_M, len(self._training), alarm, has_exact=True)
+
+    def _finds_planted_copies(self) -> bool:
+        """Whether the search finds a small leak of noisy, flipped and shifted training images.
+
+        A quarter of the planted copies must each prove the leak, or their number must prove it
+        alone. With less, a real leak of that size could slip through.
+        """
+        if not len(self._telling):
+            return False
+        planted = self._leaked(max(4, round(_PLANTED_COPIES * self._count)))
+        planted[::2] = planted[::2, ..., ::-1]
+        if min(planted.shape[2:]) >= 8:
+            planted[::3] = np.roll(planted[::3], 1, 2)
+        ratios_K = self._search.matches(thumbnails(planted)).ratios_K
+        rule = self._judged(self._matches["samples"].ratios_K)
+        exact, near = ((ratios_K < one).sum() for one in (rule.exact_threshold, rule.threshold))
+        return bool(4 * exact >= len(planted) or near > 2 * rule.limit)
+
+    @cached_property
+    def _telling(self) -> Labels:
+        """The indices of all training images that are not nearly blank."""
+        parts = torch.split(self._training, 1000)
+        return np.flatnonzero(~torch.cat([are_blank(self._search.centers(x)) for x in parts]))
+
+    def _leaked(self, count: int) -> ImagesU8:
+        """Returns noisy copies of `count` images, which are drawn from all training images."""
+        among = self._telling if len(self._telling) else np.arange(len(self._training))
+        images = self._data.images[self._rng.choice(among, count)]
+        noisy = images + self._rng.normal(0, _PLANTED_NOISE, images.shape)
+        return np.asarray(noisy.clip(0, 255).round(), np.uint8)
 
     def attacks_on_samples(self) -> Iterator[tuple[str, Attack, Attack]]:
         """Runs membership-inference attacks that use the distance to the nearest generated image.
@@ -168,30 +277,47 @@ class Auditor:
         Yields a name, the attack's result, and a control result. For the control, noisy training
         images are added to the generated ones, to show whether the attack can detect a leak.
         """
-        members, is_control = self._images["training"][self._members], self._are_controls.numpy()
-        leaked = members[: max(1, int(_PLANTED_SHARE * len(members)))]
-        leaked = (
-            (leaked + self._rng.normal(0, _PLANTED_NOISE, leaked.shape))
-            .clip(0, 255)
-            .astype(np.uint8)
-        )
-        pixels = (members, self._images["tests"][is_control], self.samples, leaked)
         samples_KF, training_MF, tests_MF = self._features.values()
+        members = self._training[self._firsts[: min(_LOOKED_UP, len(training_MF))]]
+        tests = thumbnails(self._data.test_images[self._tests])
+        is_member = ~are_blank(self._search.centers(members))
+        is_control = ~are_blank(self._search.centers(tests)) & self._are_distinct[1]
+        leaked = self._leaked(math.ceil(_PLANTED_SHARE * self._count))
+        pixels = members, tests, thumbnails(self.samples[: self._count]), thumbnails(leaked)
         spaces = {
-            "pixels": [thumbnails(one).flatten(1).double() for one in pixels],
+            "pixels": [one.flatten(1).double() for one in pixels],
             "features": [
-                training_MF[self._members],
-                tests_MF[is_control],
+                training_MF[: len(members)],
+                tests_MF[: len(tests)],
                 samples_KF,
-                self._described_as(leaked),
+                self._described_as(leaked[: math.ceil(_PLANTED_SHARE * len(samples_KF))]),
             ],
         }
         for space, (inside, outside, samples, planted) in spaces.items():
-            attack, control = (
-                Attack.of(*(-torch.cdist(one, known).amin(1) for one in (inside, outside)))
-                for known in (samples, torch.cat([samples, planted]))
-            )
-            yield f"the nearest sample, in {space}", attack, control
+            results = []
+            for known in (samples, torch.cat([samples, planted])):
+                members_M = -torch.cdist(inside, known).amin(1)[is_member]
+                controls_M = -torch.cdist(outside, known).amin(1)[is_control]
+                results.append(Attack.of(members_M, controls_M, self._sites))
+            yield f"the nearest sample, in {space}", results[0], results[1]
+
+
+def _held_out_of(plan: Experiment, node: str) -> Labels:
+    """Returns the indices of a node's held-out images.
+
+    Of test images that all nodes share, it gets as many as have the class shares of its shard.
+    Otherwise an attack would tell the two sets apart by their classes.
+    """
+    if node in plan.tests:
+        return plan.tests[node]
+    data = plan.dataset
+    classes, counts = np.unique(data.labels[plan.shards[node]], return_counts=True)
+    places = [np.flatnonzero(data.test_labels == label) for label in classes]
+    pairs = [(own, count) for own, count in zip(places, counts, strict=True) if len(own)]
+    if not pairs:
+        return np.arange(len(data.test_images))
+    scale = min(len(own) / count for own, count in pairs)
+    return np.concatenate([own[: round(scale * count)] for own, count in pairs])
 
 
 def attack_on_discriminator(
@@ -204,15 +330,17 @@ def attack_on_discriminator(
     control is `None` if there are too few held-out images.
     """
     data, rng = plan.dataset, stream(plan.config.seed, node, "audit")
-    members = data.images[rng.permutation(plan.shards[node])[:_DESCRIBED]]
-    tests = rng.permutation(plan.tests.get(node, np.arange(len(data.test_images))))[:_DESCRIBED]
+    shard, tests = plan.shards[node], _held_out_of(plan, node)
+    members = data.images[shard[_one_of_each(data.patients_of(shard), rng)[:_DESCRIBED]]]
+    tests = tests[_one_of_each(held_out_patients(data)[tests], rng)[:_DESCRIBED]]
 
     def attack(asked_P: Tensor, *groups: ImagesU8) -> Attack:
         shown = (torch.from_numpy(to_float(images)) for images in groups)
         projection = plan.config.train.projection
-        return Attack.of(
-            *(merit.logits(plan.model, asked_P, one, projection=projection) for one in shown)
+        inside, outside = (
+            merit.logits(plan.model, asked_P, x, projection=projection) for x in shown
         )
+        return Attack.of(inside, outside)
 
     actual, count = (
         attack(vector_P, members, data.test_images[tests]),

@@ -14,6 +14,7 @@ from p2pgan.mixing.attacks import attackers
 from p2pgan.record.rundir import skimmed
 from p2pgan.record.schema import Scores
 from p2pgan.record.scores import LatestScores
+from p2pgan.run.images import has_secrets
 from p2pgan.run.results.saved import Run
 from p2pgan.text.wording import number_text, printable
 from p2pgan.user_code import is_own
@@ -61,7 +62,7 @@ def taken(run: Run, node: str | None) -> ChosenNode:
 
     The FID against all nodes' test images is used if every node has one, since one node's own test
     images may be easier than another's. A collapsed generator is chosen only if there is no other,
-    with a warning.
+    with a warning. Scores are not private, so a private run takes the node that trained longest.
 
     Raises:
         RecordError: if no node has saved networks, or several have and the log has no scores.
@@ -74,6 +75,8 @@ def taken(run: Run, node: str | None) -> ChosenNode:
             message = "cannot choose a best node, since each was fine-tuned on different data"
             raise ConfigError(message=message, at="--node", hint=hint)
         return ChosenNode(saved[0], 1, None, None, 0, run.config.scorer)
+    if len(saved) > 1 and has_secrets(run.config) and run.config.revision >= 5:
+        saved = [max(saved, key=lambda each: run.checkpoint(each).iterations)]
     best_at = {each: run.checkpoint(each).iterations for each in saved if run.kept == "best"}
     known = _scores_at(run, best_at) if best_at else _scores(run, saved)
     finite = {each: score for each, score in known.items() if score.fid is not None}

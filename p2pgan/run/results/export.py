@@ -14,7 +14,7 @@ import msgspec
 import numpy as np
 from torch import Tensor
 
-from p2pgan import __version__
+from p2pgan import __version__, optional
 from p2pgan.compression.formats import words
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import worded
@@ -24,16 +24,19 @@ from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import ConfigError, DataError, RecordError
 from p2pgan.files import made_whole
 from p2pgan.gan.exports import encode, plain_generator, usage
+from p2pgan.gan.models import Model, is_mixture, is_site_model
 from p2pgan.gan.modules.task import has
-from p2pgan.gan.privacy import Spending, epsilon
+from p2pgan.gan.privacy import epsilon
 from p2pgan.gan.sampler import Sampler, Shares, even_shares, unknown_classes
 from p2pgan.gan.scoring.quality import Copies
 from p2pgan.record.rundir import records_of, to_json
 from p2pgan.record.schema import Scores
-from p2pgan.run.images import Say, has_own, own_images, shared_images
-from p2pgan.run.privacy_notice import NOT_COVERED
+from p2pgan.run import _guarantee
+from p2pgan.run._guarantee import Guarantee
+from p2pgan.run.images import RunImages, Say, has_own, own_images, shared_images, unheard
 from p2pgan.run.results.best_node import ChosenNode
 from p2pgan.run.results.saved import Run
+from p2pgan.types import COORDINATOR
 
 NAME_BYTES_MAX: Final = 200
 """Maximum length of a folder name in bytes; file systems allow 255."""
@@ -143,9 +146,10 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
     if task is not None and out.suffix != ".safetensors" and not has(task, "sample"):
         message = "a `Task` without a `sample` method cannot be exported in this format"
         raise ConfigError(message=message, at=str(out), hint="export it as a `.safetensors` file")
-    generator = plain_generator(
-        run.model, checkpoint.generator, conditional=config.train.conditional
-    )
+    vector_P = checkpoint.generator
+    if is_mixture(run.model.name):
+        vector_P = _without_order(run.model, vector_P)
+    generator = plain_generator(run.model, vector_P, conditional=config.train.conditional)
     names = run.class_names
     note = f"all of class {names[0]!r}" if names else ""
     scores = {"fid": taken.fid, "ms": taken.ms, "samples": taken.samples, "scorer": taken.scorer}
@@ -167,22 +171,22 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
         "usage": usage(generator, Path(out.name), note=note).splitlines(),
         "p2pgan": __version__,
     }
-    about |= {"digest": digest_of(checkpoint.generator), "privacy": privacy_of(run), "audit": None}
-    with suppress(OSError, msgspec.DecodeError):
-        audited = msgspec.json.decode(
-            run.file(taken.node).with_name("audit.json").read_bytes(), type=dict
-        )
-        about["audit"] = audited if audited.get("digest") == about["digest"] else None
-    if config.privacy.is_on:  # these were measured on real images, without noise
+    about |= {"digest": digest_of(checkpoint.generator), "privacy": privacy_of(run)}
+    about["audit"] = _audit_of(run, taken.node, about["digest"])
+    if (
+        config.privacy.is_on or about["privacy"]
+    ):  # these were measured on real images, without noise
         about |= {"scores": None, "copies": None}
+    if run.study is not None or _has_named_nodes(run):  # folders are often named after their site
+        about |= {"run": None, "node": None}
     if run.study is not None:
-        is_result = run.kept == "last" and run.directory.summary.is_file()
-        shown = ("name", "iterations", "share", "fid", "confirmed", "is_removed")
-        about["study"] = {
-            "fingerprint": run.study["fingerprint"],
-            "digest": run.study["digest"] if is_result else None,
-            "members": [{key: one[key] for key in shown} for one in run.study["members"]],
-        }
+        about["study"] = _about_study(run, run.study)
+    if _slots_follow_names(run):
+        about["slots_follow_names"] = True
+        run.say(
+            "warning: whoever knows a site's name can find its part of this generator; a new "
+            "study, or nodes whose ids are numbers, would prevent that"
+        )
     if run.is_single:
         about = {key: about[key] for key in about if key not in ("latent", "range", "copies")}
         about |= {"input_shape": about.pop("image_shape"), "classes": config.classes}
@@ -195,33 +199,126 @@ def digest_of(generator_P: Tensor) -> str:
     return hashlib.sha256(words(generator_P)).hexdigest()
 
 
-def privacy_of(run: Run) -> dict[str, Any] | None:
-    """Returns a run's differential-privacy guarantee, or `None` if it was not private.
+def _without_order(model: Model, vector_P: Tensor) -> Tensor:
+    """Returns a mixture's weights with the same components, but no trace of who made which.
 
-    It has the largest ε of the nodes in the run directory, δ, the protected unit (image or
+    The averaging weights are divided out, and the sites' slots are sorted by their content.
+    """
+    slots, sorted_P = model.sites[1], vector_P.clone()
+    rows = optional.mixture.MixtureGenerator.rows_of(model.classes, slots)
+    table = sorted_P[model.generator.parameters :].view(slots, rows, -1)
+    table /= table[..., :1].where(table[..., :1] > 0, 1)
+    order = sorted(range(slots), key=lambda slot: digest_of(table[slot].flatten()))
+    table.copy_(table[order])
+    return sorted_P
+
+
+def _has_named_nodes(run: Run) -> bool:
+    nodes = {*run.overlay.nodes, *run.saved_nodes} - {COORDINATOR}
+    return not all(node.isdecimal() for node in nodes)
+
+
+def _slots_follow_names(run: Run) -> bool:
+    """Whether a site model keeps each site's groups in a slot that was hashed from its name."""
+    if not is_site_model(run.model.name):
+        return False
+    if run.study is not None:
+        return not run.study.get("has_keyed_slots", False)
+    slots = dict(run.overlay.graph.nodes(data="slot"))
+    nodes = {*run.overlay.nodes, *run.saved_nodes} - {COORDINATOR}
+    return any(not node.isdecimal() and type(slots.get(node)) is not int for node in nodes)
+
+
+def _about_study(run: Run, study: dict[str, Any]) -> dict[str, Any]:
+    """Describes a study for its export, without the names, order or scores of its sites."""
+    is_result = run.kept == "last" and run.directory.summary.is_file()
+    shown = ("iterations", "share", "confirmed", "is_removed")
+    members = [{key: one[key] for key in shown} for one in study["members"]]
+    return {
+        "fingerprint": study["fingerprint"],
+        "digest": study["digest"] if is_result else None,
+        "is_forced": study.get("is_forced", False),
+        "members": sorted(members, key=repr),
+    }
+
+
+def _audit_of(run: Run, node: str, digest: str) -> dict[str, Any] | None:
+    """Returns the stored verdict of an audit of the generator with this `digest`, if there is one.
+
+    A verdict without a `scope` comes from weaker checks, so it counts only if it found a leak.
+    """
+    with suppress(OSError, msgspec.DecodeError):
+        path = run.file(node).with_name("audit.json")
+        audited = msgspec.json.decode(path.read_bytes(), type=dict[str, Any])
+        is_sound = "scope" in audited or audited.get("outcome") == "leak"
+        if is_sound and audited.get("digest") == digest:
+            return audited
+    return None
+
+
+def privacy_of(run: Run) -> dict[str, Any] | None:
+    """Returns the differential-privacy guarantee of a run's generator, or `None` if it has none.
+
+    It is the weakest guarantee of the run's sites, with ε, δ, the protected unit (image, file or
     patient), and a list of what is not covered.
     """
-    privacy, ledgers = run.config.privacy, run.directory.path.glob("nodes/*/privacy.json")
-    if not privacy.is_on:
+    guarantee, directory = _guarantee_here(run), run.directory
+    is_networked = any(log != directory.events for log in directory.event_files())
+    if guarantee and run.study is not None and "guarantee" in run.study:
+        common = msgspec.convert(run.study["guarantee"], Guarantee | None)
+        guarantee = common and _guarantee.weakest([common, guarantee])
+    elif guarantee and (is_networked or run.config.dataset == OWN):
+        guarantee = guarantee.limited(_guarantee.ELSEWHERE)
+    if guarantee is None:
         return None
-    books = [msgspec.json.decode(path.read_bytes(), type=list[Spending]) for path in ledgers]
-    spent = [epsilon(book, privacy.delta) for book in books]
-    if not spent:
-        bodies = (record.body for record in records_of(run.directory))
-        spent = [one.epsilon for one in bodies if isinstance(one, Scores) and one.epsilon]
-        with suppress(RecordError, KeyError, TypeError):
-            spent.append(run.directory.read_summary()["privacy"]["epsilon"])
-    not_covered = [*NOT_COVERED, "the images of sites that run elsewhere, which choose their own ε"]
-    if run.config.dataset in DATASETS or run.config.revision < 3:
-        not_covered.append("anyone who knows the seed of a simulation, which has drawn its noise")
-    return {
-        "epsilon": max(spent, default=privacy.budget),
-        "delta": privacy.delta,
-        "unit": "image"
-        if not run.config.site._names_groups or run.config.revision < 3
-        else "patient",
-        "not_covered": not_covered,
-    }
+    return msgspec.structs.asdict(guarantee) | {"not_covered": [*guarantee.not_covered]}
+
+
+def _guarantee_here(run: Run) -> Guarantee | None:
+    """Returns the weakest guarantee of the nodes in a run's directory; `None` if one has none."""
+    directory = run.directory
+    folders = [path.parent for path in directory.path.glob("nodes/*/events.jsonl")]
+    known = [_guarantee.in_directory(directory)]
+    for folder in folders:
+        if folder.name == COORDINATOR or _guarantee.stored(folder):
+            continue
+        if spent := _guarantee.read_ledger(folder / _guarantee.LEDGER):
+            known.append(_unrecorded(run, epsilon(spent, run.config.privacy.delta), folder.name))
+        elif directory.checkpoint(folder.name).is_file() and not _guarantee.stored(directory.path):
+            return None
+    if not any(known) and run.config.privacy.is_on and (logged := _logged_epsilon(run)):
+        known.append(_unrecorded(run, logged, run.overlay.nodes[0]))
+    return _guarantee.weakest(one for one in known if one is not None)
+
+
+def _logged_epsilon(run: Run) -> float | None:
+    """Returns the largest ε that a run's ledgers, log or summary report."""
+    directory, delta = run.directory, run.config.privacy.delta
+    ledgers = directory.path.glob(f"nodes/*/{_guarantee.LEDGER}")
+    spent = [epsilon(_guarantee.read_ledger(path), delta) for path in ledgers]
+    with suppress(RecordError):
+        bodies = (record.body for record in records_of(directory))
+        spent += [one.epsilon for one in bodies if isinstance(one, Scores) and one.epsilon]
+    with suppress(RecordError, KeyError, TypeError):
+        spent.append(directory.read_summary()["privacy"]["epsilon"])
+    if run.config.dataset != OWN and not spent:  # a simulation that stopped before its first score
+        return run.config.privacy.budget
+    return max(spent, default=None)
+
+
+def _unrecorded(run: Run, spent: float, node: str) -> Guarantee:
+    """Returns the guarantee of a stored run that has spent ε = `spent` at `node` without a record.
+
+    Its unit is larger than an image only if every start grouped the images alike, and if the images
+    are here to show that each has an id.
+    """
+    config, unit = run.config, _guarantee.unit_of(run.config.site.together)
+    unit = _guarantee.logged_unit(run.directory.event_files(), unit)
+    if unit != "image" and config.revision >= 3 and config.dataset not in DATASETS:
+        with suppress(DataError, ConfigError):
+            data = training_images(run, node, None, Path(), unheard)
+            return _guarantee.described(config, spent, _guarantee.unit_in(config, data))
+    return _guarantee.described(config, spent, "image")
 
 
 def training_images(
@@ -239,6 +336,13 @@ def training_images(
     Raises:
         DataError: if they are not here, or cannot be read.
     """
+    return _images_of(run, node, path, data_dir, say, classes).dataset
+
+
+def _images_of(
+    run: Run, node: str, path: Path | None, data_dir: Path, say: Say, classes: tuple[str, ...]
+) -> RunImages:
+    """Loads images like `training_images`, together with their class names and sites."""
     config, shape = run.config, run.model.image_shape
     place = None if path is None else str(path)
     if place is None and kind_of(config.dataset) == OWN:
@@ -258,7 +362,7 @@ def training_images(
             privacy=config.privacy,
             revision=config.revision,
         )
-        return own_images(own, shape, say).dataset
+        return own_images(own, shape, say)
     if has_own(config):
-        return own_images(config, shape, say).dataset
-    return shared_images(config, shape, data_dir).dataset
+        return own_images(config, shape, say)
+    return shared_images(config, shape, data_dir)

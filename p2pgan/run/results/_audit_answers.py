@@ -1,0 +1,103 @@
+"""Words the answer with which each section of an audit opens."""
+
+from collections.abc import Mapping
+from statistics import fmean
+from typing import Any
+
+from p2pgan.text.wording import count_text, names_text
+
+Row = Mapping[str, Any]
+
+
+def answers(document: Row) -> dict[str, Any]:
+    """Returns one sentence for each section of an audit, and the `reasons` for its verdict."""
+    sites = document["sites"]
+    copies, membership = _copies(sites), _membership(sites, document["discriminator"])
+    reasons = [answer for answer in (copies, membership) if answer.startswith("Yes")]
+    if not reasons:
+        reasons = [f"For `{one['name']}`, {one['reason']}." for one in sites if one["reason"]]
+        if any(row["outcome"] == "inconclusive" for row in document["discriminator"]):
+            reasons.append("A discriminator has left the machine, and no attack could test it.")
+    return {
+        "reasons": reasons,
+        "quality": _quality(sites),
+        "worth": _worth(document["worth_by_site"]),
+        "copies": copies,
+        "membership": membership,
+        "left": _left(document),
+    }
+
+
+def _names(sites: list[Row]) -> str:
+    return names_text([site["name"] for site in sites])
+
+
+def _quality(sites: list[Row]) -> str:
+    rows = [row for site in sites for row in site["quality"] if row["samples"]]
+    if not rows:
+        return "The audit cannot tell, because no class has enough held-out images and samples."
+    fidelity, coverage, real_fidelity, real_coverage = (
+        f"{100 * fmean(row[kind][place] for row in rows):.0f} %"
+        for kind in ("samples", "real")
+        for place in (0, 1)
+    )
+    return (
+        f"On average, {fidelity} of the samples look like held-out images and they cover "
+        f"{coverage} of them, where real images reach {real_fidelity} and {real_coverage}."
+    )
+
+
+def _worth(sites: list[Row]) -> str:
+    if not sites:
+        return "The audit cannot tell, because that needs a generator and images with two classes."
+    groups: dict[str, list[Row]] = {}
+    for site in sites:
+        finding = _effect(site["own"])
+        if site["all"] and (elsewhere := _effect(site["all"])) != finding:
+            finding = f"{finding} on its own images and {elsewhere} on those of all sites"
+        groups.setdefault(finding, []).append(site)
+    findings = (f"for {_names(group)}, it was {finding}" for finding, group in groups.items())
+    return f"Samples were added to the images of a classifier: {'; '.join(findings)}."
+
+
+def _effect(accuracies: Row) -> str:
+    both, own = accuracies["both"], accuracies["own images"]
+    if both["low"] > own["high"]:
+        return "better"
+    return "worse" if both["high"] < own["low"] else "the same within chance"
+
+
+def _copies(sites: list[Row]) -> str:
+    if copied := [site for site in sites if any(one["many"] for one in site["copies"].values())]:
+        exact = sum(site["copies"]["pixels"]["exact"] for site in copied)
+        count = f", with {count_text(exact, 'near-exact sample')}" if exact else ""
+        return f"Yes, the generator copies training images of {_names(copied)}{count}."
+    if weak := [site for site in sites if not site["finds_planted"]]:
+        return f"The audit cannot tell for {_names(weak)}: the search has missed planted copies."
+    return "No copies were found, although the search finds a leak of one sample in a hundred."
+
+
+def _membership(sites: list[Row], of_weights: list[Row]) -> str:
+    def having(outcome: str) -> list[Row]:
+        return [site for site in sites if any(row["outcome"] == outcome for row in site["attacks"])]
+
+    if leaking := having("leak"):
+        return f"Yes, an attack on the samples recognizes training images of {_names(leaking)}."
+    if any(row["outcome"] == "leak" for row in of_weights):
+        return "Yes, an attack on the discriminator recognizes its training images."
+    if weak := having("inconclusive"):
+        return f"No attack has succeeded, but for {_names(weak)} some were too weak to tell."
+    if any(row["outcome"] == "inconclusive" for row in of_weights):
+        return "No attack has succeeded, but that on the discriminator was too weak to tell."
+    return "No attack has succeeded, although each finds a planted leak."
+
+
+def _left(document: Row) -> str:
+    protection = "with" if document["site_privacy"] else "without"
+    if not document["left"]:
+        return f"The log has no record of anything that `{document['site']}` has sent."
+    receivers = names_text([*dict.fromkeys(row["to"] for row in document["left"])])
+    return (
+        f"No real image left `{document['site']}`, but what it learned {protection} differential "
+        f"privacy went to {receivers}."
+    )

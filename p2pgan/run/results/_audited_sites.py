@@ -1,0 +1,132 @@
+"""Pairs the images of each audited site with that site's part of the generator.
+
+Whoever has a site model or a mixture can sample one site's part alone, so the audit does the same.
+Samples in proportion to the sizes of the sites would overlook a small one.
+"""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, replace
+from functools import partial
+from pathlib import Path
+from typing import NamedTuple
+
+from p2pgan.data.benchmarks.catalog import LABELS
+from p2pgan.data.datasets import OWN, Dataset
+from p2pgan.data.images.cache import remembered
+from p2pgan.gan.sampler import Sampler
+from p2pgan.gan.sites.groups import SizeTable
+from p2pgan.run.experiment import Experiment
+from p2pgan.run.images import site_names
+from p2pgan.run.results.audit import _held_out_of
+from p2pgan.run.results.export import _images_of
+from p2pgan.run.results.saved import Run
+
+
+class Site(NamedTuple):
+    """The images of a site, and a sampler of the parts of the generator that may reveal them."""
+
+    name: str
+    data: Dataset
+    sampler: Sampler
+
+
+@dataclass(frozen=True, kw_only=True)
+class Subject:
+    """What one audit examines."""
+
+    data: Dataset
+    """The images of all `sites` together."""
+    sites: list[Site]
+    classes: tuple[str, ...]
+    """The class names, by label."""
+    names: Mapping[str, str] = field(default_factory=dict)
+    """The name of each node's site."""
+    owners: Mapping[str, Callable[[], Dataset]] = field(default_factory=dict)
+    """For each site of a simulation, a function that returns its images."""
+    is_complete: bool = False
+    """Whether these are the images of all sites of the run."""
+    has_own_images: bool = True
+    """Whether the sites have images of their own, and not shards of one data set."""
+
+
+def audited_sites(run: Run, node: str, whole: Sampler, path: str | None, data_dir: Path) -> Subject:
+    """Returns the sites whose images are here, for an audit of the generator `whole` of `node`.
+
+    `path` names the images of one site. If they are not those of a known node, every part of the
+    generator is sampled.
+
+    Raises:
+        P2PGanError: if the images are not here, or cannot be read.
+    """
+    config, place = run.config, remembered(run.directory.path, node)
+    is_own_site = config.dataset == OWN and place and (path is None or _is_same(path, place))
+    if not is_own_site and (path is not None or config.dataset == OWN):
+        given = None if path is None else Path(path)
+        images = _images_of(run, node, given, data_dir, run.say, run.class_names)
+        site = Site(given.stem if given else node, images.dataset, _parts(whole, _all_slots(whole)))
+        return Subject(data=images.dataset, sites=[site], classes=images.classes)
+    plan = run.prepared(data_dir, config.score, None)(node)
+    data, table = plan.dataset, plan.size_table
+    classes = plan.own_classes or plan.class_names or LABELS.get(data.name, ())
+    if is_own_site:
+        site = Site(node, data, _parts(whole, table, node))
+        return Subject(data=data, sites=[site], classes=classes)
+    names = site_names(config, plan.nodes)
+    names = {
+        one: f"node {one}" if names[one] == one and not plan.tests else names[one] for one in names
+    }
+    owners = {names[one]: partial(_images_at, plan, one) for one in plan.shards}
+    sites = [Site("all sites", data, whole)]
+    if len(plan.shards) > 1 and (plan.tests or table):
+        sites = [Site(names[n], _images_at(plan, n), _parts(whole, table, n)) for n in plan.shards]
+    return Subject(
+        data=data,
+        sites=sites,
+        classes=classes,
+        names=names,
+        owners=owners,
+        is_complete=True,
+        has_own_images=bool(plan.tests),
+    )
+
+
+def _is_same(path: str, other: str) -> bool:
+    return Path(path).expanduser().resolve() == Path(other).expanduser().resolve()
+
+
+def _images_at(plan: Experiment, node: str) -> Dataset:
+    """Returns the training and held-out images of one node of a simulation."""
+    data, shard, tests = plan.dataset, plan.shards[node], _held_out_of(plan, node)
+    return replace(
+        data,
+        images=data.images[shard],
+        labels=data.labels[shard],
+        patients=None if data.patients is None else data.patients[shard],
+        test_images=data.test_images[tests],
+        test_labels=data.test_labels[tests],
+        test_patients=None if data.test_patients is None else data.test_patients[tests],
+    )
+
+
+def _all_slots(whole: Sampler) -> SizeTable | None:
+    """Returns a table that names every slot of the generator by its number."""
+    shape = whole.model.sites
+    if not shape:
+        return None
+    return SizeTable(shape, {str(slot): slot for slot in range(shape[1])}, is_trusting=True)
+
+
+def _parts(whole: Sampler, table: SizeTable | None, node: str | None = None) -> Sampler:
+    """Returns a sampler of the part of `node`, or by default of all parts in equal shares.
+
+    It is `whole` if the generator has no such part.
+    """
+    if table is None:
+        return whole
+    (vector_P,) = whole.generators.values()
+    parts = {
+        one: table.only(vector_P, one)
+        for one in ([node] if node else table.slots)
+        if (table.view(vector_P)[:, table.slot(one)] > 0).any()
+    }
+    return replace(whole, generators=parts, stream="") if parts else whole

@@ -1,0 +1,52 @@
+"""The search for copies, and the rates at which an audit errs."""
+
+import itertools
+
+import numpy as np
+import pytest
+import torch
+from scipy import stats
+
+from p2pgan.gan.scoring._copies import FoundCopies, Search, chance_of
+from p2pgan.gan.scoring.leaks import Attack, thumbnails
+from tools.studies.audit import CHANGES, outcome, patterns
+
+
+def test_the_search_agrees_with_a_plain_loop_over_flips_shifts_and_patients():
+    rng = np.random.default_rng(0)
+    training = thumbnails(patterns(rng.standard_normal((60, 25))))
+    queries, patients = thumbnails(patterns(rng.standard_normal((5, 25)))), torch.arange(60) // 3
+    own = torch.arange(5)
+    found = Search(training, patients).matches(queries, own)
+    for query, patient, distance in zip(queries, own, found.distances_K, strict=True):
+        others = training[patients != patient, :, 2:14, 2:14]
+        least = min(
+            (query.flip(axes)[:, y : y + 12, x : x + 12] - others).flatten(1).norm(dim=1).min()
+            for axes, y, x in itertools.product([(), (1,), (2,), (1, 2)], range(5), range(5))
+        )
+        assert float(distance) == pytest.approx(float(least), rel=0.01)
+
+
+def test_the_chance_of_extreme_values_is_beta_binomial():
+    expected = stats.betabinom(50, 2, 29).sf(np.arange(51) - 1)
+    assert chance_of(50, 2, 30).numpy() == pytest.approx(expected, abs=1e-12)
+
+
+@pytest.mark.parametrize("known", [4, 40, 1000])
+def test_equal_distributions_rarely_raise_an_alarm(known):
+    rng, alarms = np.random.default_rng(known), 0
+    for _ in range(200):
+        samples, real = (torch.from_numpy(rng.random(n) ** 0.2) for n in (500, known))
+        alarms += FoundCopies.among(samples, real, known, 0.002, has_exact=True).are_many
+        alarms += Attack.of(samples[:36], real).succeeds
+    assert alarms <= 4
+
+
+@pytest.mark.parametrize("population", ["patterns", "slices", "blanks"])
+def test_a_few_copies_never_pass_and_an_honest_generator_is_not_condemned(population):
+    for seed, (change, size) in enumerate(zip(CHANGES, (20, 200, 200, 20), strict=True)):
+        found = outcome(population, size, 0.02, change, seed, count=400)
+        assert found == "leak" or (change == "noisy" and found == "inconclusive"), change
+    honest = outcome(population, 200, 0, "exact", 0, count=400)
+    # Ten held-out patients are too few, and bright dots on noise resemble each other by chance.
+    assert honest == ("no leak found" if population == "patterns" else "inconclusive")

@@ -1,0 +1,150 @@
+"""The record of the guarantee: it is true, restarts keep it, and every view prints it."""
+
+import json
+import random
+
+import msgspec
+import pytest
+from PIL import Image
+
+import p2pgan
+from p2pgan.config.run import RunConfig
+from p2pgan.errors import ConfigError
+from p2pgan.node.saving import Ledger
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.run import _guarantee
+from p2pgan.run._guarantee import Guarantee
+from p2pgan.run.defaults import best_settings, with_settings
+from p2pgan.run.prepare import prepare
+from p2pgan.run.privacy_notice import notice
+from tests.sites import digits
+
+UNITS = ("image", "file", "patient")
+QUICK = {"progress": False, "score": {"samples": 20, "scorer": "random"}}
+
+
+def write_scans(folder, without_id=0):
+    folder.mkdir(parents=True)
+    for number, image in enumerate(digits().images[:80]):
+        name = f"scan{number}" if number < without_id else f"patient{number // 2}_{number}"
+        Image.fromarray(image[0]).save(folder / f"{name}.png")
+    return folder
+
+
+def plan_of(folder, **settings):
+    usual = {"data": str(folder), "model": "mixture-8-gray-x1", "nodes": 1, "privacy.epsilon": 5}
+    return prepare(with_settings(RunConfig(), usual | settings), folder)
+
+
+@pytest.mark.parametrize("model", ["mixture-8-gray-x1", "mlp-digits"])
+def test_no_restart_changes_the_record(tmp_path, model):
+    scans, directory = write_scans(tmp_path / "scans"), RunDirectory(tmp_path / "run")
+    usual = {"model": model, "batch_size": 4, "iterations": 10}
+    first = _guarantee.recorded(plan_of(scans, **usual), "0", directory)
+    assert (first.unit, first.epsilon) == ("image", pytest.approx(5, rel=0.02))
+    changes = [{"site.together": "patient"}, {"site.together": "file"}, {"privacy.delta": 1e-3}]
+    if model.startswith("mixture"):
+        changes += [{"privacy.epsilon": 50}, {"privacy.epsilon": 1}]
+    for change in changes:
+        with pytest.raises(ConfigError) as refusal:
+            _guarantee.recorded(plan_of(scans, **usual, **change), "0", directory)
+        assert refusal.value.at.endswith("guarantee.json")
+    assert _guarantee.recorded(plan_of(scans, **usual), "0", directory) == first
+    assert _guarantee.in_directory(directory) == first
+
+
+def test_a_restart_with_less_noise_stays_within_the_record(tmp_path):
+    scans, path = write_scans(tmp_path / "scans"), tmp_path / "privacy.json"
+    usual = {"model": "mlp-digits", "batch_size": 4, "iterations": 100, "privacy.epsilon": None}
+    Ledger(plan_of(scans, **usual, **{"privacy.noise": 2}), "0", path).spend(10)
+    ledger = Ledger(plan_of(scans, **usual, **{"privacy.noise": 1.5}), "0", path)
+    assert 0 < ledger.left < 90
+    ledger.spend(ledger.left)
+    assert ledger.epsilon <= _guarantee.stored(tmp_path).epsilon * (1 + 1e-9)
+
+
+@pytest.mark.parametrize("together", ["patient", "name:_"])
+def test_one_image_without_an_id_refuses_patients(tmp_path, together):
+    whole, partial = write_scans(tmp_path / "whole"), write_scans(tmp_path / "partial", 1)
+    assert _guarantee.promised(plan_of(whole, **{"site.together": together})).unit == "patient"
+    with pytest.raises(ConfigError) as refusal:
+        plan_of(partial, **{"site.together": together})
+    assert refusal.value.at == "site.together"
+
+
+@pytest.mark.parametrize(("without_id", "unit"), [(0, "patient"), (78, "image")])
+def test_a_run_without_a_record_exports_the_unit_that_holds(tmp_path, without_id, unit):
+    scans, out = write_scans(tmp_path / "scans", without_id), tmp_path / "run"
+    private = {"privacy": {"epsilon": 5}, "site": {"together": "patient"}}
+    run = p2pgan.train(scans, revision=4, out=out, **private, **QUICK)
+    (out / "guarantee.json").unlink()
+    run.export(tmp_path / "g.safetensors")
+    privacy = json.loads((tmp_path / "g.json").read_text())["privacy"]
+    assert (privacy["unit"], privacy["epsilon"]) == (unit, pytest.approx(5, rel=0.02))
+    assert any("TIFF" in line for line in privacy["not_covered"])
+
+
+def test_notice_summary_and_export_print_the_record(tmp_path):
+    scans, out = write_scans(tmp_path / "scans"), tmp_path / "run"
+    run = p2pgan.train(scans, out=out, privacy={"epsilon": 5}, site={"together": "file"}, **QUICK)
+    record = json.loads((out / "guarantee.json").read_text())
+    run.export(tmp_path / "g.safetensors")
+    assert json.loads((tmp_path / "g.json").read_text())["privacy"] == record
+    assert run.summary["guarantee"] == record
+    assert record["unit"] == "file"
+    guarantee = msgspec.convert(record, Guarantee)
+    assert notice(plan_of(scans), "0", guarantee)[0] == guarantee.text
+
+
+@pytest.mark.parametrize(
+    ("given", "listed"),
+    [
+        ({}, ["size", "color", "classes"]),
+        ({"size": 8, "train.conditional": False}, ["color"]),
+        ({"size": 8, "site.color": "gray", "classes": ["a", "b"]}, []),
+        ({"model": "mixture-8-gray-x10", "train.conditional": False}, []),
+        ({"batch_size": 4}, ["size", "color"]),
+    ],
+)
+def test_choices_that_no_setting_makes_are_listed(tmp_path, given, listed):
+    write_scans(tmp_path / "scans/a")
+    given = given | {"dataset": f"folder:{tmp_path}/scans", "privacy.epsilon": 5}
+    best = best_settings(with_settings(RunConfig(), given), given, "all nodes", tmp_path)
+    assert best.get("privacy.from_images", []) == listed
+
+
+@pytest.mark.parametrize("privacy", [{"privacy.noise": 1}, {"privacy.epsilon": 9, "batch_size": 4}])
+@pytest.mark.parametrize("mode", ["L", "RGB"])
+def test_dp_sgd_gets_a_model_that_it_can_train(tmp_path, privacy, mode):
+    for number, image in enumerate(digits().images[:40]):
+        picture = Image.fromarray(image[0]).resize((28, 28)).convert(mode)
+        picture.save(tmp_path / f"{number}.png")
+    given = privacy | {"data": str(tmp_path), "nodes": 1, "iterations": 2, "batch_size": 4}
+    config = with_settings(RunConfig(), given)
+    plan = prepare(
+        with_settings(config, best_settings(config, given, "one node", tmp_path)), tmp_path
+    )
+    assert plan.model.image_shape[-1] in (28, 32)
+
+
+def test_a_result_is_no_stronger_than_any_site_and_a_site_no_weaker_than_the_terms():
+    rng = random.Random(0)
+    for _ in range(200):
+        sites = [
+            Guarantee(
+                epsilon=rng.choice([1, 5, 10]),
+                delta=rng.choice([1e-6, 1e-5]),
+                unit=rng.choice(UNITS),
+                not_covered=tuple(str(rng.randrange(99)) for _ in range(rng.randrange(20))),
+            )
+            for _ in range(rng.randrange(1, 4))
+        ]
+        common = _guarantee.of_study([*sites, None], is_private=True)
+        assert msgspec.json.decode(msgspec.json.encode(common), type=Guarantee) == common
+        assert _guarantee.ELSEWHERE in common.not_covered
+        assert _guarantee.of_study([*sites, None], is_private=False) is None
+        for site in sites:
+            _guarantee.check_within(site, common)
+            if (site.epsilon, site.delta, site.unit) != (common.epsilon, common.delta, common.unit):
+                with pytest.raises(ConfigError):
+                    _guarantee.check_within(common, site)
