@@ -52,7 +52,7 @@ class Groups(NamedTuple):
         sources = " and ".join(sorted({*self.sources} - {""}))
         if all(self.sources):
             return f"from {sources}"
-        return f"from {sources}, for some images" if sources else "unknown; files stay whole"
+        return f"from {sources}, for some images" if sources else "no ids (files stay whole)"
 
 
 def grouped(path: Path | str, found: FittedImages, together: str, say: Say) -> Groups:

@@ -203,9 +203,8 @@ def _plane_text(reading: Reading) -> str:
         return "each volume in the plane of its thick slices, or else axial"
     if reading.given and reading.given.plane:
         return f"{plane}, as the run's plan says"
-    if not planes[plane]:
-        return f"{plane}, as most volumes have no thick slices"
-    return f"{plane}, as {planes[plane]:,} of {planes.total():,} volumes were scanned that way"
+    fitting = f"{planes[plane] + planes['any']:,} of {planes.total():,} volumes"
+    return f"{plane}, as {fitting} were scanned that way or have no thick slices"
 
 
 def misfits(reading: Reading, shape: tuple[int, int, int]) -> list[str]:

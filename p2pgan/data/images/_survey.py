@@ -89,7 +89,7 @@ class Findings:
         if rules.color != "auto":
             has_color = rules.color == "color"
         heights, widths = np.sort([*self.sizes.elements()], axis=0).T
-        middle = (len(heights) - 1) // 2
+        middle = len(heights) // 2  # of two middle sizes, the larger loses less
         return 3 if has_color else 1, int(heights[middle]), int(widths[middle])
 
 
