@@ -2,7 +2,7 @@
 
 import time
 from pathlib import Path
-from typing import Annotated, Literal
+from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
@@ -13,10 +13,13 @@ from p2pgan.cli.interrupts import EXIT_INTERRUPTED
 from p2pgan.cli.options import TRACKERS_HELP, ForceOption, JsonOption, Sources, check_free
 from p2pgan.cli.results import ModelOption, RunArgument
 from p2pgan.cli.runs import RunAndId, latest_run, run_argument
-from p2pgan.cli.terminal import RecordPrinter, print_json, print_lines, print_text
+from p2pgan.cli.terminal import RecordPrinter, print_json, print_lines, print_text, say
 from p2pgan.config.toml import keys_without_code
 from p2pgan.errors import ConfigError
 from p2pgan.types import Net
+
+if TYPE_CHECKING:
+    from p2pgan.record.rundir import Log
 
 app = group("Inspect, export and fetch the log of a run.")
 
@@ -24,6 +27,16 @@ OVERVIEW, DETAILS, ELSEWHERE = "Overview", "Details", "Other tools and machines"
 
 Run = Annotated[Path, run_argument("A run directory, its zip or tar, or a single log.")]
 AsJson = JsonOption
+
+
+def _note_study(log: "Log") -> bool:
+    """Returns whether `log` is of a study, and if so tells the user what it cannot show."""
+    from p2pgan.inspect._study import is_study, scope_note
+
+    if not is_study(log):
+        return False
+    say(f"note: {scope_note(log)}")
+    return True
 
 
 @app.command(rich_help_panel=OVERVIEW)
@@ -160,7 +173,9 @@ def exchanges(
     from p2pgan.inspect.vectors.exchanges import DENSE_NODES_MAX, matrix_of, rounds_of, tally
     from p2pgan.record.rundir import open_log
 
-    counted = tally(open_log(run), nets, None if rounds is None else rounds_of(rounds))
+    log = open_log(run)
+    counted = tally(log, nets, None if rounds is None else rounds_of(rounds))
+    _note_study(log)
     if not as_json:
         typer.echo(exchanges_text(counted, what, by))
         return
@@ -193,7 +208,15 @@ def traffic(run: Run, as_json: AsJson = False) -> None:
     from p2pgan.record.traffic import compared, measure
     from p2pgan.run.traffic_formulas import RunExtent, communication, predict
 
-    measured = measure(open_log(run))
+    measured = measure(log := open_log(run))
+    if _note_study(log):  # the formulas are those of gossip
+        rows = compared(measured.kinds, {})
+        if as_json:
+            kinds = {row.kind: row.to_dict() for row in rows}
+            print_json({"kinds": kinds, "communication": {}, "cut_off": sorted(measured.cut_off)})
+        else:
+            typer.echo(traffic_text(rows, {}, measured.cut_off))
+        return
     tables = {key: value for key, value in measured.config.items() if key != RUN_TABLE}
     config = config_from(tables, at=str(run))
     extent = RunExtent(
@@ -232,7 +255,16 @@ def mixing(
     from p2pgan.types import NETS
 
     window = TRAINING if rounds is None else rounds_of(rounds)
-    groups = mixing_of(open_log(run), window, NETS if nets is None else (nets,))
+    if _note_study(log := open_log(run)):
+        from p2pgan.inspect._study import NO_MIXING, arrivals_text
+
+        if as_json:
+            say(f"note: {NO_MIXING}")
+            print_json([])
+        else:
+            typer.echo(f"{NO_MIXING}\n\n{arrivals_text(log, window)}")
+        return
+    groups = mixing_of(log, window, NETS if nets is None else (nets,))
     if as_json:
         print_json([group.to_dict() for group in groups])
     else:
@@ -285,7 +317,8 @@ def graph(
 
     check_free(out, RecordError, force=force)
     chosen = format or format_of(out)
-    overlay = graph_of(open_log(run), chosen)
+    overlay = graph_of(log := open_log(run), chosen)
+    _note_study(log)
     write(overlay, out, chosen)
     nodes, edges = len(overlay.nodes), overlay.graph.number_of_edges()
     if as_json:

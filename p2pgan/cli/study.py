@@ -3,10 +3,11 @@
 import signal
 import sys
 import threading
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -14,8 +15,14 @@ from p2pgan.cli.group import group
 from p2pgan.cli.interrupts import EXIT_INTERRUPTED, ended_by_interrupt
 from p2pgan.cli.options import RUN_OPTIONS, JsonOption, Sources, with_sources
 from p2pgan.cli.terminal import print_columns, print_json, say
+from p2pgan.config.toml import CODE_KEYS
 from p2pgan.errors import ConfigError
 from p2pgan.text.escaping import printable, shell_word
+from p2pgan.text.wording import figure_text
+from p2pgan.user_code import is_source
+
+if TYPE_CHECKING:
+    from p2pgan.study.signing import Ticket
 
 app = group("Train one generator with other institutions: create, invite, join and run.")
 
@@ -82,8 +89,22 @@ def new(
     )
     wanted = {"sites": sites, "minutes": minutes, "wait_minutes": wait}
     lines, word = study.found(path, sources, site, wanted, _say), shell_word(path)
-    lines += ["", "next:", f"  p2pgan study invite {word} NAME", f"  p2pgan study run {word}"]
+    lines += ["", "next:", f"  p2pgan study invite {word} NAME"]
+    lines.append(f"  p2pgan study run {word}{_code_options(sources, CODE_KEYS)}")
     typer.echo("\n".join(map(printable, lines)))
+
+
+def _code_options(sources: Sources, keys: Iterable[str]) -> str:
+    """Returns the options that named the user's own code for `keys`, which each command needs."""
+    given = dict(text.partition("=")[::2] for text in sources.assignments)
+    if sources.options.get("model"):
+        given["model"] = sources.options["model"]
+    words = ""
+    for key in keys:
+        if is_source(value := given.get(key, "")):
+            words += " --model " if key == "model" else f" --set {key}="
+            words += shell_word(value)
+    return words
 
 
 @app.command()
@@ -100,12 +121,15 @@ def invite(
     Example: p2pgan study invite chest north
     """
     from p2pgan.library import study
+    from p2pgan.library._study_terms import ENDED
 
     typer.echo(str(study.invite(path, name, days, is_steward=steward)))
     say(
         f"send this ticket to `{name}` privately. While this site runs, they join with: "
         "p2pgan study join DIR TICKET --data IMAGES"
     )
+    if study.status(path)["digest"]:
+        say(f"warning: {ENDED}")
 
 
 @app.command()
@@ -113,7 +137,12 @@ def invite(
 def join(
     sources: Sources,
     path: Folder,
-    ticket: Annotated[str, typer.Argument(metavar="TICKET", help="From `p2pgan study invite`.")],
+    ticket: Annotated[
+        list[str],
+        typer.Argument(
+            metavar="TICKET", help="From `p2pgan study invite`; `-` reads it from standard input."
+        ),
+    ],
     *,
     data: Annotated[str, _DATA],
     address: Annotated[str, _ADDRESS] = "",
@@ -144,9 +173,8 @@ def join(
     with ended_by_interrupt():
         from p2pgan.library import study
         from p2pgan.study.folder import SiteFile
-        from p2pgan.study.signing import Ticket
 
-        read = Ticket.of(ticket)
+        read = _ticket_of(ticket)
         site = SiteFile(name=read.name, data=data, address=address, shares_scores=scores)
         if not study.join(path, read, sources, site, agrees, _say):
             say("not joined; the ticket stays valid")
@@ -157,6 +185,27 @@ def join(
         {"data": data, "address": address or None, "shares_scores": scores},
         is_read=True,
     )
+
+
+def _ticket_of(words: list[str]) -> "Ticket":
+    """Parses a ticket that a mail program may have broken into several words or lines.
+
+    Standard input is read only as far as the ticket goes, since the answer to the terms follows.
+    """
+    from p2pgan.study.signing import Ticket
+
+    if (text := "".join(words)) != "-":
+        return Ticket.of(text)
+    if sys.stdin.isatty():
+        say("paste the ticket:")
+    text = ""
+    while len(text) < 10_000 and (line := sys.stdin.readline(10_000)):
+        if text.strip() and not line.strip():
+            break
+        text += line
+        with suppress(ConfigError):
+            return Ticket.of(text)
+    return Ticket.of(text)
 
 
 @app.command()
@@ -179,6 +228,88 @@ def run(
     _run(path, sources, {"data": data, "address": address, "shares_scores": scores})
 
 
+@app.command()
+def start(path: Folder) -> None:
+    """Begin a study with the sites that are online, without waiting for the rest.
+
+    The others can still join or come online later.
+
+    Example: p2pgan study start chest
+    """
+    from p2pgan.library import study
+
+    study.start(path)
+    say("the study begins as soon as this site runs and reaches another")
+
+
+@app.command()
+@with_sources(*RUN_OPTIONS.keys() - {"device", "model"})
+def end(sources: Sources, path: Folder) -> None:
+    """Stop the training at all sites, and agree on a result now.
+
+    If no majority of the sites is online, those that are decide alone. The result is then marked as
+    forced, because the others may have decided on another.
+
+    Example: p2pgan study end chest
+    """
+    from p2pgan.library import study
+
+    study.end(path)
+    if study.status(path)["is_running"]:
+        say("this site's running process now ends the study with the sites that are online")
+        return
+    say("looking for the sites that are online, to end the study with them")
+    _run(path, sources, {})
+
+
+@app.command()
+@with_sources(*RUN_OPTIONS.keys() - {"device", "model"})
+def extend(
+    sources: Sources,
+    path: Folder,
+    *,
+    minutes: Annotated[
+        float | None, typer.Option(help="More time, at the founder's speed.  [default: 10]")
+    ] = None,
+    iterations: Annotated[
+        int | None,
+        typer.Option("--iterations", "-i", help="More steps per site, instead of --minutes."),
+    ] = None,
+    data: Annotated[str | None, _DATA] = None,
+) -> None:
+    """Train a finished study further, with the same or with new sites and images.
+
+    The other sites go on with `p2pgan study run`, and new ones are invited as before.
+
+    Example: p2pgan study extend chest --minutes 60
+    """
+    from p2pgan.library import study
+
+    is_running = study.status(path)["is_running"]
+    if is_running and data is not None:
+        message = "cannot change the images of a site that is running"
+        raise ConfigError(message=message, at="--data", hint="stop it with Ctrl-C first")
+    total = study.extend(path, minutes, iterations)
+    say(f"extended to {total:,} iterations; the other sites go on with `p2pgan study run`")
+    if not is_running:
+        _run(path, sources, {"data": data})
+
+
+@app.command()
+def address(
+    path: Folder,
+    name: SiteName,
+    address: Annotated[str, typer.Argument(metavar="HOST:PORT", help="Its new address.")],
+) -> None:
+    """Tell this site the new address of another one.
+
+    Example: p2pgan study address chest west b.example.org:5550
+    """
+    from p2pgan.library import study
+
+    say(f"this site now calls `{name}` at {study.readdress(path, name, address)}")
+
+
 def _run(
     path: Path, sources: Sources, changes: Mapping[str, Any], *, is_read: bool = False
 ) -> None:
@@ -191,7 +322,6 @@ def _run(
         changes = {key: value for key, value in changes.items() if value is not None}
         folder, plan = study.resumed(path, sources, changes, unheard if is_read else _say)
     stop, word = threading.Event(), shell_word(path)
-    word += f" --model {shell_word(own)}" if (own := sources.options.get("model")) else ""
 
     def on_signal(number: int, _: object) -> None:
         if stop.is_set() and number == signal.SIGINT:
@@ -201,12 +331,18 @@ def _run(
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         if signal.getsignal(number) != signal.SIG_IGN:
             signal.signal(number, on_signal)
-    if run_site(folder, plan, _say, stop)["digest"] is None:
-        _say(f"stopped; continue with: p2pgan study run {word}")
+    while (report := run_site(folder, plan, _say, stop))["state"] == "extended":
+        folder, plan = study.resumed(path, sources, {}, unheard)
+    if report["digest"] is None or report["state"] != "finished":
+        _say(f"stopped; continue with: p2pgan study run {word}{_code_options(sources, CODE_KEYS)}")
         leave_process(EXIT_INTERRUPTED)
     _print_status(study.status(path))
-    typer.echo(f"\nnext:\n  p2pgan sample {word} --count 1000 --out samples")
-    typer.echo(f"  p2pgan export {word} --out generator.pt2")
+    if plan.model.objective is None:
+        word += _code_options(sources, ["model"])
+        typer.echo(f"\nnext:\n  p2pgan sample {word} --count 1000 --out samples")
+        typer.echo(f"  p2pgan export {word} --out generator.pt2")
+    else:
+        typer.echo(f"\nnext:\n  p2pgan logs summary {word}")
     sys.stdout.flush()
     leave_process(1 if folder.directory.read_summary()["unusable"] else 0)
 
@@ -230,11 +366,23 @@ def status(path: Folder, json: JsonOption = False) -> None:
 
 
 def _print_status(report: Mapping[str, Any]) -> None:
+    import msgspec
+
+    from p2pgan.run._guarantee import Guarantee
+    from p2pgan.study.report import _result_warnings
+
     is_over = report["is_running"] or report["state"] in ("finished", "removed", "not started")
     state = report["state"] if is_over else "not running"
-    typer.echo(printable(f"study {report['fingerprint']}, site `{report['site']}`: {state}"))
-    typer.echo(f"digest: {report['digest'] or 'no result yet'}")
-    rows: list[tuple[object, ...]] = [("site", "role", "iterations", "share", "FID", "state")]
+    lines = [f"study {report['fingerprint']}, site `{report['site']}`: {state}"]
+    if report["is_running"]:
+        lines += [f"  {line}" for line in report.get("advice", ())]
+    lines.append(f"digest: {report['digest'] or 'no result yet'}")
+    if report.get("guarantee"):
+        lines.append(msgspec.convert(report["guarantee"], Guarantee).text)
+    lines += [f"warning: {line}" for line in _result_warnings(report)]
+    typer.echo("\n".join(map(printable, lines)))
+    score = report.get("score", "FID")
+    rows: list[tuple[object, ...]] = [("site", "role", "iterations", "share", score, "state")]
     for one in report["members"]:
         states = {
             "removed": one["is_removed"],
@@ -242,11 +390,12 @@ def _print_status(report: Mapping[str, Any]) -> None:
             "online": one["is_online"],
         }
         presence = next((word for word, holds in states.items() if holds), "offline")
-        role, fid = "steward" if one["is_steward"] else "member", one["fid"] and f"{one['fid']:.1f}"
+        role = "steward" if one["is_steward"] else "member"
+        fid = None if one["fid"] is None else figure_text(one["fid"])
         rows.append((one["name"], role, one["iterations"], f"{one['share']:.0%}", fid, presence))
-    print_columns(
-        [*rows, *((name, None, None, None, None, "invited") for name in report["invited"])]
-    )
+    rows += [(name, None, None, None, None, "invited") for name in report["invited"]]
+    rows += [(name, None, None, None, None, "ticket expired") for name in report["expired"]]
+    print_columns(rows)
 
 
 @app.command()
@@ -257,10 +406,22 @@ def remove(path: Folder, name: SiteName) -> None:
     """
     from p2pgan.library import study
 
-    if not study.remove(path, name):
+    is_member, word = study.remove(path, name), shell_word(path)
+    report = study.status(path)
+    current = {one["name"] for one in report["members"] if not one["is_removed"]}
+    if is_member:
+        say(
+            f"removed `{name}`; this site tells the others while it runs. Removal cannot undo "
+            "training: what the generator has learned stays in it, and that site keeps its copy"
+        )
+    else:
         say(f"withdrew the ticket of `{name}`")
-        return
-    say(
-        f"removed `{name}`; this site tells the others while it runs. Removal cannot undo "
-        "training: what the generator has learned stays in it, and that site keeps its copy"
-    )
+    voters = report.get("voters", ())
+    if not any(one["iterations"] for one in report["members"]):
+        if len(report["members"]) + len(report["invited"]) < report["sites"]:
+            say(
+                f"the study waits for {report['sites']} sites: invite another with `p2pgan study "
+                f"invite {word} NAME`, or begin with fewer with `p2pgan study start {word}`"
+            )
+    elif voters and not report["digest"] and 2 * len(current.intersection(voters)) <= len(voters):
+        say(f"no majority of the sites is left, so a result needs `p2pgan study end {word}`")

@@ -368,7 +368,10 @@ class _Collected:
         is_live = not result and silent_s < SILENT_AFTER_S
         every = {node: Score.of(one) for node, one in history.latest.without(gone).items()}
         last_scores = {node: every[node] for node in history.counted()}
-        nodes = [self._node(row, every) for row in self._tally.node_traffic()]
+        rows = self._tally.node_traffic()
+        if self._tally.is_study:  # the other sites' training is not in this log
+            rows = [row for row in rows if row.node in self._tally.writers]
+        nodes = [self._node(row, every) for row in rows]
         for node in nodes:
             if node.node in gone:
                 node.stopped = "crash"
@@ -385,8 +388,8 @@ class _Collected:
             wall_s=(self._last - self._first).total_seconds() if self._first and self._last else 0,
             virtual_s=self.history.stopped_s if self.history.is_virtual else None,
             records=self._records,
-            sent=sum(edge.sent for edge in edges),
-            received=sum(edge.received for edge in edges),
+            sent=sum(row.sent for row in rows),
+            received=sum(row.received for row in rows),
             mixed=sum(edge.mixed for edge in edges),
             judged=sum(edge.judged for edge in edges),
             discarded=sum(edge.discarded for edge in edges),
@@ -394,7 +397,7 @@ class _Collected:
             dropped=sum(edge.dropped for edge in edges),
             dropped_reasons=dict((+self._tally.reasons).most_common()),
             copies=self._tally.copies,
-            bytes_sent=sum(edge.bytes_sent for edge in edges),
+            bytes_sent=sum(row.bytes_sent for row in rows),
             unrecorded={kind: self._kinds[kind] for kind in UNRECORDED if kind in self._kinds},
             on_way=loose.on_way,
             held=loose.held,
@@ -465,7 +468,7 @@ class _Collected:
         yield from self._troubles.warnings()
         yield from self._warnings_of_scores(last)
         yield from gate_warnings(self._too_large)
-        if any(node.traffic.sent for node in nodes):
+        if any(node.traffic.sent for node in nodes) and not self._tally.is_study:
             # MD-GAN's coordinator gets feedback, which is no vector; dead nodes get nothing.
             writers = self._tally.writers - {COORDINATOR}
             listening = [

@@ -5,7 +5,7 @@ import secrets
 import socket
 import threading
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -19,6 +19,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import (
     CODE_KEYS,
     RUN_TABLE,
+    config_from,
     flat,
     merge,
     nested,
@@ -30,10 +31,13 @@ from p2pgan.config.values import check
 from p2pgan.daemon.directory import node_lock
 from p2pgan.daemon.network import keys
 from p2pgan.daemon.network.calls import MESSAGE_BYTES_MAX, Line, RebuffError, pair_of, raw
+from p2pgan.daemon.network.names import is_wildcard
+from p2pgan.data.images.archive import archive_of
 from p2pgan.data.images.cache import remember
 from p2pgan.data.images.sources import survey
 from p2pgan.errors import (
     ConfigError,
+    DataError,
     RecordError,
     RemoteProtocolError,
     TransportError,
@@ -41,29 +45,28 @@ from p2pgan.errors import (
 )
 from p2pgan.files import write_atomic
 from p2pgan.gan.hardware import cores
-from p2pgan.gan.models import MIXTURE_SITES_MAX, is_mixture, is_site_model, model
-from p2pgan.gan.sites.groups import SizeTable
-from p2pgan.inspect.progress import left_text
+from p2pgan.gan.models import MIXTURE_SITES_MAX, as_stored, is_mixture, model
+from p2pgan.library._study_terms import ENDED
+from p2pgan.library._study_terms import described as described
 from p2pgan.library.briefing import Forecast
 from p2pgan.library.defaults import open_settings
 from p2pgan.library.paths import absolute, data_dir, temporary
 from p2pgan.library.sources import Sources
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.addresses import address_at
+from p2pgan.run import _guarantee
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.images import Say
+from p2pgan.run.images import _COMMON_READING, Say, _common_reading
 from p2pgan.run.prepare import prepare
-from p2pgan.run.privacy_notice import notice
 from p2pgan.run.start import versions
 from p2pgan.study.folder import Invitation, SiteFile, StudyFolder
-from p2pgan.study.links import WORDS_BYTES, Application, Welcome
-from p2pgan.study.members import SITES_MAX, Members, Terms
-from p2pgan.study.replica import Replica
+from p2pgan.study.links import OTHER_VERSION, WORDS_BYTES, Application, Welcome
+from p2pgan.study.members import PROTOCOL, SITES_MAX, Members, Terms
 from p2pgan.study.report import listed_report
 from p2pgan.study.signing import Name, Signer, Ticket, decoded, digest_of
 from p2pgan.study.training import codec_of
-from p2pgan.text.wording import bytes_text, names_text
+from p2pgan.text.wording import names_text
 from p2pgan.user_code import identity
 
 _OF_MACHINES: Final = ("data", "device", "daemon", "engine", "log", "site", "start_from")
@@ -90,6 +93,7 @@ def found(
         P2PGanError: for settings that a study cannot run, and images that cannot be read.
     """
     _check_free(path)
+    sources = _with_result(sources)
     sites, minutes, wait = (wanted[key] for key in ("sites", "minutes", "wait_minutes"))
     check(2 <= sites <= SITES_MAX, "--sites", f"2 to {SITES_MAX} sites", sites)
     for option, value in (("--minutes", minutes), ("--wait", wait)):
@@ -103,7 +107,9 @@ def found(
     )
     site = _checked(site, {key: value for key, value in given.items() if _is_local(key)})
     config = _with_defaults(sources, site, sites, say)
-    plan = _prepared(config, site, [site.name], say)
+    plan = _prepared(config, site, None, say)
+    room = (plan.model.sites or (1, SITES_MAX))[1]
+    check(sites <= room, "--sites", f"at most the {room} sites that the model has room for", sites)
     iteration_s, every = Forecast.of(plan, is_one_node=True).iteration_s, plan.exchange_every
     iterations = config.iterations
     if "iterations" not in given and not is_mixture(config.model):
@@ -114,27 +120,40 @@ def found(
         "exchange_every": every,
         "score.scorer": plan.config.scorer,
     }
+    if plan.config.classes:
+        resolved["classes"] = plan.config.classes
+    plan = replace(plan, config=with_settings(plan.config, {"iterations": iterations}))
     tables = to_tables(with_settings(config, resolved | {"exchange_epochs": None}))
+    tables = {key: tables[key] for key in tables if key not in _NOT_CARRIED}
+    reading = _common_reading(plan.config).items()
+    tables = merge(tables, *(nested(key, value) for key, value in reading if value is not None))
     pair = keys.create(StudyFolder(path).directory.keys, site.name)
     terms = Terms(
         founder=site.name,
         curve=raw(pair.public),
-        settings=tomli_w.dumps({key: tables[key] for key in tables if key not in _NOT_CARRIED}),
+        settings=tomli_w.dumps(tables),
         sites=sites,
         wait_s=60 * wait if wait else max(_WAIT_MIN_S, iterations * iteration_s / 5),
         training_s=iterations * iteration_s,
+        guarantee=_guarantee.promised(plan, site.name),
     )
     signer, folder = Signer(raw(pair.secret)), StudyFolder(path)
     members = Members(signer.sign(terms, ""))
-    replica: Replica = Replica(
-        members, signer, codec_of(plan), lambda: folder.save_own(replica), say
-    )
+    replica = folder.replica(members, signer, plan, say)
     first = torch.cat([plan.first_vectors[net] for net in plan.algorithm.mixed])
     replica.contribute(first, 0, is_exact=True)
-    plan = replace(plan, config=with_settings(plan.config, {"iterations": iterations}))
     settings = {key: value for key, value in site.settings.items() if key != "start_from"}
     _create(folder, members, msgspec.structs.replace(site, settings=settings), plan)
     return described(members, plan, site)
+
+
+def _with_result(sources: Sources) -> Sources:
+    """Returns `sources`, in which a study's folder after `--from` stands for its checkpoint."""
+    start = sources.options.get("start_from")
+    if not start or not (folder := StudyFolder(Path(start).expanduser())).exists:
+        return sources
+    checkpoint = folder.directory.checkpoint(folder.site.name)
+    return replace(sources, options={**sources.options, "start_from": str(checkpoint)})
 
 
 def _with_defaults(sources: Sources, site: SiteFile, sites: int, say: Say) -> RunConfig:
@@ -143,20 +162,20 @@ def _with_defaults(sources: Sources, site: SiteFile, sites: int, say: Say) -> Ru
     `sites` is the number of sites that the study begins with.
     """
     config, given = with_settings(sources.config(), {"data": site.data}), flat(sources.given())
-    seen = survey(Path(site.data))
-    if seen and not given.keys() & {"model", "size", "start_from"} and min(seen.shape[1:]) <= 16:
-        config = with_settings(config, {"size": max(8, *seen.shape[1:])})
+    if not (given.keys() & {"model", "size", "start_from"} or config.privacy.is_on):
+        seen = survey(Path(site.data))
+        if seen and min(seen.shape[1:]) <= 16:
+            config = with_settings(config, {"size": max(8, *seen.shape[1:])})
     best = open_settings(config, sources, "all nodes", say)
     # One round suffices; reserve slots for four more sites.
-    if is_mixture(name := best.get("model", "")):
+    if is_mixture(name := best.get("model", "")) and "model" not in given:
         slots = max(sites, min(sites + 4, MIXTURE_SITES_MAX))
         best |= {"model": f"{name.rpartition('-x')[0]}-x{slots}", "iterations": 1}
     # The founder does not know the other sites' classes, and a study draws no partners.
     unfit = ("exchange.", "final", *(() if config.classes else ("train.conditional", "classes")))
     best = {key: value for key, value in best.items() if not key.startswith(unfit)}
-    best |= (
-        {"train.conditional": True} if config.classes and "train.conditional" not in given else {}
-    )
+    if config.classes and "train.conditional" not in given:
+        best["train.conditional"] = True
     config = with_settings(config, best | {"score.shared": False})
     if line := sources.unread(config, "study"):
         say(line)
@@ -175,7 +194,13 @@ def invite(path: Path, name: str, days: float, *, is_steward: bool) -> Ticket:
     check(0 < days <= 365, "--days", "more than 0 and at most 365 days", days)
     members, site, name = folder.members(), folder.site, _name(name, "NAME")
     members.check(folder.signer, name, is_steward=is_steward, admits=True)
-    if site.address in ("", "none"):
+    if len({*members.admitted, *folder.invited(members), name}) > members.room:
+        raise ConfigError(
+            message=f"this study has room for {members.room} sites, and the rest is promised",
+            at=str(path),
+            hint="withdraw an unused ticket with `p2pgan study remove DIR NAME`",
+        )
+    if site.address in ("", "none") or is_wildcard(site.address):
         hint = "set one for others to reach with `p2pgan study run DIR --address HOST:PORT`"
         raise ConfigError(
             message="cannot invite: this site has no address", at=str(path), hint=hint
@@ -207,6 +232,104 @@ def remove(path: Path, name: str) -> bool:
     return False
 
 
+def start(path: Path) -> None:
+    """Lets a study begin as soon as two of its sites are online, instead of waiting for all.
+
+    Raises:
+        P2PGanError: if this site is no steward, or the study has begun or has only one site.
+    """
+    folder = StudyFolder.open(path)
+    members = folder.members()
+    members.check_steward(folder.signer, "start the study")
+    if _has_begun(status(path)):
+        raise ConfigError(message="this study has begun already", at=str(path))
+    if len(members.current) < 2:
+        hint = "invite another with `p2pgan study invite`, or train alone with `p2pgan train`"
+        raise ConfigError(message="a study needs at least two sites", at=str(path), hint=hint)
+    if not members.ordered("start", 0):
+        members.order(folder.signer, "start")
+        folder.level(members)
+
+
+def end(path: Path) -> None:
+    """Asks this site's process to end the study with the sites that are online.
+
+    The process signs the order, because only it knows who is online.
+
+    Raises:
+        P2PGanError: if this site is no steward, or the study has not begun or has ended.
+    """
+    folder, report = StudyFolder.open(path), status(path)
+    folder.members().check_steward(folder.signer, "end the study")
+    if report["digest"]:
+        raise ConfigError(message="this study has ended already", at=str(path))
+    if not _has_begun(report):
+        message = "nothing has been trained, so the study would have no result"
+        hint = "begin with fewer sites with `p2pgan study start`, or just stop this site"
+        raise ConfigError(message=message, at=str(path), hint=hint)
+    folder.write("end.json", True)
+
+
+def extend(path: Path, minutes: float | None = None, iterations: int | None = None) -> int:
+    """Reopens a finished study for more `minutes` or `iterations`, and returns the new total.
+
+    Raises:
+        P2PGanError: if this site is no steward, or the study is private or has not ended.
+    """
+    folder, report = StudyFolder.open(path), status(path)
+    members, at = folder.members(), str(path)
+    members.check_steward(folder.signer, "extend the study")
+    settings = _common(members)
+    if minutes is not None and iterations is not None:
+        raise ConfigError(message="give `--minutes` or `--iterations`, not both", at="--minutes")
+    check(minutes is None or 0 < minutes < 1e6, "--minutes", "a number above 0", minutes)
+    check(iterations is None or 0 < iterations < 2**30, "--iterations", "1 or more", iterations)
+    if _is_private(settings):
+        raise ConfigError(
+            message="a private study cannot go on: its sites have spent their ε, and more training "
+            "on the same images would weaken the guarantee",
+            at=at,
+            hint="found a new study, whose ε adds to this one for the images that are in both",
+        )
+    results = report.get("results", 1)
+    if not report["digest"] or members.ordered("extend", results):
+        hint = "let it finish with `p2pgan study run`"
+        raise ConfigError(message="this study has not ended yet", at=at, hint=hint)
+    if iterations is None:
+        every = settings["exchange_every"]
+        rounds = 60 * (minutes or _MINUTES) / max(members.iteration_s, 1e-6) / every
+        iterations = min(every * max(1, round(rounds)), 2**30)
+    reached = max(row["iterations"] for row in report["members"])
+    total = max(reached, members.iterations, settings["iterations"]) + iterations
+    members.order(folder.signer, "extend", results, iterations=total)
+    folder.level(members)
+    return int(total)
+
+
+def readdress(path: Path, name: str, address: str) -> str:
+    """Gives this site a new address at which to call the site `name`, and returns it in full.
+
+    Raises:
+        P2PGanError: if `name` is no other member, or the address is invalid.
+    """
+    folder = StudyFolder.open(path)
+    others = [one for one in folder.members().current if one != folder.site.name]
+    if name not in others:
+        raise unknown_name(ConfigError, "another site of the study", name, others, "NAME")
+    address = _address(address, "HOST:PORT")
+    folder.write("contacts.json", folder.contacts() | {name: address})
+    return address
+
+
+def _has_begun(report: Mapping[str, Any]) -> bool:
+    return any(row["iterations"] for row in report["members"])
+
+
+def _is_private(settings: Mapping[str, Any]) -> bool:
+    tables = {"privacy": settings.get("privacy", {})}
+    return config_from(tables, at="the study's terms").privacy.is_on
+
+
 def join(
     path: Path,
     ticket: Ticket,
@@ -236,30 +359,57 @@ def join(
     # Equal if an earlier attempt was interrupted after the user agreed.
     if folder.read("accepted.json", list[str], []) != accepted:
         _check_free(path)
-        members, _ = _apply(ticket, None, say)
-        plan = _prepared(_config(members, site, sources), site, [site.name], say)
-        if not agrees(described(members, plan, site)):
+        members, welcome = _apply(ticket, None, say)
+        if not agrees(_offer(members, site, sources, say, has_ended=welcome.has_ended)):
             return False
         keys.create(folder.directory.keys, site.name)
         folder.write("accepted.json", accepted)
     pair = keys.own_pair(folder.directory.keys, site.name)
-    members, host = _apply(ticket, (Signer(raw(pair.secret)).key, raw(pair.public)), say)
+    members, welcome = _apply(ticket, (Signer(raw(pair.secret)).key, raw(pair.public)), say)
     contacts = {members.name_of(ticket.inviter) or "": ticket.address}
-    site = msgspec.structs.replace(site, host=host, contacts=contacts)
-    _create(
-        folder, members, site, _prepared(_config(members, site, sources), site, members.admitted)
-    )
+    site = msgspec.structs.replace(site, host=welcome.host, contacts=contacts)
+    _create(folder, members, site, _prepared(_config(members, site, sources), site, members))
     return True
 
 
-def _apply(ticket: Ticket, own: tuple[bytes, bytes] | None, say: Say) -> tuple[Members, str]:
+def _offer(
+    members: Members, site: SiteFile, sources: Sources, say: Say, *, has_ended: bool
+) -> list[str]:
+    """Returns the terms for a site that is about to join, with the warnings about its images.
+
+    Raises:
+        P2PGanError: if the site's images or its privacy do not fit the study.
+    """
+    warnings: list[str] = []
+
+    def sort(line: str) -> None:
+        (warnings.append if line.startswith("warning") else say)(line)
+
+    plan = _prepared(_config(members, site, sources), site, members, sort)
+    _guarantee.check_within(_guarantee.promised(plan, site.name), _bound(members))
+    lines = described(members, plan, site)
+    if has_ended:
+        lines = [line for line in lines if not line.startswith(("time:", "traffic:"))]
+        warnings.append(f"warning: {ENDED}")
+    return [*lines, *warnings]
+
+
+def _bound(members: Members) -> _guarantee.Guarantee | None:
+    """Returns the differential privacy that every site of a study must give at least."""
+    if members.protocol > 1:
+        return members.terms.guarantee
+    settings = {key: value for key, value in _common(members).items() if key not in CODE_KEYS}
+    return _guarantee.of_settings(config_from(settings, at="the study's terms"))
+
+
+def _apply(ticket: Ticket, own: tuple[bytes, bytes] | None, say: Say) -> tuple[Members, Welcome]:
     """Contacts the site that issued `ticket`, retrying until it answers.
 
     `own` holds this site's public signing and encryption keys, to become a member; with `None`, it
-    only reads the study's terms. Returns the member list, and this machine's host address as the
-    inviter sees it.
+    only reads the study's terms. Returns the member list and the inviter's reply.
     """
-    request, never, is_told = msgspec.msgpack.encode(Application(own)), threading.Event(), False
+    request = msgspec.msgpack.encode(Application(own, PROTOCOL))
+    never, is_told = threading.Event(), False
     reasons = {
         "unknown_key": "the inviting site does not recognize this ticket",
         "other_key": "the study at this address is not the one on the ticket",
@@ -279,8 +429,11 @@ def _apply(ticket: Ticket, own: tuple[bytes, bytes] | None, say: Say) -> tuple[M
                 ) from None
             if not is_told:
                 say(f"waiting for the inviter, whose `p2pgan study run` must be running: {error}")
+                say("  if its address has changed, ask for a new ticket; Ctrl-C stops waiting")
             is_told = True
             time.sleep(2)
+    if welcome.protocol != PROTOCOL:
+        raise RemoteProtocolError(message=welcome.refusal or OTHER_VERSION, at=ticket.address)
     if welcome.refusal or welcome.founding is None or welcome.founding.id != ticket.study.hex():
         message = welcome.refusal or "the study at this address is not the one on the ticket"
         raise RemoteProtocolError(message=message, at=ticket.address, hint="ask for a new ticket")
@@ -289,7 +442,7 @@ def _apply(ticket: Ticket, own: tuple[bytes, bytes] | None, say: Say) -> tuple[M
     if own is not None and members.name_of(own[0]) != ticket.name:
         message = "joining failed: the inviting site did not add this site to the study's members"
         raise RemoteProtocolError(message=message, at=ticket.address)
-    return members, welcome.host
+    return members, welcome
 
 
 def resumed(
@@ -301,15 +454,27 @@ def resumed(
     """
     folder = StudyFolder.open(path)
     local = {key: value for key, value in flat(sources.given()).items() if _is_local(key)}
-    site = _checked(
-        msgspec.structs.replace(folder.site, **changes), flat(folder.site.settings) | local
-    )
+    site = msgspec.structs.replace(folder.site, **{"address": "", **changes})
+    site = _checked(site, flat(folder.site.settings) | local)
+    if "address" not in changes:  # it stays, even if a new one of its form would be refused
+        site = msgspec.structs.replace(site, address=folder.site.address)
     members = folder.members()
     if site.settings.get("privacy") != folder.site.settings.get("privacy"):
         message = "a site cannot change its privacy settings after it has joined"
         raise ConfigError(message=message, at="privacy", hint="leave the setting out")
-    plan = _prepared(_config(members, site, sources), site, members.admitted, say)
-    if site != folder.site:
+    config = _config(members, site, sources)
+    before = flat(folder.site.settings).get("site.together")
+    if config.privacy.is_on and flat(site.settings).get("site.together") != before:
+        message = "a private site cannot change what `site.together` protects after it has joined"
+        hint = "leave the setting out, or found a new study"
+        raise ConfigError(message=message, at="site.together", hint=hint)
+    if not (Path(site.data).exists() or archive_of(Path(site.data))):
+        hint = "if they have moved, name their new place with `p2pgan study run DIR --data PATH`"
+        raise DataError(message="cannot find this site's images", at=site.data, hint=hint)
+    plan = _prepared(config, site, members, say)
+    _guarantee.check_within(_guarantee.promised(plan, site.name), members.terms.guarantee)
+    _guarantee.recorded(plan, site.name, folder.directory)
+    if site != folder.site or members.iterations:
         with node_lock(folder.directory, site.name):
             _create(folder, members, site, plan)
     return StudyFolder(path), plan
@@ -327,35 +492,14 @@ def status(path: Path) -> dict[str, Any]:
         members, last, {row["name"]: row | online for row in last.get("members", ())}
     )
     invited = folder.invited(members)
-    return {**report, "site": folder.site.name, "is_running": is_running, "invited": invited}
-
-
-def described(members: Members, plan: Experiment, site: SiteFile) -> list[str]:
-    """Returns a study's terms as lines for the user: members, model, time, and what is shared."""
-    terms, config = members.terms, plan.config
-    others = max(terms.sites, len({*members.current, site.name})) - 1
-    size = bytes_text(codec_of(plan).bytes * plan.rounds * others)
-    channels, height, width = plan.model.image_shape
-    images = f"{width} x {height} {'gray' if channels == 1 else 'color'} images"
-    privacy = notice(plan, site.name) or [
-        "differential privacy: none, so weights may reveal images"
-    ]
-    nets = "generator" if len(plan.algorithm.mixed) == 1 else "generator and discriminator"
-    sent = [f"changes to the {nets}", "this site's name, network address and progress"]
-    sent += ["the rounded sizes of groups of similar images"] * is_site_model(config.model)
-    sent += ["the generator's FID for this site's images"] * site.tells_scores(config)
-    names, time_ = names_text(members.current, SITES_MAX), left_text(terms.training_s)
-    return [
-        f"study {members.fingerprint} (compare this fingerprint with the other sites)",
-        f"founder: `{terms.founder}`; members: {names}; it begins with {terms.sites} sites",
-        f"model: {config.model}, for {images}; {config.iterations:,} iterations at each site",
-        f"time: about {time_} on the founder's machine; the slowest site sets the pace",
-        f"leaves this machine, encrypted and to members only: {'; '.join(sent)}",
-        f"traffic: about {size} out and as much in; more if this site relays others' changes",
-        "stays here: images, file names and paths",
-        *privacy,
-        "a site can leave at any time, but what was learned from its images cannot be undone",
-    ]
+    expired = {one.name for one in folder.invitations().values() if one.expires_s}
+    return {
+        **report,
+        "site": folder.site.name,
+        "is_running": is_running,
+        "invited": invited,
+        "expired": sorted(expired - {*invited, *members.admitted}),
+    }
 
 
 def usual_name() -> str:
@@ -383,13 +527,31 @@ def _checked(site: SiteFile, local: Mapping[str, Any]) -> SiteFile:
 
     Its image path becomes absolute, and `local` (by dotted key) becomes its own settings.
     """
-    address = (
-        site.address if site.address in ("", "none") else address_at(site.address, "--address")
-    )
-    check(not address.startswith("ipc"), "--address", "`HOST:PORT`", site.address)
+    address = site.address if site.address in ("", "none") else _address(site.address, "--address")
     settings = merge(*(nested(key, value) for key, value in local.items()))
     changes = {"data": str(absolute(site.data)), "address": address, "settings": settings}
     return msgspec.structs.replace(site, name=_name(site.name, "--name"), **changes)
+
+
+def _address(text: str, at: str) -> str:
+    """Returns the full form of an address that other sites can call."""
+    address = address_at(text, at)
+    check(not address.startswith("ipc"), at, "`HOST:PORT`", text)
+    if is_wildcard(address):
+        raise ConfigError(
+            message=f"no other site can call `{text}`",
+            at=at,
+            hint="give the name or address under which the others reach the machine; a site "
+            "listens on all of its interfaces anyway",
+        )
+    return address
+
+
+def _common(members: Members) -> dict[str, Any]:
+    """Returns the tables of the settings that a study's terms fix for all sites."""
+    tables = tables_of(members.terms.settings, f"study {members.fingerprint}")
+    reading = (nested(key, value) for key, value in flat(tables).items() if key in _COMMON_READING)
+    return merge({key: tables[key] for key in tables if key not in _NOT_CARRIED}, *reading)
 
 
 def _check_free(path: Path) -> None:
@@ -406,54 +568,69 @@ def _config(members: Members, site: SiteFile, sources: Sources) -> RunConfig:
     Raises:
         ConfigError: if the user gave a setting or code that differs from what the study fixes.
     """
-    at = f"study {members.fingerprint}"
-    common = {
-        k: v for k, v in tables_of(members.terms.settings, at).items() if k not in _NOT_CARRIED
-    }
-    fixed = flat(common)
-    for key, value in flat(sources.given()).items():
+    at, common = f"study {members.fingerprint}", _common(members)
+    fixed, given = flat(common), flat(sources.given())
+    if "model" in given:
+        given["model"] = as_stored(given["model"], fixed.get("model"))
+    for key, value in given.items():
         is_code = key in CODE_KEYS and identity(str(value)) == identity(str(fixed.get(key)))
-        if not (_is_local(key) or is_code or value == fixed.get(key)):
+        is_free = _is_local(key) and not (key in _COMMON_READING and key in fixed)
+        if not (is_free or is_code or value == fixed.get(key)):
             own = names_text([*_OF_MACHINES[1:-1], "privacy"], 9)
-            hint = f"a site can set only {own}"
+            hint = f"a site can set only {own}, except how images are read"
             raise ConfigError(
                 message=f"`{key}` is fixed by the study and cannot be changed", at=key, hint=hint
             )
-    return sources.config((common, at), (site.settings, "this site's settings"))
+    config = sources.config((common, at), (site.settings, "this site's settings"))
+    if "model" in given:
+        config = with_settings(config, {"model": given["model"]})
+    if members.iterations and not config.privacy.is_on:
+        config = with_settings(config, {"iterations": members.iterations})
+    return _guarantee.with_unit(config, members.terms.guarantee)
 
 
 def _prepared(
-    config: RunConfig, site: SiteFile, admitted: Iterable[str], say: Say = lambda line: None
+    config: RunConfig, site: SiteFile, members: Members | None, say: Say = lambda line: None
 ) -> Experiment:
     """Loads a site's images and returns its run, ready to train.
 
-    `admitted` has the names of all sites admitted to the study. The run's overlay lists only this
-    site, since the study has its own connections.
+    `members` is `None` for a study that is being founded. The run's overlay lists only this site,
+    since the study has its own connections.
     """
-    shape, admitted = model(config.model or "mlp-digits").sites or (1, SITES_MAX), [*admitted]
-    check(len(admitted) <= shape[1], "study", f"at most {shape[1]} sites", len(admitted))
-    file, slot = (
-        temporary("overlay.json"),
-        SizeTable.of(shape, admitted, is_trusting=True).slot(site.name),
-    )
+    shape = model(config.model or "mlp-digits").sites or (1, SITES_MAX)
+    slot = 0 if members is None else members.size_table(shape).slot(site.name)
+    file = temporary("overlay.json")
     tables = {"graph": {"name": "study"}, "nodes": [{"id": site.name, "slot": slot}], "edges": []}
     overlay_files.write(overlay_files.from_node_link(tables, "study"), file)
     own: dict[str, Any] = {"data": site.data, "overlay": str(file), "nodes": None}
     if "daemon.threads" not in flat(site.settings):
         own |= {"daemon.threads": cores()}
     plan = prepare(with_settings(config, own), data_dir(), say, clock="study")
-    networks = [plan.model.networks[net] for net in plan.algorithm.mixed]
-    has_statistics = not plan.model.sites and any(one.size > one.parameters for one in networks)
-    check(
-        not has_statistics,
-        "model",
-        "a model without batch norm (a study cannot sum its statistics)",
-        config.model,
-    )
+    if members is not None and config.revision > 4 and plan.config.classes != config.classes:
+        message = "the model reads labels, but the founder's images had no classes"
+        hint = "found the study again with `--set classes=A,B`"
+        raise ConfigError(message=message, at="classes", hint=hint)
+    if not plan.model.sites:
+        _check_summable(plan)
     most = math.floor((MESSAGE_BYTES_MAX - WORDS_BYTES) / 12)
     expected = f"a model with at most {most:,} shared weights, the most that fit in one message"
     check(codec_of(plan).values <= most, "model", expected, config.model)
     return plan
+
+
+def _check_summable(plan: Experiment) -> None:
+    """Refuses a model with the running statistics of batch norm, whose changes do not add up."""
+    for network in (plan.model.networks[net] for net in plan.algorithm.mixed):
+        if not any(slot.role == "running_var" for slot in network.slots):
+            continue
+        message = "a study cannot sum the running statistics of batch norm"
+        entries = getattr(network.layers[0], "entries", ())
+        if names := [one.names[0] for one in entries if one.role == "running_var"]:
+            message += f", such as `{names[0].removeprefix('module.')}`"
+        hint = "use a model with group norm or layer norm"
+        if plan.model.step == "own":
+            hint = "keep them at each site, by listing the buffers' names in the task's `local`"
+        raise ConfigError(message=message, at="model", hint=hint)
 
 
 def _create(folder: StudyFolder, members: Members, site: SiteFile, plan: Experiment) -> None:
@@ -462,7 +639,7 @@ def _create(folder: StudyFolder, members: Members, site: SiteFile, plan: Experim
     config = with_settings(
         plan.config, {"overlay": directory.overlay_json.name, "start_from": None}
     )
-    about = {"name": directory.path.resolve().name, "study": members.study, "versions": versions()}
+    about = {"name": folder.run, "study": members.study, "versions": versions()}
     overlay_files.write(plan.overlay, directory.overlay_json)
     write_atomic(directory.run_toml, to_toml(config, **{RUN_TABLE: about}).encode(), RecordError)
     remember(directory.path, site.name, site.data)

@@ -139,9 +139,12 @@ class _OneRun:
         """
         latest = self._seq
         for number, record in enumerate(records, first):
-            if record.run != self._name:
-                self._check_name(record.run, f"{path}: line {number}")
             step = record.seq - latest.get(record.node, -1)
+            if record.run != self._name:
+                # A node whose numbers go on has continued its own log, in a renamed folder.
+                if step != 1 or record.node not in latest:
+                    self._check_name(record.run, f"{path}: line {number}")
+                self._name = record.run
             if step == 0:
                 note("two records of a node have the same `seq`, but both are used", str(path))
             elif step < 0 and record.node in latest:
@@ -163,7 +166,6 @@ class _OneRun:
             )
         if self._name is None and self._names and name not in self._names:
             note(f"logs of the runs `{min(self._names)}` and `{name}` are read as one", at)
-        self._name = name
         self._names.add(name)
 
 

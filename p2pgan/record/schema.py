@@ -83,6 +83,8 @@ class RunStarted(Body, frozen=True, kw_only=True):
     """Class names, in the order of each shard's `classes`."""
     real_fid: float | None = None
     """FID of real training images, which is the score that a perfect generator would get."""
+    study: str | None = None
+    """Fingerprint of the study, if the node is one of its sites."""
 
 
 class NodeStarted(Body, frozen=True, kw_only=True):
@@ -225,7 +227,8 @@ class _Vector(Body, frozen=True, kw_only=True):
     """Purpose of a vector that is not plain gossip: `mass`, `pair`, `answer`, `model`, `update`,
     `move`, …"""
     origin: str | None = None
-    """Identity of a network that moves between nodes: its first node, and that node's boot."""
+    """Identity of a network that moves between nodes: its first node, and that node's boot. In a
+    study, the site whose changes the vector carries."""
     staleness_rounds: int | None = None
     """Receiver's round minus `round`; negative if the sender is ahead."""
     weight: float | None = None

@@ -16,13 +16,14 @@ from torch import Tensor
 from p2pgan.compression.codec import Codec
 from p2pgan.compression.formats import numbers, words
 from p2pgan.errors import RemoteProtocolError
+from p2pgan.run._guarantee import Guarantee
 from p2pgan.study.signing import Count, Digest, Signed, digest_of
 
 _CHANGES_KEPT: Final = 3
 """The number of recent changes kept. A site that is further behind gets the whole sum, which is as
 large as four int8 changes."""
 
-_VALUE_MAX: Final = 1e4
+WEIGHT_MAX: Final = 1e4
 
 
 class Share(msgspec.Struct, frozen=True, kw_only=True, tag=True):
@@ -31,6 +32,8 @@ class Share(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     round: Count
     iterations: Count
     digest: Digest
+    guarantee: Guarantee | None = None
+    """The differential privacy under which the site has trained."""
 
 
 class Parcel(msgspec.Struct, frozen=True):
@@ -75,12 +78,14 @@ def added(sum_P: Tensor, changes: list[bytes], codec: Codec) -> Tensor:
     return sum_P
 
 
-def is_sound(values: Tensor) -> bool:
-    """Returns whether all values are plausible network weights: finite and below 10,000 in size."""
-    return bool(np.all(np.abs(values.numpy()) < _VALUE_MAX))
+def is_sound(values: Tensor, limit: float = WEIGHT_MAX) -> bool:
+    """Returns whether all values are plausible weights: finite and below `limit` in size."""
+    return bool(np.all(np.abs(values.numpy()) < limit))
 
 
-def unpacked(parcel: Parcel, share: Share, held: Contribution | None, codec: Codec) -> Contribution:
+def unpacked(
+    parcel: Parcel, share: Share, held: Contribution | None, codec: Codec, limit: float = WEIGHT_MAX
+) -> Contribution:
     """Returns one site's summed weight changes, brought up to date with a received `parcel`.
 
     `held` is the copy that this site has so far, if any. `share` is the signed description that the
@@ -96,7 +101,7 @@ def unpacked(parcel: Parcel, share: Share, held: Contribution | None, codec: Cod
     elif held is not None and all(len(change) == codec.bytes for change in parcel.changes):
         missing = parcel.changes[held.share.round - share.round :]
         sum_P, changes = added(held.sum_P, missing, codec), [*held.changes, *missing]
-    if not len(sum_P) or digest_of(words(sum_P)) != share.digest or not is_sound(sum_P):
+    if not len(sum_P) or digest_of(words(sum_P)) != share.digest or not is_sound(sum_P, limit):
         message = "a site's weights do not match their signed checksum, or are implausibly large"
         raise RemoteProtocolError(message=message, at="contribution")
     return Contribution(parcel.share, share, sum_P, changes)

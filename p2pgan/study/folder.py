@@ -5,8 +5,11 @@
     DIR/study/terms.msgpack       the signed terms
     DIR/study/members/ID.msgpack  a signed entry of the member list
     DIR/study/tickets/ID.json     an invitation by this site, without its secret
-    DIR/study/own.msgpack         this site's status, contribution and accepted result
+    DIR/study/own.msgpack         this site's status, contribution, accepted result and proofs
     DIR/study/others.msgpack      the latest state received from other sites
+    DIR/study/contacts.json       other sites' addresses, as `p2pgan study address` gave them
+    DIR/study/end.json            a request by `p2pgan study end`, until the site has signed it
+    DIR/study/heard.json          when each site was last heard
     DIR/study/status.json         what `p2pgan study status` shows
 
 Entries and invitations are files of their own that are written once, so a command can add one while
@@ -17,22 +20,29 @@ import time
 from collections.abc import Callable
 from functools import cached_property
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
 
 import msgspec
 
 from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import RUN_TABLE
 from p2pgan.daemon.network.calls import raw
 from p2pgan.daemon.network.keys import KeyPair, own_pair
 from p2pgan.errors import RecordError
 from p2pgan.files import write_atomic
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.run.experiment import Experiment
+from p2pgan.study._decisions import Proof
 from p2pgan.study.contributions import Parcel
 from p2pgan.study.members import Members
 from p2pgan.study.replica import Replica, Status
 from p2pgan.study.signing import Signed, Signer
+from p2pgan.study.training import codec_of
 
 Content = TypeVar("Content")
+
+_BUFFER_MAX: Final = 1e19
+"""The limit of values in a user's model with buffers, which may hold any 64-bit integer."""
 
 
 class SiteFile(msgspec.Struct, frozen=True, kw_only=True):
@@ -73,6 +83,7 @@ class _Own(msgspec.Struct):
     status: Status
     parcel: Parcel | None
     result: bytes
+    proofs: list[Proof] = []
 
 
 class Others(msgspec.Struct):
@@ -125,6 +136,20 @@ class StudyFolder:
         form = msgspec.json if name.endswith(".json") else msgspec.msgpack
         write_atomic(self._path / name, form.encode(content), RecordError)
 
+    def discard(self, name: str) -> None:
+        """Deletes the study's file `name`, if it exists."""
+        try:
+            (self._path / name).unlink(missing_ok=True)
+        except OSError as error:
+            message = f"cannot delete this file of the study: {error.strerror}"
+            raise RecordError(message=message, at=str(self._path / name)) from None
+
+    @cached_property
+    def run(self) -> str:
+        """The run's name in the log. It is the folder's first name, and outlasts a renaming."""
+        about = self.directory.read_run_toml() if self.exists else {}
+        return str(about.get(RUN_TABLE, {}).get("name") or self.directory.path.resolve().name)
+
     @cached_property
     def site(self) -> SiteFile:
         return self.read("site.json", SiteFile)
@@ -165,17 +190,37 @@ class StudyFolder:
         names = {one.name for one in self.invitations().values() if time.time() < one.expires_s}
         return sorted(names - members.admitted.keys())
 
+    def contacts(self) -> dict[str, str]:
+        """Returns the addresses of other sites that this one was given, by name."""
+        return self.site.contacts | self.read("contacts.json", dict[str, str], {})
+
+    def replica(
+        self, members: Members, signer: Signer, plan: Experiment, say: Callable[[str], None]
+    ) -> Replica:
+        """Returns an empty copy of the study's state that saves itself to this folder."""
+        replica: Replica = Replica(
+            members,
+            signer,
+            codec_of(plan),
+            lambda: self.save_own(replica),
+            say,
+            plan.model.generator.size,
+        )
+        networks = [plan.model.networks[net] for net in plan.algorithm.mixed]
+        if not plan.model.sites and any(one.size > one.parameters for one in networks):
+            replica.value_max = _BUFFER_MAX
+        return replica
+
     def save_own(self, replica: Replica) -> None:
         """Saves the state that no other site could restore after a crash of this one.
 
-        That is this site's status, the sum of its weight changes, and the generator that it voted
-        for.
+        That is this site's status, the sum of its weight changes, the generator that it voted for,
+        and the decisions that led to that vote.
         """
-        own, result = replica.contributions.get(replica.name), replica.status.vote.value
-        self.write(
-            "own.msgpack",
-            _Own(replica.status, own.parcel() if own else None, replica.results.get(result, b"")),
-        )
+        own = replica.contributions.get(replica.name)
+        parcel = own.parcel() if own else None
+        result = replica.results.get(replica.status.vote.value, b"")
+        self.write("own.msgpack", _Own(replica.status, parcel, result, replica.decisions.proofs))
 
     def restore(self, replica: Replica, say: Callable[[str], None]) -> Others:
         """Loads the saved state of the study into `replica`, this site's in-memory copy of it.
@@ -191,6 +236,8 @@ class StudyFolder:
             others = Others()
         replica.statuses[replica.name] = own.status
         replica.results |= {own.status.vote.value: own.result} if own.result else {}
+        for proof in own.proofs:
+            replica.decisions.take(proof)
         for parcel in filter(None, (own.parcel, *others.parcels)):
             replica.take_parcel(parcel)
         for signed in others.statuses:

@@ -2,22 +2,26 @@
 
 import threading
 import time
-from collections import Counter
 from collections.abc import Callable
 from contextlib import closing, suppress
-from typing import Final
+from typing import Final, TypeVar
 
 import msgspec
 
+from p2pgan import __version__
 from p2pgan.daemon.network.calls import Desk, Line
 from p2pgan.daemon.network.names import is_loopback
 from p2pgan.errors import ConfigError, RemoteProtocolError, TransportError
 from p2pgan.overlay.addresses import USUAL_PORT, with_host
+from p2pgan.study._traffic import TrafficLog
 from p2pgan.study.folder import StudyFolder
-from p2pgan.study.members import Member
+from p2pgan.study.members import PROTOCOL, Member
 from p2pgan.study.replica import PRESENT_S, Letter, Replica, Some
-from p2pgan.study.signing import Key, Signed, decoded
+from p2pgan.study.signing import Count, Key, Signed, decoded, digest_of
 
+Reply = TypeVar("Reply")
+
+_APPLICATION_BYTES: Final = 1000
 WORDS_BYTES: Final = 2_000_000
 """The size limit of a message, not counting its vectors."""
 
@@ -25,6 +29,11 @@ _PAUSE_S: Final = 0.1
 """The pause between two letters that carry no weights; it is multiplied by the number of sites."""
 
 _RETRY_S: Final = 2.0
+
+OTHER_VERSION: Final = (
+    f"the sites run different versions of p2pgan, and all need version {__version__} or another "
+    f"with study protocol {PROTOCOL}; update the older site, and start it again"
+)
 
 
 class Application(msgspec.Struct, frozen=True):
@@ -35,6 +44,7 @@ class Application(msgspec.Struct, frozen=True):
     """
 
     keys: tuple[Key, Key] | None = None
+    protocol: Count = 1
 
 
 class Welcome(msgspec.Struct, frozen=True, kw_only=True):
@@ -45,12 +55,15 @@ class Welcome(msgspec.Struct, frozen=True, kw_only=True):
     host: str = ""
     """The host that the request came from."""
     refusal: str = ""
+    protocol: Count = 1
+    has_ended: bool = False
 
 
 class Links:
     """Runs the threads that exchange a study's state between this site and the other sites.
 
-    The threads hold `lock` while they use `replica`, this site's copy of that state.
+    The threads hold `lock` while they use `replica`, this site's copy of that state. `log`
+    gets every message to and from a member.
     """
 
     def __init__(
@@ -59,7 +72,9 @@ class Links:
         replica: Replica,
         lock: threading.RLock,
         say: Callable[[str], None],
+        log: TrafficLog | None = None,
     ) -> None:
+        self._log = log or TrafficLog(replica, ["G"], lambda body: None)
         self._folder, self._replica, self._lock, self._say = folder, replica, lock, say
         self._limit = 8 * replica.codec.values + 3 * replica.codec.bytes + WORDS_BYTES
         self._called_s: dict[str, float] = {}
@@ -67,8 +82,12 @@ class Links:
         self.stop = threading.Event()
         self.failure: BaseException | None = None
         """The exception that ended a thread, if any. The site then stops."""
-        self.sent = Counter[str]()
-        """The bytes sent, by receiver."""
+        self.contacts = dict(folder.site.contacts)
+        """The addresses of other sites that the user or a ticket has given."""
+        self._direct_s: dict[str, float] = {}
+        """When each site's last message arrived."""
+        self._relays: dict[str, str] = {}
+        """The member that has passed on each site's latest status."""
         self._threads: list[threading.Thread] = []
 
     def listen(self) -> str:
@@ -113,6 +132,17 @@ class Links:
             self._callers.add(peer)
             self.start(self._call, peer)
 
+    def addresses(self, peer: str) -> list[str]:
+        """Returns the addresses at which this site tries to reach `peer`."""
+        status = self._replica.statuses.get(peer)
+        known = (self.contacts.get(peer), status.address if status else None)
+        return [address for address in dict.fromkeys(known) if address]
+
+    def relay_of(self, peer: str) -> str | None:
+        """Returns the member through which this site hears `peer`; `None` if it needs none."""
+        is_direct = time.monotonic() < self._direct_s.get(peer, -PRESENT_S) + PRESENT_S
+        return None if is_direct else self._relays.get(peer)
+
     def close(self) -> None:
         """Tells all threads to stop, and waits up to 2 seconds. A thread that is blocked is
         abandoned."""
@@ -122,20 +152,29 @@ class Links:
             thread.join(max(0, end_s - time.monotonic()))
 
     def _call(self, peer: str) -> None:
-        replica = self._replica
-        while not self.stop.is_set() and peer not in replica.members.removed:
-            status = replica.statuses.get(peer)
-            address = (status and status.address) or self._folder.site.contacts.get(peer)
-            if address and not self._is_called_by(peer):
-                key = replica.members.admitted[peer].curve
+        replica, attempts = self._replica, 0
+        while not self.stop.is_set():
+            with self._lock:
+                key, addresses = self._key_of(peer), self.addresses(peer)
+                if key is None:
+                    self._callers.discard(peer)  # a removal can turn out to be void
+                    return
+            if addresses and not self._is_called_by(peer):
+                address, attempts = addresses[attempts % len(addresses)], attempts + 1
                 with (
                     suppress(TransportError, RemoteProtocolError),
                     closing(Line(address, self._folder.pair, key, self.stop)) as line,
                 ):
-                    self._converse(peer, line)
+                    attempts -= 1
+                    self._converse(peer, key, line)
                 with self._lock:
                     replica.hang_up(peer)
             self.stop.wait(_RETRY_S)
+
+    def _key_of(self, peer: str) -> bytes | None:
+        """Returns the key with which `peer` answers, or `None` if it is no longer a member."""
+        members = self._replica.members
+        return members.admitted[peer].curve if peer in members.current else None
 
     def _is_called_by(self, peer: str) -> bool:
         """Returns whether `peer` already connects to this site, which then need not connect to it.
@@ -145,54 +184,99 @@ class Links:
         is_recent = time.monotonic() < self._called_s.get(peer, -PRESENT_S) + PRESENT_S / 4
         return is_recent and peer < self._replica.name
 
-    def _converse(self, peer: str, line: Line) -> None:
+    def _converse(self, peer: str, key: bytes, line: Line) -> None:
         replica = self._replica
-        while not self._is_called_by(peer) and peer not in replica.members.removed:
+        while not self._is_called_by(peer):
             with self._lock:
-                ours = replica.letter(peer, time.monotonic())
-            theirs = decoded(line.ask(self._encoded(peer, ours), self._limit), Letter, peer)
+                if self._key_of(peer) != key:
+                    return
+                ours, request = self._log.sending(peer, replica.letter(peer, time.monotonic()))
+            try:
+                answer = line.ask(request, self._limit)
+            except TransportError:
+                with self._lock:
+                    self._log.lost(peer, ours)
+                raise
+            theirs = decoded(answer, Letter, peer)
+            if theirs.protocol != PROTOCOL:
+                self._say(f"warning: refused `{peer}`: {OTHER_VERSION}")
+                line.ask(_refusal(OTHER_VERSION), self._limit)
+                return
             with self._lock:
-                replica.read(peer, theirs, time.monotonic())
+                self._hear(peer, theirs, len(answer), replica.read)
                 is_news = any(
                     theirs.rounds[site] > replica.round_of(site) for site in theirs.rounds
                 )
-            pause_s = (
-                0 if theirs.is_urgent else _PAUSE_S * (1 if is_news else len(replica.statuses))
-            )
-            if self.stop.wait(pause_s):
+            pause_s = _PAUSE_S * (1 if is_news else len(replica.statuses))
+            if self.stop.wait(0 if theirs.is_urgent else pause_s):
                 return
 
-    def _encoded(self, peer: str, letter: Letter) -> bytes:
-        data = msgspec.msgpack.encode(letter)
-        with self._lock:
-            self.sent[peer] += len(data)
-        return data
+    def _hear(
+        self,
+        peer: str,
+        letter: Letter,
+        size_bytes: int,
+        read: Callable[[str, Letter, float], Reply],
+    ) -> Reply:
+        """Lets `read` merge a member's message into the replica, and logs what it brought."""
+        replica, now_s = self._replica, time.monotonic()
+        author = replica.members.name_of(letter.parcel.share.key) if letter.parcel else None
+        round_, statuses = replica.round_of(author or ""), dict(replica.signed)
+        result = digest_of(letter.result)
+        was_held = result in replica.results
+        reply = read(peer, letter, now_s)
+        used = replica.round_of(author or "") > round_, not was_held and result in replica.results
+        self._log.received(peer, letter, size_bytes, used)
+        self._direct_s[peer] = now_s
+        for site, signed in replica.signed.items():
+            if signed is not statuses.get(site):
+                self._relays[site] = peer
+        return reply
+
+    def _was_admitted(self, curve: bytes) -> bool:
+        """Returns whether this key was ever admitted, even under a name that another site got."""
+        return any(one.curve == curve for one in self._replica.members.applicants.values())
 
     def _limit_of(self, curve: bytes) -> int:
         with self._lock:
-            name, members = self._replica.members.name_of(curve), self._replica.members
-        if name is not None:
-            return WORDS_BYTES if name in members.removed else self._limit
-        return 1000 * any(one.curve == curve for one in self._folder.invitations().values())
+            members = self._replica.members
+            if members.name_of(curve) in members.current:
+                return self._limit
+            if self._was_admitted(curve):
+                return WORDS_BYTES
+        is_invited = any(one.curve == curve for one in self._folder.invitations().values())
+        return _APPLICATION_BYTES if is_invited else 0
 
     def _answer(self, curve: bytes, host: str, request: bytes) -> bytes:
+        replica = self._replica
         with self._lock:
-            peer = self._replica.members.name_of(curve)
+            peer = replica.members.name_of(curve)
             try:
+                if peer is None and self._was_admitted(curve):
+                    entries = [*replica.members.entries.values()]
+                    return msgspec.msgpack.encode(Letter(protocol=PROTOCOL, entries=entries))
                 if peer is None:
                     return msgspec.msgpack.encode(self._admit(curve, host, request))
-                self._called_s[peer] = now_s = time.monotonic()
-                letter = self._replica.answer(peer, decoded(request, Letter, peer), now_s)
-                return self._encoded(peer, letter)
+                # A removed site must learn of its removal, even if its message is too long.
+                is_removed = peer in replica.members.removed
+                letter = Letter(protocol=PROTOCOL) if is_removed else decoded(request, Letter, peer)
+                if letter.protocol != PROTOCOL:
+                    raise ConfigError(message=OTHER_VERSION, at=host)
+                self._called_s[peer] = time.monotonic()
+                reply = self._hear(peer, letter, len(request), replica.answer)
+                return self._log.sending(peer, reply)[1]
             except (RemoteProtocolError, ConfigError) as error:
                 self._say(f"warning: refused {f'`{peer}`' if peer else host}: {error.message}")
-                return msgspec.msgpack.encode({"refusal": error.message[:500]})
+                return _refusal(error.message)
 
     def _admit(self, curve: bytes, host: str, request: bytes) -> Welcome:
         members, signer = self._replica.members, self._folder.signer
         ticket, one = next(i for i in self._folder.invitations().items() if i[1].curve == curve)
-        keys, known = decoded(request, Application, host).keys, members.admitted.get(one.name)
+        application = decoded(request, Application, host)
+        if application.protocol != PROTOCOL:
+            raise ConfigError(message=OTHER_VERSION, at=host)
         self._folder.level(members)
+        keys, known = application.keys, members.admitted.get(one.name)
         if keys is None or known is None or known[:2] != keys:  # else our answer was lost
             reasons = {
                 "was used already": known is not None and known.ticket == ticket,
@@ -206,5 +290,15 @@ class Links:
             if keys is not None:
                 members.change(signer, one.name, Member(*keys, one.is_steward, ticket))
                 self._folder.level(members)
-        host = host.removeprefix("::ffff:")
-        return Welcome(founding=members.founding, entries=[*members.entries.values()], host=host)
+        return Welcome(
+            founding=members.founding,
+            entries=[*members.entries.values()],
+            host=host.removeprefix("::ffff:"),
+            protocol=PROTOCOL,
+            has_ended=bool(self._replica.status.vote.confirmed) or self._replica.is_ending,
+        )
+
+
+def _refusal(reason: str) -> bytes:
+    """Returns a message that both a member and an invited site read as a refusal."""
+    return msgspec.msgpack.encode({"refusal": reason[:500], "protocol": PROTOCOL})

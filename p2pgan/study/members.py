@@ -2,21 +2,34 @@
 
 The list is a set of signed entries, and its version number grows with their count. Sites merge
 lists by union, so two stewards may change it at once, and an older list undoes nothing. The founder
-is a steward, appoints the other stewards, and cannot be removed.
+is a steward, appoints the other stewards, and cannot be removed. The list says who may connect and
+train; who votes is decided by a majority (`_decisions.py`).
 """
 
+import tomllib
 from collections.abc import Iterable
-from typing import Annotated, Final, NamedTuple
+from contextlib import suppress
+from typing import Annotated, Final, Literal, NamedTuple
 
 import msgspec
 
 from p2pgan.errors import ConfigError, RemoteProtocolError
-from p2pgan.study.signing import Count, Digest, Key, Name, Signed, Signer, digest_of
+from p2pgan.gan.models import is_mixture
+from p2pgan.gan.sites.groups import SizeTable
+from p2pgan.run._guarantee import Guarantee
+from p2pgan.study.signing import Count, Digest, Key, Name, Signed, Signer, decoded, digest_of
+from p2pgan.text.wording import names_text
+
+PROTOCOL: Final = 2
+"""The version of the messages and rules that sites must have in common."""
 
 SITES_MAX: Final = 64
 """The maximum number of sites, including removed ones. Every site stores a vector for each."""
 
 Amount = Annotated[float, msgspec.Meta(ge=0, le=1e15)]
+Keys = Annotated[tuple[Key, ...], msgspec.Meta(max_length=SITES_MAX)]
+
+_ENTRIES_MAX: Final = 4 * SITES_MAX
 
 
 class Terms(msgspec.Struct, frozen=True, kw_only=True, tag=True):
@@ -33,6 +46,15 @@ class Terms(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """How long the study waits for a silent site before it ends without it."""
     training_s: Amount
     """How long the founder's machine needs for its iterations."""
+    protocol: int = PROTOCOL
+    guarantee: Guarantee | None = None
+    """The differential privacy that every site must give at least."""
+
+
+class _Stamp(msgspec.Struct):
+    """The protocol under which a study was founded. Terms of the first one do not name it."""
+
+    protocol: int = 1
 
 
 class Entry(msgspec.Struct, frozen=True, kw_only=True, tag=True):
@@ -52,6 +74,23 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """The entries known at a removal. A removed steward's other entries are void."""
 
 
+class _Order(msgspec.Struct, frozen=True, kw_only=True, tag="Order"):
+    """A steward's order to start with fewer sites, to end the training, or to train further."""
+
+    number: Count
+    kind: Literal["start", "end", "extend"]
+    stage: Count = 0
+    """The number of results that the study had when the order was given."""
+    remaining: Keys = ()
+    """The sites that decide the result in place of the voters, if the end is forced."""
+    iterations: Count = 0
+    """The new number of iterations at each site."""
+
+
+class _Kind(msgspec.Struct):
+    type: str
+
+
 class Member(NamedTuple):
     """A site that was admitted to a study: its public keys, and whether it may
     admit other sites."""
@@ -68,16 +107,42 @@ class Members:
     def __init__(self, founding: Signed, entries: Iterable[Signed] = ()) -> None:
         self.founding, self.study = founding, founding.id
         self.terms = founding.opened(Terms, "")
+        self.protocol = decoded(founding.body, _Stamp, "terms").protocol
+        settings = _settings(self.terms.settings)
+        self.room = _room(str(settings.get("model")))
+        """The number of sites that the study's model has room for, counting removed ones."""
+        planned = settings.get("iterations")
+        self.iteration_s = self.terms.training_s / max(1, planned if type(planned) is int else 1)
+        """How long the founder's machine needs for one iteration."""
         self.entries: dict[str, Signed] = {}
         self.admitted: dict[str, Member] = {}
         """Every site that was ever admitted, in that order."""
         self.removed: set[str] = set()
+        self.orders: dict[str, _Order] = {}
+        """The stewards' orders by id, the latest last."""
+        self.applicants: dict[bytes, Entry] = {}
+        """The admission of every signing key, even one that lost its name to another site."""
+        self._current: list[str] = []
+        self._named: set[str] = set()
+        """The names in all removals, valid or not."""
+        self._names: dict[bytes, str] = {}
         self._settle({one.id: one for one in entries})
 
     @property
     def current(self) -> list[str]:
         """The names of the member sites that were not removed, in the order of joining."""
-        return [name for name in self.admitted if name not in self.removed]
+        return [*self._current]
+
+    @property
+    def first_voters(self) -> tuple[bytes, ...]:
+        """The signing keys of the sites that take the study's first decision."""
+        count = self.terms.sites if self.protocol == 1 and not self.ordered("start", 0) else 1
+        return tuple(one.key for one in self.admitted.values())[:count]
+
+    @property
+    def iterations(self) -> int:
+        """The iterations at each site that stewards have raised the study to; 0 if none did."""
+        return max((order.iterations for order in self.orders.values()), default=0)
 
     @property
     def number(self) -> int:
@@ -98,7 +163,66 @@ class Members:
 
         `key` may be the site's signing key or its connection (ZeroMQ CURVE) key.
         """
-        return next((name for name, one in self.admitted.items() if key in one[:2]), None)
+        return self._names.get(key)
+
+    def size_table(self, shape: tuple[int, ...]) -> SizeTable:
+        """Returns the table that gives each admitted site its own part (slot) of the generator.
+
+        A slot follows from the site's key, which only members know, so an export does not tell
+        whose it is. Studies of the first protocol keep the slots that follow from names.
+        """
+        ids = {
+            name: name if self.protocol == 1 else one.key.hex()
+            for name, one in [*self.admitted.items()][: self.room]
+        }
+        slots = SizeTable.of(shape, ids.values(), is_trusting=True).slots
+        return SizeTable(shape, {name: slots[one] for name, one in ids.items()}, is_trusting=True)
+
+    def may_lose_vote(self, key: bytes) -> bool:
+        """Returns whether the list gives a reason to drop the site with this key from the voters.
+
+        A removal remains a reason even if it turns out to be void, since a majority may already
+        have accepted a list without that site.
+        """
+        if key not in self.applicants:
+            return False
+        name = self.name_of(key)
+        return name is None or name in self.removed or name in self._named
+
+    def ordered(self, kind: str, stage: int) -> bool:
+        """Returns whether a steward gave this kind of order when the study had `stage` results."""
+        return any(one.kind == kind and one.stage == stage for one in self.orders.values())
+
+    def order(
+        self,
+        signer: Signer,
+        kind: Literal["start", "end", "extend"],
+        stage: int = 0,
+        *,
+        remaining: Iterable[str] = (),
+        iterations: int = 0,
+    ) -> None:
+        """Signs and adds a steward's order. `remaining` names the sites of a forced end.
+
+        Raises:
+            ConfigError: if `signer` is not a steward.
+        """
+        self.check_steward(signer, f"{kind} the study")
+        keys = tuple(self.admitted[name].key for name in remaining)
+        order = _Order(
+            number=self.number + 1, kind=kind, stage=stage, remaining=keys, iterations=iterations
+        )
+        self.merge([signer.sign(order, self.study)], kind)
+
+    def check_steward(self, signer: Signer, action: str) -> None:
+        """Raises a `ConfigError` that names the `action`, unless `signer` is a steward."""
+        stewards = [name for name in self.current if self.admitted[name].is_steward]
+        if self.name_of(signer.key) not in stewards:
+            raise ConfigError(
+                message=f"only a steward (the founder or a site it appointed) can {action}",
+                at=f"study {self.fingerprint}",
+                hint=f"ask {names_text(stewards)}",
+            )
 
     def merge(self, entries: Iterable[Signed], at: str) -> None:
         """Adds signed admissions and removals to the member list. `at` names their source for
@@ -108,16 +232,22 @@ class Members:
             RemoteProtocolError: if an entry is not signed by a steward (a site that may change the
                 list). The list is then unchanged.
         """
-        before = self.entries
-        self._settle(before | {one.id: one for one in entries})
-        stewards = {one.key for one in self.admitted.values() if one.is_steward}
-        forged = [one for one in self.entries.values() if one.key not in stewards]
-        if forged or len(self.entries) > 4 * SITES_MAX:
-            self._settle(before)
-            signer = self.name_of(forged[0].key) if forged else None
-            who = f"site `{signer}`" if signer else "a site"
-            message = f"the study's member list was changed by {who} without the right to do so"
+        merged = self.entries | {one.id: one for one in entries}
+        if len(merged) == len(self.entries):
+            return
+        if len(merged) > _ENTRIES_MAX:
+            message = f"the study's member list would have more than {_ENTRIES_MAX} entries"
             raise RemoteProtocolError(message=message, at=at)
+        founder = self.founding.key
+        appointed = (self._opened(one) for one in merged.values() if one.key == founder)
+        stewards = {one.key for one in appointed if isinstance(one, Entry) and one.is_steward}
+        for one in merged.values():
+            if one.key != founder and one.key not in stewards:
+                signer = self.name_of(one.key)
+                who = f"site `{signer}`" if signer else "a site"
+                message = f"the study's member list was changed by {who} without the right to do so"
+                raise RemoteProtocolError(message=message, at=at)
+        self._settle(merged)
 
     def change(self, signer: Signer, name: str, member: Member | None) -> None:
         """Signs and adds an entry that admits the site `name`, or removes it if `member` is `None`.
@@ -137,49 +267,86 @@ class Members:
 
         `is_steward` says whether the new site would itself be allowed to admit and remove sites.
         """
-        own, founder = self.name_of(signer.key), self.terms.founder
+        self.check_steward(signer, "invite or remove sites")
+        founder, hint = self.terms.founder, ""
         known = {one.casefold() for one in (*self.admitted, *self.removed)}
-        is_steward |= not admits and name in self.admitted and self.admitted[name].is_steward
-        reasons = {
-            "only a steward (the founder or a site it appointed) can invite or remove sites": (
-                own not in self.current or not self.admitted[own or ""].is_steward
-            ),
-            f"only the founder, `{founder}`, can appoint or remove a steward (a site that may "
-            "invite others)": is_steward and own != founder,
-            "the site that founded the study cannot be removed": not admits and name == founder,
-            f"`{name}` was removed already": not admits and name in self.removed,
-            f"a current or former site is already named `{name}`": admits
-            and name.casefold() in known,
-            f"a study can have at most {SITES_MAX} sites, counting removed ones": admits
-            and len(known) >= SITES_MAX,
-        }
-        if reason := next((text for text, holds in reasons.items() if holds), None):
-            raise ConfigError(message=reason, at=f"study {self.fingerprint}")
+        if not admits and name in self.admitted:
+            is_steward = self.admitted[name].is_steward
+        if not admits and name == founder:
+            reason = "the site that founded the study cannot be removed"
+            hint = "a majority finishes without it; if none is left, run `p2pgan study end DIR`"
+        elif is_steward and self.name_of(signer.key) != founder:
+            reason = f"only the founder, `{founder}`, can appoint or remove a steward"
+        elif not admits and name in self.removed:
+            reason = f"`{name}` was removed already"
+        elif admits and name.casefold() in known:
+            reason = f"a current or former site is already named `{name}`"
+            hint = (
+                "a member needs no new ticket; if this site has moved, the member gives it the "
+                f"new address with `p2pgan study address DIR {self.name_of(signer.key)} HOST:PORT`"
+            )
+        elif admits and len(self.admitted) >= self.room:
+            reason = f"this study has room for {self.room} sites, counting removed ones"
+        else:
+            return
+        raise ConfigError(message=reason, at=f"study {self.fingerprint}", hint=hint)
+
+    def _opened(self, signed: Signed) -> Entry | _Order:
+        if decoded(signed.body, _Kind, "entry").type == "Order":
+            return signed.opened(_Order, self.study)
+        return signed.opened(Entry, self.study)
 
     def _settle(self, entries: dict[str, Signed]) -> None:
         """Recomputes the admitted and removed sites from the signed entries of the member list.
 
         The result does not depend on the order in which the entries were received.
         """
-        opened = {place: one.opened(Entry, self.study) for place, one in entries.items()}
+        opened = {place: self._opened(one) for place, one in entries.items()}
+        opened = dict(sorted(opened.items(), key=lambda pair: (pair[1].number, pair[0])))
+        changes = {place: one for place, one in opened.items() if isinstance(one, Entry)}
         founder, terms = self.founding.key, self.terms
+        void = _void(changes, {place: one.key for place, one in entries.items()}, founder)
+        taken = {one.name for place, one in changes.items() if one.key and place not in void}
         admitted, removed = {terms.founder: Member(founder, terms.curve, True)}, set[str]()
-        dismissed = {
-            entry.name: entry.after
-            for place, entry in sorted(opened.items())
-            if entry.key is None and entries[place].key == founder
-        }
-        for place, entry in sorted(opened.items(), key=lambda pair: (pair[1].number, pair[0])):
-            key, target = entries[place].key, admitted.get(entry.name)
-            signer = next(
-                (n for n, one in admitted.items() if one.key == key and one.is_steward), ""
-            )
-            if not signer or place not in dismissed.get(signer, (place,)):
-                continue
+        names = {founder: terms.founder, terms.curve: terms.founder}
+        for place, entry in changes.items():
+            is_founders, target = entries[place].key == founder, admitted.get(entry.name)
             if entry.key is None or entry.curve is None:
-                may_remove = key == founder or not (target and target.is_steward)
-                removed |= {entry.name} - {terms.founder} if may_remove else set()
-            elif target is None and len(admitted) < SITES_MAX:
-                is_steward = entry.is_steward and key == founder
-                admitted[entry.name] = Member(entry.key, entry.curve, is_steward, entry.ticket)
-        self.entries, self.admitted, self.removed = entries, admitted, removed
+                if place not in void and (is_founders or not (target and target.is_steward)):
+                    removed.add(entry.name)
+                continue
+            is_free = target is None and entry.key not in names and entry.curve not in names
+            if not is_free or len(admitted) >= SITES_MAX or (place in void and entry.name in taken):
+                continue
+            if place in void or len(admitted) >= self.room:
+                removed.add(entry.name)
+            is_steward = entry.is_steward and is_founders
+            admitted[entry.name] = Member(entry.key, entry.curve, is_steward, entry.ticket)
+            names |= {entry.key: entry.name, entry.curve: entry.name}
+        self.entries, self.admitted, self._names = entries, admitted, names
+        self.removed = removed - {terms.founder}
+        self._current = [name for name in admitted if name not in self.removed]
+        self.orders = {place: one for place, one in opened.items() if isinstance(one, _Order)}
+        self.applicants = {one.key: one for one in changes.values() if one.key}
+        self._named = {one.name for one in changes.values() if not one.key} - {terms.founder}
+
+
+def _void(changes: dict[str, Entry], signers: dict[str, bytes], founder: bytes) -> set[str]:
+    """Returns the ids of the entries that a steward made without the knowledge of the founder, who
+    has removed it. `signers` has the key that signed each entry."""
+    founders = [one for place, one in changes.items() if signers[place] == founder]
+    dismissals = {one.name: one.after for one in founders if one.key is None}
+    known = {one.key: dismissals[one.name] for one in founders if one.name in dismissals}
+    return {place for place in changes if place not in known.get(signers[place], (place,))}
+
+
+def _settings(text: str) -> dict[str, object]:
+    """Returns the settings in a study's terms. A site reports malformed ones when it joins."""
+    with suppress(tomllib.TOMLDecodeError):
+        return tomllib.loads(text)
+    return {}
+
+
+def _room(model: str) -> int:
+    """Returns the number of sites that the model with this name can hold."""
+    return int(model.rpartition("-x")[2]) if is_mixture(model) else SITES_MAX

@@ -5,6 +5,8 @@ from other sites is signed by its author, and any member may relay it. A site be
 therefore needs to reach only one member.
 """
 
+import secrets
+from collections import Counter
 from collections.abc import Callable, Collection
 from typing import Annotated, Final
 
@@ -16,10 +18,31 @@ from torch import Tensor
 from p2pgan.compression.codec import Codec
 from p2pgan.compression.formats import numbers, words
 from p2pgan.errors import ConfigError, RemoteProtocolError
-from p2pgan.study.agreement import Vote, is_quorum, next_vote
-from p2pgan.study.contributions import Contribution, Parcel, Share, added, is_sound, unpacked
-from p2pgan.study.members import SITES_MAX, Amount, Members
-from p2pgan.study.signing import Address, Count, Digest, Name, Signed, Signer, decoded, digest_of
+from p2pgan.run._guarantee import Guarantee
+from p2pgan.study._decisions import Decisions, Proof
+from p2pgan.study._voting import advance
+from p2pgan.study.agreement import Vote, is_quorum
+from p2pgan.study.contributions import (
+    WEIGHT_MAX,
+    Contribution,
+    Parcel,
+    Share,
+    added,
+    is_sound,
+    unpacked,
+)
+from p2pgan.study.members import PROTOCOL, SITES_MAX, Members
+from p2pgan.study.signing import (
+    COUNT_MAX,
+    Address,
+    Count,
+    Digest,
+    Name,
+    Signed,
+    Signer,
+    decoded,
+    digest_of,
+)
 from p2pgan.text.wording import count_text, names_text
 
 PRESENT_S: Final = 20.0
@@ -32,6 +55,12 @@ _CLAIM_S: Final = 60.0
 _BEHIND_MAX: Final = 2
 """The number of rounds by which a site may lag behind another's contribution and still train."""
 
+_MISSES_MAX: Final = 3
+"""The number of unanswered requests after which a member's offers are no longer waited for."""
+
+_PROOFS_AT_ONCE: Final = 8
+
+Tag = Annotated[str, msgspec.Meta(pattern=r"\A[\w.-]{0,80}\Z")]
 Some = Annotated[list[Signed], msgspec.Meta(max_length=4 * SITES_MAX)]
 Rounds = Annotated[
     dict[Name, Annotated[int, msgspec.Meta(ge=-1)]], msgspec.Meta(max_length=SITES_MAX)
@@ -47,9 +76,13 @@ class Status(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     round: Count = 0
     is_done: bool = False
     shares_scores: bool = False
-    score: tuple[Count, Amount] | None = None
-    """The number of its latest scoring, and the FID for its own images."""
+    score: tuple[Count, Annotated[float, msgspec.Meta(ge=-1e15, le=1e15)]] | None = None
+    """The number of its latest scoring, and the FID or loss for its own images."""
     vote: Vote = Vote()
+    boot: Tag = ""
+    """A random id of the site's process."""
+    replaces: Tag = ""
+    """The id of another process of this site, whose newer status this one has taken over."""
 
 
 class Result(msgspec.Struct, frozen=True):
@@ -58,6 +91,8 @@ class Result(msgspec.Struct, frozen=True):
     generator: bytes
     iterations: dict[Name, Count]
     """The number of iterations that each site has contributed."""
+    guarantees: Annotated[list[Guarantee | None], msgspec.Meta(max_length=SITES_MAX)] = []
+    """The differential privacy of each site that has contributed."""
 
 
 class Letter(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -77,6 +112,14 @@ class Letter(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     parcel: Parcel | None = None
     result: bytes = b""
     refusal: Annotated[str, msgspec.Meta(max_length=500)] = ""
+    protocol: Count = 1
+    versions: Annotated[dict[Name, tuple[Count, Count]], msgspec.Meta(max_length=SITES_MAX)] = {}
+    """The version of each status that the sender holds."""
+    decided: Digest = ""
+    """The hash of the decisions that the sender knows. Later ones follow in `proofs`."""
+    proofs: Annotated[list[Proof], msgspec.Meta(max_length=_PROOFS_AT_ONCE)] = []
+    exchange: Tag = ""
+    """The id under which both sites log the weights in this message."""
 
     @property
     def is_urgent(self) -> bool:
@@ -120,7 +163,17 @@ class Replica:
         """The member that was asked for each contribution, and when."""
         self._spoiled: set[str] = set()
         """Contributions whose changes failed verification, and that are requested whole."""
+        self._misses = Counter[str]()
+        """How often in a row each member did not deliver the weights that it had offered."""
         self._began_s = self._beat_s = 0.0
+        self._listed = members.entries
+        self.decisions = Decisions(members)
+        self.guarantee: Guarantee | None = None
+        """The differential privacy under which this site trains."""
+        self.value_max = WEIGHT_MAX
+        """The size above which a value in a contribution counts as diverged."""
+        self.is_twin = False
+        """Whether this process must stop, because the site also runs elsewhere."""
 
     @property
     def status(self) -> Status:
@@ -133,14 +186,40 @@ class Replica:
         digest = self.status.vote.confirmed
         return decoded(self.results[digest], Result, "result") if digest else None
 
-    def start(self, now_s: float) -> None:
+    @property
+    def is_out(self) -> bool:
+        """Whether this site was removed, or has lost its name to a site admitted at the same
+        time."""
+        return self.members.name_of(self._signer.key) not in self.members.current
+
+    @property
+    def is_ending(self) -> bool:
+        """Whether a steward has ordered the end of the training."""
+        return self.members.ordered("end", self.decisions.stage)
+
+    @property
+    def dissenters(self) -> list[str]:
+        """The sites that report another result than this one has."""
+        own = self.status.vote
+        return [
+            site
+            for site, one in self.statuses.items()
+            if own.confirmed and one.vote.epoch[0] == own.epoch[0]
+            if one.vote.confirmed not in ("", own.confirmed)
+        ]
+
+    def start(self, now_s: float, boot: str = "") -> None:
         """Publishes a status that says this site's process has started or restarted.
 
-        Call it after restoring the saved state.
+        Call it after restoring the saved state. `boot` identifies the process; it is random by
+        default.
         """
         self._began_s = now_s
         self.declare(
-            version=(self.status.version[0] + 1, 0), round=max(0, self.round_of(self.name))
+            version=(self.status.version[0] + 1, 0),
+            round=max(0, self.round_of(self.name)),
+            boot=boot or secrets.token_hex(8),
+            replaces="",
         )
 
     def declare(self, **changes: object) -> None:
@@ -169,6 +248,11 @@ class Replica:
         """Returns how many iterations each site has contributed."""
         return {site: one.share.iterations for site, one in sorted(self.contributions.items())}
 
+    def guarantees(self) -> list[Guarantee | None]:
+        """Returns the differential privacy of each site that has trained."""
+        shares = (one.share for _, one in sorted(self.contributions.items()))
+        return [share.guarantee for share in shares if share.iterations]
+
     def networks(self) -> Tensor:
         """Returns the current weights of the shared networks, as one flat tensor.
 
@@ -186,13 +270,16 @@ class Replica:
         changes = [] if is_exact else [self.codec.to_bytes(change_P)]
         sum_P = change_P if is_exact else torch.zeros_like(change_P) if held is None else held.sum_P
         sum_P = added(sum_P, changes, self.codec)
-        if not is_sound(sum_P):
+        if not is_sound(sum_P, self.value_max):
             hint = "resume from the last checkpoint with `p2pgan study run`"
             message = "the training has diverged; the bad weights were not sent to other sites"
             raise ConfigError(message=message, at=f"site `{self.name}`", hint=hint)
         round_ = self.round_of(self.name) + 1
         share = Share(
-            round=round_, iterations=contributed + iterations, digest=digest_of(words(sum_P))
+            round=round_,
+            iterations=contributed + iterations,
+            digest=digest_of(words(sum_P)),
+            guarantee=self.guarantee,
         )
         signed, earlier = self._signer.sign(share, self.members.study), held.changes if held else ()
         self.contributions[self.name] = Contribution(signed, share, sum_P, [*earlier, *changes])
@@ -211,6 +298,7 @@ class Replica:
         It carries what `peer` asked for in its last message, and asks for weights that this site
         lacks.
         """
+        self._follow_list()
         theirs = self._letters.get(peer, (0, Letter()))[1]
         rounds = {site: one.share.round for site, one in self.contributions.items()}
         free = [
@@ -220,13 +308,25 @@ class Replica:
             if now_s >= self._claims.get(site, ("", -_CLAIM_S))[1] + _CLAIM_S
         ]
         site = max(free, key=lambda one: theirs.rounds[one] - rounds.get(one, -1), default="")
-        self._claims |= {site: (peer, now_s)} if site else {}
+        if site and self._misses[peer] < _MISSES_MAX:
+            self._claims[site] = peer, now_s
         asked = next((one for one in theirs.wants if one in self.contributions), "")
+        listed = self.members.digest
         return Letter(
-            listed=self.members.digest,
+            protocol=PROTOCOL,
+            listed=listed,
             number=self.members.number,
-            entries=[*self.members.entries.values()] * (theirs.listed != self.members.digest),
-            statuses=[*self.signed.values()],
+            entries=[] if theirs.listed == listed else [*self.members.entries.values()],
+            # A site always hears its own status, by which it notices a backup or a second copy.
+            statuses=[
+                signed
+                for one, signed in self.signed.items()
+                if one in (peer, self.name)
+                or self.statuses[one].version > theirs.versions.get(one, (-1, -1))
+            ],
+            versions={one: self.statuses[one].version for one in self.signed},
+            decided=self.decisions.digest,
+            proofs=self.decisions.after(theirs.decided)[:_PROOFS_AT_ONCE],
             rounds=rounds,
             results=[*self.results],
             wants={site: -1 if site in self._spoiled else rounds.get(site, -1)} if site else {},
@@ -242,8 +342,9 @@ class Replica:
         A site that was removed from the study gets only the member list, which shows its removal.
         """
         refusal = self.read(peer, letter, now_s)
-        if peer in self.members.removed:
-            return Letter(entries=[*self.members.entries.values()], refusal=refusal)
+        if peer not in self.members.current:
+            entries = [*self.members.entries.values()]
+            return Letter(protocol=PROTOCOL, entries=entries, refusal=refusal)
         return self.letter(peer, now_s)
 
     def read(self, peer: str, letter: Letter, now_s: float) -> str:
@@ -251,20 +352,25 @@ class Replica:
 
         Returns why part of the message was rejected, or an empty string.
         """
+        self._follow_list()
+        held = {site: self.round_of(site) for site, one in self._claims.items() if one[0] == peer}
         self.hang_up(peer)
         if letter.refusal:
             self._say(f"warning: `{peer}` says: {letter.refusal}")
         try:
             refusal = self._take(peer, letter, now_s)
         except RemoteProtocolError as error:
-            refusal = f"refused what `{peer}` sent: {error.message}"
+            refusal = f"refused what `{peer}` sent: {error.message}"[:500]
         if refusal:
             self._say(f"warning: {refusal}")
-        if peer not in self.members.removed:
+        if any(self.round_of(site) <= round_ for site, round_ in held.items()):
+            self._misses[peer] += 1
+        if peer in self.members.current:
             kept = replace(
-                letter, entries=[], statuses=[], parcel=None, result=b"", refusal=refusal
+                letter, entries=[], statuses=[], proofs=[], parcel=None, result=b"", refusal=refusal
             )
             self._letters[peer] = now_s, kept
+        self._vote(now_s, None)
         return refusal
 
     def hang_up(self, peer: str) -> None:
@@ -274,17 +380,27 @@ class Replica:
 
     def _take(self, peer: str, letter: Letter, now_s: float) -> str:
         members, before = self.members, self._letters.get(peer, (0, Letter()))[1].number
-        if peer not in members.removed and letter.entries:
+        if peer in members.current and letter.entries:
             members.merge(letter.entries, peer)
-        if peer in members.removed:
+            self._follow_list()
+        if peer not in members.current:
             return f"`{peer}` was removed from the study, and is not let in"
+        if self.is_out:
+            return ""
         for signed in letter.statuses:
             self.take_status(signed, now_s)
+        for proof in letter.proofs:
+            self.decisions.take(proof)
         if letter.parcel is not None:
+            rounds = [*map(self.round_of, members.admitted)]
             self.take_parcel(letter.parcel)
+            if rounds != [*map(self.round_of, members.admitted)]:
+                del self._misses[peer]
         if letter.result and (digest := digest_of(letter.result)) in self._voted():
             generator = decoded(letter.result, Result, "result").generator
-            if len(generator) != 4 * self._result_values or not is_sound(numbers(generator)):
+            if len(generator) != 4 * self._result_values or not is_sound(
+                numbers(generator), SITES_MAX * self.value_max
+            ):
                 message = "the generator sent as the study's result has a wrong size or bad values"
                 raise RemoteProtocolError(message=message, at=peer)
             self.results[digest] = letter.result
@@ -302,17 +418,57 @@ class Replica:
         site = self.members.name_of(signed.key)
         if site is None or site in self.members.removed or signed == self.signed.get(site):
             return
-        known = self.statuses.get(site)
-        if known is not None and decoded(signed.body, Status, site).version <= known.version:
+        known, status = self.statuses.get(site), decoded(signed.body, Status, site)
+        if site == self.name:
+            own = self.status
+            is_other = status.boot != own.boot and status.version[0] >= own.version[0]
+            if is_other or status.version > own.version:
+                self._take_over(signed.opened(Status, self.members.study))
             return
-        status = signed.opened(Status, self.members.study)
-        if site == self.name:  # its folder was restored from a backup
-            self.declare(
-                version=(status.version[0] + 1, 0), vote=replace(status.vote, confirmed="")
+        if known is not None and status.version <= known.version:
+            return
+        self.statuses[site], self.signed[site] = signed.opened(Status, self.members.study), signed
+        if known is not None and known.replaces and status.replaces == known.boot:
+            self._say(f"warning: `{site}` runs twice, from two copies of its folder")
+        if now_s is not None:
+            self._heard_s[site] = now_s
+
+    def _take_over(self, other: Status) -> None:
+        """Continues from a status that another process of this site has signed.
+
+        That process has ended if this folder was restored from a backup. It still runs if it
+        answers by taking over in turn, and then the process that took over first gives way.
+        """
+        own = self.status
+        if own.boot and other.replaces == own.boot:
+            is_later = (other.version[0], other.boot) > (own.version[0], own.boot)
+            if own.replaces == other.boot and is_later:
+                self.is_twin = True
+                return
+            self._say("warning: this site runs twice; the other copy of its folder is told to stop")
+        else:
+            self._say(
+                "warning: the other sites know a later state of this site, and it continues from "
+                "there; its folder was restored from a backup, or a copy of it has run"
             )
+        if other.version[0] >= COUNT_MAX:
             return
-        self.statuses[site], self.signed[site] = status, signed
-        self._heard_s |= {} if now_s is None else {site: now_s}
+        vote = max(own.vote, other.vote, key=self.decisions.progress)
+        vote = own.vote if own.vote.confirmed else replace(vote, confirmed="")
+        self.declare(version=(other.version[0] + 1, 0), vote=vote, replaces=other.boot)
+
+    def _follow_list(self) -> None:
+        """Forgets what was kept under a name that the member list now gives to another site."""
+        if self._listed is self.members.entries:
+            return
+        self._listed, name_of = self.members.entries, self.members.name_of
+        for site, signed in [*self.signed.items()]:
+            if site != self.name and name_of(signed.key) != site:
+                del self.signed[site], self.statuses[site]
+                self._heard_s.pop(site, None)
+        for site, one in [*self.contributions.items()]:
+            if site != self.name and name_of(one.signed.key) != site:
+                del self.contributions[site]
 
     def take_parcel(self, parcel: Parcel) -> None:
         """Verifies and stores a site's received weight changes, if they are newer than the known
@@ -326,89 +482,154 @@ class Replica:
         if site is not None and share.round > self.round_of(site):
             self._spoiled.add(site)
             self.contributions[site] = unpacked(
-                parcel, share, self.contributions.get(site), self.codec
+                parcel, share, self.contributions.get(site), self.codec, self.value_max
             )
             self._spoiled.discard(site)
 
     def _voted(self) -> set[str]:
-        return {status.vote.value for status in self.statuses.values()} - {""}
+        """Returns the hashes of the generators that are worth keeping: at most one for a site."""
+        votes = (status.vote for status in self.statuses.values())
+        voted = {one.value for one in votes if not one.voters}
+        return (voted | {self.decisions.result, self.status.vote.confirmed}) - {""}
 
     # -- decisions ---------------------------------------------------------------------------------
 
     def present(self, now_s: float, within_s: float = PRESENT_S) -> list[str]:
         """Returns this site and the member sites heard from in the last `within_s` seconds."""
         heard = {site for site, at_s in self._heard_s.items() if now_s < at_s + within_s}
+        heard &= self.statuses.keys()
         return [site for site in self.members.current if site in heard or site == self.name]
 
     def is_behind(self, now_s: float) -> bool:
         """Returns whether this site must fetch newer weights from other sites before it trains."""
-        offers = (one.rounds for at_s, one in self._letters.values() if now_s < at_s + PRESENT_S)
-        return self.members.terms.founder not in self.contributions or any(
-            round_
-            > self.round_of(site) + _BEHIND_MAX * (site in self.contributions and site != self.name)
-            for rounds in offers
-            for site, round_ in rounds.items()
-            if site in self.members.admitted
-        )
+        if self.members.terms.founder not in self.contributions:
+            return True
+        for peer, (at_s, letter) in self._letters.items():
+            if now_s >= at_s + PRESENT_S or self._misses[peer] >= _MISSES_MAX:
+                continue
+            for site, round_ in letter.rounds.items():
+                leeway = _BEHIND_MAX if site in self.contributions and site != self.name else 0
+                if round_ > self.round_of(site) + leeway and site in self.members.admitted:
+                    return True
+        return False
+
+    def lacking(self, now_s: float) -> tuple[list[str], int]:
+        """Returns what keeps the study from beginning: the members that are offline, and the number
+        of sites that have yet to join."""
+        members, present = self.members, self.present(now_s)
+        is_ordered = members.ordered("start", 0)
+        if any(self.iterations().values()) or (is_ordered and len(present) > 1):
+            return [], 0
+        missing = 0 if is_ordered else members.terms.sites - len(members.admitted)
+        absent = [site for site in members.current if site not in present]
+        return absent, max(0, missing, 2 - len(members.current))
 
     def obstacle(self, now_s: float) -> str:
         """Returns why this site may not train now; empty if it may."""
-        members, present = self.members, self.present(now_s)
-        absent = [site for site in members.current if site not in present]
-        if not any(self.iterations().values()):
-            missing = max(members.terms.sites - len(members.admitted), 2 - len(members.current))
-            parts = [names_text(absent), count_text(missing, "more site") * (missing > 0)]
-            if any(parts):
-                return f"waiting for {' and '.join(filter(None, parts))} before the study begins"
-        if absent and len(present) == 1:
-            return f"paused, since no other site can be reached: waiting for {names_text(absent)}"
-        return "fetching the current generator" if self.is_behind(now_s) else ""
+        present, (absent, missing) = self.present(now_s), self.lacking(now_s)
+        if self.is_ending:
+            return "a steward has ended the training"
+        if absent or missing:
+            parts = [names_text(absent), count_text(missing, "more site") if missing else ""]
+            return f"waiting for {' and '.join(filter(None, parts))} before the study begins"
+        if len(present) == 1 and (others := {*self.members.current} - {self.name}):
+            return f"paused, since no other site can be reached: waiting for {names_text(others)}"
+        if self.is_behind(now_s):
+            return "fetching the current generator"
+        # Until the founder has shared its vote, no result could be decided without it.
+        is_unshared = len(self.decisions.voters) == 1 and self.has_quorum(present)
+        if is_unshared and not any(self.iterations().values()):
+            return "waiting for the list of voters"
+        return ""
 
     def unfinished(self, now_s: float) -> list[str]:
         """Returns the sites that are still training, or whose last weight changes have not arrived.
 
-        A site that has been offline for longer than the study's `wait_s` is left out.
+        A site that has been offline for longer than the study's `wait_s` is left out, and so is any
+        offline site once a steward has ordered the end.
         """
         wait_s = max(self.members.terms.wait_s, PRESENT_S)
-        awaited = (
-            self.members.current if now_s < self._began_s + wait_s else self.present(now_s, wait_s)
-        )
+        if self.is_ending:
+            return [site for site in self.present(now_s) if self.is_training(site)]
+        is_early = now_s < self._began_s + wait_s
+        awaited = self.members.current if is_early else self.present(now_s, wait_s)
+        return [site for site in awaited if self.is_training(site)]
+
+    def is_training(self, site: str) -> bool:
+        """Returns whether `site` may still change the networks, or its last change is missing."""
+        status = self.statuses.get(site)
+        if status is None or not status.is_done or status.vote.epoch[0] < self.decisions.stage:
+            return True
+        # A site that was stopped before its first round has no changes to wait for.
+        return status.round > max(self.round_of(site), 0 if self.is_ending else -1)
+
+    @property
+    def scope(self) -> str:
+        """The identity of the vote that this site belongs to."""
+        return self.decisions.vote_of(self._signer.key)[0]
+
+    def electorate(self) -> list[str]:
+        """Returns the names of the sites that vote on this site's next decision, in their order.
+
+        A voter that has lost its name to another site is called `?`.
+        """
+        keys = self.decisions.vote_of(self._signer.key)[1]
+        return [self.members.name_of(key) or "?" for key in keys]
+
+    def voting(self, now_s: float) -> list[str]:
+        """Returns the voters that are online and have not left the vote, the leader first."""
+        present, scope = self.present(now_s), self.scope
         return [
             site
-            for site in awaited
-            if not (status := self.statuses.get(site, Status())).is_done
-            or status.round > self.round_of(site)
+            for site in self.electorate()
+            if site in present and self.decisions.may_join(self.statuses[site].vote, scope)
         ]
 
     def has_quorum(self, names: Collection[str]) -> bool:
-        """Returns whether these sites form the majority that is needed to choose the final
-        generator."""
-        members = self.members
-        founding = [*members.admitted][: members.terms.sites]
-        return is_quorum(names, members.current, len({*founding} - members.removed))
+        """Returns whether these sites are a majority of the voters."""
+        voters = self.electorate()
+        return is_quorum(names, voters, len(voters))
+
+    def end(self, now_s: float) -> None:
+        """Orders the end of the training, as a steward.
+
+        If no majority is online, or an earlier order has not led to a result, the sites that are
+        online decide in place of the voters, and this one leads them.
+        """
+        stage, remaining = self.decisions.stage, []
+        if self.is_ending or not self.has_quorum(self.voting(now_s)):
+            remaining = [self.name]
+            for site in self.present(now_s):
+                vote = self.statuses[site].vote
+                if site != self.name and vote.epoch[0] == stage and not vote.confirmed:
+                    remaining.append(site)
+        self.members.order(self._signer, "end", stage, remaining=remaining)
 
     def tick(self, now_s: float, generator: Callable[[], Tensor]) -> None:
-        """Advances the vote on the final generator, or else renews this site's status as a
-        heartbeat.
+        """Advances the vote, and renews this site's status as a heartbeat.
 
         Call it regularly. `generator` returns the weights to propose if this site leads the vote.
         """
-        if self.name in self.members.removed:
+        self._follow_list()
+        self._vote(now_s, generator)
+        if now_s >= self._beat_s + _BEAT_S and not (self.is_out or self.is_twin):
+            self._beat_s = now_s
+            self.declare()
+
+    def _vote(self, now_s: float, generator: Callable[[], Tensor] | None) -> None:
+        """Takes this site's next step in the vote. Without `generator`, it proposes no result."""
+        if self.is_out or self.is_twin:
             return
 
         def propose() -> str:
-            data = msgspec.msgpack.encode(Result(words(generator()), self.iterations()))
+            assert generator is not None
+            result = Result(words(generator()), self.iterations(), self.guarantees())
+            data = msgspec.msgpack.encode(result)
             self.results[digest_of(data)] = data
             return digest_of(data)
 
-        present = self.present(now_s)
-        leads = present[0] == self.name and not (self.unfinished(now_s) or self.is_behind(now_s))
-        votes = {s: self.statuses[s].vote for s in self.members.current if s in self.statuses}
-        vote = next_vote(
-            self.name, votes, self.results, self.has_quorum, propose if leads else None, present
-        )
-        if vote != self.status.vote:
-            self.declare(vote=vote)
-        elif now_s >= self._beat_s + _BEAT_S:
-            self._beat_s = now_s
-            self.declare()
+        advance(self, now_s, propose if generator else None)
+        voted = self._voted()
+        self.results = {digest: data for digest, data in self.results.items() if digest in voted}
+        for site in self.dissenters:
+            self._say(f"warning: `{site}` has ended the study with a different result")

@@ -4,9 +4,13 @@ from collections.abc import Collection, Mapping
 from functools import lru_cache
 from typing import Any
 
+import msgspec
+
+from p2pgan.run import _guarantee
 from p2pgan.study.members import Members
 from p2pgan.study.replica import Replica, Result, Status
 from p2pgan.study.signing import decoded, digest_of
+from p2pgan.text.wording import names_text
 
 
 def site_report(
@@ -17,9 +21,10 @@ def site_report(
     `iterations` is the number that each site should train, `state` says in words what this site is
     doing, and `present` names the sites that are online.
     """
-    confirmed, contributed, digest = replica.status.vote.confirmed, replica.iterations(), None
+    members, vote, digest = replica.members, replica.status.vote, None
+    confirmed, contributed, guarantees = vote.confirmed, replica.iterations(), replica.guarantees()
     if confirmed:
-        digest, contributed = _opened(replica.results[confirmed])
+        digest, contributed, guarantees = _opened(replica.results[confirmed])
     rows = {}
     for site in replica.members.admitted:
         status = replica.statuses.get(site, Status())
@@ -30,14 +35,43 @@ def site_report(
             "fid": status.score and status.score[1],
             "confirmed": bool(confirmed) and status.vote.confirmed == confirmed,
         }
-    own = {"site": replica.name, "state": state, "digest": digest, "iterations": iterations}
-    return listed_report(replica.members, own, rows)
+    forced_by = replica.decisions.forced_by if confirmed else ()
+    own = {
+        "site": replica.name,
+        "state": state,
+        "digest": digest,
+        "iterations": iterations,
+        "results": vote.epoch[0] + bool(confirmed),
+        "voters": replica.electorate(),
+        "is_forced": bool(forced_by),
+        "forced_by": [members.name_of(key) or "?" for key in forced_by],
+        "dissenters": replica.dissenters,
+        "has_keyed_slots": members.protocol > 1,
+    }
+    if members.protocol > 1:
+        is_private = members.terms.guarantee is not None
+        weakest = _guarantee.of_study(guarantees, is_private=is_private)
+        own["guarantee"] = msgspec.to_builtins(weakest if guarantees else members.terms.guarantee)
+    return listed_report(members, own, rows)
 
 
 @lru_cache(maxsize=1)
-def _opened(data: bytes) -> tuple[str, dict[str, int]]:
+def _opened(data: bytes) -> tuple[str, dict[str, int], list[_guarantee.Guarantee | None]]:
     result = decoded(data, Result, "result")
-    return digest_of(result.generator), result.iterations
+    return digest_of(result.generator), result.iterations, result.guarantees
+
+
+def _result_warnings(report: Mapping[str, Any]) -> list[str]:
+    """Returns the ways in which a study's result may not be that of all sites."""
+    lines = []
+    if report.get("is_forced"):
+        lines.append(
+            f"a steward forced the end: only {names_text(report['forced_by'])} decided this "
+            "result, and the other sites may have another"
+        )
+    if report.get("dissenters"):
+        lines.append(f"{names_text(report['dissenters'])} ended the study with a different result")
+    return lines
 
 
 def listed_report(

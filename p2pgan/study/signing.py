@@ -2,6 +2,7 @@
 
 import base64
 import hashlib
+import re
 from functools import lru_cache
 from typing import Annotated, Final, TypeVar
 
@@ -112,9 +113,8 @@ class Ticket(msgspec.Struct, frozen=True, array_like=True):
 
     @classmethod
     def of(cls, text: str) -> "Ticket":
-        """Parses a ticket from its text, ignoring line breaks and quotes that an email may have
-        added."""
-        word = "".join(text.split()).strip("\"'<>.").lower()
+        """Parses a ticket, ignoring the line breaks and punctuation that mail programs add."""
+        word = re.sub(r"[\W_]", "", text, flags=re.ASCII).lower()
         letters = word.removeprefix(_PREFIX).upper()
         try:
             data = base64.b32decode(letters + "=" * (-len(letters) % 8))
@@ -122,7 +122,7 @@ class Ticket(msgspec.Struct, frozen=True, array_like=True):
         except (ValueError, msgspec.DecodeError):
             ticket = None
         if ticket is None or str(ticket) != word:
-            hint = "copy the whole line that `p2pgan study invite` printed"
+            hint = "copy all of the ticket that `p2pgan study invite` printed"
             raise ConfigError(
                 message="the invitation ticket is incomplete or altered", at="TICKET", hint=hint
             )

@@ -1,6 +1,7 @@
 """A site's process: it trains its share of a study, and stays until all have the result."""
 
 import secrets
+import shutil
 import threading
 import time
 from collections.abc import Callable
@@ -8,12 +9,13 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any, Final
 
+import msgspec
 from torch import Tensor
 
 from p2pgan.compression.formats import numbers
 from p2pgan.daemon.directory import node_lock
 from p2pgan.daemon.process import with_secret
-from p2pgan.errors import RecordError, RemoteProtocolError
+from p2pgan.errors import ConfigError, RecordError, RemoteProtocolError
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.node.results import sum_up
 from p2pgan.node.saving import NodePlace, Resumption, SealedState
@@ -21,22 +23,28 @@ from p2pgan.protocol.early_stopping import Patience
 from p2pgan.record import schema
 from p2pgan.record.scores import mean_fid
 from p2pgan.record.writer import RecordWriter
+from p2pgan.run import _guarantee
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.results.best_checkpoint import keep_if_best
-from p2pgan.run.scoring import scores_record
+from p2pgan.run.scoring import as_logged, scores_record
 from p2pgan.run.start import first_record
 from p2pgan.sim.output import with_relative_path
+from p2pgan.study._advice import Adviser, done_state
+from p2pgan.study._traffic import TrafficLog
 from p2pgan.study.folder import Others, StudyFolder
 from p2pgan.study.links import Links
-from p2pgan.study.replica import Replica
-from p2pgan.study.report import site_report
-from p2pgan.study.training import Means, SiteTrainer, codec_of
-from p2pgan.text.escaping import printable
+from p2pgan.study.replica import PRESENT_S, Result
+from p2pgan.study.report import _result_warnings, site_report
+from p2pgan.study.training import Means, SiteTrainer
+from p2pgan.text.escaping import printable, shell_word
 from p2pgan.text.wording import duration_text, figure_text, names_text
 
 _TICK_S: Final = 0.2
 _LINGER_S: Final = 3.0
 """How long a site stays after the last confirmation, so that the others hear of it too."""
+
+_ADVICE_S: Final = 5.0
+"""How long a wait lasts before the site explains it."""
 
 _PROGRESS_S: Final = 30.0
 _WARNINGS_MAX: Final = 1000
@@ -47,6 +55,8 @@ def run_site(
 ) -> dict[str, Any]:
     """Trains as one site of a study until it ends or `stop` is set, and returns a status report.
 
+    The report's state is `extended` if a steward has raised the iterations beyond those of `plan`.
+
     Raises:
         P2PGanError: if the site cannot run, its training diverges, or it is removed from the study.
     """
@@ -55,7 +65,7 @@ def run_site(
         node_lock(directory, name),
         RecordWriter(
             directory.node_events(name),
-            directory.path.resolve().name,
+            folder.run,
             name,
             wall=lambda: datetime.now(UTC),
             time_s=lambda: time.monotonic() - start_s,
@@ -71,29 +81,36 @@ class _Site:
         self._folder, self._plan, self._log, self._tell = folder, plan, log, say
         self._name, self._lock = folder.site.name, threading.RLock()
         self._warned: set[str] = set()
-        self._replica: Replica = Replica(
-            folder.members(),
-            folder.signer,
-            codec_of(plan),
-            lambda: folder.save_own(self._replica),
-            self._say,
-            plan.model.generator.size,
-        )
+        self._replica = folder.replica(folder.members(), folder.signer, plan, self._say)
+        self._replica.guarantee = _guarantee.recorded(plan, self._name, folder.directory)
         self._means = Means(plan, folder.restore(self._replica, self._say).means)
         checkpoint = folder.directory.checkpoint(self._name)
         self._place = NodePlace(
             node=self._name,
-            run=folder.directory.path.resolve().name,
+            run=folder.run,
             checkpoint=checkpoint,
             boot=secrets.token_hex(8),
             resumption=Resumption.newest(checkpoint, plan.model),
         )
         self._trainer = SiteTrainer(plan, self._place)
-        self._links = Links(folder, self._replica, self._lock, self._say)
+        self._traffic = TrafficLog(self._replica, plan.algorithm.mixed, self._record)
+        self._links = Links(folder, self._replica, self._lock, self._say, self._traffic)
+        self._heard = folder.read("heard.json", dict[str, str], {})
+        """When each site was last heard, to the minute."""
+        self._relays: dict[str, str | None] = {}
+        self._adviser = Adviser(
+            replica=self._replica,
+            folder=shell_word(folder.directory.path),
+            addresses=self._links.addresses,
+            heard=self._heard,
+        )
+        self._advice: list[str] = []
+        self._start_s = self._entered_s = time.monotonic()
+        self._entered = _clock_text()
         self._patience = Patience(plan.config.score.patience)
         self._candidate: tuple[int, float | None, Checkpoint] | None = None
         """The latest scoring, with its FID and networks, until all sites have scored it."""
-        self._scored = (self._replica.status.score or (0,))[0]
+        self._scored = 0
         self._state, self._report, self._present = "", dict[str, Any](), {self._name}
         self._fids: dict[tuple[str, int], float] = {}
         """The FIDs that sites have shared, by site and scoring number."""
@@ -101,9 +118,11 @@ class _Site:
 
     def _say(self, line: str) -> None:
         """Prints a line for the user. A warning that was already printed is skipped."""
-        if line not in self._warned and len(self._warned) < _WARNINGS_MAX:
-            self._warned |= {line} if line.startswith("warning") else set()
-            self._tell(printable(line))
+        if line.startswith("warning"):
+            if line in self._warned or len(self._warned) >= _WARNINGS_MAX:
+                return
+            self._warned.add(line)
+        self._tell(printable(line))
 
     def _record(self, body: schema.Body | None) -> None:
         try:
@@ -114,43 +133,85 @@ class _Site:
             self._say(f"warning: {error}")
 
     def run(self, stop: threading.Event) -> dict[str, Any]:
-        replica, links, start_s, reason = self._replica, self._links, time.monotonic(), "failed"
-        was_over = self._folder.directory.summary.is_file()
+        replica, links, reason = self._replica, self._links, "failed"
+        was_over = False
         try:
             with self._lock:
-                replica.start(start_s)
+                replica.start(self._start_s)
                 address = links.listen()
                 tells = self._folder.site.tells_scores(self._plan.config)
                 replica.declare(
                     address=address, shares_scores=tells and self._plan.scoring.can_score
                 )
-            if not was_over:
-                self._begin(address)
+                self._advance(self._start_s)
+                was_over = self._is_over()
+                self._scored = (replica.status.score or (0,))[0]
+                if not was_over:
+                    self._begin(address)
             links.start(self._tick)
-            while not (replica.status.vote.confirmed or stop.is_set()):
-                if not self._step():
-                    stop.wait(_TICK_S)
-            reason = "finished" if replica.status.vote.confirmed else "interrupted"
-            if reason == "interrupted":
+            result = self._work(stop)
+            if result is None:
                 self._save()
             elif not was_over:
-                self._finish(start_s)
-            wall_s = time.monotonic() - start_s
+                self._finish(result)
+            reason = "interrupted" if result is None else "finished"
+            wall_s = time.monotonic() - self._start_s
             self._stay(stop, float("inf") if was_over else replica.members.terms.wait_s)
-            if reason == "finished" and not was_over:  # the best may have changed meanwhile
-                self._sum_up(wall_s)
-            self._save_others()
         finally:
             links.close()
-            if reason != "finished":
+            self._record_traffic()
+            if reason != "finished" and not was_over:
                 self._stopped(reason)
+        if reason == "finished" and not was_over:  # the best and the traffic have changed meanwhile
+            self._sum_up(wall_s)
+        self._save_others()
         with self._lock:
-            self._state = reason
+            self._state = "extended" if self._is_extended and not stop.is_set() else reason
+            self._advice = []
             self._publish()
         return self._report
 
+    def _work(self, stop: threading.Event) -> Result | None:
+        """Trains until the study has a result, and returns it; `None` if the site stops before."""
+        while True:
+            with self._lock:
+                result = self._replica.result
+                if result is not None or stop.is_set() or self._is_extended:
+                    return result
+            if not self._step():
+                stop.wait(_TICK_S)
+
+    @property
+    def _is_extended(self) -> bool:
+        """Whether the study now asks for more iterations than this process was prepared for."""
+        config = self._plan.config
+        return self._replica.members.iterations > config.iterations and not config.privacy.is_on
+
+    def _is_over(self) -> bool:
+        """Returns whether this folder holds the study's result. An earlier result is put aside."""
+        directory, vote = self._folder.directory, self._replica.status.vote
+        if not directory.summary.is_file():
+            return False
+        if vote.confirmed:
+            if self._replica.members.ordered("extend", vote.epoch[0] + 1):
+                self._say(
+                    "warning: the study goes on only once a majority of its first sites is online"
+                )
+            return True
+        kept = self._place.checkpoint.with_stem(f"result-{vote.epoch[0]}")
+        try:
+            shutil.copyfile(self._place.checkpoint, kept)
+            directory.summary.unlink()
+        except OSError as error:
+            message = f"cannot keep the study's earlier result: {error.strerror}"
+            raise RecordError(message=message, at=str(kept)) from None
+        total = self._plan.config.iterations
+        self._say(f"the study goes on to {total:,} iterations; its earlier result is in {kept}")
+        return False
+
     def _begin(self, address: str) -> None:
-        self._record(first_record(self._plan, node=self._name))
+        first, study = first_record(self._plan, node=self._name), self._replica.members.fingerprint
+        self._record(msgspec.structs.replace(first, study=study))
         if (resumed := self._place.resumption) is not None:
             iterations = resumed.checkpoint.iterations
             self._record(schema.CheckpointRestored(path=str(resumed.path), iterations=iterations))
@@ -181,27 +242,64 @@ class _Site:
             with self._lock:
                 now_s = time.monotonic()
                 self._folder.level(replica.members)
+                self._links.contacts = self._folder.contacts()
                 self._links.call_new_members()
-                if not replica.is_behind(now_s):
-                    self._means.follow(replica)
-                replica.tick(now_s, lambda: self._means.generator(replica))
-                present = {*replica.present(now_s)}
-                for site in sorted(present ^ self._present):
-                    is_gone = "was removed" if site in replica.members.removed else "is offline"
-                    self._say(f"`{site}` {'is online' if site in present else is_gone}")
-                self._present = present
-                scores = ((site, one.score) for site, one in replica.statuses.items())
-                self._fids |= {
-                    (site, one[0]): one[1]
-                    for site, one in scores
-                    if one and one[0] <= self._times + 1
-                }
+                self._order_end(now_s)
+                self._advance(now_s)
+                self._note_presence({*replica.present(now_s), self._name})
+                for site, status in replica.statuses.items():
+                    if status.score and status.score[0] <= self._times + 1:
+                        self._fids[site, status.score[0]] = status.score[1]
                 self._publish()
+
+    def _advance(self, now_s: float) -> None:
+        replica = self._replica
+        if not replica.is_behind(now_s):
+            self._means.follow(replica)
+        replica.tick(now_s, lambda: self._means.generator(replica))
+
+    def _order_end(self, now_s: float) -> None:
+        """Signs the order that `study end` has asked for, once this site knows who is online."""
+        replica = self._replica
+        if not self._folder.read("end.json", bool, False):
+            return
+        if not replica.status.vote.confirmed:
+            is_complete = replica.present(now_s) == replica.members.current
+            if replica.is_out or not (is_complete or now_s > self._start_s + PRESENT_S):
+                return
+            replica.end(now_s)
+            self._folder.level(replica.members)
+        self._folder.discard("end.json")
+
+    def _note_presence(self, present: set[str]) -> None:
+        """Tells the user and the log which sites have come, gone or changed their route."""
+        replica = self._replica
+        for site in sorted(present - self._present):
+            self._say(f"`{site}` is online")
+            self._record(schema.PeerJoined(peer=site))
+        for site in sorted(self._present - present):
+            is_removed, status = site not in replica.members.current, replica.statuses.get(site)
+            self._say(f"`{site}` {'was removed' if is_removed else 'is offline'}")
+            has_left = is_removed or (status is not None and status.vote.confirmed)
+            self._record(schema.PeerLost(peer=site, reason="left" if has_left else "silent"))
+        self._present = present
+        for site in replica.present(time.monotonic(), PRESENT_S / 2):
+            relay = None if site == self._name else self._links.relay_of(site)
+            if (relay is None) != (self._relays.get(site) is None):
+                way: schema.Way = "relayed" if relay else "direct"
+                self._record(schema.LinkChanged(peer=site, outward=way, inward=way, relay=relay))
+                self._relays[site] = relay
+        heard = self._heard | dict.fromkeys(present, _clock_text())
+        if heard != self._heard:
+            self._heard.update(heard)
+            self._folder.write("heard.json", heard)
 
     def _publish(self) -> None:
         report = site_report(
             self._replica, self._plan.config.iterations, self._state, self._present
         )
+        report["advice"] = self._advice
+        report["score"] = "FID" if self._plan.model.objective is None else "loss"
         if report != self._report:
             self._folder.write("status.json", report)
             self._report = report
@@ -211,18 +309,44 @@ class _Site:
     def _check(self) -> None:
         if self._links.failure is not None:
             raise self._links.failure
-        if self._name in self._replica.members.removed:
+        replica, at = self._replica, str(self._folder.directory.path)
+        if replica.is_out:
             self._state = "removed"
             self._publish()
             message, hint = "this site was removed from the study", "ask the study's founder why"
-            raise RemoteProtocolError(
-                message=message, at=str(self._folder.directory.path), hint=hint
-            )
+            if replica.members.name_of(self._folder.signer.key) is None:
+                message = f"another site was admitted as `{self._name}` at the same time"
+                hint = "ask for a new ticket with another name"
+            raise RemoteProtocolError(message=message, at=at, hint=hint)
+        if replica.is_twin:
+            message = "this site runs twice: another copy of its folder is running, and goes on"
+            raise ConfigError(message=message, at=at, hint="run only one of the copies")
+        if (table := self._plan.size_table) is not None:
+            slot = replica.members.size_table(table.shape).slot(self._name)
+            if slot != table.slot(self._name):
+                message = "a site that joined at the same time has got this one's part of the model"
+                hint = "take another part by starting again with `p2pgan study run`"
+                raise ConfigError(message=message, at=at, hint=hint)
 
     def _enter(self, state: str) -> None:
         if state != self._state:
-            self._state = state
+            self._state, self._advice = state, []
+            self._entered_s, self._entered = time.monotonic(), _clock_text()
             self._say(state)
+
+    def _advise(self) -> None:
+        """Explains a wait that has lasted a while, and again whenever the explanation changes."""
+        now_s = time.monotonic()
+        if now_s < self._entered_s + _ADVICE_S:
+            return
+        with self._lock:
+            self._check()
+            invited = self._folder.invited(self._replica.members)
+            advice = self._adviser.lines(now_s, self._entered, invited)
+        if advice != self._advice:
+            self._advice = advice
+            for line in advice:
+                self._say(f"  {line}")
 
     def _step(self) -> bool:
         """Scores the generator or trains a round, if possible. Returns `False` if the site must
@@ -230,6 +354,8 @@ class _Site:
         replica, config = self._replica, self._plan.config
         with self._lock:
             self._check()
+            if self._is_extended:
+                return True
             now_s, left = time.monotonic(), config.iterations - self._made
             if not replica.status.is_done and (left <= 0 or self._patience.is_over):
                 replica.declare(is_done=True)
@@ -238,10 +364,12 @@ class _Site:
             obstacle, current = replica.obstacle(now_s), replica.members.current
             done = sum(replica.iterations().get(site, 0) for site in current)
             due = min(self._times * done // (config.iterations * len(current)), self._times - 1)
-            waiting = self._waiting(now_s) if replica.status.is_done else obstacle
+            waiting = done_state(replica, now_s) if replica.status.is_done else obstacle
             if not (self._plan.model.sites or obstacle):
                 waiting = self._in_step(now_s, waiting)
         self._enter(waiting or "training")
+        if self._state != "training":
+            self._advise()
         if not obstacle and due > self._scored and "" in self._means.at_last:
             self._candidate = due, *self._score(due, self._generator())
         elif not waiting:
@@ -267,20 +395,6 @@ class _Site:
         every = self._plan.config.score.every
         return (
             self._plan.config.score.times if every is None else every and self._plan.rounds // every
-        )
-
-    def _waiting(self, now_s: float) -> str:
-        replica = self._replica
-        unfinished, present = replica.unfinished(now_s), replica.present(now_s)
-        if not replica.has_quorum(present):
-            absent = names_text({*replica.members.current} - {*present})
-            return f"done; the result needs a majority of the sites: waiting for {absent}"
-        limit = f" (at most {duration_text(replica.members.terms.wait_s)} for one that is offline)"
-        limit *= not {*unfinished} <= {*present}
-        return (
-            f"done; waiting for {names_text(unfinished)}{limit}"
-            if unfinished
-            else "agreeing on the result"
         )
 
     def _generator(self) -> Tensor:
@@ -353,15 +467,7 @@ class _Site:
 
     def _record_traffic(self) -> None:
         with self._lock:
-            sent = {
-                f"study to {peer}": schema.Tally(messages=1, payload_bytes=size, bytes=size)
-                for peer, size in self._links.sent.items()
-            }
-            self._links.sent.clear()
-            if sent:
-                self._record(
-                    schema.Traffic(round=max(0, self._replica.status.round), sent=sent, received={})
-                )
+            self._traffic.flush()
 
     def _score(self, number: int, generator_P: Tensor) -> tuple[float | None, Checkpoint]:
         """Computes a generator's FID on this site's images, and publishes it if the site shares
@@ -379,14 +485,13 @@ class _Site:
             -(-iterations // plan.exchange_every),
         )
         spent = plan.epsilon(iterations, self._name)
-        self._record(
-            scores_record(measured, None, iterations=iterations, epsilon=spent, round_=round_)
-        )
+        record = scores_record(measured, None, iterations=iterations, epsilon=spent, round_=round_)
+        self._record(as_logged(record, plan))
         name = "loss on this site's data" if plan.model.objective else "FID for this site's images"
         self._say(f"{name}: {figure_text(measured.fid)}")
         if self._replica.status.shares_scores:
             with self._lock:
-                self._replica.declare(score=(number, max(0, min(1e15, measured.fid))))
+                self._replica.declare(score=(number, max(-1e15, min(1e15, measured.fid))))
         return measured.fid, replace(self._networks(generator_P), kept={}, state=b"")
 
     def _judge_candidate(self) -> None:
@@ -409,27 +514,32 @@ class _Site:
                 keep_if_best(self._plan, self._place.checkpoint, networks, fid)
                 self._patience.note(fid)
 
-    def _finish(self, start_s: float) -> None:
-        result, plan = self._replica.result, self._plan
-        assert result is not None
+    def _finish(self, result: Result) -> None:
         generator_P = numbers(result.generator)
         self._enter("scoring the result")
         self._candidate = self._times + 1, *self._score(self._times + 1, generator_P)
         self._save(generator_P)
-        total, statuses = plan.config.iterations, self._replica.statuses
-        stopped_early = {site for site, one in statuses.items() if one.is_done and one.round}
-        contributed = {
-            site: result.iterations.get(site, 0) for site in self._replica.members.current
-        }
-        lacks = [
-            f"`{site}` has contributed only {count:,} of {total:,} iterations"
-            for site, count in contributed.items()
-            if count < total and site not in stopped_early
-        ]
-        for line in lacks:
+        with self._lock:
+            self._publish()
+            warnings = [*_result_warnings(self._report), *self._shortfalls(result)]
+        for line in warnings:
             self._say(f"warning: {line}")
-        self._stopped("finished", lacks or None)
-        self._sum_up(time.monotonic() - start_s)
+        self._stopped("finished", warnings or None)
+        self._sum_up(time.monotonic() - self._start_s)
+
+    def _shortfalls(self, result: Result) -> list[str]:
+        """Returns a line for each site whose training was cut short, except by early stopping."""
+        replica, total = self._replica, self._plan.config.iterations
+        stopped_early = {
+            site for site, one in replica.statuses.items() if one.is_done and one.round
+        }
+        if replica.members.ordered("end", replica.status.vote.epoch[0]):
+            stopped_early = set()
+        return [
+            f"`{site}` has contributed only {count:,} of {total:,} iterations"
+            for site in replica.members.current
+            if (count := result.iterations.get(site, 0)) < total and site not in stopped_early
+        ]
 
     def _sum_up(self, wall_s: float) -> None:
         directory = self._folder.directory
@@ -443,6 +553,7 @@ class _Site:
         set.
         """
         replica, end_s = self._replica, time.monotonic() + wait_s
+        limit = "" if wait_s == float("inf") else f" for {duration_text(wait_s)}"
         while replica.status.vote.confirmed and not stop.wait(_TICK_S):
             with self._lock:
                 self._check()
@@ -451,10 +562,18 @@ class _Site:
             rows = self._report["members"]
             missing = [one["name"] for one in rows if not (one["confirmed"] or one["is_removed"])]
             missing += self._folder.invited(replica.members)
-            is_scoring = self._candidate is not None
+            if self._report["is_forced"]:  # the others are taken to be gone
+                missing = [site for site in missing if site in self._present]
             if missing:
-                self._enter(f"finished; offering the result to {names_text(missing)}")
-            elif rows and not is_scoring:
+                self._enter(
+                    f"finished; offering the result to {names_text(missing)}{limit}; Ctrl-C stops "
+                    "that, and `p2pgan study run` offers it again"
+                )
+            elif rows and self._candidate is None:
                 end_s = min(end_s, time.monotonic() + _LINGER_S)
             if time.monotonic() > end_s:
                 return
+
+
+def _clock_text() -> str:
+    return f"{datetime.now(UTC):%Y-%m-%d %H:%M} UTC"

@@ -66,7 +66,7 @@ class Means:
         sites are set to 0, so that it generates no images like theirs.
         """
         mean_P, table = self.at_last[""][1].clone(), self.table(replica)
-        for site in replica.members.removed & replica.members.admitted.keys() if table else ():
+        for site in replica.members.removed & table.slots.keys() if table else ():
             assert table is not None
             table.view(mean_P)[:, table.slot(site)] = 0
         return mean_P
@@ -77,7 +77,7 @@ class Means:
         Returns `None` if the generator is not conditioned on the site, and so stores no counts.
         """
         shape = self._plan.model.sites
-        return SizeTable.of(shape, replica.members.admitted, is_trusting=True) if shape else None
+        return replica.members.size_table(shape) if shape else None
 
 
 class SiteTrainer:

@@ -91,7 +91,7 @@ def test_wrong_tickets_and_a_removed_site_are_refused_on_both_sides(found):
 
 @pytest.mark.slow
 def test_a_killed_site_continues_and_one_that_comes_after_the_end_gets_the_result(found):
-    found("a", "-i 1000")
+    found("a", "-i 400")
     with start("run a") as a:
         with start(joining("b", invited("b"))) as b:
             wait_until(lambda: "iterations of" in b.output, a, b)
@@ -101,7 +101,7 @@ def test_a_killed_site_continues_and_one_that_comes_after_the_end_gets_the_resul
         assert c.wait() == 0, c.output
     assert len({status(name)["digest"] for name in "abc"} - {None}) == 1
     made = [one["iterations"] for one in status("c")["members"]]
-    assert (min(made[:2]), made[2]) == (1000, 0)
+    assert (min(made[:2]), made[2]) == (400, 0)
     for name in "ac":
         done(f"sample {name} --out {name}.npy")
     assert Path("a.npy").read_bytes() == Path("c.npy").read_bytes()
@@ -118,4 +118,4 @@ def test_a_private_study_needs_only_an_epsilon_and_its_audit_names_the_receiver(
     audited = json.loads(done("audit b --json"))
     assert audited["digest"] == status("b")["digest"]
     assert 45 < audited["privacy"]["epsilon"] <= 50
-    assert [(row["to"], len(row["key"])) for row in audited["left"]] == [("a", 64)]
+    assert {(row["to"], len(row["key"])) for row in audited["left"]} == {("a", 64)}

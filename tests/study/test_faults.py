@@ -1,77 +1,134 @@
-"""Seeded schedules of crashes, partitions, lost letters, joins and removals end with one result."""
-
-import hashlib
-import itertools
-import random
+"""Seeded lives of a study keep the rules of the agreement, and the search finds planted faults."""
 
 import pytest
-import torch
 
-from p2pgan.study import signing
-from tests.study.world import VALUES, Site, call, founded, member, signer
-
-ROUNDS, STEP_S, TROUBLED_STEPS = 6, 8.0, 40
+from p2pgan.study import members
+from p2pgan.study._decisions import Decisions, _Voter
+from p2pgan.study.agreement import is_quorum
+from p2pgan.study.links import Links
+from p2pgan.study.members import Members
+from p2pgan.study.replica import Replica
+from p2pgan.study.signing import decoded
+from tools.reliability.study_lives.life import Life, Violation
+from tools.reliability.study_lives.sites import quick_signatures
 
 
 @pytest.fixture(autouse=True)
-def quick_signatures(monkeypatch):
-    """Ed25519 would take most of the time; `test_members.py` tests it."""
-
-    def sign(self, statement, study):
-        body = signing.msgspec.msgpack.encode(statement)
-        return signing.Signed(body, self.key, hashlib.sha256(study.encode() + body).digest())
-
-    monkeypatch.setattr(signing.Signer, "sign", sign)
-    monkeypatch.setattr(signing, "_is_genuine", lambda signed, study: True)
+def _quick():
+    with quick_signatures():
+        yield
 
 
-def play(seed):
-    """Returns the sites at the end, and every result that any of them has ever confirmed."""
-    rng, names = random.Random(seed), "abcd"[: 3 + seed % 2]
-    sites = {name: Site(name, founded(names)) for name in names}
-    founder, closed = sites["a"], rng.choice(names[1:])
-    pace = {name: rng.choice([1, 1, 0.2]) for name in "abcde"}
-    joins_at, removes_at = (rng.randrange(2 * TROUBLED_STEPS) for _ in range(2))
-    down, cut, confirmed = {}, set(), set()
-    for step in range(400):
-        now_s, is_troubled = step * STEP_S, step < TROUBLED_STEPS
-        if is_troubled and step == joins_at:
-            founder.members.change(signer("a"), "e", member("e"))
-            sites["e"] = Site("e", founder.members)
-        if is_troubled and step == removes_at:
-            founder.members.change(signer("a"), rng.choice(names[1:]), None)
-        if is_troubled and rng.random() < 0.15:
-            down.setdefault(rng.choice([*sites]), step + rng.randrange(1, 15))
-        if step % 10 == 0:
-            cut = {name for name in sites if is_troubled and rng.random() < 0.2}
-        for name in [name for name, until in down.items() if step >= until]:
-            del down[name]
-            sites[name].boot(now_s)
-        running = [site for name, site in sites.items() if name not in down]
-        pairs = [*itertools.permutations(running, 2)]
-        for one, other in rng.sample(pairs, len(pairs)):
-            if other.name != closed and (one.name in cut) == (other.name in cut):
-                call(one, other, now_s, times=2, loses=lambda: is_troubled and rng.random() < 0.1)  # noqa: B023
-        for site in running:
-            replica = site.replica
-            may_train = not (replica.status.vote.confirmed or replica.obstacle(now_s))
-            if may_train and site.made < ROUNDS and rng.random() < pace[site.name]:
-                replica.contribute(torch.tensor([rng.gauss(0, 1) for _ in range(VALUES)]), 1)
-                replica.declare(is_done=site.made == ROUNDS)
-            site.tick(now_s)
-            confirmed |= {replica.status.vote.confirmed} - {""}
-        members = [sites[name] for name in founder.members.current]
-        if not is_troubled and all(site.replica.result for site in members):
-            break
-    return members, confirmed
+@pytest.mark.parametrize("first", range(0, 200, 50))
+def test_no_life_breaks_a_rule(first):
+    for seed in range(first, first + 50):
+        try:
+            Life(seed).play()
+        except Violation as violation:
+            pytest.fail(f"seed {seed}: {violation}")
 
 
-@pytest.mark.parametrize("seeds", range(0, 200, 20))
-def test_all_members_end_with_one_result(seeds):
-    for seed in range(seeds, seeds + 20):
-        members, confirmed = play(seed)
-        assert len(confirmed) == 1, seed
-        results = [site.replica.result for site in members]
-        assert None not in results, seed
-        assert len({result.generator for result in results}) == 1, seed
-        assert sum(results[0].iterations.values()) >= ROUNDS, seed
+def first_sites_stay_indispensable(patch):
+    def has_quorum(self, names):
+        return is_quorum(names, self.electorate(), self.members.terms.sites)
+
+    patch(Replica, "has_quorum", has_quorum)
+
+
+def a_removal_shrinks_the_majority(patch):
+    def voters(self):
+        current = tuple(self._members.admitted[name].key for name in self._members.current)
+        return self._voters if self._result else current
+
+    patch(Decisions, "voters", property(voters))
+
+
+def one_voice_decides(patch):
+    take = Decisions.take
+
+    def credulous(self, proof):
+        vote = decoded(proof[0].body, _Voter, "").vote
+        if vote.confirmed:
+            self._result, self.epoch = vote.confirmed, (self.stage + 1, 0)
+        take(self, proof)
+
+    patch(Decisions, "take", credulous)
+
+
+def proposals_are_kept(patch):
+    voted = Replica._voted
+    patch(Replica, "_voted", lambda self: voted(self) | self.results.keys())
+
+
+def void_sites_vanish(patch):
+    settle = Members._settle
+
+    def forgetful(self, entries):
+        settle(self, entries)
+        for name in self.removed - self._named:
+            del self.admitted[name]
+            self.removed.remove(name)
+
+    def key_of(self, peer):
+        listed = self._replica.members
+        return None if peer in listed.removed else listed.admitted[peer].curve
+
+    patch(Members, "_settle", forgetful)
+    patch(Links, "_key_of", key_of)
+
+
+def the_model_overflows(patch):
+    patch(members, "_room", lambda model: 64)
+
+
+def clones_go_unnoticed(patch):
+    patch(Replica, "_take_over", lambda self, other: None)
+
+
+def a_decline_blocks_the_start(patch):
+    ordered = Members.ordered
+    patch(Members, "ordered", lambda self, kind, at: kind != "start" and ordered(self, kind, at))
+
+
+def nobody_can_end_a_study(patch):
+    patch(Replica, "end", lambda self, now_s: None)
+
+
+def a_new_address_is_ignored(patch):
+    def addresses(self, peer):
+        status = self._replica.statuses.get(peer)
+        return [status.address if status and status.address else self.contacts.get(peer) or "?"]
+
+    patch(Links, "addresses", addresses)
+
+
+def two_results_go_untold(patch):
+    patch(Replica, "dissenters", property(lambda self: []))
+
+
+@pytest.mark.parametrize(
+    ("plant", "finding", "first"),
+    [
+        (first_sites_stay_indispensable, "a connected majority finishes", 0),
+        (a_removal_shrinks_the_majority, "two results need", 147),
+        (one_voice_decides, "a result has a majority's votes", 0),
+        (proposals_are_kept, "proposals are bounded", 0),
+        (void_sites_vanish, "KeyError", 0),
+        (the_model_overflows, "every member has room", 0),
+        (clones_go_unnoticed, "a site runs only once", 0),
+        (a_decline_blocks_the_start, "a connected majority finishes", 0),
+        (nobody_can_end_a_study, "a steward can end", 0),
+        (a_new_address_is_ignored, "a new address is called", 0),
+        (two_results_go_untold, "two results are told", 0),
+    ],
+)
+def test_the_search_finds_a_planted_fault(monkeypatch, plant, finding, first):
+    """The search begins at the seed `first`, which only saves time."""
+    plant(monkeypatch.setattr)
+    for seed in range(first, first + 300):
+        try:
+            Life(seed).play()
+        except (Violation, KeyError) as error:
+            if finding in repr(error):
+                return
+    pytest.fail("no life shows the fault")

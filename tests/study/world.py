@@ -57,7 +57,9 @@ class Site:
         replica = Replica(self.members, signer(self.name), CODEC, self._save, self.said.append)
         self.replica = replica
         if self._disk:
-            replica.statuses[self.name], parcel, results = self._disk
+            replica.statuses[self.name], parcel, results, proofs = self._disk
+            for proof in proofs:
+                replica.decisions.take(proof)
             replica.results |= results
             if parcel:
                 replica.take_parcel(parcel)
@@ -67,7 +69,7 @@ class Site:
         replica = self.replica
         own, value = replica.contributions.get(self.name), replica.status.vote.value
         kept = {value: replica.results[value]} if value in replica.results else {}
-        self._disk = replica.status, own and own.parcel(), kept
+        self._disk = replica.status, own and own.parcel(), kept, [*replica.decisions.proofs]
 
     def tick(self, now_s):
         # Each site would propose a generator of its own, as their running means differ.

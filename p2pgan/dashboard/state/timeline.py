@@ -109,7 +109,7 @@ class Timeline:
         """The scorer's name; empty if the log has none."""
         self.starts: list[tuple[int, RunStarted]] = []
         """The first records of the logs, with their numbers."""
-        self.is_virtual = self.is_lockstep = False
+        self.is_virtual = self.is_lockstep = self._is_study = False
         self.wall = self._first_wall = datetime.fromtimestamp(0, UTC)
         """Wall time of the last record."""
         self.started: set[str] = set()
@@ -333,11 +333,19 @@ class Timeline:
     def _sent(self, node: str, body: VectorSent) -> None:
         self._accounts.sent(node, body)
         self._add_vector(node, body.peer, SENT, body)
+        if self._is_elsewhere(body.peer):
+            self._add_vector(node, body.peer, RECEIVED, body)
 
     def _received(self, node: str, body: VectorReceived) -> None:
+        if self._is_elsewhere(body.peer):
+            self._add_vector(body.peer, node, SENT, body)
         if self._accounts.received(node, body):
             self._add_vector(body.peer, node, FOUND, body)
         self._add_vector(body.peer, node, RECEIVED, body)
+
+    def _is_elsewhere(self, peer: str) -> bool:
+        """Returns whether `peer` is another site of a study, whose end of a transfer has no log."""
+        return self._is_study and peer not in self.started
 
     def _mixed(self, node: str, body: VectorMixed) -> None:
         self._accounts.used(node, body)
@@ -363,6 +371,8 @@ class Timeline:
 
     def _add_vector(self, sender: str, receiver: str, step: int, body: AnyVector) -> None:
         ends = self._index[sender], self._index[receiver]
+        if self._is_study:
+            self._link(*ends)
         nets = ("G" in body.nets) + 2 * (
             "D" in body.nets
         )  # a refused vector may list them in any order
@@ -470,7 +480,9 @@ class Timeline:
             self._samples_saved(COORDINATOR, body)  # FL-GAN's workers hold its generator
 
     def _peer_joined(self, node: str, body: PeerJoined) -> None:
-        self._link(self._index[node], self._index[body.peer])
+        ends = self._index[node], self._index[body.peer]
+        if not self._is_study:  # a site also hears those to which it has no link
+            self._link(*ends)
 
     def _peer_lost(self, node: str, body: PeerLost) -> None:
         """Removes the edge to a lost peer, in runs where nodes replace their neighbors over time.
@@ -493,6 +505,7 @@ class Timeline:
             self._first_wall, self.is_virtual = self.wall, body.time == "virtual"
             self.is_lockstep = not (node or self.is_virtual)
         self.starts.append((self.count, body))
+        self._is_study |= body.study is not None
         self.settings = self.settings or body.config
         self.traits = traits_of(self.settings.get("algorithm"))
         self.scorer = scorer_of(self.settings)

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from p2pgan.config.scorers import networks_of, titles_of
 from p2pgan.errors import OverlayError
+from p2pgan.inspect._study import sites_of
 from p2pgan.inspect.drawing.charts import Line, bars, heat_map, line_chart
 from p2pgan.inspect.drawing.overlay_map import CROWD, Mark, State, overlay_map, shape
 from p2pgan.inspect.drawing.svg import LEVELS, Levels, element, swatch
@@ -186,7 +187,7 @@ def overlay_of(
     Otherwise a graph is built that has an edge for each (sender, receiver) key of `vectors`. The
     result is `None` if there are no nodes or their ids are invalid.
     """
-    start = _at_the_start(log)
+    start, nodes = _at_the_start(log), [*dict.fromkeys([*nodes, *sites_of(log)])]
     if start is not None and COORDINATOR not in nodes and set(nodes) <= set(start.nodes):
         return start
     joined = {frozenset(pair) for pair in vectors if pair[0] != pair[1]}

@@ -9,6 +9,7 @@ from markupsafe import Markup
 
 from p2pgan.config.toml import config_from
 from p2pgan.errors import P2PGanError
+from p2pgan.inspect._study import NO_MIXING, is_study, scope_note
 from p2pgan.inspect.algorithms import traits_of
 from p2pgan.inspect.drawing.charts import Line, Point, heat_map, line_chart
 from p2pgan.inspect.drawing.svg import Levels
@@ -49,6 +50,9 @@ def mixed(log: Log, config: Mapping[str, Any], pace: Pace | None = None) -> list
     """
     if not isinstance(log, RunDirectory):
         return []
+    if is_study(log):
+        notes = [f"{NO_MIXING.capitalize()}.", f"{scope_note(log).capitalize()}."]
+        return [MixingSection(title="sites", facts=[], influence=None, distances=[], notes=notes)]
     try:
         known = config_from(config, at=str(log))
         if (known.nodes or 0) > DENSE_NODES_MAX and not traits_of(known.algorithm).unmixed:

@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple
 
 from p2pgan.config.run import partition_of
 from p2pgan.config.scorers import metrics_of, networks_of, titles_of
+from p2pgan.inspect._study import sites_text
 from p2pgan.inspect.summary import NodeSummary, RunSummary
 from p2pgan.inspect.terminal.tables import quality_lines, table
 from p2pgan.text.wording import (
@@ -218,6 +219,8 @@ def _others(summary: RunSummary) -> Iterator[str]:
     """
     if summary.study is not None:
         yield f"{'digest':<10}{printable(summary.study.digest or 'no result yet')}"
+        yield f"{'sites':<10}{sites_text(summary.study.members)}"
+        yield f"{'':<10}the rest is this site's own; each site keeps its log to itself"
     for kind, tally in summary.unrecorded.items():
         yield f"{kind:<10}{tally.messages} sent ({bytes_text(tally.payload_bytes)})"
     suspected = [one for one in summary.troubled if one.suspected_by]
@@ -243,7 +246,7 @@ def _nodes(summary: RunSummary, *, every_node: bool) -> str:
         for column in COLUMNS
         if any(column.of(node) is not None for node in nodes)
         and (summary.has_ms or column.field != "ms")
-        and not (summary.study and column.of_traffic)
+        and not (summary.study and column.of_traffic and not summary.sent)
     ]
     if len(nodes) > NODES_MAX and not every_node:
         return _spreads(nodes, columns)

@@ -157,7 +157,7 @@ def _communication_facts(communication: Mapping[str, Any]) -> Iterator[str]:
 
     The rows follow table 5.4 of Hardy's thesis (2019). A run without such exchanges yields nothing.
     """
-    shown = {name: communication[name] for name in COMMUNICATION_TITLES}
+    shown = {name: communication.get(name) for name in COMMUNICATION_TITLES}
     if all(size is None for size in shown.values()):
         return
     yield "one communication, as configured (thesis, table 5.4):"

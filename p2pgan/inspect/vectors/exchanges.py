@@ -19,7 +19,9 @@ from p2pgan.record.schema import (
     VECTORS,
     NodeStarted,
     NodeStopped,
+    PeerJoined,
     Record,
+    RunStarted,
     VectorDropped,
     VectorJudged,
     VectorMixed,
@@ -132,10 +134,14 @@ class VectorTally:
         """Counts of vectors that were never received, by reason."""
         self.discarded: Counter[str] = Counter()
         """Counts of vectors that were received but not used, by reason."""
+        self.is_study = False
+        """Whether the nodes are sites of a study, each of which keeps its log to itself. A transfer
+        then counts at both ends if one has logged it."""
         self.copies = 0
         """Duplicates refused."""
         self.refused: Counter[tuple[str, str]] = Counter()
         """Refused messages of kinds without individual records, by kind and reason."""
+        self._lost_bytes: Counter[tuple[str, str]] = Counter()
         self._sent: Counter[tuple[str, str, int]] = Counter()
         self._received: Counter[tuple[str, str, int]] = Counter()
         self._mixed: Counter[tuple[str, str, int | None]] = Counter()
@@ -147,6 +153,8 @@ class VectorTally:
             MIXED: accounts.used,
             kind_of(VectorJudged): self._count_judged,
             kind_of(VectorDropped): self._count_dropped,
+            kind_of(RunStarted): self._note_study,
+            kind_of(PeerJoined): self._note_site,
             kind_of(NodeStarted): lambda node, _: accounts.started(node),
             kind_of(NodeStopped): lambda node, _: accounts.stopped(node),
         }
@@ -170,6 +178,15 @@ class VectorTally:
         for kind, node, body in bodies:
             if (follow := self._follow.get(kind)) is not None:
                 follow(node, body)
+
+    def _note_study(self, node: str, body: RunStarted) -> None:
+        del node
+        self.is_study |= body.study is not None
+
+    def _note_site(self, node: str, body: PeerJoined) -> None:
+        del node
+        if self.is_study:
+            self._named.add(body.peer)
 
     def _is_wanted(self, record: Record) -> bool:
         """Returns `False` for a transfer's record that the `nets` or `rounds` filter excludes."""
@@ -196,6 +213,17 @@ class VectorTally:
                 total[1] += times
         for counted in (self._sent, self._received, self._mixed):
             counted.clear()
+        if self.is_study:
+            self._fill_far_ends()
+
+    def _fill_far_ends(self) -> None:
+        """Completes the edges of which only one end has a log."""
+        for edge in self._edges.values():
+            if edge.sender not in self.writers:
+                edge.sent, edge.bytes_sent = edge.received, edge.bytes_received
+            elif edge.receiver not in self.writers:
+                edge.received = edge.sent - edge.dropped
+                edge.bytes_received = edge.bytes_sent - self._lost_bytes[edge.sender, edge.receiver]
 
     def _follow_received(self, node: str, body: VectorReceived) -> None:
         if reason := self._accounts.received(node, body):
@@ -215,6 +243,7 @@ class VectorTally:
         match self._accounts.dropped(node, body):
             case Drop.GIVEN_UP:
                 self._edge(node, body.peer).dropped += 1
+                self._lost_bytes[node, body.peer] += body.bytes or 0
                 self.reasons[body.reason] += 1
             case Drop.REFUSED:
                 self._edge(body.peer, node).dropped += 1
@@ -291,7 +320,8 @@ class VectorTally:
 
     def loose(self) -> OpenVectors:
         """Returns the weight transfers whose outcome (used or dropped) is not in the log."""
-        return self._accounts.loose(self.writers)
+        loose = self._accounts.loose(self.writers)
+        return msgspec.structs.replace(loose, elsewhere=[]) if self.is_study else loose
 
 
 class ExchangeMatrix(msgspec.Struct, frozen=True, kw_only=True):

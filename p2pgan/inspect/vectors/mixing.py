@@ -14,6 +14,7 @@ import numpy as np
 
 from p2pgan.config.robust import RobustConfig
 from p2pgan.errors import RecordError
+from p2pgan.inspect._study import NO_MIXING, is_study
 from p2pgan.inspect.algorithms import APART, LOG_TRAITS, traits_of
 from p2pgan.inspect.terminal.tables import MATRIX_NODES_MAX, table
 from p2pgan.inspect.vectors.exchanges import DENSE_NODES_MAX
@@ -246,6 +247,8 @@ def mixing_of(log: Log, window: range = TRAINING, nets: Sequence[Net] = NETS) ->
             at=str(log),
             hint="pass the whole run directory",
         )
+    if is_study(log):
+        raise RecordError(message=NO_MIXING, at=str(log), hint="see `p2pgan logs exchanges`")
     _check(begun.body.config, str(log))
     watches = [MixingAnalysis(course, begun.body, window) for course in _courses(log, begun, nets)]
     if not watches:

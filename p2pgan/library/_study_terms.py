@@ -1,0 +1,121 @@
+"""Words the terms that a site accepts when it founds or joins a study."""
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from p2pgan.config.toml import CODE_KEYS, flat, to_tables
+from p2pgan.gan.models import is_site_model
+from p2pgan.inspect.progress import left_text
+from p2pgan.run.experiment import Experiment
+from p2pgan.run.images import _reading_terms
+from p2pgan.run.privacy_notice import notice
+from p2pgan.study.folder import SiteFile
+from p2pgan.study.members import SITES_MAX, Members
+from p2pgan.study.training import codec_of
+from p2pgan.text.wording import bytes_text, names_text
+from p2pgan.user_code import is_own
+
+_PROGRESS_BYTES_S: Final = 8000
+"""The bytes of status messages that a site sends in a second, with many sites."""
+
+ENDED: Final = (
+    "this study has ended: a site that joins now gets the result, and nothing is learned from its "
+    "images unless a steward runs `p2pgan study extend`"
+)
+
+
+def described(members: Members, plan: Experiment, site: SiteFile) -> list[str]:
+    """Returns a study's terms as lines for the user: members, model, time, and what is shared."""
+    terms = members.terms
+    names, time_ = names_text(members.current, SITES_MAX), left_text(_training_s(members, plan))
+    kept = "images, file names and paths"
+    if plan.model.step == "own":
+        layer: Any = plan.model.generator.layers[0]
+        if local := layer.task.local:
+            kept += f"; the task's {names_text(local, 20)}"
+    privacy = notice(plan, site.name) or [
+        "differential privacy: none, so weights may reveal images"
+    ]
+    return [
+        f"study {members.fingerprint} (compare this fingerprint with the other sites)",
+        f"founder: `{terms.founder}`; members: {names}; it begins with {terms.sites} sites",
+        *_model_lines(plan),
+        f"time: about {time_} on the founder's machine; the slowest site sets the pace",
+        f"leaves this machine, encrypted and to members only: {'; '.join(_sent(plan, site))}",
+        _traffic_line(members, plan, site),
+        f"stays here: {kept}",
+        *privacy,
+        "a site can leave at any time, but what was learned from its images cannot be undone",
+    ]
+
+
+def _training_s(members: Members, plan: Experiment) -> float:
+    return members.iteration_s * plan.config.iterations
+
+
+def _model_lines(plan: Experiment) -> Iterator[str]:
+    config, images = plan.config, ""
+    channels, height, width = plan.model.image_shape
+    if plan.model.objective is None or plan.model.step == "own":
+        images = f", for {width} x {height} {'gray' if channels == 1 else 'color'} images"
+    yield f"model: {config.model}{images}; {config.iterations:,} iterations at each site"
+    if images and config.revision > 4:
+        yield from _reading_terms(config)
+    if config.classes:
+        yield f"classes: {names_text(config.classes, 100)}; every site numbers them alike"
+    elif plan.model.objective is None and not config.train.conditional:
+        line = "classes: none, so the generator learns all images together and takes no label"
+        if found := [name for name in plan.own_classes if name]:
+            line += (
+                f"; this site's {names_text(found)} are not told apart. To generate by class, the "
+                "founder names all sites' classes with `study new --set classes=A,B`"
+            )
+        yield line
+    settings = flat(to_tables(config))
+    if own := [key for key in CODE_KEYS if is_own(str(settings.get(key)))]:
+        yield (
+            f"own code: {names_text(own)}. It is not sent: every site needs the same file, and "
+            "names it when it joins and whenever it runs"
+        )
+
+
+def _sent(plan: Experiment, site: SiteFile) -> Iterator[str]:
+    if plan.model.step == "own":
+        yield "changes to the task's shared parameters and buffers"
+    elif plan.model.objective is not None:
+        yield "changes to the network"
+    elif plan.config.privacy.is_on and plan.price.is_once:
+        yield "noisy statistics of the images, once"
+    elif len(plan.algorithm.mixed) == 1:
+        yield "changes to the generator"
+    else:
+        yield "changes to the generator and discriminator"
+    yield "this site's name, network address and progress"
+    if is_site_model(plan.config.model):
+        yield "the rounded sizes of groups of similar images"
+    if site.tells_scores(plan.config) and plan.model.objective is not None:
+        yield "the loss on this site's held-out data"
+    elif site.tells_scores(plan.config):
+        yield "the generator's FID for this site's images"
+
+
+def _traffic_line(members: Members, plan: Experiment, site: SiteFile) -> str:
+    """Returns the line with the bytes that a site sends and receives during training.
+
+    A contribution travels uncompressed at first, and then as one change a round. The founder's
+    begins with the initial weights, and the founder usually proposes the result.
+    """
+    sites, codec = max(members.terms.sites, len({*members.current, site.name})), codec_of(plan)
+    member = 4 * codec.values + (plan.rounds - 1) * codec.bytes
+    founder = member + codec.bytes + 4 * plan.model.generator.size
+    progress = _PROGRESS_BYTES_S * _training_s(members, plan) * (sites - 1) / sites
+    fetched = founder + (sites - 2) * member
+    if site.name == members.terms.founder:
+        out, in_ = (sites - 1) * founder, (sites - 1) * member
+        other = f"up to {bytes_text((sites - 1) * fetched + progress)} out if the others reach"
+        other += " only this site"
+    else:
+        out, in_ = (sites - 1) * member, fetched
+        other = f"{bytes_text(member + progress)} out if this site reaches only one other"
+    line = f"traffic: about {bytes_text(out + progress)} out and {bytes_text(in_ + progress)} in"
+    return line if sites == 2 else f"{line}, with {sites} sites; {other}"
