@@ -127,8 +127,8 @@ class SiteTrainer:
         losses = self.work.train(iterations)
         change_P = torch.cat(rows).cpu() - networks_P
         weighted_P, generator = change_P / sites, plan.model.generator
-        # Each site writes its own part of the table of sizes, which is therefore not averaged.
-        weighted_P[generator.parameters : generator.size] = change_P[
-            generator.parameters : generator.size
-        ]
+        if plan.model.sites:
+            # Each site writes its own part of the table of sizes, which is therefore not averaged.
+            table = slice(generator.parameters, generator.size)
+            weighted_P[table] = change_P[table]
         return weighted_P, losses
