@@ -2,7 +2,9 @@
 
 import copy
 import itertools
+from collections import deque
 from collections.abc import Iterable, Iterator, Sequence, Sized
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
@@ -74,7 +76,8 @@ class Stream:
     def some(self, batch: int, count: int, *, is_held_out: bool) -> Iterator[Any]:
         """Returns the first batches, which hold about `count` examples."""
         size = getattr(self.source, "batch_size", None) or batch
-        return itertools.islice(self.loader(batch, is_held_out=is_held_out), -(-count // size))
+        loader = replace(self, source=_spare(self.source)).loader(batch, is_held_out=is_held_out)
+        return itertools.islice(loader, -(-count // size))
 
 
 def whole_batches(indices: np.ndarray, batch: int) -> np.ndarray:
@@ -83,6 +86,26 @@ def whole_batches(indices: np.ndarray, batch: int) -> np.ndarray:
     The user's step function can then rely on every batch being full.
     """
     return np.resize(indices, max(batch, len(indices) // batch * batch))
+
+
+def _spare(source: Any) -> Any:
+    """Returns a copy of an iterable data set or its loader that can be read without advancing it.
+
+    Its counters, iterators and random generators are copied, as far as Python can copy them.
+    """
+    if isinstance(source, DataLoader):
+        vars(spare := copy.copy(source))["dataset"] = _spare(source.dataset)
+        return spare
+    if not isinstance(source, IterableDataset) or hasattr(source, "__del__"):
+        return source
+    with suppress(TypeError, NotImplementedError):
+        source = copy.copy(source)
+        for name, value in vars(source).items():
+            if any(hasattr(value, key) for key in ("getstate", "get_state", "bit_generator")):
+                vars(source)[name] = copy.deepcopy(value)
+            elif isinstance(value, Iterator | deque):
+                vars(source)[name] = copy.copy(value)
+    return source
 
 
 def _own_copy(loader: DataLoader[Any]) -> DataLoader[Any]:

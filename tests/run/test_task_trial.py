@@ -125,6 +125,23 @@ def test_the_trial_leaves_no_trace_and_names_state_outside_the_task():
     SEEN.clear()
 
 
+def test_the_trial_and_the_scores_do_not_advance_a_stream():
+    class Numbers(torch.utils.data.IterableDataset):
+        def __init__(self):
+            self.numbers, self.rng = iter(range(999)), random.Random(0)
+
+        def __iter__(self):
+            return ([torch.full((64,), n + self.rng.random())] for n in self.numbers)
+
+    class Notes(Base):
+        def factor(self, batch):
+            self.notes = [*getattr(self, "notes", ()), *batch[0][:, 0].tolist()]
+            return 1
+
+    run = trained(Notes, Numbers(), nodes=1, score={"times": 2, "samples": 8})
+    assert run.task().notes == [float(one[0][0]) for one in itertools.islice(Numbers(), 32)]
+
+
 class Averaged(Base):
     local = ("average", "critic")
 

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from operator import attrgetter
-from typing import Any, Final
+from typing import Any
 
 import torch
 from torch import Tensor, nn
@@ -18,13 +18,8 @@ from torch.optim import Optimizer
 from p2pgan.errors import ConfigError
 from p2pgan.gan.modules.attributes import _attributes, _is_plain_object, _joined
 from p2pgan.gan.modules.copies import _parts
-from p2pgan.gan.modules.state import Entry, copied, entries_of
+from p2pgan.gan.modules.state import _INTEGER_MAX, _PRECISION, Entry, copied, entries_of
 from p2pgan.gan.modules.task import Task
-
-_INTEGER_MAX: Final = 2**20
-"""The largest integer that a mean in float32 still rounds back to. A node keeps larger ones."""
-
-_ROUNDING: Final = 4 * torch.finfo(torch.float32).eps
 
 
 def is_below(name: str, prefixes: Iterable[str]) -> bool:
@@ -157,7 +152,8 @@ def values_in(task: Task, entries: Sequence[Entry], place: str) -> list[Tensor]:
 def put(task: Task, entries: Sequence[Entry], values: Sequence[Tensor]) -> None:
     """Copies weights into a task's tensors in place, so that its optimizers still refer to them.
 
-    A tensor keeps its type, and the digits that the vector's float32 cannot hold.
+    A tensor keeps its type, and the digits that the vector's float32 cannot hold. Integers that are
+    too large to be averaged stay as they are.
     """
     with torch.no_grad():
         for entry, own, stored in zip(entries, tensors_in(task, entries), values, strict=True):
@@ -166,7 +162,7 @@ def put(task: Task, entries: Sequence[Entry], values: Sequence[Tensor]) -> None:
             else:
                 new = replace(entry, dtype=own.dtype).for_module(stored).reshape(own.shape).to(own)
                 if own.dtype == torch.float64:
-                    new = own.where(torch.isclose(own, new, rtol=_ROUNDING, atol=0), new)
+                    new = own.where(torch.isclose(own, new, rtol=_PRECISION, atol=0), new)
                 elif not own.is_floating_point():
                     new = own.where(own.float().abs() > _INTEGER_MAX, new)
             if 0 not in own.stride():  # an expanded constant cannot be written to

@@ -6,7 +6,7 @@ import os
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, TypeVar
 
 import torch
@@ -21,6 +21,12 @@ from p2pgan.gan.layers import Role, Slot
 Module = TypeVar("Module", bound=nn.Module)
 
 CPU: Final = torch.device("cpu")
+
+_INTEGER_MAX: Final = 2**20
+"""The largest integer that a mean in float32 still rounds back to."""
+
+_PRECISION: Final = 4 * torch.finfo(torch.float32).eps
+"""The relative error that averaging equal values in float32 may cause."""
 
 _CONSTANTS: Final = "_p2pgan_constants"
 _CONSTANTS_MIN: Final = 50_000
@@ -49,6 +55,8 @@ class Entry:
     dtype: torch.dtype
     role: Role
     is_channels_last: bool
+    initial: Tensor | None = field(default=None, compare=False, repr=False)
+    """The initial integers, if some are too large for float32. They are kept until they change."""
 
     @property
     def slot(self) -> Slot:
@@ -76,7 +84,11 @@ class Entry:
         if not self.shape:
             values = values.view(())
         if self.role == "integer":  # averaging makes integers fractional
-            return values.round().to(self.dtype)
+            rounded = values.round().to(self.dtype)
+            if self.initial is None:
+                return rounded
+            initial = self.initial.to(values.device)
+            return initial.where((values - initial).abs() <= _PRECISION * initial.abs(), rounded)
         if self.is_channels_last:
             return values.contiguous(memory_format=torch.channels_last)
         return values
@@ -95,7 +107,14 @@ def entries_of(module: nn.Module) -> tuple[Entry, ...]:
                 if not _is_left_out(part, tensor):
                     names_of.setdefault(tensor, []).append(name)
     entries = [
-        Entry(tuple(names), tuple(t.shape), t.dtype, _role(names[0], t), _is_channels_last(t))
+        Entry(
+            tuple(names),
+            tuple(t.shape),
+            t.dtype,
+            _role(names[0], t),
+            _is_channels_last(t),
+            _large(t),
+        )
         for t, names in names_of.items()
     ]
     return tuple(sorted(entries, key=lambda entry: entry.slot.is_buffer))
@@ -139,6 +158,12 @@ def _role(name: str, tensor: Tensor) -> Role:
     if isinstance(tensor, nn.Parameter) and tensor.requires_grad:
         return "weight"
     return "running_var" if name.endswith("running_var") else "buffer"
+
+
+def _large(tensor: Tensor) -> Tensor | None:
+    if tensor.is_floating_point() or tensor.is_complex():
+        return None
+    return tensor.clone() if (tensor.float().abs() > _INTEGER_MAX).any() else None
 
 
 def _is_channels_last(tensor: Tensor) -> bool:

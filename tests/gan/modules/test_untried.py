@@ -67,6 +67,19 @@ def test_the_trial_of_a_lazy_learner_leaves_its_statistics_alone():
     assert [float(module[place].running_mean.abs().sum()) for place in (1, 2)] == [0, 0]
 
 
+def test_a_learner_keeps_a_constant_that_float32_cannot_hold():
+    class Hashing(nn.Linear):
+        def forward(self, x):
+            return super().forward(x) * (self.prime % 10)
+
+    net = Hashing(3, 3)
+    net.register_buffer("prime", torch.tensor(2654435761))
+    learner = p2pgan.Learner(net, learning_rate=0.1)
+    run = p2pgan.simulate(model=learner, data=(SHARES, SHARES.argmax(1)), **QUICK | {"nodes": 3})
+    assert run.network().prime == 2654435761
+    assert not run.network().weight.equal(net.weight)
+
+
 def test_a_gan_of_volumes_trains_and_a_positive_generator_is_told_the_range():
     maker = nn.Sequential(nn.Linear(8, 64), nn.Tanh(), nn.Unflatten(1, (1, 4, 4, 4)))
     judge = nn.Sequential(nn.Flatten(), nn.Linear(64, 1))
