@@ -129,8 +129,8 @@ def _read(model: Model, inputs: np.ndarray, targets: np.ndarray, chosen: np.ndar
 
 def _metrics(
     scoring: Scoring, vector_P: Tensor, node: str, *, is_held_out: bool = True
-) -> dict[str, float]:
-    """Returns the metrics of a node's `Task` with the flat weights `vector_P`, by name.
+) -> tuple[dict[str, float], int]:
+    """Returns the metrics of a node's `Task` with the weights `vector_P`, and the examples' count.
 
     Each is the mean over the node's held-out examples or, without `is_held_out`, its training
     examples. They come from the task's `evaluate`, or else from `step` on a temporary copy.
@@ -155,7 +155,8 @@ def _metrics(
                 for name, value in _measured(measure, batch).items():
                     sums[name] += value * batch.size
                     sizes[name] += batch.size
-    return {name: total / sizes[name] for name, total in sums.items()}
+    means = {name: total / sizes[name] for name, total in sums.items()}
+    return means, max(sizes.values(), default=0)
 
 
 def _measured(measure: Callable[[Any], dict[str, float]], batch: _Batch) -> dict[str, float]:
@@ -197,7 +198,7 @@ class SampleScoring(Scoring):
         scores = super().score(vector_P, node, shared)
         if not has(_layer_of(self.plan.model).task, "evaluate"):
             return scores
-        return replace(scores, metrics=_metrics(self, vector_P, node))
+        return replace(scores, metrics=_metrics(self, vector_P, node)[0])
 
 
 class MetricScoring(LossScoring):
@@ -208,11 +209,10 @@ class MetricScoring(LossScoring):
 
     def score(self, vector_P: Tensor, node: str, shared: Reference | None = None) -> Scores:
         del shared
-        metrics = _metrics(self, vector_P, node)
-        return Scores(
-            _loss_in(metrics, self.plan.model.place), math.nan, self._samples, metrics=metrics
-        )
+        metrics, count = _metrics(self, vector_P, node)
+        return Scores(_loss_in(metrics, self.plan.model.place), math.nan, count, metrics=metrics)
 
     def vote(self, vector_P: Tensor, voter: str) -> float:
-        loss = _loss_in(_metrics(self, vector_P, voter, is_held_out=False), self.plan.model.place)
+        metrics, _ = _metrics(self, vector_P, voter, is_held_out=False)
+        loss = _loss_in(metrics, self.plan.model.place)
         return loss if math.isfinite(loss) else math.inf

@@ -205,11 +205,12 @@ def test_evaluate_sees_every_held_out_example_and_its_metrics_keep_their_names(i
             assert len(batch[0]) == 8 or not is_strict
             return {"ms": batch[0].mean(), "fid": int(self.node)}
 
-    metrics = trained(Means).scores[-1]["metrics"]
+    row = trained(Means).scores[-1]
     held_out = torch.cat([IMAGES[::10], IMAGES[:1]])
     means = [part.mean() for part in held_out[: 24 if is_strict else 23].split(8)]
     wanted = (8 * means[0] + 8 * means[1] + 7 * means[2]) / 23
-    assert metrics == {"ms": pytest.approx(float(wanted), abs=1e-6), "fid": 1}
+    assert row["samples"] == 23
+    assert row["metrics"] == {"ms": pytest.approx(float(wanted), abs=1e-6), "fid": 1}
 
 
 def test_a_step_that_needs_its_node_and_ends_its_schedule_can_be_scored():
