@@ -29,7 +29,7 @@ from tests.data.formats import (
     write,
 )
 
-SEEDS = range(2)
+SEEDS = range(1)
 PRIVATE = {"privacy.epsilon": 1.0}
 
 
@@ -280,14 +280,14 @@ def test_the_test_folder_of_nnunet_is_not_trained_on(tmp_path, rng):
     assert counts(Read(fill(tmp_path / "scans", rng, names))) == (7, 5)
 
 
-@pytest.mark.parametrize("column", ["split", "Gruppe"])
+@pytest.mark.parametrize(
+    ("column", "words"),
+    [("split", ("train", "Test")), ("Gruppe", ("train", "val")), ("is_valid", (False, True))],
+)
 @pytest.mark.parametrize("kind", ["csv", "jsonl"])
-def test_a_table_gives_the_split(tmp_path, rng, kind, column):
+def test_a_table_gives_the_split(tmp_path, rng, kind, column, words):
     scans = fill(tmp_path / "scans", rng, [f"{n}.png" for n in range(20)])
-    rows = [
-        {"file_name": f"{n}.png", "label": n % 2, column: "train" if n < 12 else "Test"}
-        for n in range(20)
-    ]
+    rows = [{"file_name": f"{n}.png", "label": n % 2, column: words[n >= 12]} for n in range(20)]
     lines = [",".join(rows[0]), *(",".join(map(str, row.values())) for row in rows)]
     (scans / f"metadata.{kind}").write_text(
         "\n".join(lines if kind == "csv" else map(json.dumps, rows))

@@ -24,6 +24,7 @@ _PATIENT: Final = re.compile(
 _SPLIT: Final = re.compile(
     r"(data|train(val)?test)?(split|set|subset|partition|usage|phase)(name)?"
 )
+_FLAG: Final = re.compile(r"is(train|training|test|val|valid|validation)(?:ing)?(?:set|image)?")
 """Patterns for column headers, matched in lower case without spaces or punctuation."""
 
 _SIDES: Final = dict.fromkeys(TRAINING, False) | dict.fromkeys((*TESTS, "holdout"), True)
@@ -126,7 +127,8 @@ def _json_lines(text: str, at: str) -> list[Row]:
 def _cell(value: object) -> str:
     if isinstance(value, list):
         return "|".join(map(_cell, value))
-    return "" if value is None else str(value).strip()
+    text = "" if value is None else str(value).strip()
+    return text.encode(errors="backslashreplace").decode()  # JSON allows lone surrogates
 
 
 class _Names:
@@ -258,13 +260,26 @@ def _only_column(header: dict[int, str], at: str, notes: list[str]) -> int:
     return min(header)
 
 
+def _side(cell: str, marked: str) -> str:
+    """Converts a cell of a column such as `is_test` to `train` or `test`."""
+    other = "test" if marked in TRAINING else "train"
+    sides = dict.fromkeys(("true", "yes", "1"), marked) | dict.fromkeys(("false", "no", "0"), other)
+    return sides.get(_number(cell.casefold()), cell)
+
+
 def _split_column(
     header: dict[int, str], columns: list[list[str]], at: str, notes: list[str]
 ) -> int | None:
-    """Returns the column that marks images as `train` or `test`, whatever its name, or `None`."""
+    """Returns the column that marks images as `train` or `test`, whatever its name, or `None`.
+
+    A column of flags, such as `is_test`, is rewritten in those words.
+    """
     rules = RULES.get()
     if not rules.is_planned:
         return None
+    for n, name in header.items():
+        if flag := _FLAG.fullmatch(_key(name)):
+            columns[n] = [_side(cell, flag[1]) for cell in columns[n]]
     words = {
         n: {cell.casefold() for cell in columns[n] if not _MISSING.fullmatch(cell)} for n in header
     }
@@ -273,7 +288,7 @@ def _split_column(
         if not places:
             raise unknown_name(ChoiceError, "a column", rules.split, header.values(), "site.split")
     else:
-        named = [n for n in header if _SPLIT.fullmatch(_key(header[n]))]
+        named = [n for n in header if any(p.fullmatch(_key(header[n])) for p in (_SPLIT, _FLAG))]
         places = [n for n in named if words[n] & _SIDES.keys()]
         taken = _key(rules.label_column or "")
         places = places or [

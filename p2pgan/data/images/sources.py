@@ -43,8 +43,8 @@ _ID: Final = re.compile(
 )
 """Matches folder names such as `patient7`, `part_2`, `00003`, `2024-05-01` and `100CANON`."""
 
-_SUBJECT: Final = re.compile(r"sub-[a-zA-Z0-9]+")
-"""Matches the folder of a BIDS subject."""
+_SUBJECT: Final = re.compile(r"sub-[a-zA-Z0-9]+|derivatives|sourcedata")
+"""Matches the folder of a BIDS subject, and those that lie beside it."""
 
 
 @dataclass(frozen=True)
