@@ -192,7 +192,8 @@ class RunHistory:
         title = verdict.trend_text(trend, is_over=standing != "running", has_sound=has_sound)
         way = " → ".join(map(figure_text, [*fids[:1], *fids[1:][-1:]]))
         detail = f"{metrics_of(scorer_of(self.settings))['fid'].title} {way}"
-        detail += f"; real images score {figure_text(real_fid)}" if real_fid else ""
+        has_floor = real_fid is not None and math.isfinite(real_fid)
+        detail += f"; real images score {figure_text(real_fid)}" if has_floor else ""
         if last and not any(scores.samples for scores in last.values()):
             trend, tone, title, has_diverged, fids = "unknown", "", "No networks trained", False, []
         ranked, advice = self._ranked(sound, last), ""

@@ -102,6 +102,8 @@ class StudyFolder:
 
     def __init__(self, path: Path) -> None:
         self.directory, self._path = RunDirectory(path), path / "study"
+        self._listed: set[str] = set()
+        """The entries of the member list that are known to be on disk."""
 
     @classmethod
     def open(cls, path: Path) -> "StudyFolder":
@@ -175,8 +177,13 @@ class StudyFolder:
         if new := there - members.entries.keys():
             entries = [self.read(f"members/{name}.msgpack", Signed) for name in new]
             members.merge(entries, str(self._path))
-        for name in members.entries.keys() - there:
+        self._listed = there
+        self._save_list(members)
+
+    def _save_list(self, members: Members) -> None:
+        for name in members.entries.keys() - self._listed:
             self.write(f"members/{name}.msgpack", members.entries[name])
+            self._listed.add(name)
 
     def invitations(self) -> dict[str, Invitation]:
         """Returns all invitations that this site has issued, by id, including used and expired
@@ -215,8 +222,9 @@ class StudyFolder:
         """Saves the state that no other site could restore after a crash of this one.
 
         That is this site's status, the sum of its weight changes, the generator that it voted for,
-        and the decisions that led to that vote.
+        and the entries and decisions that led to that vote.
         """
+        self._save_list(replica.members)
         own = replica.contributions.get(replica.name)
         parcel = own.parcel() if own else None
         result = replica.results.get(replica.status.vote.value, b"")

@@ -135,7 +135,7 @@ class Links:
     def addresses(self, peer: str) -> list[str]:
         """Returns the addresses at which this site tries to reach `peer`."""
         status = self._replica.statuses.get(peer)
-        known = (self.contacts.get(peer), status.address if status else None)
+        known = (status.address if status else None, self.contacts.get(peer))
         return [address for address in dict.fromkeys(known) if address]
 
     def relay_of(self, peer: str) -> str | None:

@@ -455,7 +455,9 @@ class Replica:
             return
         vote = max(own.vote, other.vote, key=self.decisions.progress)
         vote = own.vote if own.vote.confirmed else replace(vote, confirmed="")
-        self.declare(version=(other.version[0] + 1, 0), vote=vote, replaces=other.boot)
+        is_done = own.is_done and vote.epoch[0] == own.vote.epoch[0]
+        version = other.version[0] + 1, 0
+        self.declare(version=version, vote=vote, is_done=is_done, replaces=other.boot)
 
     def _follow_list(self) -> None:
         """Forgets what was kept under a name that the member list now gives to another site."""

@@ -426,6 +426,7 @@ class _Site:
                 loss_g=losses[0],
                 loss_d=losses[1],
                 train_s=now_s - start_s,
+                metrics=self._trainer.work.step_metrics(),
             )
         )
         if now_s >= self._saved_s + (self._plan.config.daemon.checkpoint_s or float("inf")):
@@ -569,10 +570,18 @@ class _Site:
                     f"finished; offering the result to {names_text(missing)}{limit}; Ctrl-C stops "
                     "that, and `p2pgan study run` offers it again"
                 )
+            elif self._may_miss_extension(wait_s):
+                self._enter("finished; asking the other sites whether the study goes on")
             elif rows and self._candidate is None:
                 end_s = min(end_s, time.monotonic() + _LINGER_S)
             if time.monotonic() > end_s:
                 return
+
+    def _may_miss_extension(self, wait_s: float) -> bool:
+        """Returns whether a site that was started after the end has yet to hear from any other."""
+        is_alone = wait_s == float("inf") and len(self._present) == 1
+        is_early = time.monotonic() < self._start_s + PRESENT_S
+        return is_alone and is_early and not self._plan.config.privacy.is_on
 
 
 def _clock_text() -> str:

@@ -2,12 +2,18 @@
 
 import json
 import socket
+import threading
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import msgspec
 import pytest
 
 from p2pgan.errors import P2PGanError
+from p2pgan.library import study
+from p2pgan.library.sources import Sources
+from p2pgan.record.rundir import RunDirectory, records_of
+from p2pgan.study.folder import SiteFile, StudyFolder
 from p2pgan.study.signing import Ticket
 from tests.daemon.forked import Forked
 from tests.docs.terminal import done, p2pgan, wait_until
@@ -54,6 +60,7 @@ def status(folder):
     [
         ("--sites 1", "--sites"),
         ("--minutes 0", "--minutes"),
+        ("--address 0.0.0.0:5550", "--address"),
         ("--set algorithm=md-gan", "--algorithm"),
     ],
 )
@@ -115,7 +122,70 @@ def test_a_private_study_needs_only_an_epsilon_and_its_audit_names_the_receiver(
         assert (a.wait(), b.wait()) == (0, 0), (a.output, b.output)
     assert status("a")["digest"] == status("b")["digest"]
     assert [one["fid"] for one in status("a")["members"]] == [None, None]
+    assert "private" in refusal("extend a")
+    assert status("a")["guarantee"]["epsilon"] <= 50
     audited = json.loads(done("audit b --json"))
     assert audited["digest"] == status("b")["digest"]
     assert 45 < audited["privacy"]["epsilon"] <= 50
     assert {(row["to"], len(row["key"])) for row in audited["left"]} == {("a", 64)}
+
+
+@contextmanager
+def counting(port):
+    """Forwards a port on loopback. Yields its own, and the bytes of each turn in each direction."""
+    turns = {"out": [0], "in": [0]}
+
+    def pump(source, target, way, back):
+        with suppress(OSError), source:
+            while data := source.recv(1 << 20):
+                turns[way][-1] += len(data)
+                if len(data) > 200 and turns[back][-1]:  # more than a heartbeat
+                    turns[back].append(0)
+                target.sendall(data)
+            target.shutdown(socket.SHUT_WR)
+
+    def serve():
+        with suppress(OSError):
+            while True:
+                near, far = server.accept()[0], socket.create_connection(("127.0.0.1", port))
+                for ends in ((near, far, "out", "in"), (far, near, "in", "out")):
+                    threading.Thread(target=pump, args=ends, daemon=True).start()
+
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        threading.Thread(target=serve, daemon=True).start()
+        yield server.getsockname()[1], turns
+        server.shutdown(socket.SHUT_RDWR)
+
+
+@pytest.mark.slow
+def test_the_log_counts_what_the_sockets_carry_and_a_renamed_study_goes_on(found):
+    found("a", "-i 40")
+    port = int(StudyFolder(Path("a")).site.address.rpartition(":")[2])
+    with start("run a") as a, counting(port) as (proxy, turns):
+        site = SiteFile(name="b", data="images/b", address="none")
+        ticket = Ticket.of(invited("b"))
+        study.join(Path("b"), ticket, Sources({}), site, bool, str)
+        done(f"study address b a 127.0.0.1:{proxy}")
+        with start("run b") as b:
+            assert (a.wait(), b.wait()) == (0, 0), (a.output, b.output)
+    edges = json.loads(p2pgan("logs exchanges b --json").stdout)["edges"]
+    records = records_of(RunDirectory(Path("b")))
+    counts = [one.body for one in records if one.kind == "traffic"]
+    for way, field, sender in (("out", "sent", "b"), ("in", "received", "a")):
+        logged = sum(tally.bytes for one in counts for tally in getattr(one, field).values())
+        assert logged == pytest.approx(sum(turns[way]), rel=0.02)
+        (edge,) = (one for one in edges if one["sender"] == sender)
+        assert edge["sent"] == edge["received"] == sum(size > 10_000 for size in turns[way]) > 0
+    assert "2 nodes, 1 edge" in p2pgan("logs graph b --out b.gexf").stdout
+    assert "spectral gap:" not in p2pgan("logs mixing b").stdout
+
+    first = status("a")["digest"]
+    Path("a").rename("moved")
+    with start("extend moved -i 10") as a:
+        wait_until(lambda: "listens at" in a.output, a)
+        with start("run b") as b:
+            wait_until(lambda: "the study goes on to" in b.output, a, b)
+            assert (a.wait(), b.wait()) == (0, 0), (a.output, b.output)
+    assert first != status("moved")["digest"] == status("b")["digest"]
+    assert min(one["iterations"] for one in status("b")["members"]) >= 50
+    assert Path("b/nodes/b/result-1.safetensors").is_file()

@@ -111,3 +111,18 @@ def test_changes_that_are_refused(by, name, new, reason):
     members.change(signer("a"), "s", member("s", is_steward=True))
     with pytest.raises(ConfigError, match=reason):
         members.change(signer(by), name, new)
+
+
+def test_a_ticket_survives_being_quoted_in_a_reply():
+    text = str(TICKET)
+    lines = [text[start : start + 60] for start in range(0, len(text), 60)]
+    assert Ticket.of("".join(f"> {line}\u200b=\r\n" for line in lines)) == TICKET
+
+
+def test_a_stored_study_with_more_sites_than_its_model_holds_goes_on_without_the_last():
+    members = founded("abc", settings='model = "mixture-16-gray-x3"')
+    with pytest.raises(ConfigError, match="room for 3 sites"):
+        members.change(signer("a"), "d", member("d"))
+    members.merge([admission("a", "d", members)], "test")
+    assert members.current == ["a", "b", "c"]
+    assert sorted(members.size_table((1, 3, 1)).slots.values()) == [0, 1, 2]

@@ -26,6 +26,8 @@ def main() -> int:
                 print(f"seed {seed}: {error!r}", flush=True)
                 events["violation"] += 1
             events.update(life.events)
+            if seed % 250 == 249:
+                print(f"up to seed {seed}: {events['violation']} violations", flush=True)
     print(f"{arguments.lives} lives, {events['violation']} violations; lives with each event:")
     for event, count in events.most_common():
         print(f"{count:7} {event}")

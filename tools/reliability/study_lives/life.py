@@ -137,6 +137,7 @@ class Life:
         member = signer.member(is_steward=steward.name == "s0" and rng.random() < 0.4)
         with suppress(ConfigError):
             steward.members.change(steward.signer, name, member)
+            steward.keep_list()
             site = Site(
                 name, signer, steward.members, self._address() if rng.random() < 0.7 else ""
             )
@@ -155,6 +156,7 @@ class Life:
             name = self._rng.choice(absent or current)
             with suppress(ConfigError):
                 steward.members.change(steward.signer, name, None)
+                steward.keep_list()
                 self._removals -= 1
                 self.events.add("remove")
 

@@ -80,8 +80,17 @@ class Site:
         self.contacts: dict[str, str] = {}
         self.said: set[str] = set()
         self.is_running = False
+        self.keep_list()
+
+    def keep_list(self) -> None:
+        """Saves the member list, as a site does at each tick and a command does at once."""
+        self.folder._save_list(self.members)
 
     def boot(self, now_s: float, boot: str) -> None:
+        entries = [one for name, one in self.folder.files.items() if name.startswith("members/")]
+        if hasattr(self, "replica"):  # a crash loses the entries that were not saved
+            signed = [msgspec.msgpack.decode(one, type=Signed) for one in entries]
+            self.members = Members(self.members.founding, signed)
         self.is_running = self.members.name_of(self.signer.key) == self.name
         if not self.is_running:
             return
@@ -117,6 +126,7 @@ class Site:
     def tick(self, now_s: float) -> None:
         # Each site would propose a generator of its own, as their running means differ.
         self.replica.tick(now_s, lambda: self.replica.networks() + self.signer.key[0] / 1000)
+        self.keep_list()
         self.called |= dict.fromkeys(self.members.current)
         self.called = {peer: None for peer in self.called if self.links._key_of(peer)}
         if self.replica.is_out or self.replica.is_twin:
