@@ -95,6 +95,8 @@ def described(config: RunConfig, epsilon: float, unit: Unit) -> Guarantee:
     lines = [_CHOICES[choice] for choice in config.privacy.from_images]
     if config.revision < 5 and not is_public:
         lines = [*_OLD_READING]
+    if not is_public:
+        lines.append("the layout of the folders, the columns of tables, and the headers of files")
     if not is_mixture(config.model):
         lines.append("the number of images or patients at a site, on which DP-SGD depends")
     elif config.revision < 5 and config.algorithm == "gossip":
@@ -212,7 +214,8 @@ def recorded_in(folder: Path, plan: Experiment, node: str | None) -> Guarantee |
     if config.revision < 5 and _is_weaker_unit(record.unit, asked.unit):
         asked = replace(asked, unit=record.unit)  # it resumes, under the unit that holds
     is_same = (asked.delta, asked.unit) == (record.delta, record.unit)
-    if plan.price.is_once:
+    # A stored run sends its first statistics again, whatever noise its later starts have asked for.
+    if plan.price.is_once and (config.revision >= 5 or not read_ledger(folder / LEDGER)):
         is_same = is_same and math.isclose(record.epsilon, asked.epsilon, rel_tol=_ROUNDING)
     if not is_same:
         raise ConfigError(

@@ -17,6 +17,7 @@ from p2pgan.run._guarantee import Guarantee
 from p2pgan.run.defaults import best_settings, with_settings
 from p2pgan.run.prepare import prepare
 from p2pgan.run.privacy_notice import notice
+from p2pgan.run.start import first_record
 from tests.sites import digits
 
 UNITS = ("image", "file", "patient")
@@ -82,6 +83,21 @@ def test_a_run_without_a_record_exports_the_unit_that_holds(tmp_path, without_id
     privacy = json.loads((tmp_path / "g.json").read_text())["privacy"]
     assert (privacy["unit"], privacy["epsilon"]) == (unit, pytest.approx(5, rel=0.02))
     assert any("TIFF" in line for line in privacy["not_covered"])
+
+
+def test_a_stored_node_that_changed_its_grouping_resumes_under_the_unit_of_its_release(tmp_path):
+    scans, directory = write_scans(tmp_path / "scans"), RunDirectory(tmp_path / "run")
+    folder = directory.checkpoint("0").parent
+    folder.mkdir(parents=True)
+    (folder / "privacy.json").write_text('[{"noise":0.5002,"rate":1.0,"steps":1}]')
+    start = first_record(plan_of(scans, revision=4), node="0")
+    envelope = {"schema": "1.0", "run": "run", "node": "0", "seq": 0, "time_s": 0}
+    line = envelope | {"wall": "2026-01-01T00:00:00Z", "clock": 0} | msgspec.to_builtins(start)
+    (folder / "events.jsonl").write_text(json.dumps(line) + "\n")
+    plan = plan_of(scans, revision=4, **{"site.together": "patient"})
+    for _ in range(2):
+        record = _guarantee.recorded(plan, "0", directory)
+        assert (record.unit, record.epsilon) == ("image", pytest.approx(10, rel=0.01))
 
 
 def test_notice_summary_and_export_print_the_record(tmp_path):

@@ -72,12 +72,11 @@ def audited_sites(run: Run, node: str, whole: Sampler, path: str | None, data_di
         site = Site(node, data, _parts(whole, table, node))
         return Subject(data=data, sites=[site], classes=classes)
     names = site_names(config, plan.nodes)
-    names = {
-        one: f"node {one}" if names[one] == one and not plan.tests else names[one] for one in names
-    }
+    if not plan.tests:  # the nodes have shards of one data set, and no names but their ids
+        names = {one: f"node {one}" for one in names}
     owners = {names[one]: partial(_images_at, plan, one) for one in plan.shards}
     sites = [Site("all sites", data, whole)]
-    if len(plan.shards) > 1 and (plan.tests or table):
+    if (plan.tests or table) and not plan.algorithm.is_pooled:
         sites = [Site(names[n], _images_at(plan, n), _parts(whole, table, n)) for n in plan.shards]
     return Subject(
         data=data,

@@ -24,7 +24,7 @@ from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import ConfigError, DataError, RecordError
 from p2pgan.files import made_whole
 from p2pgan.gan.exports import encode, plain_generator, usage
-from p2pgan.gan.models import Model, is_mixture, is_site_model
+from p2pgan.gan.models import Model, is_mixture
 from p2pgan.gan.modules.task import has
 from p2pgan.gan.privacy import epsilon
 from p2pgan.gan.sampler import Sampler, Shares, even_shares, unknown_classes
@@ -200,7 +200,7 @@ def digest_of(generator_P: Tensor) -> str:
 
 
 def _without_order(model: Model, vector_P: Tensor) -> Tensor:
-    """Returns a mixture's weights with the same components, but no trace of who made which.
+    """Returns a mixture's weights with the same components, in a neutral form.
 
     The averaging weights are divided out, and the sites' slots are sorted by their content.
     """
@@ -219,8 +219,11 @@ def _has_named_nodes(run: Run) -> bool:
 
 
 def _slots_follow_names(run: Run) -> bool:
-    """Whether a site model keeps each site's groups in a slot that was hashed from its name."""
-    if not is_site_model(run.model.name):
+    """Whether the generator keeps each site's part in a slot that was hashed from its name.
+
+    Sorting a mixture's slots does not undo that, because the digest confirms a guessed order.
+    """
+    if not run.model.sites:
         return False
     if run.study is not None:
         return not run.study.get("has_keyed_slots", False)
