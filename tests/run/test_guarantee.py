@@ -92,7 +92,11 @@ def test_a_stored_node_that_changed_its_grouping_resumes_under_the_unit_of_its_r
     (folder / "privacy.json").write_text('[{"noise":0.5002,"rate":1.0,"steps":1}]')
     start = first_record(plan_of(scans, revision=4), node="0")
     envelope = {"schema": "1.0", "run": "run", "node": "0", "seq": 0, "time_s": 0}
-    line = envelope | {"wall": "2026-01-01T00:00:00Z", "clock": 0} | msgspec.to_builtins(start)
+    line = (
+        envelope
+        | {"wall": "2026-01-01T00:00:00Z", "clock": 0}
+        | msgspec.to_builtins(start, enc_hook=str)
+    )
     (folder / "events.jsonl").write_text(json.dumps(line) + "\n")
     plan = plan_of(scans, revision=4, **{"site.together": "patient"})
     for _ in range(2):
