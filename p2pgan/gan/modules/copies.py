@@ -37,7 +37,7 @@ def copy_of(task: Module) -> Module:
         if isinstance(one, Tensor) and not one.is_leaf:  # such as the weight of a spectral norm
             memo[id(one)] = one.detach().clone()
         elif isinstance(one, torch.jit.ScriptModule):
-            memo |= _script_copies(one)
+            memo = _script_copies(one) | memo  # a traced module comes before the one that it wraps
     for one in _viewed(parts):  # its own `__deepcopy__` would detach it from its views
         if id(one) not in memo:
             memo[id(one)] = nn.Parameter(copy.deepcopy(one.data, memo), one.requires_grad)
