@@ -425,6 +425,7 @@ class _Site:
                 iterations=contributed,
                 loss_g=losses[0],
                 loss_d=losses[1],
+                metrics=self._trainer.work.step_metrics(),
                 train_s=now_s - start_s,
                 metrics=self._trainer.work.step_metrics(),
             )

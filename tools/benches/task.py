@@ -32,7 +32,7 @@ class Noise(Dataset[Tensor]):
 
 
 class Denoiser(p2pgan.Task):
-    """Notes when its steps begin, so that start-up and scoring are not timed."""
+    """Notes the processor time at each step, so that start-up and scoring are not timed."""
 
     def __init__(self, times: Path) -> None:
         super().__init__()
@@ -43,7 +43,7 @@ class Denoiser(p2pgan.Task):
 
     def step(self, batch: Tensor) -> Tensor:
         with self.times.open("a") as file:
-            print(time.monotonic(), file=file)
+            print(time.process_time(), file=file)
         loss: Tensor = (self.net(batch + torch.randn_like(batch)) - batch).square().mean()
         self.adam.zero_grad()
         torch.autograd.backward(loss)

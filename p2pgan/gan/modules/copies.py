@@ -38,6 +38,8 @@ def copy_of(task: Module) -> Module:
             memo[id(one)] = one.detach().clone()
         elif isinstance(one, torch.jit.ScriptModule):
             memo = _script_copies(one) | memo  # a traced module comes before the one that it wraps
+        elif isinstance(one, nn.Module) and (compiler := vars(one).get("dynamo_ctx")):
+            memo[id(compiler)] = compiler  # with a copy, `torch.compile` would compile again
     for one in _viewed(parts):  # its own `__deepcopy__` would detach it from its views
         if id(one) not in memo:
             memo[id(one)] = nn.Parameter(copy.deepcopy(one.data, memo), one.requires_grad)

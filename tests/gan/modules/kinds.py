@@ -163,6 +163,12 @@ class Scripted(Plain):
             self.net = torch.jit.script(Counting())
 
 
+class Traced(Plain):
+    def build(self):
+        with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+            self.net = torch.jit.trace(nn.Sequential(self.net), torch.ones(1, WIDTH))
+
+
 class Lazy(Plain):
     local = ("net.1",)
 

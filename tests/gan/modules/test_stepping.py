@@ -19,7 +19,7 @@ from tests.gan.modules import kinds
 
 SOURCE = f"{kinds.__file__}:Every"
 MODEL = f"--model {SOURCE}"
-EVERY = 3
+EVERY, ITERATIONS = 3, 12
 SETTINGS = f"--set exchange_every={EVERY} --set score.times=1"
 GRAYS = {"dark": 20, "light": 235, "mid": 128}
 
@@ -45,21 +45,22 @@ def simulate():
     settings = {"dataset": "sites:images", "exchange_every": EVERY, "score": {"times": 1}}
     p2pgan.simulate(iterations=6, out="run", **settings, **both)
     yield [("run", "0"), ("run", "1")]
-    p2pgan.simulate(resume="run", iterations=12, **both)
+    p2pgan.simulate(resume="run", iterations=ITERATIONS, **both)
     yield [("run", "0"), ("run", "1")]
 
 
 def up():
     finished(f"up --dataset sites:images {MODEL} {SETTINGS} -i 6 --out run")
     yield [("run", "0"), ("run", "1")]
-    finished(f"up --resume run {MODEL} -i 12")
+    finished(f"up --resume run {MODEL} -i {ITERATIONS}")
     yield [("run", "0"), ("run", "1")]
 
 
 def study():
     with socket.create_server(("127.0.0.1", 0)) as probe:
         address = f"127.0.0.1:{probe.getsockname()[1]}"
-    done(f"study new a --data images/a --name a --address {address} {MODEL} {SETTINGS} -i 24")
+    site = f"--data images/a --name a --address {address}"
+    done(f"study new a {site} {MODEL} {SETTINGS} -i {2 * ITERATIONS}")
     ticket = done("study invite a b").strip()
     join = f"study join b {ticket} --data images/b --address none --yes {MODEL}"
     with Forked("-m", "p2pgan", *f"study run a {MODEL}".split()) as a:
@@ -137,7 +138,7 @@ def test_step_sample_and_evaluate_agree_with_the_plain_loop(outcomes, kind):
         scored, metrics = one["scored"]
         assert scored[kind] == pytest.approx(float(metrics[kind]), rel=1e-4)
     last = outcomes[-1]
-    assert len(last["steps"][0]) > len(outcomes[0]["steps"][0])
+    assert len(last["steps"][0]) >= ITERATIONS
     assert last["logged"][kind] == pytest.approx(last["scored"][0][kind], rel=1e-4)
     first_round = np.mean([losses[kind] for losses in last["steps"][0][:EVERY]])
     assert last["rounds"][0][kind] == pytest.approx(first_round, rel=1e-4)
