@@ -364,6 +364,13 @@ def _scores(document: Mapping[str, Any]) -> None:
         f"{rows[0][1]['samples']} {samples_of(scorer)}"
         + f" per generator, scored by `{scorer}`" * (scorer in SCORERS),
     )
+    own = {node: row["metrics"] for node, row in nodes.items() if row.get("metrics")}
+    if names := [*dict.fromkeys(name for values in own.values() for name in values)]:
+        cells = (
+            [node, *(f"{values[name]:.4g}" if name in values else "" for name in names)]
+            for node, values in own.items()
+        )
+        _print(["node", *map(printable, names)], cells, "the task's own metrics")
 
 
 def print_personal(document: Mapping[str, Any], *, as_json: bool) -> None:

@@ -33,7 +33,7 @@ from p2pgan.gan.models import Model
 from p2pgan.gan.modules.adapters import Adapter, GeneratorAdapter
 from p2pgan.gan.modules.network import ModuleNetwork
 from p2pgan.gan.modules.state import seeded
-from p2pgan.gan.modules.task_network import TaskNetwork
+from p2pgan.gan.modules.task_network import Samples, TaskNetwork
 from p2pgan.gan.networks import Network
 from p2pgan.gan.sites.networks import SiteGenerator
 from p2pgan.user_code import blamed
@@ -348,10 +348,11 @@ def usage(generator: PlainGenerator, path: Path, label: int = 0, note: str = "")
         note: a one-line comment to append.
     """
     if generator.own and path.suffix == TENSORS:
+        noun = "task" if isinstance(generator.layers, Samples) else generator.noun
         return (
             "import safetensors.torch\n"
             f"weights = safetensors.torch.load_file({_quoted(path)})\n"
-            f"{generator.noun}.load_state_dict(weights)  # your module, as your code makes it\n"
+            f"{noun}.load_state_dict(weights)  # your module, as your code makes it\n"
         )
     kind = KINDS[path.suffix]
     loads = kind.loads.format(path=_quoted(path), code=_quoted(path.with_suffix(".py")))

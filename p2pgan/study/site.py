@@ -427,7 +427,6 @@ class _Site:
                 loss_d=losses[1],
                 metrics=self._trainer.work.step_metrics(),
                 train_s=now_s - start_s,
-                metrics=self._trainer.work.step_metrics(),
             )
         )
         if now_s >= self._saved_s + (self._plan.config.daemon.checkpoint_s or float("inf")):

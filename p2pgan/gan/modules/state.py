@@ -199,7 +199,7 @@ def copied(module: Module, replaced: Mapping[Tensor, Tensor] | None = None) -> M
 def _lazy_buffers(module: nn.Module) -> dict[int, object]:
     """Returns new buffers for those that have no shape yet, which `deepcopy` refuses, by id."""
     lazy = (one for one in module.buffers() if nn.parameter.is_lazy(one))
-    return {id(one): nn.UninitializedBuffer(dtype=one.dtype) for one in lazy}
+    return {id(one): type(one)(dtype=one.dtype) for one in lazy}
 
 
 @contextmanager

@@ -190,6 +190,8 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
     if run.is_single:
         about = {key: about[key] for key in about if key not in ("latent", "range", "copies")}
         about |= {"input_shape": about.pop("image_shape"), "classes": config.classes}
+        if task is not None:  # its batches may have any form
+            del about["input_shape"]
         about = worded(about, config.scorer)
     return Export(encode(generator, out.suffix, to_json(about)), usage(generator, out, note=note))
 

@@ -59,7 +59,8 @@ def _failures(plan: RunPlan, directory: RunDirectory, iterations: int) -> dict[s
 
 def _warnings(plan: RunPlan, failures: Mapping[str, str]) -> list[str]:
     if failures and plan.model.objective is not None:
-        return [f"nodes that diverged: {names_text([*failures])}; lower `train.learning_rate`"]
+        rate = "the task's learning rate" if plan.model.step == "own" else "`train.learning_rate`"
+        return [f"nodes that diverged: {names_text([*failures])}; lower {rate}"]
     heads = {
         "diverged": "nodes that diverged (no finite score)",
         "collapsed": "collapsed, making nearly one image only",
@@ -69,6 +70,8 @@ def _warnings(plan: RunPlan, failures: Mapping[str, str]) -> list[str]:
         for word, head in heads.items()
         if (nodes := [node for node in failures if failures[node] == word])
     ]
+    if plan.model.step == "own":  # the hint names settings that a task refuses
+        return lines
     return [*lines, plan.system.collapse_hint] if lines else []
 
 
