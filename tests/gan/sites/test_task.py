@@ -117,6 +117,18 @@ def test_a_run_of_revision_3_keeps_its_step(sites, monkeypatch):
     assert [*losses[0], *losses[1]] == pytest.approx([0, 12.576, 4.9562, 174.10], rel=1e-3)
 
 
+@pytest.mark.usefixtures("pretrained")
+@pytest.mark.filterwarnings("ignore:without effect")
+def test_a_run_of_revision_4_keeps_its_step(sites):
+    """The losses are those that commit bf7adb4f logs, with a warm-up of two iterations."""
+    settings = {"revision": 4, "iterations": 6, "train": {"precision": "float32"}}
+    run = simulate(sites, model="projected-24-gray", algorithm="centralised", **settings)
+    records = records_of(RunDirectory(run.path))
+    losses = [(r.body.loss_d, r.body.loss_g) for r in records if isinstance(r.body, RoundFinished)]
+    expected = [0, 22.645, 8.3170, 260.89, 2.5418, 171.53]
+    assert [loss for pair in losses for loss in pair] == pytest.approx(expected, rel=1e-3)
+
+
 @pytest.mark.parametrize("ending", [".pt2", ".safetensors", ".onnx"])
 def test_an_export_makes_the_same_images_without_naming_sites(sites, tmp_path, ending):
     run, path = simulate(sites), tmp_path / f"generator{ending}"
