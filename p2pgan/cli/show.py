@@ -21,6 +21,7 @@ from p2pgan.config.scorers import (
     samples_of,
     titles_of,
 )
+from p2pgan.gan.models import is_site_model
 from p2pgan.inspect.summary import QUALITY_FIGURES
 from p2pgan.inspect.terminal.tables import least_share_text, quality_head
 from p2pgan.library.generators import COPIES_WARNING
@@ -33,7 +34,7 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.verdict import RunVerdict
 from p2pgan.run.plan import DISTANCE
 from p2pgan.run.results.saved import Run
-from p2pgan.text.wording import bytes_text, count_text, printable
+from p2pgan.text.wording import bytes_text, count_text, duration_text, printable
 from p2pgan.types import SITE_SEPARATOR
 
 QUALITY_TITLES = {
@@ -277,7 +278,7 @@ def _final_lines(summary: Mapping[str, Any]) -> list[str]:
     They include the scores from before that phase. A run without it gets no lines.
     """
     final = summary["final"]
-    if final is None:
+    if final is None or (final["step"] == "average" and _is_of_sites(summary)):
         return []
     rounds = f"`{final['step']}` took {count_text(final['rounds'], 'round')}"
     titles, form = titles_of(summary["scorer"]), _form(summary["scorer"])
@@ -297,8 +298,18 @@ def _final_lines(summary: Mapping[str, Any]) -> list[str]:
     return [f"{rounds}; {held}", before]
 
 
+def _is_of_sites(summary: Mapping[str, Any]) -> bool:
+    """Whether a run trains a site model on users' own images, and so is no experiment on mixing."""
+    return is_site_model(summary.get("model")) and summary["dataset"].startswith("sites:")
+
+
 def _cost_lines(summary: Mapping[str, Any]) -> list[str]:
     traffic, speed, consensus = (summary[key] for key in ("traffic", "speed", "consensus"))
+    if _is_of_sites(summary):
+        length = f"the run took {duration_text(speed['wall_s'])}"
+        if not traffic["bytes_total"]:
+            return [length]
+        return [f"{length}, and each site sent about {bytes_text(traffic['bytes_per_node'])}"]
     networks = networks_of(summary["scorer"])
     distances = ", ".join(
         f"{net.upper()} " * (len(networks) > 1) + f"{consensus[net]:.2f}"

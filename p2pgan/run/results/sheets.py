@@ -5,9 +5,6 @@ from typing import Final
 
 from torch import Tensor
 
-from p2pgan.data.sheets import png_sheet
-from p2pgan.errors import RecordError
-from p2pgan.files import write_atomic
 from p2pgan.gan.checkpoint import load
 from p2pgan.inspect.pictures import image_rows
 from p2pgan.pixels import to_float
@@ -26,9 +23,18 @@ _COLUMNS, _SITES_MAX = 10, 6
 
 
 def draw_preview(plan: Experiment, directory: RunDirectory, generator_P: Tensor) -> Path:
-    """Writes a grid of generated images to the run's `preview.png`, and returns its path."""
-    images_KCHW = plan.scoring.part_of_all(generator_P, EVERYONE, 4 * _COLUMNS)
-    write_atomic(directory.path / _PREVIEW, png_sheet(images_KCHW.numpy(), _COLUMNS), RecordError)
+    """Writes generated images to the run's `preview.png`, and returns its path.
+
+    If the generator tells sites apart, each has a labeled row.
+    """
+    names, rows = site_names(plan.config, plan.nodes), {}
+    if (table := plan.size_table) is not None:
+        for site in spread_out(plan.nodes, _SITES_MAX):
+            if table.view(generator_P)[:, table.slot(site)].any():  # its weights have arrived
+                own_P = plan.for_site(generator_P, site)
+                rows[names[site]] = plan.scoring.part_of_all(own_P, site, _COLUMNS).numpy()
+    rows = rows or {"samples": plan.scoring.part_of_all(generator_P, EVERYONE, _COLUMNS).numpy()}
+    image_rows(rows, directory.path / _PREVIEW)
     return directory.path / _PREVIEW
 
 
