@@ -50,6 +50,7 @@ from p2pgan.mixing import common_sum as common_sum
 from p2pgan.protocol.sharing import machines as sharing
 
 # Training on unlike sites
+from p2pgan.gan.sites import _assembly as site_steps
 from p2pgan.gan.sites import task as site_task
 from p2pgan.protocol.gossip import swaps as swaps
 
@@ -150,6 +151,7 @@ __all__ = [
     "sentences",
     "sharing",
     "single",
+    "site_steps",
     "site_task",
     "sparse",
     "streams",

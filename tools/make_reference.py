@@ -372,7 +372,8 @@ names a different loss from the run's, or if it [conflicts](compatibility.md) wi
 
 DEFAULTS_FOOT = """
 - *Own images* are all data other than `digits`, `mnist` and `cifar10`.
-- A *site model* is a `projected-` or `pixel-` [model](models.md#site-models).
+- A *site model* is a `parts-`, `projected-` or `pixel-` [model](models.md#site-models).
+- *Parts* means a `parts-` model, and *named model* that the run's `model` is set.
 - *Class folders* means that every site has classes, and that there are 2 to 50 classes with 20
   images each on average.
 - *All classes seen* means `iid` shards, `centralised` or `gossip-swap`.

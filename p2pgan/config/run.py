@@ -38,7 +38,7 @@ class RunConfig(Table, frozen=True, kw_only=True):
 
     algorithm: str = "gossip"
     """The algorithm by which nodes train together. On the command line it may also be your own,
-    `FILE.py:NAME`. New runs of a `projected-` model default to `gossip-sites`."""
+    `FILE.py:NAME`. New runs of a site model default to `gossip-sites`."""
     nodes: Annotated[int | None, SOME] = None
     """Number of nodes; `None`: as many as the overlay file has, or else 10."""
     overlay: Annotated[str, LOCAL] = "complete"
@@ -65,7 +65,7 @@ class RunConfig(Table, frozen=True, kw_only=True):
     or `quantity:ALPHA`."""
     model: str | None = None
     """The networks to train. On the command line it may also be your own, `FILE.py:FUNCTION`.
-    `None`: chosen to fit the data; new runs on your own images over 16 pixels get `projected-SIDE`.
+    `None`: chosen to fit the data; new runs on your own images over 16 pixels get a site model.
     """
     size: Annotated[int | None, between(8, 256), LOCAL, LATER] = None
     """Image side in pixels, 8 to 256, of the model that a new run chooses for your own images.

@@ -228,7 +228,7 @@ class TrainConfig(Table, frozen=True, kw_only=True):
     loss: str = "nonsaturating"
     """The GAN loss: `minimax`, `nonsaturating`, `hinge`, `lsgan`, `wgan-gp` or `relativistic`
     (paired images, with R1 and R2 penalties). With `--set` it may also be your own, `FILE.py:NAME`.
-    New runs default to `hinge` for most `mlp-` and all `projected-` models, and to `relativistic`
+    New runs default to `hinge` for most `mlp-` and all site models, and to `relativistic`
     for `res-` models.
     """
     discriminator_steps: Annotated[int, SOME] = 1
@@ -257,7 +257,7 @@ class TrainConfig(Table, frozen=True, kw_only=True):
     conditional: bool = False
     """Train a class-conditional GAN (ACGAN): the label is part of the latent, and the discriminator
     also classifies. New runs turn it on for built-in data if every discriminator sees all classes,
-    and for `projected-` models if the images have classes.
+    and for site models if the images have classes.
     """
     ema: Annotated[float, BELOW_ONE] = 0.0
     """Decay per iteration of a local moving average of the generator, which is scored and sampled

@@ -132,8 +132,19 @@ def any_name() -> str:
 
 
 def settings_of(charter: Charter) -> dict[str, Any]:
-    """Returns the settings that all nodes of the run share, as TOML tables."""
+    """Returns the settings that all nodes of the run share, as TOML tables.
+
+    Raises:
+        ConfigError: if the run's generator has no room for a node that was not in its overlay.
+    """
     tables = as_continued(tables_of(charter.config, "the run's settings"))
+    if str(tables.get("model")).startswith("parts-"):
+        raise ConfigError(
+            message="this run's generator has a part for each of its first nodes, and none for a "
+            "node that joins",
+            at="--join",
+            hint="start the run with `--set membership.joins=true`, or run a `p2pgan study`",
+        )
     common = {key: value for key, value in tables.items() if key not in LOCAL_KEYS}
     score = tables.get("score")
     if tables.get("dataset") == OWN and isinstance(score, dict) and "scorer" in score:

@@ -213,7 +213,7 @@ class Cohort:
         self._game = game_of(config, inputs.asking.generated_share if inputs.asking else 0.0)
         usual = SingleTask(model.objective, model.image_shape) if model.objective else None
         self.task = inputs.task or usual or GanTask(self._game)
-        self._keeper: Any = self.task if model.step == "own" else inputs.stores
+        self._keeper: Any = self.task if hasattr(self.task, "remember") else inputs.stores
         """The object that saves and restores any further state of a node: the task or the
         stores."""
         adam = {net: adam_of(config, model, net) for net in NETS}

@@ -33,7 +33,14 @@ from p2pgan.gan.layers import (
 from p2pgan.gan.networks import Network
 from p2pgan.gan.objective import Objective
 from p2pgan.gan.scoring import resnet
-from p2pgan.gan.sites.networks import SiteDiscriminator, SiteGenerator, new_generator, views_of
+from p2pgan.gan.sites._generator import new_parts
+from p2pgan.gan.sites.networks import (
+    SiteDiscriminator,
+    SiteGenerator,
+    _LightDiscriminator,
+    new_generator,
+    views_of,
+)
 from p2pgan.types import Net
 from p2pgan.user_code import Registry, identity, is_own
 
@@ -104,6 +111,8 @@ class Model:
             ConfigError: if the latent is too small for the class code, or a user's modules were
                 built for another number of classes.
         """
+        if _has_parts(self.name):
+            return _parts_model(self.name, classes)
         if self.sites:
             return (_mixture_model if is_mixture(self.name) else _site_model)(self.name, classes)
         if self.outline:
@@ -431,6 +440,11 @@ PROJECTED, PIXEL = "projected-", "pixel-"
 
 _SITE_MODEL: Final = re.compile(rf"({PROJECTED}|{PIXEL})([1-9][0-9]{{0,2}})(-gray)?")
 
+_PARTS, _PARTS_MAX = "parts-", 16
+"""The name prefix of the site models with a part for each site, and the most parts."""
+
+_PARTS_MODEL: Final = re.compile(rf"{_PARTS}([1-9][0-9]{{0,2}})(-gray)?-x([1-9][0-9]?)")
+
 
 MIXTURE: Final = "mixture-"
 MIXTURE_SITES_MAX: Final = 32
@@ -482,13 +496,40 @@ def _mixture_model(name: str, classes: int = 0) -> Model:
     )
 
 
+def _has_parts(name: str | None) -> bool:
+    """Returns whether `name` is `parts-SIDE[-gray]-xSITES`, with SIDE from 8 to 256."""
+    match = _PARTS_MODEL.fullmatch(name or "")
+    return match is not None and 8 <= int(match[1]) <= 256 and int(match[3]) <= _PARTS_MAX
+
+
+@cache
+def _parts_model(name: str, classes: int = 0) -> Model:
+    """Builds a `parts-*` model from its name; see `p2pgan.gan.sites`."""
+    match = _PARTS_MODEL.fullmatch(name)
+    assert match is not None
+    channels, side = 1 if match[2] else 3, int(match[1])
+    generator = _module_network(partial(new_parts, channels, side, classes, int(match[3])), name)
+    heads = partial(_LightDiscriminator, views_of(side))
+    return Model(
+        name=name,
+        latent=SiteGenerator.CHOOSERS + SiteGenerator.NOISE + classes,
+        image_shape=(channels, side, side),
+        classes=classes,
+        generator=generator,
+        discriminator=_module_network(heads, name, resnet.WEIGHTS.sha256),
+        batch_size=6,
+        learning_rate=2e-3,
+        sites=generator.slots[-1].shape,
+    )
+
+
 def is_site_model(name: str | None) -> bool:
-    """Returns whether `name` is `projected-SIDE[-gray]` or `pixel-SIDE[-gray]`, SIDE 8 to 256.
+    """Returns whether `name` is that of a `parts-`, `projected-` or `pixel-` model.
 
     These "site models" condition the generator on the data owner (site) that an image is from.
     """
     match = _SITE_MODEL.fullmatch(name or "")
-    return match is not None and 8 <= int(match[2]) <= 256
+    return _has_parts(name) or (match is not None and 8 <= int(match[2]) <= 256)
 
 
 def fitting_site_model(shapes: Collection[tuple[int, ...]], side: int | None = None) -> str:
@@ -558,6 +599,7 @@ MODELS: dict[str, Callable[[], Model]] = {
 BUILT_IN: Final = (
     *MODELS,
     *(f"{kind}{size}" for kind in (PROJECTED, PIXEL) for size in ("64-gray", "64", "128")),
+    f"{_PARTS}64-gray-x3",
     *CLASSIFIERS,
 )
 """The names of all built-in GANs and single networks, with some example site models."""
@@ -597,6 +639,8 @@ def model(name: str) -> Model:
         return OWN_MODELS[name]
     if name in CLASSIFIERS:
         return _classifier(name, *CLASSIFIERS[name])
+    if _has_parts(name):
+        return _parts_model(name)
     if is_site_model(name):
         return _site_model(name)
     if is_mixture(name):
@@ -630,7 +674,7 @@ def is_single(name: str | None) -> bool:
 def task_of(name: str | None) -> Literal["gan", "sites", "mixture", "single", "own", "autograd"]:
     """Returns which training procedure the model with this name uses.
 
-    `gan` is the standard GAN step, `sites` that of the `projected-*` and `pixel-*` models, and
+    `gan` is the standard GAN step, `sites` that of the site models, and
     `mixture` a fit to noisy statistics. `single` trains one non-GAN network, `own` calls a user's
     `Task.step`, and `autograd` trains a user's GAN whose discriminator takes labels or returns
     several logits.

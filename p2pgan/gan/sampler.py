@@ -149,7 +149,7 @@ def unknown_classes(model: Model, vector_P: Tensor) -> list[int]:
     """
     if not (model.sites and model.classes):
         return []
-    sizes_KSJ, slots = vector_P[model.generator.parameters :].view(model.sites), model.sites[1]
+    sizes_KSJ, slots = vector_P[-math.prod(model.sites) :].view(model.sites), model.sites[1]
     if is_mixture(model.name):  # a row starts with its presence, then the sizes by class
         rows = slots * optional.mixture.MixtureGenerator.rows_of(model.classes, slots)
         sizes_KSJ = sizes_KSJ.view(rows, -1).T[1:]

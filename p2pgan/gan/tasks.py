@@ -1,8 +1,8 @@
 """Tasks: the ways in which a block of nodes can train.
 
 A cohort supplies the networks, optimizers, batches and random streams, and takes care of exchanges
-and checkpoints. A task supplies the training step and keeps no training state of its own. The task
-of the site models is in `p2pgan.gan.sites.task`.
+and checkpoints. A task supplies the training step; one that has state of its own also has
+the methods `remember` and `recall`. The tasks of the site models are in `p2pgan.gan.sites`.
 
 Shape letters: N nodes, K steps.
 """

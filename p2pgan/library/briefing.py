@@ -4,6 +4,7 @@ import time
 from collections import Counter
 from typing import Final, NamedTuple
 
+from p2pgan import optional
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.models import is_mixture, is_site_model
 from p2pgan.inspect.progress import left_text
@@ -37,8 +38,8 @@ class Forecast(NamedTuple):
         if is_mixture(experiment.model.name):
             return cls(experiment, 0.1 * len(experiment.nodes))
         cohort = experiment.cohort([next(iter(experiment.shards))], threads=1)
-        if experiment.model.sites:  # skip the warm-up, which is cheaper than later iterations
-            cohort.vectors["D"][:, experiment.model.discriminator.parameters] = 1
+        if experiment.model.sites:  # the warm-up is cheaper than later iterations
+            optional.site_steps.skip_warm_up(experiment.model, cohort)
         cohort.train(1)
         count, start_s = 0, time.thread_time()
         while (spent_s := time.thread_time() - start_s) < _TRIAL_S:

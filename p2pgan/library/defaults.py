@@ -10,7 +10,7 @@ from p2pgan.config.toml import RUN_TABLE, config_from, flat, read_tables, to_tab
 from p2pgan.config.training import SamplesConfig
 from p2pgan.errors import ConfigError
 from p2pgan.gan.hardware import Hardware, cores, threads_of_calls
-from p2pgan.gan.models import PIXEL, PROJECTED, model
+from p2pgan.gan.models import _PARTS, PIXEL, PROJECTED, _has_parts, model
 from p2pgan.gan.scoring import dino, resnet
 from p2pgan.gan.scoring.resnet import fetched
 from p2pgan.library.paths import data_dir
@@ -44,8 +44,16 @@ def open_settings(
     if sources.file is not None and RUN_TABLE in read_tables(sources.file):
         return {}
     given = flat(sources.given())
-    best = _with_weights(best_settings(config, given, shell, data_dir()), say)
-    if (config.model or "").startswith(PROJECTED):
+    tuned = best_settings(config, given, shell, data_dir())
+    best = _with_weights(tuned, say)
+    if _has_parts(tuned.get("model")) and best["model"] != tuned["model"]:
+        # The fallback is a model that sites average, which has other defaults.
+        fallback: dict[str, Any] = {
+            key: best[key] for key in ("model", "score.scorer") if key in best
+        }
+        changed = with_settings(config, fallback)
+        best = fallback | best_settings(changed, given, shell, data_dir())
+    if (config.model or "").startswith((_PARTS, PROJECTED)):
         fetched(resnet.WEIGHTS, config.model or "")
     if shell == "one node" and config.defaults == "best" and "daemon.threads" not in given:
         chosen = model(with_model(with_settings(config, best)).model or "")
@@ -63,9 +71,10 @@ def _with_weights(best: dict[str, Any], say: Say) -> dict[str, Any]:
     no download.
     """
     name = best.get("model", "")
+    of_pixels = name.replace(PROJECTED, PIXEL).replace(_PARTS, PIXEL).partition("-x")[0]
     substitutes = (
-        ("model", PROJECTED, resnet.WEIGHTS, name.replace(PROJECTED, PIXEL), _PIXEL_COST),
-        ("score.scorer", DINO, dino.WEIGHTS, RANDOM, "whose FID shows only large differences"),
+        ("model", (_PARTS, PROJECTED), resnet.WEIGHTS, of_pixels, _PIXEL_COST),
+        ("score.scorer", (DINO,), dino.WEIGHTS, RANDOM, "whose FID shows only large differences"),
     )
     for key, needy, file, other, cost in substitutes:
         try:

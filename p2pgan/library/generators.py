@@ -20,6 +20,7 @@ from p2pgan.gan.exports import KINDS, TENSORS, endings
 from p2pgan.gan.modules._dependence import for_export
 from p2pgan.gan.sampler import Sampler, lacks_text, unknown_classes
 from p2pgan.gan.scoring.quality import Copies
+from p2pgan.gan.sites._parts import shortness
 from p2pgan.inspect.pictures import tiles
 from p2pgan.library.paths import check_free, data_dir
 from p2pgan.pixels import Floats
@@ -182,6 +183,8 @@ def write_export(run: Run, node: str | None, out: Path, data: Path | None, say: 
     copies = None if run.is_single else _compared(run, chosen.node, data, say)
     if lacking := unknown_classes(run.model, run.checkpoint(chosen.node).generator):
         say(f"{lacks_text(run.class_names, lacking)}; the export gives wrong images for them")
+    if short := shortness(run.model, run.checkpoint(chosen.node).generator):
+        say(f"warning: {short}")
     noun = "network" if run.is_single else "generator"
     if run.model.step == "own":
         saved, noun = run.checkpoint(chosen.node), "task"

@@ -16,7 +16,7 @@ class TrainSettings(TypedDict, total=False):
     loss: LossLike
     """The GAN loss: `minimax`, `nonsaturating`, `hinge`, `lsgan`, `wgan-gp` or `relativistic`
     (paired images, with R1 and R2 penalties). With `--set` it may also be your own, `FILE.py:NAME`.
-    New runs default to `hinge` for most `mlp-` and all `projected-` models, and to `relativistic`
+    New runs default to `hinge` for most `mlp-` and all site models, and to `relativistic`
     for `res-` models.
     """
     discriminator_steps: int
@@ -45,7 +45,7 @@ class TrainSettings(TypedDict, total=False):
     conditional: bool
     """Train a class-conditional GAN (ACGAN): the label is part of the latent, and the discriminator
     also classifies. New runs turn it on for built-in data if every discriminator sees all classes,
-    and for `projected-` models if the images have classes.
+    and for site models if the images have classes.
     """
     ema: float
     """Decay per iteration of a local moving average of the generator, which is scored and sampled

@@ -45,7 +45,14 @@ from p2pgan.errors import (
 )
 from p2pgan.files import write_atomic
 from p2pgan.gan.hardware import cores
-from p2pgan.gan.models import MIXTURE_SITES_MAX, as_stored, is_mixture, model
+from p2pgan.gan.models import (
+    _PARTS_MAX,
+    MIXTURE_SITES_MAX,
+    _has_parts,
+    as_stored,
+    is_mixture,
+    model,
+)
 from p2pgan.library._study_terms import ENDED
 from p2pgan.library._study_terms import described as described
 from p2pgan.library.briefing import Forecast
@@ -74,6 +81,8 @@ _OF_MACHINES: Final = ("data", "device", "daemon", "engine", "log", "site", "sta
 
 _NOT_CARRIED: Final = (*_OF_MACHINES, "keys", "overlay", "nodes", "gate", "membership", "virtual")
 
+_ROOM_MIN: Final = 8
+_PARTS_PERIOD: Final = 64
 _MINUTES: Final = 10.0
 _WAIT_MIN_S: Final = 120.0
 
@@ -166,7 +175,11 @@ def _with_defaults(sources: Sources, site: SiteFile, sites: int, say: Say) -> Ru
         seen = survey(Path(site.data))
         if seen and min(seen.shape[1:]) <= 16:
             config = with_settings(config, {"size": max(8, *seen.shape[1:])})
-    best = open_settings(config, sources, "all nodes", say)
+    # A generator with a part for each site needs room for those that join later.
+    room = max(sites, min(max(sites + 4, _ROOM_MIN), _PARTS_MAX))
+    best = open_settings(with_settings(config, {"nodes": room}), sources, "all nodes", say)
+    if _has_parts(best.get("model")) and "exchange_every" in best:
+        best["exchange_every"] = _PARTS_PERIOD  # a study sends only the part that has changed
     # One round suffices; reserve slots for four more sites.
     if is_mixture(name := best.get("model", "")) and "model" not in given:
         slots = max(sites, min(sites + 4, MIXTURE_SITES_MAX))

@@ -9,7 +9,8 @@ from typing import Any, Final, Unpack
 from p2pgan.config.run import RunConfig
 from p2pgan.config.values import check
 from p2pgan.errors import ConfigError
-from p2pgan.gan.models import is_mixture, is_single
+from p2pgan.gan.models import _has_parts, is_mixture, is_single
+from p2pgan.gan.sites._parts import shortness
 from p2pgan.library.arguments import read_arguments, with_settings
 from p2pgan.library.briefing import survey_run
 from p2pgan.library.paths import PathLike, absolute, temporary
@@ -128,6 +129,10 @@ def train_sites(
     watch = _Watch(start_s, minutes, say)
     finished = run_lockstep(config, place, tracking, is_shown, watch=watch.after_round)
     sheets.draw_comparison(forecast.experiment, finished.directory)
+    if _has_parts(config.model):
+        run = saved.Run.open(finished.directory.path)
+        if short := shortness(run.model, run.checkpoint(run.saved_nodes[0]).generator):
+            say(f"warning: {short}")
     return finished.directory
 
 

@@ -350,8 +350,11 @@ class Algorithm:
     def mixes_linearly(self, config: RunConfig) -> bool:
         """Returns whether an exchange is a plain weighted average of the nodes' networks.
 
-        It is not with robust aggregation, a custom merge function or sparse compression.
+        It is not with robust aggregation, a custom merge function or sparse compression, nor for a
+        generator with a part for each site.
         """
+        if (config.model or "").startswith("parts-"):
+            return False
         return config.robust.is_trusting and not self.has_own_mixer and not self.sparse(config)
 
     @property

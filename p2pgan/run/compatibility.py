@@ -381,6 +381,14 @@ _WRITTEN: Final = (
     Refusal(ALL, "train.precision & model=own-*|mixture-* or privacy.noise or privacy.epsilon or "
             "algorithm=md-gan|gossip-feedback", "`float32` because this run does not support it",
             "your own networks can use `torch.autocast` themselves"),
+    Refusal(ALL, "algorithm!=gossip-sites|centralised|standalone & model=parts-*",
+            "`gossip-sites`, `centralised` or `standalone` because other algorithms average what "
+            "only one site may write", "use a `projected-` model", "model={config.model}"),
+    Refusal(ALL, f"train.ema or train.tracking or train.proximal or train.augment or "
+            f"train.optimizer or exchange.moments or {SPARSE} or codec.feedback or {RULE} or "
+            "robust.score_gate or attack.kind or final=agree & model=parts-*",
+            "`{default}` because each site trains and writes its own part of this generator",
+            "use a `projected-` model", "model={config.model}"),
     Refusal(ALL, "batch_size=1 & task=sites",
             "2 or more because the model compares a batch's images",
             beside="model={config.model}"),

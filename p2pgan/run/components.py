@@ -145,6 +145,7 @@ COMPONENTS: Final = (
     _C("a user's `Task`", "task=own", loses="discriminator explicit_gradients"),
     _C("a discriminator with labels or patches", "task=autograd", loses="explicit_gradients"),
     _C("a site model", "task=sites", loses="explicit_gradients"),
+    _C("a `parts-` model", "model=parts-*", needs="one_process"),
     # Training.
     _C("a mixture model", "task=mixture", loses="explicit_gradients individual_updates"),
     _C("differential privacy", _PRIVATE, needs="private_outputs discriminator",

@@ -33,10 +33,13 @@ from p2pgan.data.own import site_places
 from p2pgan.errors import OverlayError
 from p2pgan.gan.checkpoint import about_of
 from p2pgan.gan.models import (
+    _PARTS,
+    _PARTS_MAX,
     BUILT_IN,
     MIXTURE,
     PROJECTED,
     RESIDUAL,
+    _has_parts,
     fitting_model,
     fitting_site_model,
     is_mixture,
@@ -64,6 +67,9 @@ DIGITS: Final = tuple("0123456789")
 GAMMA: Final = 0.1
 """Weight of the penalties R1 and R2 at 28 x 28; it grows with the number of pixels."""
 
+_ITERATIONS_PER_PART: Final = 32
+"""A message holds all sites' parts, so the period grows with them to keep the traffic level."""
+
 _MANY_NODES: Final = 20
 """With more nodes, pairwise averaging mixes too slowly at the default `exchange_every`."""
 
@@ -74,6 +80,7 @@ def _adam(loss: str, rate_g: float, rate_d: float, beta1: float) -> dict[str, An
 
 
 OPTIMISERS: Final[Mapping[str, Mapping[str, Any]]] = {
+    "parts": _adam("hinge", 2e-3, 2e-3, 0.0),
     "site model": _adam("hinge", 1e-3, 2e-3, 0.0),
     "mlp-digits": _adam("hinge", 3e-3, 3e-3, 0.0),
     "mlp-mnist-small": _adam("hinge", 4e-3, 4e-3, 0.0),
@@ -102,6 +109,8 @@ class Found(NamedTuple):
 
 
 _SITE_MODEL: Final = Found("`projected-SIDE`, with `-gray` if no site has color")
+_PARTS_MODEL: Final = Found(f"`parts-SIDE-xSITES` for up to {_PARTS_MAX} sites, or `-gray-xSITES`")
+_PARTS_PERIOD: Final = Found(f"{_ITERATIONS_PER_PART} for each site")
 _SMALL_MODEL: Final = Found("the smallest `res-` model that fits the images, or `mlp-digits`")
 _CLASSES: Final = Found("the names in the data")
 _PENALTY: Final = Found(f"{GAMMA} up to 28 x 28, and in proportion to the pixels above")
@@ -120,10 +129,16 @@ class _Row(NamedTuple):
 
 # fmt: off
 TABLE: Final = (
+    _Row(("own images", "over 16 pixels", "revision 5"),
+        {"model": _PARTS_MODEL, "algorithm": "gossip-sites"}, unless=("joins", "named model")),
     _Row(("own images", "over 16 pixels"), {"model": _SITE_MODEL}),
     _Row(("own images",), {"model": _SMALL_MODEL}),
     _Row(("site model",), {"algorithm": "gossip-sites"}),
     _Row(("site model",), {"batch_size": 6}),
+    _Row(("gossip-sites", "parts"), {"exchange_every": _PARTS_PERIOD},
+        unless=("period in passes",)),
+    _Row(("gossip-sites", "parts"), {"exchange.draw": "push", "exchange.fanout": 1},
+        unless=("other draw",)),
     _Row(("gossip-sites", "site model"), {"exchange_every": 32}, unless=("period in passes",)),
     _Row(("gossip-sites",), {"codec.format": "int8"}),
     _Row(("gossip-sites",), {"exchange.draw": "push", "exchange.fanout": 2},
@@ -288,13 +303,25 @@ def _for_mixture(
 def _fitting_mixture(config: RunConfig, sites: list[Survey]) -> str:
     """Returns the name of the mixture model for a run's images, with a slot for each node."""
     shapes = [site.shape for site in sites] or [model(with_model(config).model or "").image_shape]
+    name = fitting_site_model(shapes, config.size).replace(PROJECTED, MIXTURE)
+    return f"{name}-x{_slots(config, sites)}"
+
+
+def _fitting_parts(config: RunConfig, sites: list[Survey]) -> str | None:
+    """Returns the name of the `parts-` model for a run's images, or `None` for too many sites."""
+    name = fitting_site_model([site.shape for site in sites], config.size)
+    with suppress(OverlayError):  # preparing the run reports it
+        name = f"{name.replace(PROJECTED, _PARTS)}-x{_slots(config, sites)}"
+    return name if _has_parts(name) else None
+
+
+def _slots(config: RunConfig, sites: list[Survey]) -> int:
+    """Returns the number of nodes that hold images, for which a generator needs room."""
     if algorithm(config.algorithm).is_pooled:
-        slots = 1
-    elif kind_of(config.dataset) == SITES:
-        slots = len(sites)
-    else:
-        slots = len(system_of(config).overlay().nodes)
-    return f"{fitting_site_model(shapes, config.size).replace(PROJECTED, MIXTURE)}-x{slots}"
+        return 1
+    if kind_of(config.dataset) == SITES:
+        return len(sites)
+    return len(system_of(config).overlay().nodes)
 
 
 def with_settings(config: RunConfig, values: Mapping[str, Any]) -> RunConfig:
@@ -332,6 +359,9 @@ def _traits(config: RunConfig, sites: list[Survey]) -> set[str]:
         "class folders": not why_no_classes(labels),
         "all classes seen": sees_all and len(config.classes) in (0, len(DIGITS)),
         "site model": is_site_model(name),
+        "parts": _has_parts(name),
+        "named model": config.model is not None,
+        "revision 5": config.revision > 4,
         "single network": is_single(name),
         "built-in GAN": not is_own and not is_single(name),
         "own code": is_own,
@@ -367,6 +397,10 @@ def _resolved(value: Found, config: RunConfig, sites: list[Survey], data_dir: Pa
     shapes, pair = [site.shape for site in sites], model(with_model(config).model or "")
     if value == _PENALTY:
         return round(GAMMA * max(1, pair.image_shape[1] / 28) ** 2, 1)
+    if value == _PARTS_MODEL:
+        return _fitting_parts(config, sites)
+    if value == _PARTS_PERIOD:
+        return _ITERATIONS_PER_PART * pair.sites[1]
     if value == _SITE_MODEL:
         return fitting_site_model(shapes, config.size)
     if value == _SMALL_MODEL:
@@ -399,12 +433,14 @@ def _held_back(config: RunConfig, shell: Shell) -> set[object]:
     if chosen.name == "gossip-sites" or is_site_model(config.model):
         # Conditional training would reveal the class names, and a last step blocks late joins.
         # Nodes of version 0.2.0 have the plain batch size and period.
-        return {"train.conditional", "final", "batch_size", "exchange_every"}
+        if _has_parts(config.model):
+            return {"train.conditional"}
+        return {"train.conditional", "final", "batch_size", "exchange_every", _PARTS_MODEL}
     if is_single(config.model):
         return set()
     if chosen.has_coordinator:  # its handshake holds all settings
         return {*KEYS}
-    held: set[object] = {*_PAIRED, _SITE_MODEL}
+    held: set[object] = {*_PAIRED, _PARTS_MODEL, _SITE_MODEL}
     if config.data is None and kind_of(config.dataset) == FOLDER:
         held |= {"model", "classes"}
     if not chosen.traits.is_tuned:  # that release chooses neither for these algorithms

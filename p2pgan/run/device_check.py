@@ -9,6 +9,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan import optional
 from p2pgan.config.run import RunConfig
 from p2pgan.data.images.arrays import ArrayPart
 from p2pgan.data.memory import hold
@@ -62,7 +63,7 @@ def _trained(name: str, device: str, more: dict[str, str]) -> tuple[Tensor, floa
     plan = prepare(with_settings(RunConfig(), settings), Path())
     cohort, trained = plan.cohort(plan.nodes), pair.generator.parameters
     if pair.sites:  # its warm-up would leave the discriminator out
-        cohort.vectors["D"][:, pair.discriminator.parameters] = 1
+        optional.site_steps.skip_warm_up(pair, cohort)
     before_P = cohort.vectors["G"][0, :trained].clone()
     cohort.train(_STEPS)
     change_P, start_s = (cohort.vectors["G"][0, :trained] - before_P).cpu(), time.perf_counter()

@@ -26,11 +26,8 @@ from p2pgan.gan.checkpoint import about_of, load
 from p2pgan.gan.cohort import Cohort, Inputs, game_of
 from p2pgan.gan.hardware import Hardware
 from p2pgan.gan.latents import LatentSource, LatentStreams
-from p2pgan.gan.losses import loss
-from p2pgan.gan.models import PROJECTED, is_mixture
-from p2pgan.gan.scoring import resnet
+from p2pgan.gan.models import is_mixture
 from p2pgan.gan.scoring.scores import Reference, Scores
-from p2pgan.gan.sites.groups import Groups
 from p2pgan.gan.stores import Store, Stores, StoreSettings, origin_of
 from p2pgan.gan.tasks import Task
 from p2pgan.run.batches import PrivacyCost, PrivateBatches, RealBatches, ShardBatches
@@ -266,28 +263,11 @@ class Experiment(RunPlan):
         if is_mixture(self.model.name):
             slots = [table.slot(node) for node in nodes]
             return optional.mixture_task.MixtureTask(slots, [*map(self._release, nodes)])
-        data, seed, backbone = self.lessons, self.config.seed, None
-        if self.model.name.startswith(PROJECTED):
-            weights = resnet.read_weights(resnet.fetched(resnet.WEIGHTS, self.model.name))
-            backbone = resnet.ResNetFeatures(weights, stream(0, EVERYONE, "scorer"))
-            backbone.requires_grad_(False).to(self.device)
-        labels, shape = data.labels * bool(self.model.classes), (table.shape[0], table.shape[2])
-        groups = [
-            Groups.of(data.images, labels, self.shards[node], shape, stream(seed, node, "clusters"))
-            for node in nodes
-        ]
-        # Each site whitens by its own images, so discriminators that are exchanged must do without.
-        exchanged = (*self.algorithm.mixed, *self.algorithm.swapped)
-        is_whitened = self.config.revision > 3 and "D" not in exchanged
-        return optional.site_task.SiteTask(
-            nodes=nodes,
-            groups=[one.to(self.device) for one in groups],
-            table=table,
-            loss=loss(self.config.train.loss),
-            backbone=backbone,
-            precision=self.config.train.precision,
-            images=data.images,
-            shards=[self.shards[node] for node in nodes] if is_whitened else (),
+        shards = {node: self.shards[node] for node in nodes}
+        data = optional.site_steps.Lessons(self.lessons.images, self.lessons.labels, shards)
+        sent = (*self.algorithm.mixed, *self.algorithm.swapped)
+        return optional.site_steps.site_task(
+            self.config, self.model, data, sent, table, self.device
         )
 
     def _release(self, node: str) -> Tensor:

@@ -20,8 +20,9 @@ from p2pgan.config.scorers import DISTANCE as DISTANCE
 from p2pgan.data.datasets import OWN, SITES
 from p2pgan.errors import OverlayError
 from p2pgan.gan.hardware import cores
-from p2pgan.gan.models import Model, model
+from p2pgan.gan.models import Model, _has_parts, model
 from p2pgan.gan.scoring.scores import Reference, Scores
+from p2pgan.gan.sites._parts import keeping_newest
 from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.gan.stores import packet_bytes
 from p2pgan.mixing.algorithms import Algorithm
@@ -210,9 +211,12 @@ class RunPlan(ABC):
         """Returns a context manager to wrap the mixing of received weights into `own_P`.
 
         Some generators store each site's image counts among their weights. Under robust
-        aggregation, the context lets each sender in `arrivals` change only its own counts. In all
-        other cases it does nothing.
+        aggregation, the context lets each sender in `arrivals` change only its own counts. If the
+        generator has a part for each site, it keeps the newest copy of each. In all other cases it
+        does nothing.
         """
+        if net == "G" and _has_parts(self.model.name):
+            return keeping_newest(own_P, arrivals.values(), self.model.sites)
         table = self.size_table if net == "G" else None
         return (
             nullcontext() if table is None or table.is_trusting else table.guarded(own_P, arrivals)

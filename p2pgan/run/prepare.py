@@ -20,7 +20,7 @@ from p2pgan.data.types import Indices
 from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import adam_of
 from p2pgan.gan.losses import loss
-from p2pgan.gan.models import USUAL_MODEL, Model, fitting_model, is_mixture, model
+from p2pgan.gan.models import USUAL_MODEL, Model, _has_parts, fitting_model, is_mixture, model
 from p2pgan.mixing.algorithms import Algorithm, algorithm
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
@@ -110,6 +110,9 @@ def prepare(
     )
     compatibility.check(resolved, clock, chosen)
     check_buffer(resolved, chosen)
+    if (is_mixture(pair.name) or _has_parts(pair.name)) and not chosen.is_pooled:
+        most, nodes = pair.sites[1], len(overlay.nodes)
+        check(nodes <= most, "--nodes", f"at most {most} nodes for the model `{pair.name}`", nodes)
     if config.privacy.is_on:
         resolved = _with_privacy(resolved, pair, images.dataset, shards)
     if has_secrets(config) and config.uses_labels and not _with_classes(asked).classes:
@@ -170,9 +173,6 @@ def _with_privacy(
     shards, as at a coordinator, `config` is returned unchanged.
     """
     check_privacy(config, pair)
-    if is_mixture(pair.name) and not algorithm(config.algorithm).is_pooled:
-        most, nodes = pair.sites[1], config.nodes or 0
-        check(nodes <= most, "--nodes", f"at most {most} nodes for the model `{pair.name}`", nodes)
     if not shards:
         return config
     check_unit(config, data)

@@ -14,7 +14,7 @@ from typing import Annotated, Final, Literal, NamedTuple
 import msgspec
 
 from p2pgan.errors import ConfigError, RemoteProtocolError
-from p2pgan.gan.models import is_mixture
+from p2pgan.gan.models import _has_parts, is_mixture
 from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.run._guarantee import Guarantee
 from p2pgan.study.signing import Count, Digest, Key, Name, Signed, Signer, decoded, digest_of
@@ -349,4 +349,4 @@ def _settings(text: str) -> dict[str, object]:
 
 def _room(model: str) -> int:
     """Returns the number of sites that the model with this name can hold."""
-    return int(model.rpartition("-x")[2]) if is_mixture(model) else SITES_MAX
+    return int(model.rpartition("-x")[2]) if is_mixture(model) or _has_parts(model) else SITES_MAX

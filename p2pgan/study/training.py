@@ -1,13 +1,18 @@
 """Trains a study's shared networks at one site, and keeps their running mean."""
 
+import builtins
 from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from functools import cached_property
 
 import torch
 from torch import Tensor
 
-from p2pgan.compression.codec import Codec
-from p2pgan.compression.formats import numbers, words
+from p2pgan.compression.codec import Codec, Part
+from p2pgan.compression.formats import Exact, numbers, words
 from p2pgan.gan.exports import plain_generator
+from p2pgan.gan.models import _has_parts
+from p2pgan.gan.sites._parts import Parts
 from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.gan.sites.task import SiteTask
 from p2pgan.node.saving import NodePlace
@@ -17,8 +22,40 @@ from p2pgan.seeds import stream
 from p2pgan.study.replica import Replica
 
 
+@dataclass(frozen=True)
+class _PartCodec(Codec):
+    """Encodes a change to a generator with a part for each site, which changes only one part."""
+
+    slots: int
+
+    @cached_property
+    def _of_one(self) -> Codec:
+        """The codec of a slot's number, that part's weights, and all ages and sizes."""
+        weights, *buffers = self.parts
+        one = Part(weights.values // self.slots, weights.format)
+        return Codec((Part(1, Exact()), one, *buffers))
+
+    @cached_property
+    def bytes(self) -> int:
+        return self._of_one.bytes
+
+    def to_bytes(self, values_E: Tensor) -> builtins.bytes:
+        weights, buffers = values_E.tensor_split([self.parts[0].values])
+        parts_SP = weights.view(self.slots, -1)
+        slot = parts_SP.abs().sum(1).argmax()
+        return self._of_one.to_bytes(torch.cat([slot[None].float(), parts_SP[slot], buffers]))
+
+    def from_bytes(self, data: builtins.bytes | memoryview) -> Tensor:
+        sizes = [part.values for part in self._of_one.parts]
+        slot, part_P, buffers = torch.split(self._of_one.from_bytes(data), sizes)
+        is_changed_S = torch.arange(self.slots) == slot
+        return torch.cat([torch.where(is_changed_S[:, None], part_P, 0).flatten(), buffers])
+
+
 def codec_of(plan: Experiment) -> Codec:
     """Returns the codec that compresses the weights of all shared networks as one flat tensor."""
+    if _has_parts(plan.model.name):
+        return _PartCodec(plan.codecs["G"].parts, plan.model.sites[1])
     return Codec(tuple(part for net in plan.algorithm.mixed for part in plan.codecs[net].parts))
 
 
@@ -63,12 +100,15 @@ class Means:
         """Returns the moving average of the generator's weights.
 
         If the generator is conditioned on the site, the image counts that it stores for removed
-        sites are set to 0, so that it generates no images like theirs.
+        sites are set to 0, so that it generates no images like theirs. So are their parts, if it
+        has any.
         """
         mean_P, table = self.at_last[""][1].clone(), self.table(replica)
         for site in replica.members.removed & table.slots.keys() if table else ():
             assert table is not None
             table.view(mean_P)[:, table.slot(site)] = 0
+            if _has_parts(self._plan.model.name):
+                Parts.of(mean_P, table.shape).weights_SP[table.slot(site)] = 0
         return mean_P
 
     def table(self, replica: Replica) -> SizeTable | None:
@@ -126,6 +166,8 @@ class SiteTrainer:
             task.rehearse(modules, iterations, plan.config.batch_size or 1, rng)
         losses = self.work.train(iterations)
         change_P = torch.cat(rows).cpu() - networks_P
+        if _has_parts(plan.model.name):  # a site changes only its own part
+            return change_P, losses
         weighted_P, generator = change_P / sites, plan.model.generator
         if plan.model.sites:
             # Each site writes its own part of the table of sizes, which is therefore not averaged.

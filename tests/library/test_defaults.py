@@ -71,8 +71,10 @@ def test_a_node_names_the_options_that_it_holds_back(tmp_path):
     scans = str(write_shaded(tmp_path / "scans", "dark"))
     assert advice(data=scans).endswith(": --set algorithm=gossip-sites")
     held = advice(data=scans, algorithm="gossip-sites")
-    assert held.endswith(": --set batch_size=6 --set exchange_every=32")
-    assert advice(data=scans, algorithm="gossip-sites", batch_size=6, exchange_every=32) == ""
+    assert ": --set model=parts-24-gray-x10 --set batch_size=6 --set exchange_every=320" in held
+    averaged = {"model": "projected-24-gray", "batch_size": 6, "exchange_every": 32}
+    assert advice(data=scans, algorithm="gossip-sites", **averaged) == ""
+    assert advice(data=scans, model="parts-24-gray-x10") == ""
     assignments = shlex.split(advice(algorithm="md-gan").partition(": ")[2])[1::2]
     followed = Sources({"algorithm": "md-gan"}, assignments=assignments).config()
     simulated = fresh(RunConfig(algorithm="md-gan"), NOTHING, "all nodes")

@@ -90,7 +90,10 @@ def test_the_model_fits_the_usual_image(tmp_path, size, color, model, site_model
     Image.new("L", (300, 300)).save(scans / "logo.png")
     (scans / "broken.png").write_bytes(b"no image")
     assert best("one node", data=str(scans))["model"] == model
-    assert best(dataset=f"sites:{tmp_path}")["model"] == site_model
+    assert best(dataset=f"sites:{tmp_path}", revision=4)["model"] == site_model
+    with_parts = site_model.replace("projected-", "parts-") + "-x1"
+    expected = with_parts if site_model.startswith("projected-") else site_model
+    assert best(dataset=f"sites:{tmp_path}")["model"] == expected
     assert best("one node", data=str(scans), algorithm="gossip-sites")["model"] == site_model
     assert best(dataset=f"sites:{tmp_path}", algorithm="gossip-swap")["model"] == model
     assert "model" not in best(data=str(scans), model="cnn-celeba")
@@ -98,7 +101,7 @@ def test_the_model_fits_the_usual_image(tmp_path, size, color, model, site_model
 
 def test_arrays_tell_their_size(tmp_path):
     np.save(tmp_path / "x.npy", np.full((6, 64, 64), 200, np.uint8))
-    assert best(data=str(tmp_path / "x.npy"))["model"] == "projected-64-gray"
+    assert best(data=str(tmp_path / "x.npy"))["model"] == "parts-64-gray-x10"
 
 
 def test_no_default_clashes_with_other_settings():

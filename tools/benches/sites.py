@@ -1,37 +1,38 @@
-"""The default model for 64 x 64 images, on one node, against the ceiling and two plain loops.
+"""The default model for 64 x 64 images, on one node, against the ceiling and a plain loop.
 
-    python -m tools.benches.sites [--compile | --daemon]
+    python -m tools.benches.sites
 
-The plain loops have the same networks and the hinge loss, but none of our augmentation, clusters
-or energy distance. The tuned one has autocast and channels-last. `--daemon` instead times a real
-daemon with one thread and with two.
+The plain loop has the same networks and losses. It uses `torch.optim.Adam` for both networks, lets
+autograd differentiate the whole frozen network, and updates the discriminator before the generator.
 """
 
-import sys
-import tempfile
 import time
 from collections.abc import Callable
-from functools import partial
 from pathlib import Path
 from statistics import median
 
 import numpy as np
 import torch
+from torch import Tensor
+from torch.nn import functional
 from torch.utils.flop_counter import FlopCounterMode
 
 from p2pgan.config.run import RunConfig
 from p2pgan.data.images.arrays import ArrayPart
 from p2pgan.data.memory import hold
 from p2pgan.gan.cohort import calls_on
-from p2pgan.gan.hardware import arithmetic, has_bfloat16
+from p2pgan.gan.hardware import has_bfloat16
 from p2pgan.gan.scoring import resnet
-from p2pgan.gan.sites.networks import SiteDiscriminator, new_generator
+from p2pgan.gan.sites._assembly import skip_warm_up
+from p2pgan.gan.sites._features import augmented, whitening
+from p2pgan.gan.sites._generator import new_parts
+from p2pgan.gan.sites._step import WEIGHTS, _distances, _Seen
+from p2pgan.gan.sites.networks import _LightDiscriminator
 from p2pgan.run.defaults import best_settings, with_settings
 from p2pgan.run.prepare import prepare
-from tools.benches import training_share
 from tools.benches.worker import convolution_gflops
 
-CPU, BATCH, STEPS = torch.device("cpu"), 6, 12
+CPU, BATCH, STEPS = torch.device("cpu"), 6, 32
 
 
 def ours(threads: int) -> Callable[[int], object]:
@@ -41,22 +42,30 @@ def ours(threads: int) -> Callable[[int], object]:
     config = with_settings(RunConfig(), given)
     plan = prepare(with_settings(config, best_settings(config, given, "all nodes", Path())), Path())
     cohort = plan.cohort(plan.nodes, threads=threads)
-    cohort.vectors["D"][:, plan.model.discriminator.parameters] = 1  # the warm-up is over
+    skip_warm_up(plan.model, cohort)
     return cohort.train
 
 
-def plain(*, is_tuned: bool, is_compiled: bool = False) -> Callable[[int], object]:
-    layout = torch.channels_last if is_tuned else torch.contiguous_format
+def plain() -> Callable[[int], object]:
     weights = resnet.read_weights(resnet.fetched(resnet.WEIGHTS, "bench"))
     frozen = resnet.ResNetFeatures(weights, np.random.default_rng(0)).requires_grad_(False)
-    frozen.to(memory_format=layout)  # type: ignore[call-overload]
-    frozen._scaled = lambda x: resnet.normalised(x).contiguous(memory_format=layout)  # type: ignore[assignment,method-assign]
-    maker, judge = new_generator(1, 64, 0), SiteDiscriminator(1, 1, is_projected=True)
-    adams = [torch.optim.Adam(net.parameters(), fused=True) for net in (judge, maker)]
-    stages, decode = (torch.compile(f) if is_compiled else f for f in (frozen.stages, maker.decode))
-    mode = partial(arithmetic, "bfloat16" if is_tuned else "float32", CPU)
+    maker, judge = new_parts(1, 64, 0, 1), _LightDiscriminator(1)
+    part = {name: one.detach().clone() for name, one in maker.tensors(maker.weights).items()}
+    trained = [one.requires_grad_() for name, one in part.items() if name != "codes"]
+    adams = [torch.optim.Adam(each, fused=True) for each in (judge.parameters(), trained)]
 
-    def descend(adam: torch.optim.Adam, terms: list[torch.Tensor]) -> None:
+    def stages(images: Tensor) -> list[Tensor]:
+        maps = functional.max_pool2d(frozen.first(resnet.normalised(images)), 3, 2, 1).relu()
+        return [fine := frozen.blocks[0](maps), frozen.blocks[2](fine)]
+
+    whitenings = [*map(whitening, stages(torch.rand(8, 1, 64, 64)))]
+
+    def seen(images: Tensor) -> _Seen:
+        maps = stages(images)
+        pairs = zip(maps, whitenings, strict=True)
+        return _Seen(maps, [functional.conv2d(one, *matrix) for one, matrix in pairs])
+
+    def descend(adam: torch.optim.Adam, terms: list[Tensor]) -> None:
         adam.zero_grad()
         loss = torch.stack([term.mean() for term in terms]).sum()
         torch.autograd.backward(loss, inputs=adam.param_groups[0]["params"])
@@ -65,45 +74,21 @@ def plain(*, is_tuned: bool, is_compiled: bool = False) -> Callable[[int], objec
     def train(steps: int) -> None:
         for _ in range(steps):
             noise, code = torch.randn(2, BATCH, 64)
-            with mode():
-                real, fake = stages(torch.rand(BATCH, 1, 64, 64)), stages(decode(noise, code))
-                terms = [(1 - one).relu() for one in judge(real, code)]
-                terms += [(1 + one).relu() for one in judge([f.detach() for f in fake], code)]
-            descend(adams[0], terms)
-            with mode():
-                terms = [-one for one in judge(fake, code)]
-            descend(adams[1], terms)
+            real, fake = torch.rand(BATCH, 1, 64, 64), maker.decode(part, noise, code)
+            (views,) = augmented(torch.stack([real, fake]), iter(torch.rand(3, 1, 1)))
+            of_real, of_fake = seen(views[0].detach()), seen(views[1])
+            terms = [(1 - one).relu() for one in judge(of_real.whitened, code)]
+            made = [maps.detach() for maps in of_fake.whitened]
+            descend(adams[0], terms + [(1 + one).relu() for one in judge(made, code)])
+            losses = _distances(real, fake, of_real, of_fake, BATCH)
+            terms = [WEIGHTS[name] * loss for name, loss in losses.items()]
+            descend(adams[1], terms + [-one for one in judge(of_fake.whitened, code)])
 
     return train
 
 
-def daemon(threads: int) -> float:
-    """Returns the iterations per second of a daemon that trains alone, after its warm-up."""
-    with tempfile.TemporaryDirectory() as folder:
-        images = np.random.default_rng(0).integers(256, size=(300, 64, 64), dtype=np.uint8)
-        np.savez(Path(folder, "site.npz"), images=images)
-        settings = {
-            "nodes": 1,
-            "dataset": f"sites:{folder}",
-            "model": "projected-64-gray",
-            "batch_size": BATCH,
-            "train": {"loss": "hinge", "precision": "bfloat16"},
-            "daemon": {"threads": threads},
-        }
-        workload = training_share.Workload(name="", settings=settings, iterations=340, skipped=280)
-        return training_share.run(workload, "gossip-sites", Path(folder)).wall
-
-
 def main() -> None:
-    if "--daemon" in sys.argv:
-        pairs = [(daemon(2), daemon(1)) for _ in range(3)]
-        told = ", ".join(f"{two:.1f} : {one:.1f}" for two, one in pairs)
-        print(f"two cores are {median(two / one for two, one in pairs):.2f} times as fast ({told})")
-        return
-    sides = {"ours": ours(1), "two cores": ours(2)}
-    sides |= {"usual loop": plain(is_tuned=False), "tuned loop": plain(is_tuned=True)}
-    if "--compile" in sys.argv:
-        sides["compiled loop"] = plain(is_tuned=True, is_compiled=True)
+    sides = {"ours": ours(1), "two cores": ours(2), "plain loop": plain()}
     rates: dict[str, list[float]] = {name: [] for name in sides}
     with calls_on(1):
         for _ in range(6):
@@ -114,7 +99,7 @@ def main() -> None:
         dtype = torch.bfloat16 if has_bfloat16(CPU) else torch.float32
         ceiling = convolution_gflops(dtype, 1)
         with FlopCounterMode(display=False) as counter:
-            sides["tuned loop"](1)
+            sides["plain loop"](1)
     rate = {name: median(each[1:]) for name, each in rates.items()}
     for name, own in rate.items():
         print(f"{name}: {own:.2f} iterations a second; ours is {rate['ours'] / own:.2f} times that")

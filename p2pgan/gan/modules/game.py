@@ -40,7 +40,9 @@ class Bound:
 
     def descend(self, loss: Tensor) -> None:
         """Takes one step of the node's optimizer on `loss`."""
-        gradients = torch.autograd.grad(loss, self.trained, materialize_grads=True)
+        self._step(torch.autograd.grad(loss, self.trained, materialize_grads=True))
+
+    def _step(self, gradients: Sequence[Tensor]) -> None:
         pairs = zip(self._entries, gradients, strict=False)
         with torch.inference_mode():
             self._player.step([entry.for_vector(g).contiguous()[None] for entry, g in pairs])

@@ -1,10 +1,13 @@
 """Distances between real and generated images, which a site model's generator minimizes."""
 
+from collections.abc import Sequence
 from typing import Final
 
 import torch
 from torch import Tensor
 from torch.nn import functional
+
+from p2pgan.gan.losses import Curve
 
 _USUAL_CONTRAST, _CONTRAST_FLOOR = 0.3, 0.03
 _ROUGHNESS_FLOOR: Final = 0.02
@@ -50,3 +53,8 @@ def roughness_distance(real: Tensor, fake: Tensor) -> Tensor:
     details = torch.cat([a + b - c - d, a - b + c - d, a - b - c + d], 1)  # Haar wavelets
     wanted, made = (_pooled(details.abs(), _PATCHES) + _ROUGHNESS_FLOOR).log().chunk(2)
     return (made - wanted).abs().mean()
+
+
+def total(curve: Curve, logits: Sequence[Tensor]) -> Tensor:
+    """Returns the sum over a discriminator's heads of the mean loss `curve` of their logits."""
+    return torch.stack([curve.value(of_head).mean() for of_head in logits]).sum()

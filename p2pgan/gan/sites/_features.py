@@ -3,21 +3,28 @@
 Shape letters: B batch, C H W image, M feature maps.
 """
 
+import itertools
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final
 
+import numpy as np
 import torch
 from torch import Tensor
 from torch.nn import functional
 
 from p2pgan.gan.convolutions import Products
 from p2pgan.gan.scoring import resnet
-from p2pgan.gan.sites.networks import VIEW
+from p2pgan.gan.sites.networks import VIEW, views_of
+from p2pgan.pixels import to_float
 
 _SCALES: Final = (0.29, 0.39, 0.4)
 """The factors that scale the pretrained network's three stages to a mean square of about 1."""
 
 _SHRINKAGE: Final = 0.05
 """The share of the mean variance that is added in every direction before whitening."""
+
+_WHITENING_BATCHES, _WHITENING_BATCH = 12, 8
+_ZOOM, _SHIFT = 0.4, 6
 
 
 class _FirstConvolution(torch.autograd.Function):
@@ -48,12 +55,23 @@ class Features:
 
     def __call__(self, images_BCHW: Tensor) -> list[Tensor]:
         """Returns the feature maps after each stage."""
+        stages = self._network._stages_after_first(self._first(images_BCHW))
+        return [maps * scale for maps, scale in zip(stages, _SCALES, strict=True)]
+
+    def light(self, images_BCHW: Tensor) -> list[Tensor]:
+        """Returns the feature maps of the first two stages, each without its second block.
+
+        That is a third of the whole network's arithmetic.
+        """
+        maps = functional.max_pool2d(self._first(images_BCHW), 3, stride=2, padding=1).relu()
+        fine = self._network.blocks[0](maps)
+        return [fine * _SCALES[0], self._network.blocks[2](fine) * _SCALES[1]]
+
+    def _first(self, images_BCHW: Tensor) -> Tensor:
         images_BCHW = images_BCHW.clone(memory_format=torch.channels_last)
         weight = self._weights[images_BCHW.shape[1]]
-        maps = _FirstConvolution.apply(images_BCHW, weight)  # type: ignore[no-untyped-call]
-        maps = (maps + self._bias).contiguous(memory_format=torch.channels_last)
-        stages = self._network._stages_after_first(maps)
-        return [maps * scale for maps, scale in zip(stages, _SCALES, strict=True)]
+        maps: Tensor = _FirstConvolution.apply(images_BCHW, weight)  # type: ignore[no-untyped-call]
+        return (maps + self._bias).contiguous(memory_format=torch.channels_last)
 
 
 def whitening(real_BMHW: Tensor) -> tuple[Tensor, Tensor]:
@@ -66,3 +84,41 @@ def whitening(real_BMHW: Tensor) -> tuple[Tensor, Tensor]:
     variances, axes = torch.linalg.eigh(rows.T.cov())
     matrix = axes * (variances + _SHRINKAGE * variances.mean() + 1e-4).rsqrt() @ axes.T
     return matrix[..., None, None].to(real_BMHW), (-matrix @ rows.mean(0)).to(real_BMHW)
+
+
+def fitted_whitening(
+    features: Callable[[Sequence[Tensor]], list[Tensor]],
+    images: np.ndarray,
+    shard: np.ndarray,
+    device: torch.device,
+) -> list[tuple[Tensor, Tensor]]:
+    """Returns the whitening of each of the `features`, from fixed views of a shard's images."""
+    places = np.linspace(0, len(shard) - 1, _WHITENING_BATCHES * _WHITENING_BATCH, dtype=int)
+    # Multiples of the golden ratio spread the zooms and crops evenly.
+    uniforms = (torch.full((1, 1), 0.618034 * number % 1) for number in itertools.count())
+    batches = []
+    for part in np.split(shard[places], _WHITENING_BATCHES):
+        real = torch.from_numpy(to_float(images[part])).to(device)
+        views = augmented(torch.unflatten(real, 0, (2, -1)), uniforms)
+        batches.append(features([view.flatten(0, 1) for view in views]))
+    return [whitening(torch.cat(maps)) for maps in zip(*batches, strict=True)]
+
+
+def augmented(images: Tensor, uniforms: Iterator[Tensor]) -> list[Tensor]:
+    """Returns randomly zoomed and shifted views of some batches of images `(N, B, C, H, W)`.
+
+    All batches get the same transformation. The first view shows most of the image, resized. Large
+    images get a second view, a crop at full resolution. Without augmentation the generator finds
+    patterns that fool the discriminator's frozen feature network without looking real.
+    """
+    views, side = [], images.shape[-1]
+    for number in range(views_of(side)):
+        zoom, down, across = (float(next(uniforms)[0, 0]) for _ in range(3))
+        wanted, whole = side if number else int(VIEW * (1 + _ZOOM * zoom)), images.flatten(0, 1)
+        if wanted != side:
+            whole = functional.interpolate(whole, wanted, mode="bilinear", antialias=wanted < side)
+        padded = functional.pad(whole, [_SHIFT] * 4, mode="reflect")
+        top, left = (int(share * (wanted + 2 * _SHIFT - VIEW + 1)) for share in (down, across))
+        crop = padded[..., top : top + VIEW, left : left + VIEW]
+        views.append(torch.unflatten(crop, 0, images.shape[:2]))
+    return views

@@ -4,10 +4,10 @@ Shape letters: M images, D values of a thumbnail, K classes, S slots, J clusters
 """
 
 import hashlib
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 import numpy as np
 import torch
@@ -25,6 +25,9 @@ _AT_ONCE: Final = 100
 
 _CLUSTER_USUAL, _CLUSTER_MIN = 100, 16
 """The target and the minimum number of images per cluster. A smaller cluster would leak them."""
+
+_CLUSTER_NARROW: Final = 24
+"""The target number of images per cluster in the `parts-` models."""
 
 _AXES: Final = 24
 _SIZE_UNIT: Final = 10_000
@@ -56,6 +59,8 @@ class Groups:
         shard: np.ndarray,
         shape_KJ: tuple[int, int],
         rng: np.random.Generator,
+        *,
+        _clustering: Callable[[Tensor, int], list[Tensor]] | None = None,
     ) -> "Groups":
         """Clusters the uint8 images whose indices are in `shard`, separately for each class.
 
@@ -69,7 +74,7 @@ class Groups:
             fitted = places[:_CLUSTERED_MAX]
             parts = np.split(fitted, range(_AT_ONCE, len(fitted), _AT_ONCE))
             x_MD = torch.cat([_thumbnails(torch.from_numpy(to_float(images[p]))) for p in parts])
-            for cluster, own_MD in enumerate(_clusters(x_MD, shape_KJ[1])):
+            for cluster, own_MD in enumerate((_clustering or _clusters)(x_MD, shape_KJ[1])):
                 centres[label, cluster] = centre_D = own_MD.mean(0)
                 sizes[label, cluster] = len(own_MD) * len(places) / len(x_MD)
                 _, spread, rows = torch.linalg.svd(own_MD - centre_D, full_matrices=False)
@@ -112,6 +117,43 @@ def _clusters(x_MD: Tensor, most: int) -> list[Tensor]:
                 return members
             members.pop()
         centres_JD = torch.stack([own.mean(0) for own in members])
+
+
+def _narrow_clusters(x_MD: Tensor, most: int) -> list[Tensor]:
+    """Halves clusters until there are `most`, or one for every `_CLUSTER_NARROW` rows of `x_MD`.
+
+    The cluster whose halves lower the squared error most is halved first. A small site thus gets a
+    cluster for each kind of its images, where one cluster would blend them.
+    """
+    halvings = [_halving(x_MD)]
+    while len(halvings) < min(most, len(x_MD) // _CLUSTER_NARROW):
+        halvings.sort(key=lambda halving: halving.gain)
+        if not halvings[-1].gain:
+            break
+        halvings += map(_halving, halvings.pop().halves)
+    return [halving.whole_MD for halving in halvings]
+
+
+class _Halving(NamedTuple):
+    whole_MD: Tensor
+    halves: tuple[Tensor, ...] = ()
+    gain: float = 0.0
+    """How much the squared error of the halves is below that of the whole."""
+
+
+def _halving(x_MD: Tensor) -> _Halving:
+    """Runs 2-means on the rows of `x_MD`, such that each half keeps `_CLUSTER_MIN` rows."""
+    count, offsets_MD = len(x_MD), x_MD - x_MD.mean(0)
+    if count < 2 * _CLUSTER_MIN:
+        return _Halving(x_MD)
+    direction_D = torch.linalg.svd(offsets_MD, full_matrices=False).Vh[0]
+    cuts = torch.arange(_CLUSTER_MIN, count - _CLUSTER_MIN + 1)
+    for _ in range(4):
+        along_M, order_M = (offsets_MD @ direction_D).sort(stable=True)
+        gains = along_M.cumsum(0)[cuts - 1] ** 2 * count / (cuts * (count - cuts))
+        lower, upper = x_MD[order_M].tensor_split([int(cuts[gains.argmax()])])
+        direction_D = functional.normalize(upper.mean(0) - lower.mean(0), dim=0)
+    return _Halving(x_MD, (lower, upper), float(gains.max()))
 
 
 @dataclass(frozen=True)

@@ -177,3 +177,16 @@ class SiteDiscriminator(nn.Module):
     def forward(self, features: Sequence[Tensor], code: Tensor) -> list[Tensor]:
         """Returns the logits `(B, patches)` of each head."""
         return [head(maps, code) for head, maps in zip(self.heads, features, strict=True)]
+
+
+class _LightDiscriminator(nn.Module):
+    """The discriminator of the `parts-` models: heads on two stages of the frozen network."""
+
+    def __init__(self, views: int) -> None:
+        super().__init__()
+        of_view = [[64, _WIDTH, _WIDTH], [128, _WIDTH]]
+        self.heads = nn.ModuleList(_Head(widths) for widths in of_view * views)
+
+    def forward(self, features: Sequence[Tensor], code: Tensor) -> list[Tensor]:
+        """Returns the logits `(B, patches)` of each head."""
+        return [head(maps, code) for head, maps in zip(self.heads, features, strict=True)]

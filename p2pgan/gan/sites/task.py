@@ -1,4 +1,4 @@
-"""The training step of the site models, with ordinary modules and autograd.
+"""The training steps of the `projected-` and `pixel-` models, whose generator all sites average.
 
 A node begins with a short warm-up, in which the generator learns the rough look of each group by
 regression on pixels: each real image is *paired* with a latent that describes it. After that, the
@@ -9,9 +9,8 @@ shrinking share of each batch.
 Shape letters: B batch, C H W image, A axes of a cluster.
 """
 
-import itertools
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Final, cast
@@ -23,15 +22,14 @@ from torch.nn import functional
 
 from p2pgan import optional
 from p2pgan.gan.hardware import arithmetic, has_bfloat16
-from p2pgan.gan.losses import Curve, Loss
+from p2pgan.gan.losses import Loss
 from p2pgan.gan.scoring import resnet
-from p2pgan.gan.sites._distances import energy_distance, relative_errors, roughness_distance
-from p2pgan.gan.sites._features import Features, whitening
+from p2pgan.gan.sites._distances import energy_distance, relative_errors, roughness_distance, total
+from p2pgan.gan.sites._features import Features, augmented, fitted_whitening
 from p2pgan.gan.sites.groups import Groups, SizeTable
-from p2pgan.gan.sites.networks import VIEW, SiteDiscriminator, SiteGenerator, views_of
+from p2pgan.gan.sites.networks import SiteDiscriminator, SiteGenerator
 from p2pgan.gan.tasks import Losses
 from p2pgan.gan.training_step import Block, Feed
-from p2pgan.pixels import to_float
 
 _WARM_UP: Final = 256
 """The number of warm-up iterations. It is a power of two, so its fractions add up exactly."""
@@ -46,10 +44,8 @@ the long run they would teach the generator its images by heart."""
 _BASIC_AXES: Final = 12
 """The number of coordinates that describe an image in the basic step; see `SiteTask.shards`."""
 
-_WHITENING_BATCHES, _WHITENING_BATCH = 12, 8
 _WARM_UP_WEIGHT, _PAIR_WEIGHT, _ROUGHNESS_WEIGHT = 20.0, 40.0, 15.0
 _ENERGY_WEIGHT, _LESSON_WEIGHT = 15.0, 60.0
-_ZOOM, _SHIFT = 0.4, 6
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -121,8 +117,13 @@ class SiteTask:
         return Features(self.backbone)
 
     @property
+    def _is_whitened(self) -> bool:
+        """Whether nodes take the whitened step, and not the basic one."""
+        return bool(self.shards)
+
+    @property
     def _warm_up(self) -> int:
-        return _WARM_UP if self.shards else _WARM_UP // 2
+        return _WARM_UP if self._is_whitened else _WARM_UP // 2
 
     def _iterate(
         self,
@@ -149,18 +150,18 @@ class SiteTask:
         code = generator.code((labels * slots + slot) * per_slot + clusters)
         # The first latents of a paired image tell roughly where it lies in its cluster.
         paired = self._paired(index, step, len(real))
-        places_BA = places_BA[:paired, : None if self.shards else _BASIC_AXES]
+        places_BA = places_BA[:paired, : None if self._is_whitened else _BASIC_AXES]
         share_BA, along_BA = _PLACE_SHARE * (places_BA != 0), noise[:paired, : places_BA.shape[1]]
         along_BA.mul_((1 - share_BA**2).sqrt()).add_(share_BA * places_BA)
         with arithmetic(self.precision, real.device):
             fake = generator.decode(noise, code)
-        errors = relative_errors(real, fake) if self.shards else fake - real
+        errors = relative_errors(real, fake) if self._is_whitened else fake - real
         if step < 0:
             discriminator.warmth.add_(1 / self._warm_up)
             loss_d, loss_g = real.new_zeros(()), _WARM_UP_WEIGHT * errors.abs().mean()
         else:
             loss_d, loss_g = self._play(block, feed, (index, judged_by), (real, fake), code)
-        if step >= 0 and self.shards:
+        if step >= 0 and self._is_whitened:
             loss_g = loss_g + _ROUGHNESS_WEIGHT * roughness_distance(real, fake)
             lengths = torch.linalg.vector_norm(errors[:paired].flatten(1), dim=1)
             loss_g = loss_g + _PAIR_WEIGHT * lengths.sum() / (len(real) * real[0].numel() ** 0.5)
@@ -183,7 +184,7 @@ class SiteTask:
         """Returns how many images of a batch the generator must reproduce in this step."""
         if step < 0:
             return batch
-        if not self.shards:
+        if not self._is_whitened:
             return 0
         passes = step * batch / len(self.shards[index])
         return max(0, math.ceil(batch * (1 - passes / _PAIRED_PASSES)))
@@ -204,19 +205,19 @@ class SiteTask:
         if (ada := block.augmenter) is not None:
             shown = torch.cat([ada.draw(one, feed.proportions)(one) for one in shown[:, None]])
         with arithmetic(self.precision, code.device):
-            views = _augmented(shown, feed.host_proportions or feed.proportions)
+            views = augmented(shown, feed.host_proportions or feed.proportions)
             real = self._features([view[0].detach() for view in views])
             fake = self._features([view[1] for view in views])
             seen_real, seen_fake = (self._whitened(index, maps) for maps in (real, fake))
             both = [torch.cat([a, b.detach()]) for a, b in zip(seen_real, seen_fake, strict=True)]
             logits = judge.module(both, code.repeat(2, 1))
-        loss_d = _total(self.loss.real, [each[:count] for each in logits])
-        loss_d = loss_d + _total(self.loss.fake, [each[count:] for each in logits])
+        loss_d = total(self.loss.real, [each[:count] for each in logits])
+        loss_d = loss_d + total(self.loss.fake, [each[count:] for each in logits])
         judge.descend(loss_d)
         if ada is not None:
             ada.adapt(torch.cat(logits, 1)[:count].detach().mean(1)[None])
         with arithmetic(self.precision, code.device):
-            loss_g = _total(self.loss.fooling, judge.module(seen_fake, code))
+            loss_g = total(self.loss.fooling, judge.module(seen_fake, code))
         loss_g = loss_g + _ENERGY_WEIGHT * energy_distance(*images, 16)
         for pair in zip(real, fake, strict=True) if self.backbone else ():
             loss_g = loss_g + _ENERGY_WEIGHT * energy_distance(*pair, 4) / len(views)
@@ -230,46 +231,11 @@ class SiteTask:
 
     def _whitened(self, index: int, features: list[Tensor]) -> list[Tensor]:
         """Whitens features by the statistics of a node's own images, which it never sends."""
-        if self.backbone is None or not self.shards:
+        if self.backbone is None or not self._is_whitened:
             return features
         if index not in self._whitenings:
-            self._whitenings[index] = self._fit_whitening(self.shards[index], features[0].device)
+            self._whitenings[index] = fitted_whitening(
+                self._features, self.images, self.shards[index], features[0].device
+            )
         pairs = zip(features, self._whitenings[index], strict=True)
         return [functional.conv2d(maps, *weights) for maps, weights in pairs]
-
-    def _fit_whitening(
-        self, shard: np.ndarray, device: torch.device
-    ) -> list[tuple[Tensor, Tensor]]:
-        """Returns the whitening of each stage's features, from fixed views of a shard."""
-        places = np.linspace(0, len(shard) - 1, _WHITENING_BATCHES * _WHITENING_BATCH, dtype=int)
-        # Multiples of the golden ratio spread the zooms and crops evenly.
-        uniforms = (torch.full((1, 1), 0.618034 * number % 1) for number in itertools.count())
-        batches = []
-        for part in np.split(shard[places], _WHITENING_BATCHES):
-            real = torch.from_numpy(to_float(self.images[part])).to(device)
-            views = _augmented(torch.unflatten(real, 0, (2, -1)), uniforms)
-            batches.append(self._features([view.flatten(0, 1) for view in views]))
-        return [whitening(torch.cat(maps)) for maps in zip(*batches, strict=True)]
-
-
-def _total(curve: Curve, logits: Sequence[Tensor]) -> Tensor:
-    return torch.stack([curve.value(of_head).mean() for of_head in logits]).sum()
-
-
-def _augmented(images: Tensor, uniforms: Iterator[Tensor]) -> list[Tensor]:
-    """Returns randomly zoomed and shifted views of real and generated images `(2, B, C, H, W)`.
-
-    Both batches get the same transformation. The first view shows most of the image, resized. Large
-    images get a second view, a crop at full resolution. Without augmentation the generator finds
-    patterns that fool the discriminator's frozen feature network without looking real.
-    """
-    views, side = [], images.shape[-1]
-    for number in range(views_of(side)):
-        zoom, down, across = (float(next(uniforms)[0, 0]) for _ in range(3))
-        wanted, whole = side if number else int(VIEW * (1 + _ZOOM * zoom)), images.flatten(0, 1)
-        if wanted != side:
-            whole = functional.interpolate(whole, wanted, mode="bilinear", antialias=wanted < side)
-        padded = functional.pad(whole, [_SHIFT] * 4, mode="reflect")
-        top, left = (int(share * (wanted + 2 * _SHIFT - VIEW + 1)) for share in (down, across))
-        views.append(torch.unflatten(padded[..., top : top + VIEW, left : left + VIEW], 0, (2, -1)))
-    return views

@@ -24,11 +24,12 @@ from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import ConfigError, DataError, RecordError
 from p2pgan.files import made_whole
 from p2pgan.gan.exports import encode, plain_generator, usage
-from p2pgan.gan.models import Model, is_mixture
+from p2pgan.gan.models import Model, _has_parts, is_mixture
 from p2pgan.gan.modules.task import has
 from p2pgan.gan.privacy import epsilon
 from p2pgan.gan.sampler import Sampler, Shares, even_shares, unknown_classes
 from p2pgan.gan.scoring.quality import Copies
+from p2pgan.gan.sites._parts import Parts
 from p2pgan.record.rundir import records_of, to_json
 from p2pgan.record.schema import Scores
 from p2pgan.run import _guarantee
@@ -147,7 +148,7 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
         message = "a `Task` without a `sample` method cannot be exported in this format"
         raise ConfigError(message=message, at=str(out), hint="export it as a `.safetensors` file")
     vector_P = checkpoint.generator
-    if is_mixture(run.model.name):
+    if is_mixture(run.model.name) or _has_parts(run.model.name):
         vector_P = _without_order(run.model, vector_P)
     generator = plain_generator(run.model, vector_P, conditional=config.train.conditional)
     names = run.class_names
@@ -202,11 +203,19 @@ def digest_of(generator_P: Tensor) -> str:
 
 
 def _without_order(model: Model, vector_P: Tensor) -> Tensor:
-    """Returns a mixture's weights with the same components, in a neutral form.
+    """Returns weights with the same parts or components, in a neutral form.
 
-    The averaging weights are divided out, and the sites' slots are sorted by their content.
+    The sites' slots are sorted by their content. A part's age is dropped, and a mixture's averaging
+    weights are divided out.
     """
     slots, sorted_P = model.sites[1], vector_P.clone()
+    if _has_parts(model.name):
+        weights_SP, ages_S, sizes_KSJ = Parts.of(sorted_P, model.sites)
+        order = sorted(range(slots), key=lambda slot: digest_of(weights_SP[slot]))
+        weights_SP.copy_(weights_SP[order])
+        sizes_KSJ.copy_(sizes_KSJ[:, order])
+        ages_S.zero_()
+        return sorted_P
     rows = optional.mixture.MixtureGenerator.rows_of(model.classes, slots)
     table = sorted_P[model.generator.parameters :].view(slots, rows, -1)
     table /= table[..., :1].where(table[..., :1] > 0, 1)
@@ -223,7 +232,7 @@ def _has_named_nodes(run: Run) -> bool:
 def _slots_follow_names(run: Run) -> bool:
     """Whether the generator keeps each site's part in a slot that was hashed from its name.
 
-    Sorting a mixture's slots does not undo that, because the digest confirms a guessed order.
+    Sorting the slots does not undo that, because the digest confirms a guessed order.
     """
     if not run.model.sites:
         return False

@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 import torch
 
-from p2pgan.gan.sites.groups import Groups, SizeTable
+from p2pgan.gan.sites.groups import Groups, SizeTable, _narrow_clusters
 from p2pgan.pixels import to_float
 
 
@@ -56,3 +56,16 @@ def test_under_a_robust_rule_a_sender_sets_its_own_slot_alone():
     sizes = table.view(own)[0]
     assert sizes[table.slot("own")].tolist() == [0.75, 0.25]
     assert float(sizes.sum()) == 2
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_narrow_clusters_part_the_kinds_of_a_small_site_but_hide_each_image(seed):
+    rng = np.random.default_rng(seed)
+    kinds = rng.permutation(np.repeat(np.arange(4), rng.integers(26, 40, 4)))
+    rows = torch.from_numpy(np.eye(4, 20)[kinds] + 0.05 * rng.normal(size=(len(kinds), 20)))
+    clusters = _narrow_clusters(rows, 32)
+    assert sum(map(len, clusters)) == len(rows)
+    assert min(map(len, clusters)) >= 16
+    assert all(len(set(own.argmax(1).tolist())) == 1 for own in clusters)
+    assert len(_narrow_clusters(rows, 3)) == 3
+    assert len(_narrow_clusters(torch.ones(100, 20).double(), 32)) == 1

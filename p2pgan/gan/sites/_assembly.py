@@ -1,0 +1,116 @@
+"""Chooses and assembles the training step of a site model.
+
+| step | models | revisions | what sets it apart |
+| --- | --- | --- | --- |
+| `parts` | `parts-` | 5 | a part for each site, narrow groups, Shampoo, a light frozen network |
+| `whitened` | `projected-`, `pixel-` | 4, 5 | one averaged generator, pairs, whitened features |
+| `basic` | `projected-`, `pixel-` | up to 3 | half the warm-up, and only two losses after it |
+
+Each site whitens by its own images, so a run that exchanges discriminators takes the basic step.
+The first step is in `_step.py`, and the other two are in `task.py`.
+"""
+
+from collections.abc import Collection, Mapping
+from typing import Literal, NamedTuple, cast
+
+import numpy as np
+import torch
+
+from p2pgan.config.run import RunConfig
+from p2pgan.gan.cohort import Cohort, adam_of
+from p2pgan.gan.hardware import has_bfloat16
+from p2pgan.gan.losses import loss
+from p2pgan.gan.models import PIXEL, Model, _has_parts
+from p2pgan.gan.modules.network import ModuleNetwork
+from p2pgan.gan.scoring import resnet
+from p2pgan.gan.sites._features import Features
+from p2pgan.gan.sites._generator import PartsGenerator
+from p2pgan.gan.sites._parts import AGE_UNIT, Parts
+from p2pgan.gan.sites._step import WARM_UP, PartsTask
+from p2pgan.gan.sites.groups import Groups, SizeTable, _narrow_clusters
+from p2pgan.gan.sites.task import SiteTask
+from p2pgan.gan.tasks import Task
+from p2pgan.seeds import EVERYONE, stream
+from p2pgan.types import Net
+
+
+class Lessons(NamedTuple):
+    """The uint8 images and their labels, and each node's indices into them."""
+
+    images: np.ndarray
+    labels: np.ndarray
+    shards: Mapping[str, np.ndarray]
+
+
+def _step_name(config: RunConfig, sent: Collection[Net]) -> Literal["parts", "whitened", "basic"]:
+    """Returns which step of the table above a run takes."""
+    if _has_parts(config.model):
+        return "parts"
+    return "whitened" if config.revision > 3 and "D" not in sent else "basic"
+
+
+def site_task(
+    config: RunConfig,
+    model: Model,
+    data: Lessons,
+    sent: Collection[Net],
+    table: SizeTable,
+    device: torch.device,
+) -> Task:
+    """Returns the task that trains the nodes of `data`, which exchange the networks `sent`."""
+    step, shards, precision = _step_name(config, sent), data.shards, config.train.precision
+    labels, shape = data.labels * bool(model.classes), (table.shape[0], table.shape[2])
+    groups = [
+        Groups.of(
+            data.images,
+            labels,
+            shard,
+            shape,
+            stream(config.seed, node, "clusters"),
+            _clustering=_narrow_clusters if step == "parts" else None,
+        ).to(device)
+        for node, shard in shards.items()
+    ]
+    backbone = None if model.name.startswith(PIXEL) else _backbone(model.name, device)
+    if step != "parts":
+        return SiteTask(
+            nodes=[*shards],
+            groups=groups,
+            table=table,
+            loss=loss(config.train.loss),
+            backbone=backbone,
+            precision=precision,
+            images=data.images,
+            shards=[*shards.values()] if step == "whitened" else (),
+        )
+    assert backbone is not None
+    if precision == "bfloat16" and has_bfloat16(device):
+        backbone.bfloat16()  # once, and not in every pass
+    (layer,) = cast(ModuleNetwork, model.generator).layers
+    return PartsTask(
+        nodes=[*shards],
+        groups=groups,
+        shards=[*shards.values()],
+        images=data.images,
+        generator=cast(PartsGenerator, layer.module),
+        table=table,
+        frozen=Features(backbone),
+        loss=loss(config.train.loss),
+        rate=adam_of(config.train, model, "G").learning_rate,
+        precision=precision,
+    )
+
+
+def skip_warm_up(model: Model, cohort: Cohort) -> None:
+    """Marks the warm-up of a new cohort as done, for trials that measure the step after it."""
+    if _has_parts(model.name):
+        for vector_V in cohort.vectors["G"]:
+            Parts.of(vector_V, model.sites).ages_S.clamp_(min=WARM_UP / AGE_UNIT)
+    else:
+        cohort.vectors["D"][:, model.discriminator.parameters] = 1
+
+
+def _backbone(model: str, device: torch.device) -> resnet.ResNetFeatures:
+    weights = resnet.read_weights(resnet.fetched(resnet.WEIGHTS, model))
+    backbone = resnet.ResNetFeatures(weights, stream(0, EVERYONE, "scorer"))
+    return backbone.requires_grad_(False).to(device)

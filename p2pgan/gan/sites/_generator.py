@@ -1,0 +1,155 @@
+"""The generator of the `parts-` models: a small network for each site, in one module.
+
+Shape letters: B batch, Z latent, C H W image, K classes, S slots, J clusters, P values of a part.
+"""
+
+import math
+
+import torch
+from torch import Tensor, nn
+from torch.nn import functional
+
+
+class PartsGenerator(nn.Module):
+    """A generator that consists of one small network (part) for each data owner (site).
+
+    For each image it picks a group of similar training images, in proportion to the groups' sizes.
+    The part of that group's site then makes the image.
+    """
+
+    # An export holds the source of this class, so it may use nothing but `math` and PyTorch.
+    CHOOSERS, NOISE, CODE, STYLE = 4, 64, 64, 128
+    """The latent values that choose the group, those that vary the image, the size of a group's
+    code, and the size of the hidden layer that all stages read."""
+
+    def __init__(self, channels: int, side: int, classes: int, slots: int) -> None:
+        super().__init__()
+        self.side, self.classes, self.slots = side, classes, slots
+        doublings = max(2, round(math.log2(side / 4)))
+        self.start = math.ceil(side / 2**doublings)
+        self.widths = [96, 96, 48, 24, 16, 8][:doublings]
+        rows = max(1, classes)
+        clusters = max(2, min(32, 128 // rows))
+        self.shapes = self.layout(channels) | {"codes": (rows * clusters, self.CODE)}
+        """The names and shapes of a part's tensors, in the order of its values."""
+        self.weights = nn.Parameter(torch.zeros(slots * sum(map(math.prod, self.shapes.values()))))
+        """The values of all parts, one part after the other."""
+        self.ages = nn.Buffer(torch.zeros(slots))
+        """How long each part has trained, in units of 65,536 iterations."""
+        self.sizes = nn.Buffer(torch.zeros(rows, slots, clusters))
+        """How many images each group has, `(K, S, J)`."""
+
+    def layout(self, channels: int) -> dict[str, tuple[int, ...]]:
+        """Returns the shapes of a part's trained tensors. Channels are their last dimension."""
+        widths, pixels = self.widths, 4 * channels
+        shapes: dict[str, tuple[int, ...]] = {
+            "style": (self.STYLE, self.NOISE + self.CODE),
+            "style.bias": (self.STYLE,),
+            "first": (self.start**2, widths[0], self.STYLE),
+            "first.bias": (self.start**2 * widths[0],),
+            "film": (2 * sum(widths), self.STYLE),
+            "film.bias": (2 * sum(widths),),
+        }
+        for stage, width in enumerate(widths):
+            shapes[f"place{stage}.bias"] = (self.start * 2**stage, self.start * 2**stage, width)
+            if stage + 1 < len(widths):
+                shapes[f"up{stage}"] = (width, 4, 4, widths[stage + 1])
+                shapes[f"up{stage}.bias"] = (widths[stage + 1],)
+            kernel = 1 if stage + 1 < len(widths) else 3
+            shapes[f"out{stage}"] = (pixels, kernel, kernel, width)
+            shapes[f"out{stage}.bias"] = (pixels,)
+        return shapes
+
+    def tensors(self, part_P: Tensor) -> dict[str, Tensor]:
+        """Returns named views of the values of one part."""
+        pieces = torch.split(part_P, [math.prod(shape) for shape in self.shapes.values()])
+        pairs = zip(self.shapes.items(), pieces, strict=True)
+        return {name: piece.view(shape) for (name, shape), piece in pairs}
+
+    def forward(self, latents: Tensor) -> Tensor:
+        """Generates images from Gaussian latents `(B, Z)`. With classes, the last K values of a
+        latent are a one-hot class, or zeros for any class."""
+        noise = latents[:, self.CHOOSERS : self.CHOOSERS + self.NOISE]
+        slots, groups = self.groups(latents)
+        channels = self.shapes["out0"][0] // 4
+        images = noise.new_zeros(noise.shape[0], channels, self.side, self.side)
+        for slot, part_P in enumerate(self.weights.view(self.slots, -1)):
+            part, is_chosen = self.tensors(part_P), slots == slot
+            if torch.compiler.is_compiling():  # a graph cannot branch, so all parts run
+                made = self.decode(part, noise, part["codes"][groups])
+                images = torch.where(is_chosen[:, None, None, None], made, images)
+            elif is_chosen.any():
+                made = self.decode(part, noise[is_chosen], part["codes"][groups[is_chosen]])
+                images[is_chosen] = made.to(images.dtype)
+        return images
+
+    def groups(self, latents: Tensor) -> tuple[Tensor, Tensor]:
+        """Picks a group for each latent, whose first values serve as the random numbers.
+
+        Returns the slot of each group's site, and the row of its code in that site's part.
+        """
+        # An angle is uniform, and stays the same when latents are scaled.
+        turns = torch.atan2(latents[:, 0:2], latents[:, 2:4]) / (2 * math.pi) + 0.5
+        sizes, clusters = self.sizes.flatten(1).clamp(min=0), self.sizes.shape[2]
+        labels = self.pick(sizes.sum(1)[None], turns[:, 0])
+        if self.classes:
+            asked = latents[:, -self.classes :]
+            labels = torch.where(asked.sum(1) > 0, asked.argmax(1), labels)
+        picked = self.pick(sizes[labels], turns[:, 1])
+        return picked // clusters, labels * clusters + picked % clusters
+
+    def pick(self, weights: Tensor, turns: Tensor) -> Tensor:
+        """Samples an index in proportion to `weights` for each uniform number in `turns`."""
+        sums = weights.cumsum(1)
+        return (sums < turns.clamp(1e-6, 1 - 1e-6)[:, None] * sums[:, -1:]).sum(1)
+
+    def decode(self, part: dict[str, Tensor], noise: Tensor, code: Tensor) -> Tensor:
+        """Generates images `(B, C, H, W)` in [-1, 1] with the tensors of one part.
+
+        Each stage adds its own details to the enlarged image of the stage before it.
+        """
+        style = functional.linear(torch.cat([noise, code], 1), part["style"], part["style.bias"])
+        style = functional.leaky_relu(style, 0.2)
+        maps = functional.linear(style, part["first"].flatten(0, 1), part["first.bias"])
+        maps = torch.unflatten(maps, 1, (self.start, self.start, -1))
+        films = functional.linear(style, part["film"], part["film.bias"])[:, None, None]
+        images: Tensor = maps.new_zeros(())
+        for stage, film in enumerate(torch.split(films, [2 * width for width in self.widths], 3)):
+            scale, shift = film.chunk(2, 3)
+            maps = functional.layer_norm(maps, maps.shape[3:])
+            maps = maps.add(part[f"place{stage}.bias"], alpha=3)
+            maps = functional.silu(torch.addcmul(shift, maps, 1 + scale)).permute(0, 3, 1, 2)
+            out = part[f"out{stage}"].permute(0, 3, 1, 2)
+            details = functional.conv2d(maps, out, part[f"out{stage}.bias"], 1, out.shape[2] // 2)
+            images = images + functional.pixel_shuffle(details, 2)
+            if stage + 1 < len(self.widths):
+                images = functional.interpolate(images, scale_factor=2.0, mode="bilinear")
+                up = part[f"up{stage}"].permute(0, 3, 1, 2)
+                maps = functional.conv_transpose2d(maps, up, part[f"up{stage}.bias"], 2, 1)
+                maps = maps.permute(0, 2, 3, 1)
+        return images[..., : self.side, : self.side].float().tanh()
+
+
+@torch.no_grad()
+def new_parts(channels: int, side: int, classes: int, slots: int) -> PartsGenerator:
+    """Builds a generator whose parts all start from the same random weights.
+
+    Its layers start with smooth upsampling, which avoids checkerboard artifacts.
+    """
+    generator = PartsGenerator(channels, side, classes, slots)
+    parts_SP = generator.weights.view(slots, -1)
+    part, last = generator.tensors(parts_SP[0]), len(generator.widths) - 1
+    for name in ("style", "style.bias", "first", "first.bias"):
+        part[name].uniform_(-(generator.STYLE**-0.5), generator.STYLE**-0.5)
+    line = torch.tensor([1.0, 3.0, 3.0, 1.0])
+    for stage in range(last):
+        up = part[f"up{stage}"]
+        inputs, _, _, outputs = up.shape
+        mixing = torch.empty(inputs, 1, 1, outputs).normal_(std=0.5 / math.sqrt(inputs))
+        up.uniform_(-0.3, 0.3).div_(math.sqrt(16 * outputs))
+        up.add_(mixing * torch.outer(line, line)[..., None] / 16)
+    out = part[f"out{last}"]
+    filters = torch.empty(channels, *out.shape[1:]).uniform_(-0.5, 0.5) / math.sqrt(out[0].numel())
+    out.copy_(filters.repeat_interleave(4, 0))
+    parts_SP[1:] = parts_SP[0]
+    return generator

@@ -1,0 +1,49 @@
+"""Of the copies of a site's part, the newest reaches every node."""
+
+import numpy as np
+import pytest
+import torch
+
+from p2pgan.gan.models import model
+from p2pgan.gan.sites._parts import AGE_UNIT, Parts, keeping_newest, shortness
+
+SHAPE, VALUES = (2, 5, 3), 7
+
+
+def vector_of(ages):
+    """Each part's weights and sizes tell its slot and its age."""
+    vector = torch.zeros(5 * VALUES + 5 + 30)
+    parts = Parts.of(vector, SHAPE)
+    for slot, age in enumerate(ages):
+        parts.weights_SP[slot] = parts.sizes_KSJ[:, slot] = 1000.0 * slot + age
+        parts.ages_S[slot] = age / AGE_UNIT
+    return vector
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_the_newest_copies_win_in_any_order_and_grouping(seed):
+    rng = np.random.default_rng(seed)
+    ages = rng.integers(0, 900, (6, 5))
+    own, *others = map(vector_of, ages)
+    for group in np.split(rng.permutation([*range(5), 0, 3]), np.sort(rng.integers(0, 7, 2))):
+        with keeping_newest(own, [others[place] for place in group], SHAPE):
+            own.mul_(0.5)
+    assert torch.equal(own, vector_of(ages.max(0)))
+
+
+def test_a_copy_of_the_same_age_does_not_replace_the_exact_one():
+    own, rounded = vector_of([5] * 5), vector_of([5] * 5)
+    Parts.of(rounded, SHAPE).weights_SP.add_(0.25)
+    with keeping_newest(own, [rounded], SHAPE):
+        pass
+    assert torch.equal(own, vector_of([5] * 5))
+
+
+def test_only_parts_that_make_images_can_be_too_young():
+    pair = model("parts-8-gray-x3")
+    vector = torch.ones(pair.generator.size)
+    parts = Parts.of(vector, pair.sites)
+    parts.ages_S[2] = 40 / AGE_UNIT
+    assert "only 40 iterations" in shortness(pair, vector)
+    parts.sizes_KSJ[:, 2] = 0
+    assert not shortness(pair, vector)

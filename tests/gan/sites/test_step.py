@@ -1,0 +1,236 @@
+"""Each site trains its own part of a `parts-` model, and all nodes end with all parts."""
+
+import runpy
+
+import numpy as np
+import pytest
+import torch
+
+import p2pgan
+from p2pgan.config.run import RunConfig
+from p2pgan.errors import ConfigError
+from p2pgan.gan.cohort import calls_on
+from p2pgan.gan.sites import _step
+from p2pgan.gan.sites._parts import Parts
+from p2pgan.run.defaults import best_settings, with_settings
+from p2pgan.run.prepare import prepare
+from p2pgan.run.results.saved import Run
+from p2pgan.study.training import codec_of
+from tests.sites import write_shaded
+
+# These images are noise around one gray, and a few iterations learn the gray alone.
+pytestmark = [
+    pytest.mark.filterwarnings("ignore:collapsed"),
+    pytest.mark.usefixtures("pretrained"),
+]
+
+SMALL = {
+    "batch_size": 2,
+    "progress": False,
+    "engine": {"threads": 1},
+    "score": {"scorer": "random", "samples": 32, "times": 1},
+}
+
+
+@pytest.fixture(scope="module")
+def sites(tmp_path_factory):
+    root = tmp_path_factory.mktemp("sites")
+    write_shaded(root / "a", "dark", 72, side=17)
+    write_shaded(root / "b", "light", 24, side=17)
+    return f"sites:{root}"
+
+
+@pytest.fixture(scope="module")
+def warm(sites):
+    return simulate(sites, iterations=48, exchange_every=16)
+
+
+@pytest.fixture
+def no_warm_up(monkeypatch):
+    monkeypatch.setattr(_step, "WARM_UP", 0)
+
+
+def simulate(sites, **settings):
+    return p2pgan.simulate(dataset=sites, **(SMALL | settings))
+
+
+def parts_of(run):
+    saved = Run.open(run.path)
+    return [Parts.of(saved.checkpoint(n).generator, saved.model.sites) for n in saved.saved_nodes]
+
+
+def defaults_of(sites, shell="all nodes", **given):
+    given = {"dataset": sites, **{key.replace("__", "."): value for key, value in given.items()}}
+    config = with_settings(RunConfig(), given)
+    return with_settings(config, best_settings(config, given, shell, None))
+
+
+def plan_of(sites, **given):
+    return prepare(defaults_of(sites, batch_size=3, score__scorer="random", **given), None)
+
+
+def trained(plan, iterations, threads=1):
+    """Returns the weights that the first site trains, after some iterations."""
+    cohort = plan.cohort(plan.nodes[:1], threads=threads)
+    cohort.train(iterations)
+    return cohort.task._sites[0].weights_P
+
+
+def test_one_generator_makes_both_sites_in_their_shares(warm):
+    assert warm.settings["model"] == "parts-17-gray-x2"
+    brightness = warm.sample(400).mean((1, 2, 3))
+    assert float((brightness < -0.3).float().mean()) == pytest.approx(0.75, abs=0.08)
+    assert float((brightness > 0.3).float().mean()) == pytest.approx(0.25, abs=0.08)
+    assert warm.sample(20, label="light").mean((1, 2, 3)).min() > 0.3
+
+
+def test_gossip_leaves_each_part_as_its_site_would_train_it_alone(sites, warm):
+    alone = parts_of(simulate(sites, iterations=48, algorithm="standalone"))
+    for own, together in zip(alone, parts_of(warm), strict=True):
+        slot = int(own.ages_S.argmax())
+        assert torch.equal(own.weights_SP[slot], together.weights_SP[slot])
+
+
+@pytest.mark.parametrize(
+    "settings", [{}, {"clock": "virtual", "virtual": {"speeds": "lognormal:1"}}], ids=str
+)
+def test_all_nodes_of_a_ring_end_with_the_last_copy_of_every_part(tmp_path, settings):
+    for site in "abcde":
+        write_shaded(tmp_path / site, "dark", 20, side=8)
+    run = simulate(
+        f"sites:{tmp_path}", size=8, overlay="ring", iterations=8, exchange_every=4, **settings
+    )
+    first, *others = parts_of(run)
+    assert first.iterations() == [8] * 5
+    for parts in others:
+        assert parts.iterations() == [8] * 5
+        assert torch.equal(parts.sizes_KSJ, first.sizes_KSJ)
+        torch.testing.assert_close(parts.weights_SP, first.weights_SP, atol=0.06, rtol=0)
+
+
+@pytest.mark.usefixtures("no_warm_up")
+def test_every_loss_moves_the_generator(sites, monkeypatch):
+    plan = plan_of(sites)
+    cohort, moved = plan.cohort(plan.nodes[:1], threads=1), []
+    start = cohort.state(0)
+    for name in (None, *_step.WEIGHTS):
+        cohort.restore(0, start)
+        with monkeypatch.context() as patch:
+            if name:
+                patch.setitem(_step.WEIGHTS, name, 0.0)
+            cohort.train(2)
+        moved.append(cohort.task._sites[0].weights_P.clone())
+    assert not any(torch.equal(moved[0], without) for without in moved[1:])
+
+
+@pytest.mark.usefixtures("no_warm_up")
+def test_the_step_has_its_losses(sites):
+    """Any change to the recipe changes these, and needs a revision and a model name of its own."""
+    plan = plan_of(sites, train__precision="float32")
+    cohort = plan.cohort(plan.nodes[:1], threads=1)
+    losses = [cohort.train(1) for _ in range(2)]
+    found = [float(loss[0]) for one in losses for loss in (one.d, one.g)]
+    assert found == pytest.approx([4.2591, 335.21, 1.6845, 274.45], rel=2e-3)
+
+
+@pytest.mark.usefixtures("no_warm_up")
+def test_two_cores_take_the_step_of_one(sites):
+    plan = plan_of(sites)
+    with calls_on(1):
+        assert torch.equal(trained(plan, 3, threads=2), trained(plan, 3))
+        assert torch.get_num_threads() == 1
+
+
+def test_a_resumed_run_equals_an_uninterrupted_one(sites, tmp_path, monkeypatch):
+    monkeypatch.setattr(_step, "WARM_UP", 3)
+    whole = simulate(sites, iterations=8, exchange_every=2)
+    simulate(sites, iterations=6, exchange_every=2, out=tmp_path / "run")
+    resumed = p2pgan.simulate(resume=tmp_path / "run", iterations=8, progress=False)
+    for one, other in zip(parts_of(whole), parts_of(resumed), strict=True):
+        assert all(map(torch.equal, one, other))
+
+
+def test_a_run_from_a_checkpoint_goes_on_with_the_fade_of_the_pairs(sites, warm, monkeypatch):
+    monkeypatch.setattr(_step, "WARM_UP", 8)
+    monkeypatch.setattr(_step, "_PAIRED_PASSES", 4)
+    plan = plan_of(sites, start_from=str(Run.open(warm.path).directory.checkpoint("0")))
+    cohort = plan.cohort(plan.nodes, threads=1)
+    assert [site.paired(3) for site in cohort.task._sites] == [3, 3]
+    cohort.train(1)
+    assert [site.iterations for site in cohort.task._sites] == [49, 49]
+    assert [site.paired(3) for site in cohort.task._sites] == [2, 0]
+
+
+@pytest.mark.usefixtures("no_warm_up")
+def test_large_color_images_train_in_bfloat16(tmp_path, monkeypatch):
+    for module in ("sites._assembly", "hardware"):
+        monkeypatch.setattr(f"p2pgan.gan.{module}.has_bfloat16", lambda device: True)
+    write_shaded(tmp_path / "a", "dark", 20, side=100, mode="RGB")
+    plan = plan_of(f"sites:{tmp_path}")
+    assert plan.config.model == "parts-100-x1"
+    assert trained(plan, 2, threads=2).isfinite().all()
+
+
+@pytest.mark.parametrize("ending", [".pt2", ".safetensors", ".onnx"])
+def test_an_export_makes_the_images_of_both_sites(warm, tmp_path, capsys, ending):
+    path = tmp_path / f"generator{ending}"
+    warm.export(path)
+    assert "too short" in capsys.readouterr().err
+    latents, labels = torch.linspace(-9, 9, 5 * 68).sin().view(5, 68), torch.tensor([0, 1, 1, 0, 1])
+    if ending == ".onnx":
+        session = pytest.importorskip("onnxruntime").InferenceSession(path)
+        inputs = {"latents": latents.numpy(), "labels": labels.numpy()}
+        made = torch.from_numpy(session.run(None, inputs)[0])
+    elif ending == ".pt2":
+        made = torch.export.load(path).module()(latents, labels)
+    else:
+        made = runpy.run_path(path.with_suffix(".py"))["generator"](latents, labels)
+    torch.testing.assert_close(made, warm.generator()(latents, labels), atol=1e-4, rtol=0)
+
+
+@pytest.mark.parametrize(
+    ("given", "expected"),
+    [
+        ({}, "parts-17-gray-x2"),
+        ({"algorithm": "centralised"}, "parts-17-gray-x1"),
+        ({"revision": 4}, "projected-17-gray"),
+        ({"algorithm": "fl-gan"}, "projected-17-gray"),
+        ({"robust__generator": "clipped-gossip"}, "projected-17-gray"),
+        ({"train__augment": True}, "projected-17-gray"),
+        ({"membership__joins": True}, "projected-17-gray"),
+        ({"shell": "one node", "algorithm": "gossip-sites"}, "projected-17-gray"),
+    ],
+    ids=str,
+)
+def test_runs_that_need_an_averaged_generator_get_one(sites, given, expected):
+    assert defaults_of(sites, **given).model == expected
+
+
+@pytest.mark.parametrize(
+    ("settings", "at"),
+    [
+        ({"model": "parts-17-gray-x1"}, "--nodes"),
+        ({"algorithm": "gossip"}, "--algorithm"),
+        ({"train": {"ema": 0.9}}, "train.ema"),
+        ({"robust": {"generator": "clipped-gossip"}}, "robust.generator"),
+    ],
+)
+def test_what_parts_cannot_do_is_refused(sites, settings, at):
+    with pytest.raises(ConfigError) as caught:
+        simulate(sites, **({"model": "parts-17-gray-x2"} | settings))
+    assert caught.value.at.startswith(at)
+
+
+@pytest.mark.parametrize("slot", range(4))
+def test_a_study_sends_only_the_part_that_has_changed(sites, slot):
+    plan = plan_of(sites, model="parts-17-gray-x4")
+    codec, change = codec_of(plan), torch.zeros(plan.model.generator.size)
+    parts = Parts.of(change, plan.model.sites)
+    values = np.random.default_rng(slot).uniform(-1, 1, parts.weights_SP.shape[1])
+    parts.weights_SP[slot] = torch.from_numpy(values)
+    parts.ages_S[slot], parts.sizes_KSJ[:, slot] = 0.3, 0.7
+    data = codec.to_bytes(change)
+    assert len(data) == codec.bytes < 0.3 * plan.codecs["G"].bytes
+    decoded = codec.from_bytes(data)
+    torch.testing.assert_close(decoded, change, atol=1 / 127, rtol=0)
+    assert not decoded[change == 0].any()
