@@ -28,6 +28,12 @@ def described(members: Members, plan: Experiment, site: SiteFile) -> list[str]:
     """Returns a study's terms as lines for the user: members, model, time, and what is shared."""
     terms = members.terms
     names, time_ = names_text(members.current, SITES_MAX), left_text(_training_s(members, plan))
+    pace = "the slowest site sets the pace"
+    if members.limit_s:
+        pace = f"a slower site stops after {left_text(members.limit_s)}, with fewer iterations"
+    room = []
+    if members.room < SITES_MAX:
+        room = [f"room: {members.room} sites, counting removed ones; a larger `--sites` raises it"]
     kept = "images, file names and paths"
     if plan.model.step == "own":
         layer: Any = plan.model.generator.layers[0]
@@ -39,8 +45,9 @@ def described(members: Members, plan: Experiment, site: SiteFile) -> list[str]:
     return [
         f"study {members.fingerprint} (compare this fingerprint with the other sites)",
         f"founder: `{terms.founder}`; members: {names}; it begins with {terms.sites} sites",
+        *room,
         *_model_lines(plan),
-        f"time: about {time_} on the founder's machine; the slowest site sets the pace",
+        f"time: about {time_} on the founder's machine; {pace}",
         f"leaves this machine, encrypted and to members only: {'; '.join(_sent(plan, site))}",
         _traffic_line(members, plan, site),
         f"stays here: {kept}",
@@ -86,6 +93,8 @@ def _sent(plan: Experiment, site: SiteFile) -> Iterator[str]:
         yield "changes to the network"
     elif plan.config.privacy.is_on and plan.price.is_once:
         yield "noisy statistics of the images, once"
+    elif (plan.config.model or "").startswith("parts-"):
+        yield "its own part of the generator, which is trained on this site's images alone"
     elif len(plan.algorithm.mixed) == 1:
         yield "changes to the generator"
     else:

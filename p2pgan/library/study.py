@@ -120,9 +120,10 @@ def found(
     room = (plan.model.sites or (1, SITES_MAX))[1]
     check(sites <= room, "--sites", f"at most the {room} sites that the model has room for", sites)
     iteration_s, every = Forecast.of(plan, is_one_node=True).iteration_s, plan.exchange_every
-    iterations = config.iterations
+    iterations, limit_s = config.iterations, 0.0
     if "iterations" not in given and not is_mixture(config.model):
-        iterations = every * max(2, round(60 * (minutes or _MINUTES) / iteration_s / every))
+        limit_s = 60 * (minutes or _MINUTES)
+        iterations = every * max(2, round(limit_s / iteration_s / every))
     resolved = {key: flat(to_tables(plan.config))[key] for key in ("model", "batch_size")}
     resolved |= {
         "iterations": iterations,
@@ -144,6 +145,7 @@ def found(
         sites=sites,
         wait_s=60 * wait if wait else max(_WAIT_MIN_S, iterations * iteration_s / 5),
         training_s=iterations * iteration_s,
+        limit_s=limit_s,
         guarantee=_guarantee.promised(plan, site.name),
     )
     signer, folder = Signer(raw(pair.secret)), StudyFolder(path)
@@ -308,13 +310,14 @@ def extend(path: Path, minutes: float | None = None, iterations: int | None = No
     if not report["digest"] or members.ordered("extend", results):
         hint = "let it finish with `p2pgan study run`"
         raise ConfigError(message="this study has not ended yet", at=at, hint=hint)
+    limit_s = 0.0
     if iterations is None:
-        every = settings["exchange_every"]
-        rounds = 60 * (minutes or _MINUTES) / max(members.iteration_s, 1e-6) / every
+        more_s, every = 60 * (minutes or _MINUTES), settings["exchange_every"]
+        rounds = more_s / max(members.iteration_s, 1e-6) / every
         iterations = min(every * max(1, round(rounds)), 2**30)
-    reached = max(row["iterations"] for row in report["members"])
-    total = max(reached, members.iterations, settings["iterations"]) + iterations
-    members.order(folder.signer, "extend", results, iterations=total)
+        limit_s = report.get("trained_s", 0) + more_s
+    total = max(row["iterations"] for row in report["members"]) + iterations
+    members.order(folder.signer, "extend", results, iterations=total, limit_s=limit_s)
     folder.level(members)
     return int(total)
 

@@ -47,6 +47,8 @@ class Terms(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     training_s: Amount
     """How long the founder's machine needs for its iterations."""
     protocol: int = PROTOCOL
+    limit_s: Amount = 0
+    """How long each site trains at most; 0 if only its iterations count."""
     guarantee: Guarantee | None = None
     """The differential privacy that every site must give at least."""
 
@@ -85,6 +87,8 @@ class _Order(msgspec.Struct, frozen=True, kw_only=True, tag="Order"):
     """The sites that decide the result in place of the voters, if the end is forced."""
     iterations: Count = 0
     """The new number of iterations at each site."""
+    limit_s: Amount = 0
+    """The new limit of each site's time of training; 0 for none."""
 
 
 class _Kind(msgspec.Struct):
@@ -142,7 +146,18 @@ class Members:
     @property
     def iterations(self) -> int:
         """The iterations at each site that stewards have raised the study to; 0 if none did."""
-        return max((order.iterations for order in self.orders.values()), default=0)
+        return self._extension.iterations if self._extension else 0
+
+    @property
+    def limit_s(self) -> float:
+        """How long each site trains at most, over all of its starts; 0 if there is no limit."""
+        return (self._extension or self.terms).limit_s
+
+    @property
+    def _extension(self) -> _Order | None:
+        """The latest order to train further; of simultaneous ones, the longest."""
+        orders = (one for one in self.orders.values() if one.kind == "extend")
+        return max(orders, key=lambda one: (one.stage, one.iterations), default=None)
 
     @property
     def number(self) -> int:
@@ -201,6 +216,7 @@ class Members:
         *,
         remaining: Iterable[str] = (),
         iterations: int = 0,
+        limit_s: float = 0,
     ) -> None:
         """Signs and adds a steward's order. `remaining` names the sites of a forced end.
 
@@ -210,7 +226,12 @@ class Members:
         self.check_steward(signer, f"{kind} the study")
         keys = tuple(self.admitted[name].key for name in remaining)
         order = _Order(
-            number=self.number + 1, kind=kind, stage=stage, remaining=keys, iterations=iterations
+            number=self.number + 1,
+            kind=kind,
+            stage=stage,
+            remaining=keys,
+            iterations=iterations,
+            limit_s=limit_s,
         )
         self.merge([signer.sign(order, self.study)], kind)
 

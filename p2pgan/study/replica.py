@@ -31,7 +31,7 @@ from p2pgan.study.contributions import (
     is_sound,
     unpacked,
 )
-from p2pgan.study.members import PROTOCOL, SITES_MAX, Members
+from p2pgan.study.members import PROTOCOL, SITES_MAX, Amount, Members
 from p2pgan.study.signing import (
     COUNT_MAX,
     Address,
@@ -79,6 +79,8 @@ class Status(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     score: tuple[Count, Annotated[float, msgspec.Meta(ge=-1e15, le=1e15)]] | None = None
     """The number of its latest scoring, and the FID or loss for its own images."""
     vote: Vote = Vote()
+    trained_s: Amount = 0
+    """The seconds that its rounds of training have taken, over all of its starts."""
     boot: Tag = ""
     """A random id of the site's process."""
     replaces: Tag = ""
@@ -198,6 +200,11 @@ class Replica:
         return self.members.ordered("end", self.decisions.stage)
 
     @property
+    def is_out_of_time(self) -> bool:
+        """Whether this site has trained for as long as the study asks."""
+        return 0 < self.members.limit_s <= self.status.trained_s
+
+    @property
     def dissenters(self) -> list[str]:
         """The sites that report another result than this one has."""
         own = self.status.vote
@@ -260,11 +267,14 @@ class Replica:
         """
         return torch.stack([one.sum_P for _, one in sorted(self.contributions.items())]).sum(0)
 
-    def contribute(self, change_P: Tensor, iterations: int, *, is_exact: bool = False) -> None:
+    def contribute(
+        self, change_P: Tensor, iterations: int, *, is_exact: bool = False, spent_s: float = 0
+    ) -> None:
         """Adds this site's latest weight change to the shared networks, and saves it.
 
         `iterations` is the number of training iterations behind `change_P`. With `is_exact`, which
         is meant for the initial weights, `change_P` is stored uncompressed as the site's whole sum.
+        `spent_s` is how long the training took.
         """
         held, contributed = self.contributions.get(self.name), self.iterations().get(self.name, 0)
         changes = [] if is_exact else [self.codec.to_bytes(change_P)]
@@ -284,7 +294,7 @@ class Replica:
         signed, earlier = self._signer.sign(share, self.members.study), held.changes if held else ()
         self.contributions[self.name] = Contribution(signed, share, sum_P, [*earlier, *changes])
         try:
-            self.declare(round=round_)
+            self.declare(round=round_, trained_s=self.status.trained_s + spent_s)
         except BaseException:
             del self.contributions[self.name]
             self.contributions |= {self.name: held} if held else {}

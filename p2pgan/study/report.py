@@ -42,6 +42,7 @@ def site_report(
         "digest": digest,
         "iterations": iterations,
         "results": vote.epoch[0] + bool(confirmed),
+        "trained_s": max(status.trained_s for status in replica.statuses.values()),
         "voters": replica.electorate(),
         "is_forced": bool(forced_by),
         "forced_by": [members.name_of(key) or "?" for key in forced_by],

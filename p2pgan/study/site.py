@@ -55,7 +55,7 @@ def run_site(
 ) -> dict[str, Any]:
     """Trains as one site of a study until it ends or `stop` is set, and returns a status report.
 
-    The report's state is `extended` if a steward has raised the iterations beyond those of `plan`.
+    The report's state is `extended` if a steward has reopened the study with other iterations.
 
     Raises:
         P2PGanError: if the site cannot run, its training diverges, or it is removed from the study.
@@ -183,9 +183,10 @@ class _Site:
 
     @property
     def _is_extended(self) -> bool:
-        """Whether the study now asks for more iterations than this process was prepared for."""
+        """Whether the study now asks for other iterations than this process was prepared for."""
         config = self._plan.config
-        return self._replica.members.iterations > config.iterations and not config.privacy.is_on
+        is_other = self._replica.members.iterations not in (0, config.iterations)
+        return is_other and not config.privacy.is_on
 
     def _is_over(self) -> bool:
         """Returns whether this folder holds the study's result. An earlier result is put aside."""
@@ -357,7 +358,12 @@ class _Site:
             if self._is_extended:
                 return True
             now_s, left = time.monotonic(), config.iterations - self._made
-            if not replica.status.is_done and (left <= 0 or self._patience.is_over):
+            is_over = left <= 0 or self._patience.is_over or replica.is_out_of_time
+            if is_over and not replica.status.is_done:
+                if left > 0 and replica.is_out_of_time:
+                    self._say(
+                        f"the study's time is up after {self._made:,} iterations at this site"
+                    )
                 replica.declare(is_done=True)
                 self._save()
             self._judge_candidate()
@@ -416,7 +422,7 @@ class _Site:
             networks_P, iterations, teachers, len(active), round_
         )
         with self._lock:
-            replica.contribute(change_P, iterations)
+            replica.contribute(change_P, iterations, spent_s=time.monotonic() - start_s)
             means.follow(replica)
         contributed, now_s = self._made, time.monotonic()
         self._record(

@@ -9,7 +9,7 @@ import torch
 from p2pgan.errors import ConfigError, RemoteProtocolError
 from p2pgan.study.replica import PRESENT_S, Letter
 from p2pgan.study.signing import decoded
-from tests.study.world import CODEC, VALUES, Site, call, founded
+from tests.study.world import CODEC, VALUES, Site, call, founded, signer
 
 
 @pytest.fixture
@@ -87,3 +87,14 @@ def test_damaged_letters_change_no_contribution(sites):
         c.replica.answer("b", letter, 0)
     assert torch.equal(c.replica.contributions["b"].sum_P, b.replica.contributions["b"].sum_P)
     assert c.members.current == ["a", "b", "c"]
+
+
+def test_the_time_of_training_adds_up_over_restarts_until_it_is_extended():
+    a = Site("a", founded("ab", limit_s=60))
+    a.replica.contribute(torch.ones(VALUES), 1, spent_s=40)
+    assert not a.replica.is_out_of_time
+    a.boot(1000)
+    a.replica.contribute(torch.ones(VALUES), 1, spent_s=20)
+    assert a.replica.is_out_of_time
+    a.members.order(signer("a"), "extend", 1, iterations=9, limit_s=120)
+    assert not a.replica.is_out_of_time
