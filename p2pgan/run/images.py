@@ -47,7 +47,10 @@ BY_HEART: Final = 200
 """With fewer training images than this, a discriminator reveals them: in three of four pairs, it
 rates one above an unseen image of the same class (`tools/studies/sites.py`)."""
 
-_COMMON_READING: Final = ("site.plan", "site.window", "site.axis", "site.fit")
+_COMMON_READING: Final = (
+    *("site.plan", "site.window", "site.axis", "site.fit"),
+    *("site.channels", "site.keep_blank"),
+)
 """The settings that must be equal for sites to read their images alike."""
 
 _UNITS: Final = ("image", "file", "patient")
@@ -333,6 +336,8 @@ def _with_plan(config: RunConfig, images: RunImages) -> RunConfig:
 def _common_reading(config: RunConfig) -> dict[str, Any]:
     """Returns the settings of a prepared run that make other sites read their images alike."""
     values = {key: value_of(config, key) for key in _COMMON_READING}
+    if channels := values.pop("site.channels"):  # or else a site with many may choose its own
+        values["site.channels"] = list(channels)
     return values | {"site.plan": config.site.plan or ""}
 
 
@@ -348,6 +353,10 @@ def _reading_terms(config: RunConfig) -> list[str]:
         parts += [f"gray window {window} ({kind})" for kind, window in plan.windows.items()]
     if plane := (plan.plane if plan and site.axis == "auto" else site.axis):
         parts.append(f"volumes cut in {'their own' if plane == 'each' else f'the {plane}'} plane")
+    if site.channels:
+        parts.append(f"TIFF channels {','.join(map(str, site.channels))}")
+    if site.keep_blank:
+        parts.append("blank slices kept")
     return [f"images are read alike at all sites: {', '.join(parts)}"]
 
 

@@ -403,3 +403,85 @@ def test_a_stored_plan_outlasts_new_images(tmp_path, rng):
         picture(place / f"new{number}.png", image.astype("u2"))
     later = Read(place, **{"site.plan": named(first.config, first.images, print).site.plan})
     assert (unmatched(first, later), "10 of 28 images" in later.warnings) == (0, True)
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "cause"),
+    [
+        ("metadata.csv", "file,split\n0.png,test\n1.png,test\n1.png,train", "listed twice"),
+        ("metadata.csv", "file,split,patient,subject\n0.png,test,1,2", "patient_column"),
+        ("metadata.csv", "file,split\n0.png,test\n5,test", "several images"),
+        ("metadata.jsonl", '{"file_name": "0.png", "split": "test"}\n{"file_', "line 2"),
+    ],
+)
+def test_a_run_without_classes_does_not_drop_a_faulty_split(tmp_path, rng, name, text, cause):
+    scans = fill(tmp_path / "scans", rng, [*(f"{n}.png" for n in range(6)), "5.bmp"])
+    (scans / name).write_text(text)
+    with pytest.raises(DataError, match=cause):
+        Read(scans)
+    if name == "metadata.csv":
+        assert cause in Read(scans, **{"site.split": "none"}).warnings
+
+
+@pytest.mark.parametrize("name", ["MRI in NIfTI", "TIFF stack"])
+def test_one_ct_file_does_not_turn_signed_images_into_ct(tmp_path, rng, name):
+    groups = [(900 * organs(rng, 3) - 100).astype("i2") for _ in range(6)]
+    before = Read(write(name, tmp_path / "before", groups))
+    ct = stored("CT in NIfTI", organs(rng, 3))
+    assert unmatched(before, Read(write(name, tmp_path / "after", [*groups, ct]))) == 0
+
+
+def test_values_far_below_air_are_not_ct(tmp_path, rng):
+    centikelvins = (29_800 + 1300 * organs(rng, 6)).astype("u2")
+    place = write("16-bit PNG", tmp_path / "thermal", [centikelvins])
+    assert "no contrast" in Read(place).warnings
+    assert Read(place, **{"site.window": "29800..31100"}).all.max() > 200
+
+
+def test_a_ct_window_on_other_units_is_reported(tmp_path, rng):
+    shifted = write("16-bit PNG", tmp_path / "shifted", groups_of("16-bit PNG", rng))
+    assert "Hounsfield" in Read(shifted, **{"site.window": "lung"}).warnings
+    assert "Hounsfield" not in Read(ct_series(tmp_path / "ct", rng), **{"site.window": "lung"}).said
+
+
+def test_a_site_with_mri_is_told_that_the_plan_is_for_ct(tmp_path, rng):
+    place = write("MRI in NIfTI", tmp_path / "scans", groups_of("MRI in NIfTI", rng))
+    assert "is for CT" in Read(place, **{"site.plan": "ct=-160..240 slices=axial"}).warnings
+    assert "plan" not in Read(place, **{"site.plan": "slices=axial"}).warnings
+
+
+def test_a_site_with_dicom_slices_of_another_plane_is_told(tmp_path, rng):
+    north = ct_series(tmp_path / "north", rng, 8, ImageOrientationPatient=[1, 0, 0, 0, 1, 0])
+    south = ct_series(tmp_path / "south", rng, ImageOrientationPatient=[1, 0, 0, 0, 0, -1])
+    both, told = Read(north, south), "the slices are 6 coronal, but the run's are axial"
+    assert f"south: warning: {told}" in both.warnings
+    assert "north: warning: the slices" not in both.warnings
+    assert told in Read(south, **{"site.plan": Read(north).images.plan}).warnings
+
+
+def test_other_sites_get_the_chosen_channels_and_keep_the_same_slices(tmp_path, rng):
+    place = write("ImageJ channels", tmp_path / "scans", groups_of("ImageJ channels", rng))
+    first = Read(place, **{"site.channels": [2], "site.keep_blank": True})
+    other = Read(place, **_common_reading(named(first.config, first.images, print)))
+    assert (unmatched(first, other), other.config.site.keep_blank) == (0, True)
+
+
+def test_arrays_on_two_scales_need_a_choice(tmp_path, rng):
+    sites = [
+        write("integer array", tmp_path / str(white), [(white * organs(rng, 6)).astype("u2")])
+        for white in (4000, 64_000)
+    ]
+    with pytest.raises(DataError, match=r"site\.window=each"):
+        Read(*sites)
+
+
+@pytest.mark.parametrize("fill_value", [-9999, np.finfo("f4").min])
+@pytest.mark.parametrize("name", ["float TIFF", "MRI in NIfTI"])
+def test_a_fill_value_is_black_and_leaves_the_window_alone(tmp_path, rng, name, fill_value):
+    groups = groups_of(name, rng)
+    for images in groups:
+        images[:, :2] = 0
+    before = Read(write(name, tmp_path / "before", groups))
+    for images in groups:
+        images[:, :2] = fill_value
+    assert unmatched(before, Read(write(name, tmp_path / "after", groups))) == 0

@@ -33,8 +33,14 @@ CT_OFFSET: Final = 2**15
 BLANK: Final = 20
 """An image that stays below this gray level shows nothing but noise."""
 
-_AIR, _FAT, _METAL = -850, -20, 3100
-"""Hounsfield units: air lies below the first, fat below the second, and bone below the third."""
+_AIR: Final = (-1100, -850)
+"""The Hounsfield units of air. Lower values mark padding or missing data, in any kind of image."""
+
+_FAT, _METAL = -20, 3100
+"""Hounsfield units: fat lies below the first, and bone below the second."""
+
+_NO_DATA: Final = -9999
+"""Fill values for missing data, such as -9999 and -32768, are at most this."""
 
 _STRAY_SHARE: Final = 0.02
 """The share of a data set's images, and at least one, that may lie outside its window."""
@@ -75,7 +81,9 @@ def measured_rows(values_MN: Values, *, is_float: bool | None = None) -> list[Le
     rows = []
     for values, low, high in zip(values_MN, lows, highs, strict=True):
         levels = Levels("floats" if is_float else "integers", low, high)
-        if low < _FAT or abs(high - CT_OFFSET) < _METAL:
+        if low <= _NO_DATA and (rest := _without_fill(values, low)) is not None:
+            levels = measured(rest, is_float=is_float)
+        elif low < _FAT or abs(high - CT_OFFSET) < _METAL:
             levels = _with_ct(levels, values)
         rows.append(levels)
     return rows
@@ -85,13 +93,20 @@ def _stray_pixels(count: int) -> int:
     return min(max(2, count // 1000), (count - 1) // 4)
 
 
+def _without_fill(values: Values, low: float) -> Values | None:
+    """Returns the values above `low` if it is a fill value far below them, or else `None`."""
+    rest = values[values > low / 2]
+    between = np.count_nonzero(values > low) - rest.size
+    return rest if rest.size and between <= _stray_pixels(values.size) else None
+
+
 def _with_ct(levels: Levels, values: Values) -> Levels:
     """Marks an image as CT if it shows air and next to nothing that is denser than bone."""
     offset = 0 if levels.low < _FAT else CT_OFFSET
     units = values[values > 0] - offset if offset else values
     if (units > _METAL).mean() > 0.02 or (offset and (units < -_METAL).mean() > 0.01):
         return levels
-    if (units <= _AIR).mean() >= 0.02:
+    if ((_AIR[0] <= units) & (units <= _AIR[1])).mean() >= 0.02:
         return levels._replace(kind="ct", offset=offset)
     return levels._replace(may_be_ct=bool(offset or (units < _FAT).mean() >= 0.05), offset=offset)
 
@@ -101,7 +116,7 @@ def measured_volume(values: Values) -> Levels:
     levels = measured(values)
     if levels.kind == "ct":
         return levels
-    low = float(np.percentile(values, 0.5))
+    low = max(levels.low, float(np.percentile(values, 0.5)))  # above any fill value
     above = values[values > low]
     high = float(np.percentile(above, 99.5)) if above.size else low + 1
     return levels._replace(kind="volume", low=low, high=high)
@@ -118,7 +133,8 @@ def shown(values: Values, levels: Levels) -> tuple[ImagesU8, tuple[str, ...]]:
     (black, white), notes = window_for(levels)
     if values.dtype.kind == "f" and not np.isfinite(values).all():
         notes += ("not finite",)
-    scaled = (values.astype(np.float32) - black) * (255 / (white - black))
+    with np.errstate(over="ignore"):  # the lowest float is a common fill value
+        scaled = (values.astype(np.float32) - black) * (255 / (white - black))
     return np.rint(np.nan_to_num(scaled).clip(0, 255)).astype(np.uint8), notes
 
 
@@ -173,12 +189,13 @@ def agreed(files: Sequence[Sequence[Levels]]) -> dict[str, Window]:
     The result does not depend on the order of the files.
     """
     windows = {}
-    if votes := Counter(one.declared for file in files for one in file if one.kind == "ct"):
+    if _has_ct(files):
+        votes = Counter(one.declared for file in files for one in file if one.kind == "ct")
         (usual, count), *_ = votes.most_common()
         windows["ct"] = usual if usual and 2 * count > votes.total() else CT_WINDOWS["ct"]
     for kind, group in _by_kind(files).items():
         images = [one for file in group for one in file]
-        stray = max(1, int(_STRAY_SHARE * len(images))) if len(images) >= 4 else 0
+        stray = _strays(len(images))
         low = sorted(one.low for one in images)[stray]
         high = sorted(one.high for one in images)[-1 - stray]
         windows[kind] = _usual(kind, low, high)
@@ -191,9 +208,25 @@ def agreed(files: Sequence[Sequence[Levels]]) -> dict[str, Window]:
     return windows
 
 
+def _strays(count: int) -> int:
+    """Returns how many of `count` images or files are too few to decide about the others."""
+    return max(1, int(_STRAY_SHARE * count)) if count >= 4 else 0
+
+
+def _has_ct(files: Sequence[Sequence[Levels]]) -> bool:
+    """Returns whether enough files are CT for the doubtful ones to be read as CT too."""
+    certain = doubtful = 0
+    for file in files:
+        if any(one.kind == "ct" for one in file):
+            certain += 1
+        elif any(one.may_be_ct for one in file):
+            doubtful += 1
+    return certain > _strays(doubtful)
+
+
 def _by_kind(files: Sequence[Sequence[Levels]]) -> dict[str, list[list[Levels]]]:
     """Groups the files whose window follows from their values, by the kind of their images."""
-    has_ct = any(one.kind == "ct" for file in files for one in file)
+    has_ct = _has_ct(files)
     groups: dict[str, list[list[Levels]]] = {"integers": [], "floats": [], "fractions": []}
     for file in files:
         for kind in ("integers", "floats"):

@@ -109,6 +109,8 @@ def _derived(found: Findings, at: str) -> Plan:
                 hint=f"set `site.axis={plane}` to cut all of them in one plane, or "
                 "`site.axis=each` to mix the planes",
             )
+    elif rules.axis == "auto" and found.slice_planes:
+        plane = max(reversed(PLANES), key=found.slice_planes.__getitem__)
     return Plan(windows, plane)
 
 
@@ -137,7 +139,7 @@ def pixel_lines(reading: Reading, shape: tuple[int, int, int]) -> list[str]:
         f"color: {_color_text(found, shape[0])} (`site.color`)",
         f"gray levels: {_levels_text(reading)} (`site.window`)",
     ]
-    if found.planes:
+    if found.planes or found.slice_planes:
         lines.append(f"slices: {_plane_text(reading)} (`site.axis`)")
     return lines
 
@@ -199,10 +201,15 @@ def _plane_text(reading: Reading) -> str:
     axis, planes, plane = RULES.get().axis, reading.found.planes, reading.plan.plane
     if axis in PLANES:
         return f"{axis}, as set"
+    if not planes and (axis == "each" or not plane):
+        return "each in the plane that its file declares"
     if axis == "each" or not plane:
         return "each volume in the plane of its thick slices, or else axial"
     if reading.given and reading.given.plane:
         return f"{plane}, as the run's plan says"
+    if not planes:
+        slices = reading.found.slice_planes
+        return f"{plane}, as {slices[plane]:,} of {slices.total():,} DICOM files declare"
     fitting = f"{planes[plane] + planes['any']:,} of {planes.total():,} volumes"
     return f"{plane}, as {fitting} were scanned that way or have no thick slices"
 
@@ -234,11 +241,21 @@ def misfits(reading: Reading, shape: tuple[int, int, int]) -> list[str]:
         )
     if rules.window != "auto" and not found.levels:
         lines.append("`site.window` has no effect, as no image has more than 8 bits")
-    if rules.axis != "auto" and not (found.planes or found.levels):
-        lines.append("`site.axis` has no effect, as no file is a volume or a slice of one")
+    if rules.window in CT_WINDOWS and (others := _not_in_hounsfield_units(found)):
+        lines.append(
+            f"the window `{rules.window}` is in Hounsfield units, but {others:,} of {total:,} "
+            "files do not look like CT in those units; `site.window=BLACK..WHITE` takes the "
+            "stored values"
+        )
+    if rules.axis != "auto" and not (found.planes or found.slice_planes):
+        lines.append("`site.axis` has no effect, as no file is a volume or declares its plane")
     if rules.channels and not found.with_channels:
         lines.append("`site.channels` has no effect, as no file is a TIFF file with channels")
     return [f"warning: {line}" for line in lines]
+
+
+def _not_in_hounsfield_units(found: Findings) -> int:
+    return sum(not any(one.kind == "ct" or one.may_be_ct for one in file) for file in found.levels)
 
 
 def _differences(reading: Reading, given: Plan) -> list[str]:
@@ -257,6 +274,12 @@ def _differences(reading: Reading, given: Plan) -> list[str]:
             )
     if given.windows and not reading.found.levels:
         lines.append(f"these images have 8 bits, so the run's plan (`{given}`) does not apply")
-    if given.plane and reading.derived.plane not in ("", given.plane):
+    kinds = _kinds(reading)
+    if given.windows and kinds and {*kinds} <= _OWN_WINDOWS.keys():
+        lines.append(
+            f"these images are {' and '.join(_NAMES[kind] for kind in kinds)}, but the run's plan "
+            f"is for {' and '.join(_NAMES[kind] for kind in given.windows)}"
+        )
+    if given.plane and reading.found.planes and reading.derived.plane not in ("", given.plane):
         lines.append(f"these volumes are {reading.derived.plane}, but are cut {given.plane}")
     return lines

@@ -17,6 +17,7 @@ import msgspec
 import numpy as np
 from PIL import Image
 
+from p2pgan.config._windows import PLANES
 from p2pgan.data.images import _levels, dicom
 from p2pgan.data.images._levels import Levels
 from p2pgan.data.images._rules import RULES, changed_rules, threads
@@ -50,7 +51,10 @@ class _Facts(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """`None` if the file is stored in color, but its pixels were not looked at."""
     levels: tuple[Levels, ...] = ()
     plane: str = ""
+    """The plane in which a volume was scanned."""
     has_channels: bool = False
+    slice_plane: str = ""
+    """The plane of a DICOM file's slices, which cannot be cut anew."""
 
 
 _Known = dict[str, tuple[tuple[int, int, int], _Facts]]
@@ -70,6 +74,8 @@ class Findings:
     planes: Counter[str] = field(default_factory=Counter)
     """The number of volumes by the plane in which they were scanned."""
     with_channels: int = 0
+    slice_planes: Counter[str] = field(default_factory=Counter)
+    """The number of DICOM files by the plane of their slices."""
 
     def __add__(self, other: "Findings") -> "Findings":
         return Findings(
@@ -79,6 +85,7 @@ class Findings:
             self.levels + other.levels,
             self.planes + other.planes,
             self.with_channels + other.with_channels,
+            self.slice_planes + other.slice_planes,
         )
 
     @property
@@ -101,8 +108,7 @@ def of_arrays(parts: Sequence[ArrayPart]) -> Findings:
         found.sizes[height, width] += count
         if channels >= 3:
             found.colored += count
-        if part.levels:
-            found.levels.append(part.levels)
+        found.levels += [(row,) for row in part.levels]
     return found
 
 
@@ -155,6 +161,8 @@ def _add(found: Findings, file: ImageEntry, facts: _Facts) -> None:
         found.levels.append(facts.levels)
     if facts.plane:
         found.planes[facts.plane] += 1
+    if facts.slice_plane:
+        found.slice_planes[facts.slice_plane] += 1
 
 
 def _all_facts(
@@ -229,12 +237,14 @@ def _of_scans(frames: Iterator[dicom.DicomFrame]) -> _Facts:
         has_color = has_color or (
             frame.values.ndim == 3 and _has_color(Image.fromarray(frame.values))
         )
+        if frame.plane:  # the slices of a volume share one measure
+            break
     if frame is None:
         raise dicom.PassedOverError("blank volumes")
     height, width = frame.values.shape[:2]
-    if frame.plane:  # the slices of a volume share one measure
-        levels = levels[:1]
-    return _Facts(height, width, has_color, tuple(levels), frame.plane, "channels" in frame.notes)
+    has_channels = "channels" in frame.notes
+    slice_plane = "" if frame.plane else next((one for one in PLANES if one in frame.notes), "")
+    return _Facts(height, width, has_color, tuple(levels), frame.plane, has_channels, slice_plane)
 
 
 def _has_color(image: Image.Image) -> bool:

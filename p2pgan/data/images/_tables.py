@@ -27,7 +27,10 @@ _SPLIT: Final = re.compile(
 _FLAG: Final = re.compile(r"is(train|training|test|val|valid|validation)(?:ing)?(?:set|image)?")
 """Patterns for column headers, matched in lower case without spaces or punctuation."""
 
-_SIDES: Final = dict.fromkeys(TRAINING, False) | dict.fromkeys((*TESTS, "holdout"), True)
+_SIDES: Final = {
+    **dict.fromkeys(TRAINING, False),
+    **dict.fromkeys((*TESTS, "validate", "holdout"), True),
+}
 """Whether each word of a split column marks a test image."""
 
 _MISSING: Final = re.compile(r"|n/?a|nan|null|\?|#(n/a|nv|.*[!?])", re.IGNORECASE)
@@ -118,7 +121,8 @@ def _json_lines(text: str, at: str) -> list[Row]:
                 objects[line] = json.loads(content)
             if not isinstance(objects.get(line), dict):
                 expected = 'a JSON object such as `{"file_name": "1.png", "label": "a"}`'
-                raise DataError(expected=expected, got="other text", at=f"{at}: line {line}")
+                # The line may mark a test image, so even a run without classes stops.
+                raise ChoiceError(expected=expected, got="other text", at=f"{at}: line {line}")
     header = [*dict.fromkeys(key for one in objects.values() for key in one)]
     rows = (Row(line, [_cell(one.get(key)) for key in header]) for line, one in objects.items())
     return [Row(0, header), *rows]
@@ -190,8 +194,12 @@ def _listed(
     columns = [[(row.cells[n:] or [""])[0] for row in rows] for n in range(width)]
     place = _file_column(header, columns, names, at)
     others = {n: name for n, name in enumerate(header) if n != place and any(columns[n])}
-    patient = _column(others, _PATIENT, rules.patient_column, "site.patient_column", at)
+    try:
+        patient = _column(others, _PATIENT, rules.patient_column, "site.patient_column", at)
+    except DataError as error:
+        raise _error_kind(_split_column(others, columns, at, notes))(**error.fields) from None
     split = _split_column(others, columns, at, notes)
+    refusal = _error_kind(split)
     others, label = {n: name for n, name in others.items() if n not in (patient, split)}, None
     with unless_unused(notes):
         label = _column(others, _LABEL, rules.label_column, "site.label_column", at)
@@ -208,7 +216,7 @@ def _listed(
         if len(files := names.find(cell)) > 1:
             some = names_text(("/".join(f.stored) for f in files), 3)
             message = f"`{cell}` matches several images: {some}"
-            raise DataError(message=message, at=line, hint="give the full path and file extension")
+            raise refusal(message=message, at=line, hint="give the full path and file extension")
         if not files or are_foreign[number]:
             strangers.append(cell)
             continue
@@ -216,7 +224,7 @@ def _listed(
         entry = replace(files[0], label=kind, patient=who, is_test=is_test)
         if (earlier := entries.setdefault(entry.inside, entry)) != entry:
             message = f"`{cell}` is listed twice, with different classes, patients or splits"
-            conflict = DataError(message=message, at=line, hint="keep one row for each image")
+            conflict = refusal(message=message, at=line, hint="keep one row for each image")
             if (earlier.patient, earlier.is_test) != (who, is_test) or rules.needs_labels:
                 raise conflict
     if conflict:  # the patients are still valid
@@ -236,6 +244,14 @@ def _listed(
     if strangers:
         notes.append(f"{len(strangers):,} of its rows name no image here, such as `{strangers[0]}`")
     return entries
+
+
+def _error_kind(split: int | None) -> type[DataError]:
+    """Returns the error for a faulty table, given the index of its split column.
+
+    A run without classes can ignore such a table, unless it would then train on test images.
+    """
+    return DataError if split is None or RULES.get().split == "none" else ChoiceError
 
 
 def _foreign_rows(paths: list[str], names: _Names, notes: list[str]) -> list[bool]:

@@ -138,17 +138,26 @@ class FittedImages:
         for key in ("mask", "labels", "empty"):
             if len(marked[key]) == len(brightest):  # then they are meant to be so
                 marked[key] = []
-        planes = [f"{len(marked[plane]):,} {plane}" for plane in PLANES if marked[plane]]
-        if len(planes) > 1 and RULES.get().axis == "auto":
-            lines.append(
-                f"warning: the slices are {', '.join(planes)}; `site.axis` chooses a plane"
-            )
+        lines += _plane_warnings({name: len(marked[name]) for name in PLANES if marked[name]})
         for key in _NOTES:
             if (places := marked[key]) and not RULES.get().is_old:
                 name = "/".join(self.files[places[0]].stored)
                 some = f"{len(places):,} of {len(brightest):,} images, such as `{name}`,"
                 lines.append(_NOTES[key].format(some))
         return lines
+
+
+def _plane_warnings(slices: Mapping[str, int]) -> list[str]:
+    """Returns a warning if the slices, counted by plane, are not all in the run's plane."""
+    rules = RULES.get()
+    if rules.axis != "auto" or not slices:
+        return []
+    counts = ", ".join(f"{count:,} {plane}" for plane, count in slices.items())
+    if len(slices) > 1:
+        return [f"warning: the slices are {counts}; `site.axis` chooses a plane"]
+    if rules.plan and rules.plan.plane and rules.plan.plane not in slices:
+        return [f"warning: the slices are {counts}, but the run's are {rules.plan.plane}"]
+    return []
 
 
 _PROGRESS: Final[ContextVar[Say | None]] = ContextVar("progress", default=None)
@@ -336,9 +345,8 @@ class _Rows:
         negatives = np.array([page.is_negative for page in pages], dtype=bool)
         floats = np.array([page.is_float for page in pages], dtype=bool)
         keys = [one.digest + n.to_bytes(4) for one in self.entries for n in range(len(one.pages))]
-        if (
-            RULES.get().is_planned and RULES.get().is_private
-        ):  # a file's digest covers all its pages
+        if RULES.get().is_planned and RULES.get().is_private:
+            # A file's digest covers all its pages, so one page would change the others' keys.
             keys = [page.digest for page in pages]
         return FittedImages(
             pixels=self.pixels,
