@@ -493,6 +493,9 @@ def resumed(
     if site != folder.site or members.iterations:
         with node_lock(folder.directory, site.name):
             _create(folder, members, site, plan)
+    # Other commands find the site's slot in this file. The founder has none before it has a key,
+    # and a site that joined at the same time as another may get a new one.
+    overlay_files.write(plan.overlay, folder.directory.overlay_json)
     return StudyFolder(path), plan
 
 

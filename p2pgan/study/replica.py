@@ -8,6 +8,7 @@ therefore needs to reach only one member.
 import secrets
 from collections import Counter
 from collections.abc import Callable, Collection
+from functools import partial
 from typing import Annotated, Final
 
 import msgspec
@@ -19,9 +20,8 @@ from p2pgan.compression.codec import Codec
 from p2pgan.compression.formats import numbers, words
 from p2pgan.errors import ConfigError, RemoteProtocolError
 from p2pgan.run._guarantee import Guarantee
-from p2pgan.study._decisions import Decisions, Proof
-from p2pgan.study._voting import advance
-from p2pgan.study.agreement import Vote, is_quorum
+from p2pgan.study._decisions import Decisions, Proof, list_digest
+from p2pgan.study.agreement import Vote, is_quorum, next_vote
 from p2pgan.study.contributions import (
     WEIGHT_MAX,
     Contribution,
@@ -640,8 +640,68 @@ class Replica:
             self.results[digest_of(data)] = data
             return digest_of(data)
 
-        advance(self, now_s, propose if generator else None)
+        self._advance(now_s, propose if generator else None)
         voted = self._voted()
         self.results = {digest: data for digest, data in self.results.items() if digest in voted}
         for site in self.dissenters:
             self._say(f"warning: `{site}` has ended the study with a different result")
+
+    def _advance(self, now_s: float, propose_result: Callable[[], str] | None) -> None:
+        """Takes this site's next step in its vote, and any decision that the votes now prove.
+
+        `propose_result` makes a result and returns its hash. Without it, only lists are proposed.
+        """
+        self._follow_decisions()
+        own, decisions = self.status.vote, self.decisions
+        if decisions.result:
+            return
+        if own.confirmed:  # a result of the first protocol was saved without its proof
+            decisions.prove(own, self.signed.values())
+        elif own.scope == self.scope:
+            vote = self._next_vote(now_s, propose_result)
+            if (unconfirmed := replace(vote, confirmed="")) != own:
+                self.declare(vote=unconfirmed)
+            if vote.confirmed:
+                decisions.prove(vote, self.signed.values())
+                self._follow_decisions()
+
+    def _follow_decisions(self) -> None:
+        """Moves this site's status to the open vote, or to the result once it has a copy."""
+        own, decisions, scope = self.status.vote, self.decisions, self.scope
+        if result := decisions.result:
+            epoch = decisions.stage - 1, 0
+            if result in self.results and (not own.confirmed or own.epoch[0] < epoch[0]):
+                self.declare(vote=Vote(value=result, confirmed=result, epoch=epoch))
+        elif own.epoch[0] < decisions.stage:  # the study was extended
+            self.declare(vote=Vote(scope=scope, epoch=decisions.epoch), is_done=False, score=None)
+        elif not own.confirmed and own.scope != scope and decisions.may_leave(own, scope):
+            self.declare(vote=Vote(scope=scope, epoch=decisions.epoch))
+        if self.is_ending and not self.status.is_done:
+            self.declare(is_done=True)
+
+    def _next_vote(self, now_s: float, propose_result: Callable[[], str] | None) -> Vote:
+        """Returns this site's new vote. A leader settles the list of voters before the result."""
+        own, voting, decisions = self.status.vote, self.voting(now_s), self.decisions
+        if self.name not in voting:
+            return own
+        voters, present = self.electorate(), self.present(now_s)
+        votes = {
+            site: status.vote
+            for site, status in self.statuses.items()
+            if site in voters and status.vote.scope == own.scope
+        }
+        lists = decisions.lists_in(votes.values(), own.scope)
+        is_leader = voting[0] == self.name
+        has_begun = is_leader and self.lacking(now_s) == ([], 0)
+        propose: Callable[[], str] | None = None
+        if has_begun and (wanted := decisions.next_voters(present, own.scope)):
+            lists[list_digest(wanted)] = wanted
+            propose = partial(list_digest, wanted)
+        elif is_leader and propose_result:
+            is_due = not (self.unfinished(now_s) or self.is_behind(now_s))
+            propose = propose_result if is_due else None
+        held = {*lists}
+        if is_leader or not any(map(self.is_training, present)):
+            held |= self.results.keys()
+        vote = next_vote(self.name, votes, held, self.has_quorum, propose, voting)
+        return vote if vote.value == own.value else replace(vote, voters=lists.get(vote.value, ()))

@@ -162,9 +162,9 @@ def _communication_facts(communication: Mapping[str, Any]) -> Iterator[str]:
         return
     yield "one communication, as configured (thesis, table 5.4):"
     for name, title in COMMUNICATION_TITLES.items():
-        if shown[name] is not None:
+        if (size := shown[name]) is not None:
             times = "among_workers" if name == "between_workers" else "with_coordinator"
-            yield f"  {title}: {bytes_text(shown[name])}, {communication[times]} times"
+            yield f"  {title}: {bytes_text(size)}, {communication[times]} times"
 
 
 def quality_lines(quality: Mapping[str, Any]) -> Iterator[str]:
