@@ -18,6 +18,7 @@ from p2pgan.data.images.cache import private
 from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import P2PGanError, RecordError
 from p2pgan.files import made_whole, write_atomic
+from p2pgan.gan.models import _has_parts, is_mixture
 from p2pgan.gan.sampler import Sampler, Shares, even_shares
 from p2pgan.gan.scoring._copies import FoundCopies
 from p2pgan.gan.scoring.leaks import CONTROLS_MIN, Attack, Estimate
@@ -105,6 +106,7 @@ def audit(evaluation: Evaluation, out: Path, *, shows_real: bool = False) -> dic
         "p2pgan": __version__,
         "images": {"training": len(data.images), "held_out": len(data.test_images)},
         "is_pooled": subject.is_complete,
+        "has_separate_parts": _has_parts(run.model.name) or is_mixture(run.model.name),
         "has_patients": data.patients is not None,
         "scorer": run.config.scorer,
         "quality": worst["quality"],
@@ -137,11 +139,15 @@ def _severity(row: Row) -> int:
 
 
 def _store(run: Run, node: str, verdict: Row) -> None:
-    """Stores a verdict for exports, unless it is about one site and a worse one is stored."""
+    """Stores a verdict for exports.
+
+    One about a single site replaces no leak, and replaces one about all sites only with a leak.
+    """
     before = _audit_of(run, node, verdict["digest"]) or {}
-    is_partial = verdict["scope"] == "one site" and "scope" in before
-    if is_partial and before.get("outcome") == "leak":
-        return
+    if verdict["scope"] == "one site" and "scope" in before:
+        is_wider = before["scope"] == "all sites" and verdict["outcome"] != "leak"
+        if is_wider or before.get("outcome") == "leak":
+            return
     with suppress(RecordError):  # a run that cannot be written can still be audited
         path = run.file(node).with_name("audit.json")
         write_atomic(path, msgspec.json.encode(verdict), RecordError)
@@ -193,7 +199,10 @@ def _findings(auditor: Auditor, data: Dataset, classes: tuple[str, ...]) -> Row:
         outcome = "inconclusive"
         reason = f"only {held_out} can be compared, and the checks need {CONTROLS_MIN}"
     elif not finds_planted:
-        outcome, reason = "inconclusive", "the search for copies has missed a planted leak"
+        outcome = "inconclusive"
+        reason = "the search has missed planted noisy copies, as real images are nearly as alike"
+        if data.patients is None:
+            reason += "; if patients have several images, name them with `site.together`"
     return {
         "outcome": outcome,
         "reason": reason,

@@ -21,7 +21,7 @@ from p2pgan.gan.checkpoint import Checkpoint, Memory, encode, load
 from p2pgan.gan.models import Model
 from p2pgan.node.wire import NodeKeys
 from p2pgan.record.schema import SamplesSaved
-from p2pgan.run._guarantee import LEDGER, recorded_in
+from p2pgan.run._guarantee import LEDGER, recorded_in, stored
 from p2pgan.run._guarantee import read_ledger as read_ledger
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
@@ -314,10 +314,11 @@ def ledger_of(design: RunPlan, node: str, checkpoint: Path) -> Ledger | None:
     The result is `None` if differential privacy is off, or if the plan `design` has no real data.
 
     Raises:
-        CheckpointError: if the tracker's file cannot be read, or exists although privacy is now
-            off.
+        CheckpointError: if the tracker's file cannot be read, or if privacy is now off although
+            that file or the record of a guarantee exists.
     """
-    if not design.config.privacy.is_on and (path := ledger_beside(checkpoint)).is_file():
+    path = ledger_beside(checkpoint)
+    if not design.config.privacy.is_on and (path.is_file() or stored(path.parent)):
         message = "this node was trained with differential privacy and cannot resume without it"
         raise CheckpointError(
             message=message, at=str(path), hint="resume without `privacy.noise=0`"

@@ -6,9 +6,9 @@ and exports only print it.
 """
 
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import Annotated, Final, Literal, get_args
+from typing import Annotated, Any, Final, Literal, get_args
 
 import msgspec
 from msgspec.structs import replace
@@ -41,6 +41,8 @@ ALWAYS_UNCOVERED: Final = (
     "other runs on the same images, whose ε adds to this one",
 )
 ELSEWHERE: Final = "the images of sites that run elsewhere, which choose their own ε"
+_STARTING_WEIGHTS: Final = "the images behind any starting weights that were given with `--from`"
+_OPEN_STARTS: Final = "all that this node has learned and sent while differential privacy was off"
 
 _CHOICES: Final = {
     "size": "the size of the generator's images, which was taken from the real ones",
@@ -99,6 +101,7 @@ def described(config: RunConfig, epsilon: float, unit: Unit) -> Guarantee:
         lines.append("the layout of the folders, the columns of tables, and the headers of files")
     if not is_mixture(config.model):
         lines.append("the number of images or patients at a site, on which DP-SGD depends")
+        lines.append(_STARTING_WEIGHTS)
     elif config.revision < 5 and config.algorithm == "gossip":
         lines.append("the number of images at a site, which was its weight in averages")
     if unit == "patient":
@@ -203,7 +206,8 @@ def recorded_in(folder: Path, plan: Experiment, node: str | None) -> Guarantee |
     DP-SGD, raises its ε.
 
     Raises:
-        ConfigError: if `plan` asks for another guarantee than the recorded one.
+        ConfigError: if `plan` asks for another guarantee than the recorded one, or for one
+            although the run began without.
         CheckpointError: if the record cannot be read or written.
     """
     asked, kept = promised(plan, node), stored(folder)
@@ -211,6 +215,15 @@ def recorded_in(folder: Path, plan: Experiment, node: str | None) -> Guarantee |
         return None
     config = plan.config
     record = kept or _migrated(asked, folder, plan)
+    if kept is None and has_open_start(folder / "events.jsonl"):
+        if config.revision >= 5:
+            raise ConfigError(
+                message="this run began without differential privacy, and a restart cannot protect "
+                "what it has already learned and sent",
+                at=str(folder),
+                hint="leave `privacy` unset, or start a new run in another directory",
+            )
+        record = record.limited(_OPEN_STARTS)
     if config.revision < 5 and _is_weaker_unit(record.unit, asked.unit):
         asked = replace(asked, unit=record.unit)  # it resumes, under the unit that holds
     is_same = (asked.delta, asked.unit) == (record.delta, record.unit)
@@ -244,12 +257,21 @@ def _migrated(asked: Guarantee, folder: Path, plan: Experiment) -> Guarantee:
 
 def logged_unit(logs: Iterable[Path], unit: Unit) -> Unit:
     """Returns `unit` if all starts in `logs` grouped their images alike, and otherwise `image`."""
-    groupings = set()
+    groupings = {site.get("together", "auto") for site in _logged(logs, "site")}
+    return unit if len(groupings) <= 1 and {*map(unit_of, groupings)} <= {unit} else "image"
+
+
+def has_open_start(log: Path) -> bool:
+    """Whether a node's `log` shows a start without differential privacy."""
+    return any(not one.get("noise") and not one.get("epsilon") for one in _logged([log], "privacy"))
+
+
+def _logged(logs: Iterable[Path], table: str) -> Iterator[dict[str, Any]]:
+    """Yields one table of the settings of each start in `logs`."""
     for log in filter(Path.is_file, logs):
         for record in read(log):
             if isinstance(record.body, RunStarted):
-                groupings.add(record.body.config.get("site", {}).get("together", "auto"))
-    return unit if len(groupings) <= 1 and {*map(unit_of, groupings)} <= {unit} else "image"
+                yield record.body.config.get(table, {})
 
 
 # -- several sites ---------------------------------------------------------------------------------

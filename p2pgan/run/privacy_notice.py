@@ -41,7 +41,7 @@ def notice(
     counts = []
     for one in nodes:
         shard = plan.shards[one]
-        labels = plan.dataset.labels[shard] * bool(plan.model.classes)
+        labels = plan.dataset.labels[shard] if plan.model.classes else np.zeros_like(shard)
         pairs = np.unique([labels, plan.dataset.patients_of(shard)], axis=1)
         counts += np.unique(pairs[0], return_counts=True)[1].tolist()
     usual = int(np.median(counts))

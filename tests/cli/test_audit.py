@@ -10,10 +10,15 @@ from typer.testing import CliRunner
 
 from p2pgan.cli.app import app
 from p2pgan.data.datasets import Dataset
+from p2pgan.gan.sampler import Sampler
 from p2pgan.gan.scoring.leaks import Attack, Estimate, pixel_distances
 from p2pgan.gan.scoring.scorer import load_scorer
+from p2pgan.library.audit import _store
 from p2pgan.pixels import to_float
+from p2pgan.run.results._audited_sites import audited_sites
 from p2pgan.run.results.audit import Auditor
+from p2pgan.run.results.saved import Run
+from p2pgan.study.folder import StudyFolder
 from tests.sites import digits, write_sites
 from tools.studies.audit import patterns
 
@@ -111,5 +116,44 @@ def test_a_small_site_is_audited_by_its_own_part_and_a_script_can_gate_on_it(tmp
         "small": "leak",
         "large": "inconclusive",
     }
-    done("export run --out g.safetensors")
+    said = CliRunner().invoke(app, ["export", "run", "--out", "g.safetensors"]).output
+    assert "an audit has found a leak" in said
     assert "small" not in (tmp_path / "g.json").read_text()
+
+
+def test_a_study_s_founder_audits_the_part_that_it_has_trained(tmp_path, monkeypatch):
+    """The slot follows from a random key, so the stored overlay is given two slots in turn."""
+    monkeypatch.chdir(tmp_path)
+    write_sites(tmp_path / "sites", count=40)
+    private = "--set privacy.epsilon=10 --set score.scorer=random"
+    done(f"study new a --data sites/a --name a --address 127.0.0.1:1 {private}")
+    folder = StudyFolder(tmp_path / "a")
+    folder.directory.study_status.write_text("{}")
+    model = Run.open(tmp_path / "a").model
+    weights = torch.ones(model.generator.size)
+    monkeypatch.setattr(Run, "saved_nodes", ["a"])
+    table = folder.members().size_table(model.sites)
+    overlay = json.loads(folder.directory.overlay_json.read_text())
+    for slot in (0, 1):
+        overlay["nodes"][0]["slot"] = slot
+        folder.directory.overlay_json.write_text(json.dumps(overlay))
+        whole = Sampler(model, {"a": weights})
+        (site,) = audited_sites(Run.open(tmp_path / "a"), "a", whole, None, tmp_path).sites
+        assert torch.equal(site.sampler.generators["a"], table.only(weights, "a"))
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "kept"),
+    [
+        (("all sites", "inconclusive"), ("one site", "no leak found"), 0),
+        (("one site", "leak"), ("one site", "no leak found"), 0),
+        (("all sites", "no leak found"), ("one site", "leak"), 1),
+        (("one site", "inconclusive"), ("one site", "no leak found"), 1),
+    ],
+)
+def test_an_audit_of_one_site_does_not_clear_the_others(tmp_path, first, second, kept):
+    run = SimpleNamespace(file=lambda _: tmp_path / "checkpoint.safetensors")
+    verdicts = [{"scope": scope, "outcome": one, "digest": "d"} for scope, one in (first, second)]
+    for verdict in verdicts:
+        _store(run, "0", verdict)
+    assert json.loads((tmp_path / "audit.json").read_text()) == verdicts[kept]

@@ -9,8 +9,8 @@ from PIL import Image
 
 import p2pgan
 from p2pgan.config.run import RunConfig
-from p2pgan.errors import ConfigError
-from p2pgan.node.saving import Ledger
+from p2pgan.errors import CheckpointError, ConfigError
+from p2pgan.node.saving import Ledger, ledger_of
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import _guarantee
 from p2pgan.run._guarantee import Guarantee
@@ -37,6 +37,13 @@ def plan_of(folder, **settings):
     return prepare(with_settings(RunConfig(), usual | settings), folder)
 
 
+def log_start(log, plan):
+    envelope = {"schema": "1.0", "run": "run", "node": "0", "seq": 0, "time_s": 0, "clock": 0}
+    body = msgspec.to_builtins(first_record(plan, node="0"), enc_hook=str)
+    log.parent.mkdir(parents=True, exist_ok=True)
+    log.write_text(json.dumps(envelope | {"wall": "2026-01-01T00:00:00Z"} | body) + "\n")
+
+
 @pytest.mark.parametrize("model", ["mixture-8-gray-x1", "mlp-digits"])
 def test_no_restart_changes_the_record(tmp_path, model):
     scans, directory = write_scans(tmp_path / "scans"), RunDirectory(tmp_path / "run")
@@ -52,6 +59,19 @@ def test_no_restart_changes_the_record(tmp_path, model):
         assert refusal.value.at.endswith("guarantee.json")
     assert _guarantee.recorded(plan_of(scans, **usual), "0", directory) == first
     assert _guarantee.in_directory(directory) == first
+
+
+@pytest.mark.parametrize("noises", [(2, 0), (0, 2)])
+def test_no_restart_turns_privacy_on_or_off(tmp_path, noises):
+    scans, directory = write_scans(tmp_path / "scans"), RunDirectory(tmp_path / "run")
+    usual = {"model": "mlp-digits", "batch_size": 4, "iterations": 10, "privacy.epsilon": None}
+    first, second = (plan_of(scans, **usual, **{"privacy.noise": noise}) for noise in noises)
+    record = _guarantee.recorded(first, "0", directory)
+    log_start(directory.node_events("0"), first)
+    with pytest.raises((ConfigError, CheckpointError), match=r"without (it|differential privacy)"):
+        ledger_of(second, "0", directory.checkpoint("0"))
+    ledger_of(first, "0", directory.checkpoint("0"))
+    assert _guarantee.in_directory(directory) == record
 
 
 def test_a_restart_with_less_noise_stays_within_the_record(tmp_path):
@@ -90,14 +110,7 @@ def test_a_stored_node_that_changed_its_grouping_resumes_under_the_unit_of_its_r
     folder = directory.checkpoint("0").parent
     folder.mkdir(parents=True)
     (folder / "privacy.json").write_text('[{"noise":0.5002,"rate":1.0,"steps":1}]')
-    start = first_record(plan_of(scans, revision=4), node="0")
-    envelope = {"schema": "1.0", "run": "run", "node": "0", "seq": 0, "time_s": 0}
-    line = (
-        envelope
-        | {"wall": "2026-01-01T00:00:00Z", "clock": 0}
-        | msgspec.to_builtins(start, enc_hook=str)
-    )
-    (folder / "events.jsonl").write_text(json.dumps(line) + "\n")
+    log_start(folder / "events.jsonl", plan_of(scans, revision=4))
     plan = plan_of(scans, revision=4, **{"site.together": "patient"})
     for _ in range(2):
         record = _guarantee.recorded(plan, "0", directory)

@@ -98,6 +98,6 @@ def _left(document: Row) -> str:
         return f"The log has no record of anything that `{document['site']}` has sent."
     receivers = names_text([*dict.fromkeys(row["to"] for row in document["left"])])
     return (
-        f"No real image left `{document['site']}`, but what it learned {protection} differential "
-        f"privacy went to {receivers}."
+        f"`{document['site']}` sent no image files, but what it learned from them {protection} "
+        f"differential privacy went to {receivers}."
     )

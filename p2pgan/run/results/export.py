@@ -174,9 +174,10 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
     }
     about |= {"digest": digest_of(checkpoint.generator), "privacy": privacy_of(run)}
     about["audit"] = _audit_of(run, taken.node, about["digest"])
-    if (
-        config.privacy.is_on or about["privacy"]
-    ):  # these were measured on real images, without noise
+    if about["audit"] and about["audit"].get("outcome") == "leak":
+        run.say("warning: an audit has found a leak in this generator; do not release it")
+    # Scores and copies are measured on real images, without noise.
+    if config.privacy.is_on or about["privacy"]:
         about |= {"scores": None, "copies": None}
     if run.study is not None or _has_named_nodes(run):  # folders are often named after their site
         about |= {"run": None, "node": None}
@@ -294,9 +295,15 @@ def _guarantee_here(run: Run) -> Guarantee | None:
     folders = [path.parent for path in directory.path.glob("nodes/*/events.jsonl")]
     known = [_guarantee.in_directory(directory)]
     for folder in folders:
-        if folder.name == COORDINATOR or _guarantee.stored(folder):
+        if folder.name == COORDINATOR:
             continue
-        if spent := _guarantee.read_ledger(folder / _guarantee.LEDGER):
+        record = _guarantee.stored(folder)
+        spent = _guarantee.read_ledger(folder / _guarantee.LEDGER)
+        if (record or spent) and _guarantee.has_open_start(folder / "events.jsonl"):
+            return None  # a stored run may have turned privacy on at a restart
+        if record:
+            continue
+        if spent:
             known.append(_unrecorded(run, epsilon(spent, run.config.privacy.delta), folder.name))
         elif directory.checkpoint(folder.name).is_file() and not _guarantee.stored(directory.path):
             return None
