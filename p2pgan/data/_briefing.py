@@ -6,6 +6,7 @@ from typing import Final
 
 import numpy as np
 
+from p2pgan.config._windows import PLANES
 from p2pgan.data.images._plan import Reading, misfits, pixel_lines, why_no_classes
 from p2pgan.data.images.sources import _is_id
 from p2pgan.data.own import OwnImages
@@ -32,9 +33,19 @@ def plan_lines(
         f"classes: {classes} (`train.conditional`, `classes`, `site.labels`)",
         f"patients: {_by_site(sites, 'patients')} (`site.together`)",
         f"test images: {_by_site(sites, 'tests')} (`site.split`, `site.test_share`)",
-        f"skipped: {counts or 'nothing'} (`site.keep_masks`, `site.keep_blank`)",
+        f"skipped: {counts or 'nothing'} ({_skipping_settings(skipped)})",
     ]
     return [HEADING, *(f"  {line}" for line in lines), *misfits(reading, shape), *warnings]
+
+
+def _skipping_settings(skipped: Counter[str]) -> str:
+    """Names the settings that decide what is skipped."""
+    keys = ["site.keep_masks", "site.keep_blank"]
+    if any(f"{plane} slices" in skipped for plane in PLANES):
+        keys.append("site.axis")
+    if "unlabeled images" in skipped:
+        keys.append("train.conditional")
+    return ", ".join(f"`{key}`" for key in keys)
 
 
 def _by_site(sites: Mapping[str, OwnImages], topic: str) -> str:

@@ -443,7 +443,8 @@ def read_sites(
     if wanted.classes:
         return sites
     with unless_unused([]):
-        spellings(path, sorted({name for own in sites.values() for name in own.classes}))
+        at = ", ".join(map(str, places.values()))
+        spellings(at, sorted({name for own in sites.values() for name in own.classes}))
     return with_all_classes(sites)
 
 

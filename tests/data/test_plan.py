@@ -440,7 +440,7 @@ def test_values_far_below_air_are_not_ct(tmp_path, rng):
 
 def test_a_ct_window_on_other_units_is_reported(tmp_path, rng):
     shifted = write("16-bit PNG", tmp_path / "shifted", groups_of("16-bit PNG", rng))
-    assert "Hounsfield" in Read(shifted, **{"site.window": "lung"}).warnings
+    assert "site.window=864..1264" in Read(shifted, **{"site.window": "soft-tissue"}).warnings
     assert "Hounsfield" not in Read(ct_series(tmp_path / "ct", rng), **{"site.window": "lung"}).said
 
 
@@ -485,3 +485,39 @@ def test_a_fill_value_is_black_and_leaves_the_window_alone(tmp_path, rng, name, 
     for images in groups:
         images[:, :2] = fill_value
     assert unmatched(before, Read(write(name, tmp_path / "after", groups))) == 0
+
+
+def test_a_window_that_misses_some_files_is_reported(tmp_path, rng):
+    images = (1000 * organs(rng, 8)).astype("u2")
+    images[:2] += 2000
+    place = write("16-bit PNG", tmp_path / "scans", [images])
+    assert "2 of 8 files, with values from 2,000" in Read(place, **{"site.window": "0..999"}).said
+    assert "outside" not in Read(place, **{"site.window": "0..3000"}).said
+
+
+@pytest.mark.parametrize(("white", "is_faint"), [(570, True), (30_000, False)])
+def test_a_faint_channel_is_reported(tmp_path, rng, white, is_faint):
+    planes = np.stack([38_000 * organs(rng, 8), white * organs(rng, 8)], axis=1).astype("u2")
+    (tmp_path / "scans").mkdir()
+    tifffile.imwrite(tmp_path / "scans" / "a.tif", planes, imagej=True, metadata={"axes": "ZCYX"})
+    assert ("nearly black" in Read(tmp_path / "scans", channels=3).warnings) == is_faint
+
+
+def test_one_hot_columns_are_classes(tmp_path, rng):
+    scans = fill(tmp_path / "scans", rng, [f"i{n}.png" for n in range(12)])
+    rows = [f"i{n},{n < 2:.1f},{2 <= n < 6:.1f},{n >= 6:.1f}" for n in range(12)]
+    (scans / "labels.csv").write_text("\n".join(["image,MEL,NV,BCC", *rows]))
+    read = Read(scans, **{"train.conditional": True})
+    labels = [read.images.classes[n] for n in (*read.data.labels, *read.data.test_labels)]
+    assert Counter(labels) == {"MEL": 2, "NV": 4, "BCC": 6}
+    (scans / "labels.csv").write_text("\n".join(["image,MEL,NV,BCC", "i0,1,1,0", *rows[1:]]))
+    with pytest.raises(DataError, match="which column"):
+        Read(scans, **{"train.conditional": True})
+
+
+def test_images_along_the_last_axis_are_reported(tmp_path, rng):
+    np.save(tmp_path / "last.npy", np.moveaxis(stored("8-bit PNG", organs(rng, 30)), 0, -1))
+    assert "moveaxis" in Read(tmp_path / "last.npy").warnings
+    np.savez(tmp_path / "wide.npz", images=np.load(tmp_path / "last.npy"), labels=np.arange(16) % 2)
+    wide = Read(tmp_path / "wide.npz")
+    assert (wide.images.classes, "moveaxis" in wide.said) == (("0", "1"), False)

@@ -27,6 +27,9 @@ CLASS_IMAGES_MIN: Final = 20
 """Limits for using classes unasked. More subfolders, or smaller ones on average, are more likely
 patients or days."""
 
+_CT_SHIFT: Final = 1024
+"""What is often added to Hounsfield units, so that air is 0."""
+
 _NAMES: Final = {
     "ct": "CT",
     "integers": "whole numbers",
@@ -118,7 +121,7 @@ def why_no_classes(sites: Mapping[str, Counter[str]]) -> str:
     """Returns why a run does not use these sites' classes unasked, or "" if it does."""
     labels = sum(sites.values(), Counter[str]())
     if not labels:
-        return "the images have no labels"
+        return "the images have no usable labels"
     if bare := [name for name, own in sites.items() if not own]:
         return f"the images of {names_text(bare, 3)} have no labels"
     if len(labels) == 1:
@@ -241,12 +244,7 @@ def misfits(reading: Reading, shape: tuple[int, int, int]) -> list[str]:
         )
     if rules.window != "auto" and not found.levels:
         lines.append("`site.window` has no effect, as no image has more than 8 bits")
-    if rules.window in CT_WINDOWS and (others := _not_in_hounsfield_units(found)):
-        lines.append(
-            f"the window `{rules.window}` is in Hounsfield units, but {others:,} of {total:,} "
-            "files do not look like CT in those units; `site.window=BLACK..WHITE` takes the "
-            "stored values"
-        )
+    lines += _window_misfits(found)
     if rules.axis != "auto" and not (found.planes or found.slice_planes):
         lines.append("`site.axis` has no effect, as no file is a volume or declares its plane")
     if rules.channels and not found.with_channels:
@@ -254,8 +252,28 @@ def misfits(reading: Reading, shape: tuple[int, int, int]) -> list[str]:
     return [f"warning: {line}" for line in lines]
 
 
-def _not_in_hounsfield_units(found: Findings) -> int:
-    return sum(not any(one.kind == "ct" or one.may_be_ct for one in file) for file in found.levels)
+def _window_misfits(found: Findings) -> list[str]:
+    """Returns a line if the window that the user set is in other units than some images."""
+    name, total = RULES.get().window, found.sizes.total()
+    if (window := window_of(name)) is None:
+        return []
+    others = [file for file in found.levels if not any(o.kind == "ct" or o.may_be_ct for o in file)]
+    if name not in CT_WINDOWS:
+        others = [file for file in others if all(_is_outside(one, window) for one in file)]
+    if not others:
+        return []
+    low = min(one.low for file in others for one in file)
+    high = max(one.high for file in others for one in file)
+    some = f"{len(others):,} of {total:,} files, with values from {low:,.6g} to {high:,.6g},"
+    if name not in CT_WINDOWS:
+        return [f"{some} lie outside `site.window={window}`, and become all black or all white"]
+    shifted = Window(window.black + _CT_SHIFT, window.white + _CT_SHIFT)
+    remedy = f"if they are CT with {_CT_SHIFT} added, set `site.window={shifted}`"
+    return [f"the window `{name}` is in Hounsfield units, but {some} are not; {remedy}"]
+
+
+def _is_outside(levels: _levels.Levels, window: Window) -> bool:
+    return levels.low >= window.white or levels.high <= window.black
 
 
 def _differences(reading: Reading, given: Plan) -> list[str]:

@@ -204,7 +204,12 @@ def _listed(
     with unless_unused(notes):
         label = _column(others, _LABEL, rules.label_column, "site.label_column", at)
         if label is None and patient is None and others and (names.are_flat or rules.labels):
-            label = _only_column(others, at, notes)
+            if classes := _one_hot(others, columns):
+                label = len(columns)
+                header = [*header, ", ".join(others.values())]
+                columns.append(classes)
+            else:
+                label = _only_column(others, at, notes)
     entries: dict[tuple[str, ...], ImageEntry] = {}
     strangers, conflict = [], None
     are_foreign = _foreign_rows(columns[place], names, notes)
@@ -265,6 +270,19 @@ def _foreign_rows(paths: list[str], names: _Names, notes: list[str]) -> list[boo
         )
         foreign = set()
     return [folder in foreign for folder in above]
+
+
+def _one_hot(header: dict[int, str], columns: list[list[str]]) -> list[str]:
+    """Returns each row's class if these columns hold one 1 a row and else 0, or an empty list."""
+    if len(header) < 2 or not RULES.get().is_planned:
+        return []
+    classes = []
+    for row in zip(*(columns[n] for n in header), strict=True):
+        flags = [*map(_number, row)]
+        if flags.count("1") != 1 or flags.count("0") != len(flags) - 1:
+            return []
+        classes.append([*header.values()][flags.index("1")])
+    return classes
 
 
 def _only_column(header: dict[int, str], at: str, notes: list[str]) -> int:

@@ -6,6 +6,7 @@ Pillow reads all other TIFF files, because it has more decoders and applies the 
 import math
 import re
 from contextlib import suppress
+from dataclasses import replace
 from functools import cache
 from importlib.util import find_spec
 from typing import IO, Any, Final
@@ -13,7 +14,7 @@ from typing import IO, Any, Final
 import numpy as np
 from PIL import Image, ImageSequence, UnidentifiedImageError
 
-from p2pgan.data.images._levels import Values, measured
+from p2pgan.data.images._levels import BLANK, Values, measured
 from p2pgan.data.images._rules import RULES
 from p2pgan.data.images.dicom import FRAME_PIXELS_MAX, DicomFrame, UnreadableError, _leveled
 
@@ -115,7 +116,13 @@ def _frames(stack: Any, file: IO[bytes]) -> list[DicomFrame]:
         images = images[..., 0]
     if images.dtype == np.uint8:
         return [DicomFrame(np.ascontiguousarray(image), notes=notes) for image in images]
-    return [_leveled(image, measured(image), notes=notes) for image in images]
+    frames = [_leveled(image, measured(image), notes=notes) for image in images]
+    if "channels" in notes and images.ndim == 4:
+        brightest = np.max([frame.values.max(axis=(0, 1)) for frame in frames], axis=0)
+        has_content = images.max(axis=(0, 1, 2)) > images.min(axis=(0, 1, 2))
+        if brightest.max() >= BLANK and (has_content & (brightest < BLANK)).any():
+            return [replace(frame, notes=(*frame.notes, "faint")) for frame in frames]
+    return frames
 
 
 def _decoded(stack: Any, file: IO[bytes]) -> Values:

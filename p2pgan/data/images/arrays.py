@@ -108,7 +108,13 @@ def read_arrays(path: Path) -> tuple[list[ArrayPart], Counter[str]]:
     splits, notes = [], list[str]()
     for name, part in zip(images, parts, strict=True):
         labels, groups = beside(part, LABELS), beside(part, GROUPS)
-        count = len(arrays[name])
+        count, shape = len(arrays[name]), arrays[name].shape
+        is_alone = len(images) == 1 and not labels  # labels would confirm the number of images
+        if is_alone and len(shape) == 3 and shape[0] == shape[1] != shape[2]:
+            notes.append(
+                f"warning: `{name}` is read as {count:,} images of {shape[2]} x {shape[1]}; if the "
+                "images lie along its last axis, save `numpy.moveaxis(array, -1, 0)`"
+            )
         # Splits with the same dtype share one scale, so that a darker split stays darker.
         alike = [ends[other] for other in images if arrays[other].dtype == arrays[name].dtype]
         lowest, highest = float(np.min(alike)), float(np.max(alike))
@@ -317,6 +323,7 @@ def label_names(
             expected=f"{count:,} names or whole numbers, one for each image",
             got=f"{_times(array)} {array.dtype}",
             at=f"`{name}` in {path}",
+            hint="`argmax(axis=1)` converts one-hot labels" if array.ndim == 2 else "",
         )
     if array.dtype.kind == "S":
         return [each.decode("utf-8", "replace") for each in array.tolist()]

@@ -104,7 +104,11 @@ def _of_tables(tree: ImageTree, agreed: Sequence[str]) -> ImageTree:
     """Returns `tree` with only the images that got a class from a label table (CSV or JSON)."""
     at, known = f"the table of {tree.root}", [one for one in _parted(tree, agreed) if one.label]
     if len(known) < len(tree.files) and not RULES.get().needs_labels:
-        raise DataError(message=f"{len(tree.files) - len(known):,} images have no class", at=at)
+        raise DataError(
+            message=f"{len(tree.files) - len(known):,} images have no class",
+            at=at,
+            hint="`train.conditional=true` uses the classes, and leaves those images out",
+        )
     spelled = _spelled({file.label for file in known}, agreed, at)
     return replace(tree, files=tuple(replace(one, label=spelled[one.label]) for one in known))
 

@@ -97,7 +97,12 @@ ADVICE: Final = {
     DISC: "the folders beside it are not classes unless `classes` names them",
     ".heic": "libheif's `heif-convert` turns it into JPEG, which is read",
     **_UNREAD,
-    **dict.fromkeys((*ARCHIVES, ".npy", ".npz"), "name the file itself to read it"),
+    **dict.fromkeys(ARCHIVES, "name the file itself to read it"),
+    **dict.fromkeys(
+        (".npy", ".npz"),
+        "name the file itself to read it; if each holds one image, stack them first with "
+        "`numpy.savez(OUT, images=..., labels=...)`",
+    ),
 }
 """Hints for skipped files, by suffix."""
 
