@@ -33,7 +33,7 @@ def described(members: Members, plan: Experiment, site: SiteFile) -> list[str]:
         pace = f"a slower site stops after {left_text(members.limit_s)}, with fewer iterations"
     room = []
     if members.room < SITES_MAX:
-        room = [f"room: {members.room} sites, counting removed ones; a larger `--sites` raises it"]
+        room = [f"room: {members.room} sites, counting removed ones; the model's `-xN` sets it"]
     kept = "images, file names and paths"
     if plan.model.step == "own":
         layer: Any = plan.model.generator.layers[0]

@@ -13,7 +13,6 @@ from typing import Any, Final
 
 import msgspec
 import tomli_w
-import torch
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import (
@@ -46,8 +45,10 @@ from p2pgan.errors import (
 from p2pgan.files import write_atomic
 from p2pgan.gan.hardware import cores
 from p2pgan.gan.models import (
+    _PARTS,
     _PARTS_MAX,
     MIXTURE_SITES_MAX,
+    PROJECTED,
     _has_parts,
     as_stored,
     is_mixture,
@@ -72,7 +73,7 @@ from p2pgan.study.links import OTHER_VERSION, WORDS_BYTES, Application, Welcome
 from p2pgan.study.members import PROTOCOL, SITES_MAX, Members, Terms
 from p2pgan.study.report import listed_report
 from p2pgan.study.signing import Name, Signer, Ticket, decoded, digest_of
-from p2pgan.study.training import codec_of
+from p2pgan.study.training import _first_contribution, codec_of
 from p2pgan.text.wording import names_text
 from p2pgan.user_code import identity
 
@@ -151,8 +152,12 @@ def found(
     signer, folder = Signer(raw(pair.secret)), StudyFolder(path)
     members = Members(signer.sign(terms, ""))
     replica = folder.replica(members, signer, plan, say)
-    first = torch.cat([plan.first_vectors[net] for net in plan.algorithm.mixed])
-    replica.contribute(first, 0, is_exact=True)
+    replica.contribute(_first_contribution(plan, site.name), 0, is_exact=True)
+    if config.start_from and _has_parts(config.model):
+        say(
+            "warning: only this site's part carries over from `--from`, and the other sites begin "
+            "anew; `p2pgan study extend` trains all parts of a finished study for longer"
+        )
     settings = {key: value for key, value in site.settings.items() if key != "start_from"}
     _create(folder, members, msgspec.structs.replace(site, settings=settings), plan)
     return described(members, plan, site)
@@ -165,6 +170,14 @@ def _with_result(sources: Sources) -> Sources:
         return sources
     checkpoint = folder.directory.checkpoint(folder.site.name)
     return replace(sources, options={**sources.options, "start_from": str(checkpoint)})
+
+
+def _parts_in_a_message(stem: str) -> int:
+    """Returns the most parts of the model `stem`-xN that fit in one message as a study's result.
+
+    The message may also hold one site's contribution, which takes at most the bytes of three parts.
+    """
+    return (MESSAGE_BYTES_MAX - WORDS_BYTES) // (4 * model(f"{stem}-x1").generator.size) - 3
 
 
 def _with_defaults(sources: Sources, site: SiteFile, sites: int, say: Say) -> RunConfig:
@@ -180,7 +193,14 @@ def _with_defaults(sources: Sources, site: SiteFile, sites: int, say: Say) -> Ru
     # A generator with a part for each site needs room for those that join later.
     room = max(sites, min(max(sites + 4, _ROOM_MIN), _PARTS_MAX))
     best = open_settings(with_settings(config, {"nodes": room}), sources, "all nodes", say)
-    if _has_parts(best.get("model")) and "exchange_every" in best:
+    if _has_parts(name := best.get("model", "")):
+        stem = name.rpartition("-x")[0]
+        room = min(room, _parts_in_a_message(stem))
+        best["model"] = f"{stem}-x{max(room, sites)}"
+        if room < sites and not config.start_from:
+            config = with_settings(config, {"model": stem.replace(_PARTS, PROJECTED)})
+            best = open_settings(config, sources, "all nodes", say)
+    if _has_parts(best.get("model", config.model)) and "exchange_every" in best:
         best["exchange_every"] = _PARTS_PERIOD  # a study sends only the part that has changed
     # One round suffices; reserve slots for four more sites.
     if is_mixture(name := best.get("model", "")) and "model" not in given:
@@ -631,6 +651,10 @@ def _prepared(
         raise ConfigError(message=message, at="classes", hint=hint)
     if not plan.model.sites:
         _check_summable(plan)
+    if _has_parts(plan.model.name):
+        most = _parts_in_a_message(plan.model.name.rpartition("-x")[0])
+        expected = f"a model with at most {most} parts, the most that fit in one message"
+        check(plan.model.sites[1] <= most, "model", expected, config.model)
     most = math.floor((MESSAGE_BYTES_MAX - WORDS_BYTES) / 12)
     expected = f"a model with at most {most:,} shared weights, the most that fit in one message"
     check(codec_of(plan).values <= most, "model", expected, config.model)

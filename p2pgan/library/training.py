@@ -3,6 +3,7 @@
 import math
 import time
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, Unpack
 
@@ -10,9 +11,9 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.values import check
 from p2pgan.errors import ConfigError
 from p2pgan.gan.models import _has_parts, is_mixture, is_single
-from p2pgan.gan.sites._parts import shortness
 from p2pgan.library.arguments import read_arguments, with_settings
 from p2pgan.library.briefing import survey_run
+from p2pgan.library.generators import _warn_if_unfinished
 from p2pgan.library.paths import PathLike, absolute, temporary
 from p2pgan.library.progress import stderr_lines
 from p2pgan.library.remarks import warn
@@ -33,6 +34,8 @@ from p2pgan.sim.lockstep.simulation import Simulation
 
 _MINUTES: Final = 10.0
 _PREVIEW_EVERY_S: Final = 30.0
+_PERIODS: Final = ("exchange_every", "exchange_epochs")
+_ROUNDS_MIN: Final = 16
 _PACE_ROUNDS: Final = 4
 """The number of recent rounds whose duration predicts that of the next ones."""
 
@@ -118,6 +121,13 @@ def train_sites(
     forecast, iterations = survey_run(config, say), None
     if minutes:
         every = forecast.experiment.exchange_every
+        if _has_parts(config.model) and not resume and given.keys().isdisjoint(_PERIODS):
+            # Many sites have a long period, but the time limit is checked only between rounds.
+            fitting = int(60 * minutes / forecast.iteration_s / _ROUNDS_MIN)
+            every = max(4, min(every, fitting // 4 * 4))
+            config = defaults.with_settings(config, {"exchange_every": every})
+            resolved = defaults.with_settings(forecast.experiment.config, {"exchange_every": every})
+            forecast = forecast._replace(experiment=replace(forecast.experiment, config=resolved))
         rounds = max(2, round(60 * minutes / forecast.iteration_s / every))
         iterations = rounds * every
         if not resume:
@@ -131,8 +141,7 @@ def train_sites(
     sheets.draw_comparison(forecast.experiment, finished.directory)
     if _has_parts(config.model):
         run = saved.Run.open(finished.directory.path)
-        if short := shortness(run.model, run.checkpoint(run.saved_nodes[0]).generator):
-            say(f"warning: {short}")
+        _warn_if_unfinished(run, run.saved_nodes[0], say if is_shown else warn)
     return finished.directory
 
 

@@ -204,6 +204,10 @@ def best_settings(
     if config.defaults == "plain" or (_is_untuned(config) and not is_single(config.model)):
         return best
     sites, held = _surveys(config, data_dir), _held_back(config, shell)
+    if _has_parts(best.get("model")):  # the run of `start_from` may have had other sites
+        stem = best["model"].rpartition("-x")[0]
+        best["model"] = f"{stem}-x{min(_slots(config, sites), _PARTS_MAX)}"
+        config = with_settings(config, {"model": best["model"]})
     fixed = {"joins"} if "membership.joins" in given and config.membership.joins else set()
     traits = _traits(config, sites) | fixed
     for row in TABLE:

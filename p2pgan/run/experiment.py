@@ -26,8 +26,9 @@ from p2pgan.gan.checkpoint import about_of, load
 from p2pgan.gan.cohort import Cohort, Inputs, game_of
 from p2pgan.gan.hardware import Hardware
 from p2pgan.gan.latents import LatentSource, LatentStreams
-from p2pgan.gan.models import is_mixture
+from p2pgan.gan.models import Model, _has_parts, is_mixture, model
 from p2pgan.gan.scoring.scores import Reference, Scores
+from p2pgan.gan.sites._parts import Parts
 from p2pgan.gan.stores import Store, Stores, StoreSettings, origin_of
 from p2pgan.gan.tasks import Task
 from p2pgan.run.batches import PrivacyCost, PrivateBatches, RealBatches, ShardBatches
@@ -152,7 +153,18 @@ class Experiment(RunPlan):
 
     @cached_property
     def first_vectors(self) -> Mapping[Net, Tensor]:
+        if _has_parts(self.model.name):  # each site takes over its own part when it begins to train
+            return {**self.random_vectors, **self.given_vectors, "G": self.random_vectors["G"]}
         return {**self.random_vectors, **self.given_vectors}
+
+    @cached_property
+    def _given_model(self) -> Model:
+        """The model of the checkpoint `start_from`: this run's, but with any number of parts."""
+        about = about_of(Path(self.config.start_from or "").expanduser())
+        stem = self.model.name.rpartition("-x")[0]
+        if about is None or not _has_parts(about.model) or about.model.rpartition("-x")[0] != stem:
+            return self.model
+        return model(about.model).with_classes(self.model.classes)
 
     @cached_property
     def given_vectors(self) -> Mapping[Net, Tensor]:
@@ -167,14 +179,15 @@ class Experiment(RunPlan):
             return {}
         path = Path(self.config.start_from).expanduser()
         try:
-            saved = load(path, self.model)
+            saved = load(path, self._given_model)
         except CheckpointError as error:
             hint = "give the path of a checkpoint file, such as RUN/nodes/0/best.safetensors"
             if about_of(path) is not None:
                 hint = "copy `model`, `classes` and `train.conditional` from its run's `run.toml`"
             raise error.changed(at=f"--from {path}", hint=hint) from None
         vectors: dict[Net, Tensor] = {**saved.vectors, "G": saved.generator}
-        if self.size_table is not None:  # the sites of the earlier run are not those of this one
+        # The sites of the earlier run are not those of this one.
+        if self.size_table is not None and not _has_parts(self.model.name):
             self.size_table.view(vectors["G"]).zero_()
         if not all(vector_P.isfinite().all() for vector_P in vectors.values()):
             raise CheckpointError(
@@ -265,6 +278,8 @@ class Experiment(RunPlan):
             return optional.mixture_task.MixtureTask(slots, [*map(self._release, nodes)])
         shards = {node: self.shards[node] for node in nodes}
         data = optional.site_steps.Lessons(self.lessons.images, self.lessons.labels, shards)
+        if _has_parts(self.model.name) and self.given_vectors:
+            data = data._replace(given=Parts.of(self.given_vectors["G"], self._given_model.sites))
         sent = (*self.algorithm.mixed, *self.algorithm.swapped)
         return optional.site_steps.site_task(
             self.config, self.model, data, sent, table, self.device

@@ -76,7 +76,8 @@ class Links:
     ) -> None:
         self._log = log or TrafficLog(replica, ["G"], lambda body: None)
         self._folder, self._replica, self._lock, self._say = folder, replica, lock, say
-        self._limit = 8 * replica.codec.values + 3 * replica.codec.bytes + WORDS_BYTES
+        whole = replica.codec.values + max(replica.codec.values, replica._result_values)
+        self._limit = 4 * whole + 3 * replica.codec.bytes + WORDS_BYTES
         self._called_s: dict[str, float] = {}
         self._callers: set[str] = set()
         self.stop = threading.Event()

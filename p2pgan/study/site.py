@@ -411,13 +411,9 @@ class _Site:
         replica, means, start_s = self._replica, self._means, time.monotonic()
         with self._lock:
             means.follow(replica)
-            active, table = (
-                self._trainer.active(replica, replica.present(start_s)),
-                means.table(replica),
-            )
-            quiet = (means.at_last.keys() & replica.members.current) - active
-            teachers = [table.only(means.at_last[site][1], site) for site in sorted(quiet) if table]
-            networks_P, round_ = replica.networks(), replica.round_of(self._name) + 1
+            active = self._trainer.active(replica, replica.present(start_s))
+            networks_P, teachers = means._start(replica, active)
+            round_ = replica.round_of(self._name) + 1
         change_P, losses = self._trainer.train(
             networks_P, iterations, teachers, len(active), round_
         )

@@ -1,15 +1,12 @@
 """Trains a study's shared networks at one site, and keeps their running mean."""
 
-import builtins
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
-from functools import cached_property
 
 import torch
 from torch import Tensor
 
 from p2pgan.compression.codec import Codec, Part
-from p2pgan.compression.formats import Exact, numbers, words
+from p2pgan.compression.formats import numbers, words
 from p2pgan.gan.exports import plain_generator
 from p2pgan.gan.models import _has_parts
 from p2pgan.gan.sites._parts import Parts
@@ -22,41 +19,26 @@ from p2pgan.seeds import stream
 from p2pgan.study.replica import Replica
 
 
-@dataclass(frozen=True)
-class _PartCodec(Codec):
-    """Encodes a change to a generator with a part for each site, which changes only one part."""
-
-    slots: int
-
-    @cached_property
-    def _of_one(self) -> Codec:
-        """The codec of a slot's number, that part's weights, and all ages and sizes."""
-        weights, *buffers = self.parts
-        one = Part(weights.values // self.slots, weights.format)
-        return Codec((Part(1, Exact()), one, *buffers))
-
-    @cached_property
-    def bytes(self) -> int:
-        return self._of_one.bytes
-
-    def to_bytes(self, values_E: Tensor) -> builtins.bytes:
-        weights, buffers = values_E.tensor_split([self.parts[0].values])
-        parts_SP = weights.view(self.slots, -1)
-        slot = parts_SP.abs().sum(1).argmax()
-        return self._of_one.to_bytes(torch.cat([slot[None].float(), parts_SP[slot], buffers]))
-
-    def from_bytes(self, data: builtins.bytes | memoryview) -> Tensor:
-        sizes = [part.values for part in self._of_one.parts]
-        slot, part_P, buffers = torch.split(self._of_one.from_bytes(data), sizes)
-        is_changed_S = torch.arange(self.slots) == slot
-        return torch.cat([torch.where(is_changed_S[:, None], part_P, 0).flatten(), buffers])
-
-
 def codec_of(plan: Experiment) -> Codec:
-    """Returns the codec that compresses the weights of all shared networks as one flat tensor."""
+    """Returns the codec that compresses the weights of all shared networks as one flat tensor.
+
+    If the generator has a part for each site, a site's contribution is only its own part.
+    """
     if _has_parts(plan.model.name):
-        return _PartCodec(plan.codecs["G"].parts, plan.model.sites[1])
+        slots = plan.model.sites[1]
+        return Codec(tuple(Part(run.values // slots, run.format) for run in plan.codecs["G"].parts))
     return Codec(tuple(part for net in plan.algorithm.mixed for part in plan.codecs[net].parts))
+
+
+def _first_contribution(plan: Experiment, node: str) -> Tensor:
+    """Returns what the founder `node` contributes before training: the initial weights."""
+    if not _has_parts(plan.model.name):
+        return torch.cat([plan.first_vectors[net] for net in plan.algorithm.mixed])
+    cohort = plan.cohort([node])
+    if plan.config.start_from:
+        cohort.train(1)  # this takes over the site's part from the checkpoint
+    assert plan.size_table is not None
+    return Parts.of(cohort.vectors["G"][0].cpu(), plan.model.sites).one(plan.size_table.slot(node))
 
 
 class Means:
@@ -85,7 +67,9 @@ class Means:
         if "" in self.at_last and not steps:
             return
         mean_P = replica.networks()[: generator.size]
-        if "" in self.at_last:
+        if _has_parts(self._plan.model.name):  # each site publishes its own running mean
+            mean_P = torch.zeros(1)
+        elif "" in self.at_last:
             # As in `Player.follow`, a site's first iterations are soon forgotten.
             sites, kept = max(1, sum(not one.is_done for one in replica.statuses.values())), 1.0
             for site, count in steps.items():
@@ -100,16 +84,33 @@ class Means:
         """Returns the moving average of the generator's weights.
 
         If the generator is conditioned on the site, the image counts that it stores for removed
-        sites are set to 0, so that it generates no images like theirs. So are their parts, if it
-        has any.
+        sites are set to 0, so that it generates no images like theirs. A generator with a part for
+        each site is assembled from the parts of the sites that remain.
         """
         mean_P, table = self.at_last[""][1].clone(), self.table(replica)
+        if table is not None and _has_parts(self._plan.model.name):
+            mean_P = torch.zeros(self._plan.model.generator.size)
+            for site in (replica.contributions.keys() & table.slots) - replica.members.removed:
+                one = replica.contributions[site].sum_P
+                Parts.of(mean_P, table.shape).put(table.slot(site), one)
+            return mean_P
         for site in replica.members.removed & table.slots.keys() if table else ():
             assert table is not None
             table.view(mean_P)[:, table.slot(site)] = 0
-            if _has_parts(self._plan.model.name):
-                Parts.of(mean_P, table.shape).weights_SP[table.slot(site)] = 0
         return mean_P
+
+    def _start(self, replica: Replica, active: Collection[str]) -> tuple[Tensor, list[Tensor]]:
+        """Returns the weights that this site's next round starts from, and its teachers.
+
+        A teacher is the generator as it was when a site that is not `active` last contributed.
+        """
+        if _has_parts(self._plan.model.name):
+            own = replica.contributions.get(replica.name)
+            return torch.zeros(replica.codec.values) if own is None else own.sum_P, []
+        quiet = sorted((self.at_last.keys() & replica.members.current) - {*active})
+        if (table := self.table(replica)) is None:
+            return replica.networks(), []
+        return replica.networks(), [table.only(self.at_last[site][1], site) for site in quiet]
 
     def table(self, replica: Replica) -> SizeTable | None:
         """Returns the accessor for the per-site image counts that are stored with the generator.
@@ -155,6 +156,8 @@ class SiteTrainer:
         used to produce stand-in images for one site that is not training now.
         """
         plan, cohort = self._plan, self.work.row.cohort
+        if _has_parts(plan.model.name):
+            return self._train_part(networks_P, iterations)
         rows = [cohort.vectors[net][0].detach() for net in plan.algorithm.mixed]
         for row_P, part_P in zip(rows, torch.split(networks_P, [*map(len, rows)]), strict=True):
             row_P.copy_(part_P)
@@ -166,11 +169,19 @@ class SiteTrainer:
             task.rehearse(modules, iterations, plan.config.batch_size or 1, rng)
         losses = self.work.train(iterations)
         change_P = torch.cat(rows).cpu() - networks_P
-        if _has_parts(plan.model.name):  # a site changes only its own part
-            return change_P, losses
         weighted_P, generator = change_P / sites, plan.model.generator
         if plan.model.sites:
             # Each site writes its own part of the table of sizes, which is therefore not averaged.
             table = slice(generator.parameters, generator.size)
             weighted_P[table] = change_P[table]
         return weighted_P, losses
+
+    def _train_part(self, shared: Tensor, iterations: int) -> tuple[Tensor, tuple[float, float]]:
+        """Trains this site's part, and returns its change from the others' copy `shared`."""
+        table, vector_P = self._plan.size_table, self.work.row.cohort.vectors["G"][0].detach()
+        assert table is not None
+        parts, slot = Parts.of(vector_P, table.shape), table.slot(self._node)
+        if shared.any():  # otherwise the site has not contributed, and has its initial weights
+            parts.put(slot, shared)
+        losses = self.work.train(iterations)
+        return parts.one(slot).cpu() - shared, losses

@@ -95,7 +95,7 @@ def as_picture(pixels: np.ndarray) -> Image.Image:
 def write_sites(training: Images, shards: list[np.ndarray], out: Path) -> list[Path]:
     folders = [out / f"site{number}" for number in range(len(shards))]
     for folder, shard in zip(folders, shards, strict=True):
-        folder.mkdir(parents=True, exist_ok=True)
+        folder.mkdir(parents=True)
         for place in shard:
             as_picture(training.pixels[place]).save(folder / f"{place}.png")
     return folders
@@ -108,7 +108,8 @@ def runs_of(
     settings = [{"seed": seed, "engine": {"threads": options.cores}}]
     for text in options.set:
         key, _, value = text.partition("=")
-        settings.append(nested(key, json.loads(value) if value[:1].isdigit() else value))
+        is_word = value[:1].isalpha() and value not in ("true", "false")
+        settings.append(nested(key, value if is_word else json.loads(value)))
     if way == "together":
         settings.append({"algorithm": "centralised"})
     groups = [[folder] for folder in folders] if way == "apart" else [folders]
@@ -155,6 +156,8 @@ def parsed() -> argparse.Namespace:
 
 def main() -> None:
     options = parsed()
+    if options.out.exists():
+        raise SystemExit(f"{options.out} exists already; name a new folder")
     torch.set_num_threads(options.cores)
     training, judging = read(options.classes, options.side)
     shards = shards_of(training.labels, options.sites)

@@ -40,6 +40,8 @@ class Lessons(NamedTuple):
     images: np.ndarray
     labels: np.ndarray
     shards: Mapping[str, np.ndarray]
+    given: Parts | None = None
+    """The parts of the checkpoint that the run starts from."""
 
 
 def _step_name(config: RunConfig, sent: Collection[Net]) -> Literal["parts", "whitened", "basic"]:
@@ -94,6 +96,7 @@ def site_task(
         images=data.images,
         generator=cast(PartsGenerator, layer.module),
         table=table,
+        given=data.given,
         frozen=Features(backbone),
         loss=loss(config.train.loss),
         rate=adam_of(config.train, model, "G").learning_rate,

@@ -20,6 +20,7 @@ AGE_UNIT: Final = 2**16
 """The number of iterations that counts as an age of 1. Ages are then as small as weights, and
 still exact."""
 
+_AGE_MAX: Final = 1e4
 _ITERATIONS_MIN: Final = 300
 
 
@@ -41,7 +42,18 @@ class Parts(NamedTuple):
 
     def iterations(self) -> list[int]:
         """Returns for how many iterations each part has trained."""
-        return [round(age * AGE_UNIT) for age in self.ages_S.tolist()]
+        return [round(age * AGE_UNIT) for age in self.ages_S.clamp(0, _AGE_MAX).tolist()]
+
+    def one(self, slot: int) -> Tensor:
+        """Returns a copy of one part's weights, age and group sizes, as a flat tensor."""
+        sizes_KJ = self.sizes_KSJ[:, slot]
+        return torch.cat([self.weights_SP[slot], self.ages_S[slot, None], sizes_KJ.flatten()])
+
+    def put(self, slot: int, one: Tensor) -> None:
+        """Writes a tensor that `one` has returned into a slot."""
+        values, sizes_KJ = self.weights_SP.shape[1], self.sizes_KSJ[:, slot]
+        self.weights_SP[slot], self.ages_S[slot] = one[:values], one[values]
+        sizes_KJ.copy_(one[values + 1 :].view(sizes_KJ.shape))
 
     def take(self, other: "Parts", slots: Tensor) -> None:
         """Copies the parts that the mask `slots` selects, with their ages and group sizes."""
@@ -50,13 +62,22 @@ class Parts(NamedTuple):
         self.sizes_KSJ[:, slots] = other.sizes_KSJ[:, slots]
 
 
-def shortness(model: Model, vector_V: Tensor) -> str:
-    """Returns a sentence if a part that makes images has trained too briefly, and else ""."""
+def shortness(model: Model, vector_V: Tensor, sites: int = 1) -> str:
+    """Returns a sentence if a generator is unfinished, and else "".
+
+    It is so if it lacks the part of one of its `sites`, or if a part has trained too briefly.
+    """
     if not _has_parts(model.name):
         return ""
     parts = Parts.of(vector_V, model.sites)
     pairs = zip(parts.iterations(), parts.sizes_KSJ.sum((0, 2)).tolist(), strict=True)
-    least = min((iterations for iterations, size in pairs if size > 0), default=0)
+    ages = [iterations for iterations, size in pairs if size > 0]
+    if 0 < len(ages) < sites:
+        return (
+            f"this generator makes the images of only {len(ages)} of the {sites} sites, because it "
+            "was saved before the other parts had arrived; use a finished run's last checkpoint"
+        )
+    least = min(ages, default=0)
     if least >= _ITERATIONS_MIN:
         return ""
     return (

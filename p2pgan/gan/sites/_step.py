@@ -32,7 +32,7 @@ from p2pgan.gan.sites._features import Features, augmented, fitted_whitening
 from p2pgan.gan.sites._generator import PartsGenerator
 from p2pgan.gan.sites._parts import AGE_UNIT, Parts
 from p2pgan.gan.sites._shampoo import RmsProp, Shampoo
-from p2pgan.gan.sites.groups import Groups, SizeTable
+from p2pgan.gan.sites.groups import _SIZE_UNIT, Groups, SizeTable
 from p2pgan.gan.tasks import Losses
 from p2pgan.gan.training_step import Block, Feed
 
@@ -94,6 +94,13 @@ class _Site:
         """The optimizers' steps, which are fewer than `iterations` if the part was taken over."""
         self.whitening: list[tuple[Tensor, Tensor]] = []
 
+    def begin(self, part_P: Tensor, iterations: int) -> None:
+        """Goes on from the weights of a part that has trained for some `iterations`."""
+        self.iterations = iterations
+        self.weights_P.copy_(part_P)
+        self.codes.copy_(codes_of(self.groups))
+        self.mean_P.copy_(self.weights_P)
+
     def paired(self, batch: int) -> int:
         """Returns how many images of the next batch the part must reproduce."""
         passes = max(0, self.iterations - WARM_UP) * batch / len(self.shard)
@@ -129,6 +136,8 @@ class PartsTask:
     generator: PartsGenerator
     """The generator's layout and arithmetic. Its own weights are not used."""
     table: SizeTable
+    given: Parts | None
+    """The parts of the checkpoint that the run starts from."""
     frozen: Features
     loss: Loss
     rate: float
@@ -152,12 +161,8 @@ class PartsTask:
         site, slot = self._sites[index], self.table.slot(self.nodes[index])
         weights, ages, sizes = (tensor[0] for tensor in block.generator.tensors)
         parts = Parts(weights.view(len(ages), -1), ages, sizes)
-        # A part may be older than this node's state: after `--from`, or after a crash.
-        if (age := parts.iterations()[slot]) > site.iterations or not site.steps:
-            site.iterations = age
-            site.weights_P.copy_(parts.weights_SP[slot])
-            site.codes.copy_(codes_of(site.groups))
-            site.mean_P.copy_(site.weights_P)
+        if not site.whitening:  # the first round since the process has started
+            self._begin(site, parts, slot)
         with torch.inference_mode(False), torch.enable_grad(), _helper(ages.device) as beside:
             judge = Bound(block.critics.player)
             if not site.whitening:
@@ -169,6 +174,19 @@ class PartsTask:
         parts.ages_S[slot] = site.iterations / AGE_UNIT
         self.table.write(sizes, self.nodes[index], site.groups.sizes_KJ)
         return Losses.mean_of(losses)
+
+    def _begin(self, site: _Site, parts: Parts, slot: int) -> None:
+        """Chooses the weights that a site goes on with. No later message can replace them.
+
+        After a crash, the shared copy of its part may have trained for longer than its own.
+        """
+        age = parts.iterations()[slot]
+        if age > site.iterations:
+            site.begin(parts.weights_SP[slot], age)
+        elif not site.steps and self.given is not None:
+            site.begin(*_inherited(self.given, site.groups.sizes_KJ, slot))
+        elif not site.steps:
+            site.begin(parts.weights_SP[slot], 0)
 
     def _iterate(
         self, site: _Site, judge: Bound, block: Block, feed: Feed, beside: _Beside
@@ -266,6 +284,19 @@ def _distances(
         ]
         losses["paired features"] = torch.stack(errors).sum() * paired / (len(real) * views)
     return losses
+
+
+def _inherited(given: Parts, sizes_KJ: Tensor, slot: int) -> tuple[Tensor, int]:
+    """Returns the part of an earlier run that a site with these groups starts from, and its age.
+
+    That is the part whose groups have the most similar sizes. Only if they are equal was it trained
+    on this site's images; otherwise the warm-up and the pairs begin anew.
+    """
+    gaps_S = (given.sizes_KSJ * _SIZE_UNIT - sizes_KJ.cpu()[:, None]).abs().sum((0, 2))
+    gaps_S[given.sizes_KSJ.sum((0, 2)) <= 0] = torch.inf
+    is_own = slot < len(gaps_S) and gaps_S[slot] < 1
+    best = slot if is_own else int(gaps_S.argmin())
+    return given.weights_SP[best], given.iterations()[best] if gaps_S[best] < 1 else 0
 
 
 def codes_of(groups: Groups) -> Tensor:

@@ -147,6 +147,8 @@ def _halving(x_MD: Tensor) -> _Halving:
     if count < 2 * _CLUSTER_MIN:
         return _Halving(x_MD)
     direction_D = torch.linalg.svd(offsets_MD, full_matrices=False).Vh[0]
+    # The sign is arbitrary, but the order of the halves must not depend on the seed.
+    direction_D = direction_D if direction_D.sum() > 0 else -direction_D
     cuts = torch.arange(_CLUSTER_MIN, count - _CLUSTER_MIN + 1)
     for _ in range(4):
         along_M, order_M = (offsets_MD @ direction_D).sort(stable=True)

@@ -3,6 +3,7 @@
 from pathlib import Path
 from typing import Final
 
+import torch
 from torch import Tensor
 
 from p2pgan.gan.checkpoint import load
@@ -28,12 +29,14 @@ def draw_preview(plan: Experiment, directory: RunDirectory, generator_P: Tensor)
     If the generator tells sites apart, each has a labeled row.
     """
     names, rows = site_names(plan.config, plan.nodes), {}
-    if (table := plan.size_table) is not None:
+    if (table := plan.size_table) is not None and len(plan.nodes) > 1:
         for site in spread_out(plan.nodes, _SITES_MAX):
             if table.view(generator_P)[:, table.slot(site)].any():  # its weights have arrived
                 own_P = plan.for_site(generator_P, site)
                 rows[names[site]] = plan.scoring.part_of_all(own_P, site, _COLUMNS).numpy()
-    rows = rows or {"samples": plan.scoring.part_of_all(generator_P, EVERYONE, _COLUMNS).numpy()}
+    if not rows:
+        images_KCHW = plan.scoring.part_of_all(generator_P, EVERYONE, 4 * _COLUMNS)
+        rows = {str(n): row.numpy() for n, row in enumerate(torch.split(images_KCHW, _COLUMNS), 1)}
     image_rows(rows, directory.path / _PREVIEW)
     return directory.path / _PREVIEW
 

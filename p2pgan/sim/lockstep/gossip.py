@@ -20,9 +20,11 @@ from p2pgan import optional
 from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.cohort import Losses
+from p2pgan.gan.models import _has_parts
 from p2pgan.gan.scoring.quality import FIGURES, Quality
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.gan.serialisation import packed, restored, unpacked
+from p2pgan.gan.sites._parts import Parts
 from p2pgan.mixing.averaging import (
     Rows,
     copying_rows,
@@ -328,6 +330,16 @@ class Lockstep(Simulation):
                 exchanges = [(self._exchange_log(nets), self._exchange(nets)) for nets in groups]
                 self.cohort.scored.copy_(self.cohort.vectors["G"])  # scored after an interrupt
             self._end_last_round([(log, self._entries(log, heard)) for log, heard in exchanges])
+            if self._have_the_same_parts():
+                break
+
+    def _have_the_same_parts(self) -> bool:
+        """Whether the generator has a part for each site, and all nodes have the newest of each."""
+        model = self.experiment.model
+        if not _has_parts(model.name):
+            return False
+        ages = {tuple(Parts.of(own, model.sites).iterations()) for own in self.cohort.vectors["G"]}
+        return len(ages) == 1
 
     def _rehearsed(self, rounds: Callable[[Draw, Neighbors, np.random.Generator], int]) -> int:
         neighbors = self.experiment.overlay.neighbor_indices()

@@ -47,3 +47,12 @@ def test_only_parts_that_make_images_can_be_too_young():
     assert "only 40 iterations" in shortness(pair, vector)
     parts.sizes_KSJ[:, 2] = 0
     assert not shortness(pair, vector)
+    assert "only 2 of the 3 sites" in shortness(pair, vector, 3)
+
+
+def test_one_part_moves_between_generators_whole():
+    source, target = (Parts.of(vector_of([age] * 5), SHAPE) for age in (7, 0))
+    target.put(1, source.one(3))
+    assert target.iterations() == [0, 7, 0, 0, 0]
+    assert (target.weights_SP[1] == 3007).all()
+    assert (target.sizes_KSJ[:, 1] == 3007).all()

@@ -2,7 +2,6 @@
 
 import runpy
 
-import numpy as np
 import pytest
 import torch
 
@@ -15,7 +14,6 @@ from p2pgan.gan.sites._parts import Parts
 from p2pgan.run.defaults import best_settings, with_settings
 from p2pgan.run.prepare import prepare
 from p2pgan.run.results.saved import Run
-from p2pgan.study.training import codec_of
 from tests.sites import write_shaded
 
 # These images are noise around one gray, and a few iterations learn the gray alone.
@@ -221,16 +219,23 @@ def test_what_parts_cannot_do_is_refused(sites, settings, at):
     assert caught.value.at.startswith(at)
 
 
-@pytest.mark.parametrize("slot", range(4))
-def test_a_study_sends_only_the_part_that_has_changed(sites, slot):
-    plan = plan_of(sites, model="parts-17-gray-x4")
-    codec, change = codec_of(plan), torch.zeros(plan.model.generator.size)
-    parts = Parts.of(change, plan.model.sites)
-    values = np.random.default_rng(slot).uniform(-1, 1, parts.weights_SP.shape[1])
-    parts.weights_SP[slot] = torch.from_numpy(values)
-    parts.ages_S[slot], parts.sizes_KSJ[:, slot] = 0.3, 0.7
-    data = codec.to_bytes(change)
-    assert len(data) == codec.bytes < 0.3 * plan.codecs["G"].bytes
-    decoded = codec.from_bytes(data)
-    torch.testing.assert_close(decoded, change, atol=1 / 127, rtol=0)
-    assert not decoded[change == 0].any()
+def test_a_part_from_the_network_does_not_replace_what_a_site_has_trained(sites):
+    plan = plan_of(sites)
+    cohort = plan.cohort(plan.nodes[:1], threads=1)
+    cohort.train(2)
+    cohort.vectors["G"].fill_(1e30)
+    cohort.train(2)
+    assert torch.equal(cohort.task._sites[0].weights_P, trained(plan, 4))
+
+
+def test_a_run_from_a_checkpoint_finds_each_sites_part_and_drops_the_others(sites, warm, tmp_path):
+    write_shaded(tmp_path / "a", "dark", 40, side=17)
+    write_shaded(tmp_path / "b", "dark", 50, side=17)
+    write_shaded(tmp_path / "c", "light", 24, side=17)
+    checkpoint = str(Run.open(warm.path).directory.checkpoint("0"))
+    plan = plan_of(f"sites:{tmp_path}", start_from=checkpoint, seed=5)
+    cohort = plan.cohort(plan.nodes, threads=1)
+    assert plan.config.model == "parts-17-gray-x3"
+    assert torch.equal(cohort.vectors["G"][0], plan.random_vectors["G"])
+    cohort.train(1)
+    assert [site.iterations for site in cohort.task._sites] == [1, 1, 49]
