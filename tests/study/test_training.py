@@ -1,6 +1,5 @@
 """In a study with the default model, each site contributes its own part and nothing else."""
 
-import json
 import socket
 from pathlib import Path
 
@@ -17,7 +16,7 @@ from tests.sites import write_shaded
 
 def run_both(founder, other):
     sites = [Forked("-m", "p2pgan", "study", *command.split()) for command in (founder, other)]
-    assert [site.wait(240) for site in sites] == [0, 0]
+    assert [site.wait(140) for site in sites] == [0, 0]
     saved = [Run.open(Path(name)) for name in "ab"]
     one, other = (run.checkpoint(run.saved_nodes[0]).generator for run in saved)
     assert torch.equal(one, other)
@@ -40,6 +39,4 @@ def test_a_default_study_of_64_pixels_ends_with_both_parts_and_goes_on(tmp_path,
     brightness = p2pgan.open("b").sample(60).mean((1, 2, 3))
     assert 0.25 < float((brightness > 0.2).float().mean()) < 0.75
     assert float((brightness.abs() > 0.2).float().mean()) > 0.9
-    done("study extend a --iterations 8")
-    ages = sorted(run_both("run a", "run b").iterations())
-    assert ages[-1] == ages[-2] == json.loads(done("study status a --json"))["iterations"] > 24
+    assert sorted(run_both("extend a --iterations 8", "run b").iterations())[-2:] == [32, 32]

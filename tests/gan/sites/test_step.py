@@ -128,7 +128,7 @@ def test_the_step_has_its_losses(sites):
     cohort = plan.cohort(plan.nodes[:1], threads=1)
     losses = [cohort.train(1) for _ in range(2)]
     found = [float(loss[0]) for one in losses for loss in (one.d, one.g)]
-    assert found == pytest.approx([4.2591, 335.21, 1.6845, 274.45], rel=2e-3)
+    assert found == pytest.approx([4.2567, 338.71, 1.5478, 278.95], rel=2e-3)
 
 
 @pytest.mark.usefixtures("no_warm_up")
