@@ -9,6 +9,7 @@ from typing import Final, Literal
 import torch
 from torch import Tensor
 
+from p2pgan.gan.sites._parts import shortness
 from p2pgan.run.experiment import Experiment
 from p2pgan.seeds import EVERYONE
 
@@ -52,6 +53,8 @@ def failure(
     images_KCHW = plan.scoring.part_of_all(vector_P, node, count)
     if not images_KCHW.isfinite().all():
         return "diverged"
+    if shortness(plan.model, vector_P):  # early images are alike, and only time helps
+        return ""
     spread, real_KCHW = measure(images_KCHW), plan.scoring.real_images(count)
     # A coordinator may have no images to compare with.
     if len(real_KCHW) < 2 or spread >= COLLAPSED * measure(real_KCHW):

@@ -16,11 +16,7 @@ from p2pgan.run.prepare import prepare
 from p2pgan.run.results.saved import Run
 from tests.sites import write_shaded
 
-# These images are noise around one gray, and a few iterations learn the gray alone.
-pytestmark = [
-    pytest.mark.filterwarnings("ignore:collapsed"),
-    pytest.mark.usefixtures("pretrained"),
-]
+pytestmark = pytest.mark.usefixtures("pretrained")
 
 SMALL = {
     "batch_size": 2,
