@@ -1,9 +1,10 @@
-"""Tries a user's `Task` on real examples before a run, and settles the run's list of classes.
+"""Tries a user's model on real examples before a run, and settles the run's list of classes.
 
-The trial steps a disposable copy, with random generators of its own. It shapes lazy layers, refuses
-state that the run would lose, and finds out whether the task reads labels.
+The trial of a `Task` steps a disposable copy, with random generators of its own. It shapes lazy
+layers, refuses state that the run would lose, and finds out whether the task reads labels.
 """
 
+import math
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -20,22 +21,28 @@ from p2pgan.data.datasets import OWN, SITES, kind_of
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.modules import _dependence
 from p2pgan.gan.modules._randomness import reseed
+from p2pgan.gan.modules._retrial import on_examples
 from p2pgan.gan.modules._shared import moved, values_in
 from p2pgan.gan.modules.copies import copy_of, in_training
 from p2pgan.gan.modules.stepping import _local_state, on_device, own_randomness
 from p2pgan.gan.modules.task import Task, has
 from p2pgan.gan.modules.task_network import TaskLayer, _layer_of, _warn_of_lost, numbers_of
 from p2pgan.gan.serialisation import packed
+from p2pgan.pixels import as_inputs
 from p2pgan.run.components import Clock
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import Say
 from p2pgan.run.own_code._outside import watched
 from p2pgan.run.own_step import _batches, as_started
 from p2pgan.run.single import with_own_targets
+from p2pgan.run.validation import check_privacy
 from p2pgan.text.wording import names_text
 from p2pgan.user_code import blamed
 
 _STEPS: Final = 2
+
+_EXAMPLES: Final = 16
+"""The number of real examples on which a `Learner` or a discriminator is tried."""
 
 _HARMLESS: Final = {"to", "cpu", "cuda", "long", "contiguous", "size", "dim", "__len__", "__get__"}
 """The functions of a tensor that do not read its values."""
@@ -88,7 +95,26 @@ def for_learner(plan: Experiment, say: Say) -> Experiment:
     """Returns the run of a user's `Learner` with its targets and its list of classes."""
     if plan.config.revision > 4:
         plan = _with_one_class_list(plan, lambda: True, say)
-    return replace(plan, dataset=with_own_targets(plan.model, plan.dataset))
+    return for_modules(replace(plan, dataset=with_own_targets(plan.model, plan.dataset)))
+
+
+def for_modules(plan: Experiment) -> Experiment:
+    """Tries a user's `Learner` or discriminator on real examples, and returns the adapted run.
+
+    Raises:
+        ConfigError: if it fails on them, or treats them in a way that privacy does not allow.
+    """
+    images, shard = plan.dataset.images, next(iter(plan.shards.values()), np.arange(0))
+    fits = math.prod(images.shape[1:]) == math.prod(plan.model.image_shape)
+    if plan.config.revision < 5 or not len(shard) or not fits:
+        return plan
+    chosen = shard[np.arange(_EXAMPLES) * len(shard) // _EXAMPLES]
+    model = on_examples(plan.model, as_inputs(torch.from_numpy(images[chosen])))
+    if model is plan.model:
+        return plan
+    if plan.config.privacy.is_on:
+        check_privacy(plan.config, model)
+    return replace(plan, model=model)
 
 
 @dataclass(frozen=True)

@@ -136,6 +136,8 @@ def prepare(
         experiment = optional.task_trial.tried(experiment, clock, say)
     elif pair.objective is not None and pair.outline:
         experiment = optional.task_trial.for_learner(experiment, say)
+    elif pair.outline:
+        experiment = optional.task_trial.for_modules(experiment)
     if experiment.scoring.can_score and pair.objective is None:
         check_scorer(experiment.scoring.scorer, images.dataset)
     _tell_of_sharing(experiment, say, is_alone=config.dataset == OWN)

@@ -17,6 +17,7 @@ from torch.utils.data import TensorDataset
 
 import p2pgan
 from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import config_from
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.run.own_code.loading import admit
 from p2pgan.run.prepare import prepare
@@ -264,3 +265,63 @@ def test_a_task_that_an_earlier_version_trained_opens_and_resumes_as_it_did(tmp_
         run = p2pgan.simulate(resume=tmp_path / "run", model=model, iterations=8, progress=False)
     wanted = np.loadtxt(tmp_path / "losses-of-8-iterations.txt")
     assert run.task("0").losses["all"] == pytest.approx(wanted, rel=1e-4)
+
+
+class Remembers(Base):
+    def build(self):
+        self.register_buffer("memory", torch.empty(0))
+        self.register_buffer("mask", torch.tensor(-torch.inf))
+        self.norm = nn.BatchNorm1d(64, affine=False)
+
+    def factor(self, batch):
+        self.memory = batch[0].clone()
+        return self.norm(batch[0].flatten(1))
+
+
+def test_an_export_names_the_unshared_buffers_that_it_holds(tmp_path, capsys):
+    trained(Remembers).export(tmp_path / "task.safetensors", node="0")
+    assert "holds `memory`, which nodes do not share" in " ".join(capsys.readouterr().err.split())
+
+
+class OfBlanks(nn.Linear):
+    """Treats a batch with blank pixels, which noise never has, in its own way."""
+
+    def __init__(self, outputs, treat):
+        super().__init__(64, outputs)
+        self.treat = treat
+
+    def forward(self, x):
+        x = x.flatten(1)
+        return super().forward(self.treat(x) if (x == -1).any() else x)
+
+
+def prepared(kind, treat, tmp_path, **settings):
+    if kind == "learner":
+        code = p2pgan.Learner(OfBlanks(10, treat))
+    else:
+        code = (nn.Sequential(nn.Linear(8, 64), nn.Tanh()), OfBlanks(1, treat))
+    name = admit("model", code)
+    model = prepare(config_from({"model": name, "nodes": 2, **settings}, at="test"), tmp_path).model
+    assert model.name == name
+    return model.generator if kind == "learner" else model.discriminator
+
+
+@pytest.mark.parametrize("kind", ["learner", "pair"])
+def test_modules_are_tried_on_real_examples_without_a_trace(kind, tmp_path):
+    plain = prepared(kind, torch.tanh, tmp_path)
+    assert (plain.is_random, plain.couples_samples) == (False, False)
+    assert prepared(kind, lambda x: x - x.mean(0), tmp_path).couples_samples
+    with pytest.raises(ConfigError, match="IndexError"):
+        prepared(kind, lambda x: x[:, 99], tmp_path)
+    code = p2pgan.Learner(OfBlanks(10, nn.functional.dropout))
+    config = config_from({"model": admit("model", code)}, at="test")
+    before = torch.get_rng_state()
+    assert prepare(config, tmp_path).model.generator.is_random
+    assert torch.get_rng_state().equal(before)
+
+
+def test_privacy_is_refused_if_a_discriminator_mixes_only_real_images(tmp_path):
+    pytest.importorskip("opacus")
+    prepared("pair", torch.tanh, tmp_path, privacy={"noise": 1.0})
+    with pytest.raises(ConfigError, match="mixes images"):
+        prepared("pair", lambda x: x - x.mean(0), tmp_path, privacy={"noise": 1.0})

@@ -1,6 +1,6 @@
 """Finds out which of a task's local attributes its results depend on, by leaving each one out."""
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 
 import torch
@@ -9,7 +9,7 @@ from torch import Tensor
 from p2pgan.errors import ConfigError
 from p2pgan.gan.models import Model
 from p2pgan.gan.modules._shared import is_below
-from p2pgan.gan.modules.attributes import _selected
+from p2pgan.gan.modules.attributes import _selected, saved
 from p2pgan.gan.modules.state import CPU
 from p2pgan.gan.modules.task import Task, has
 from p2pgan.gan.modules.task_network import TaskLayer, _layer_of, _sampled, _with_state
@@ -83,6 +83,11 @@ def for_export(model: Model, vector_P: Tensor, *, is_state_dict: bool) -> tuple[
         model = _with_state(model, without(layer, withheld).state) if layer.state else model
     if is_state_dict:
         keys = _layer_of(model).loaded(values).state_dict()
+        if own := _changed_local_buffers(layer, keys):
+            notes.append(
+                f"warning: the export holds {names_text(own)}, which nodes do not share; name it "
+                "in `local` to keep it here"
+            )
         shared = (entry.names[0].partition(".")[0] for entry in layer.entries)
         missing = [one for one in {*used, *shared} if not any(is_below(k, [one]) for k in keys)]
         if missing:
@@ -91,3 +96,20 @@ def for_export(model: Model, vector_P: Tensor, *, is_state_dict: bool) -> tuple[
                 f"{names_text(missing)}; use `run.task()`, or keep it in a module or a buffer"
             )
     return model, notes
+
+
+def _changed_local_buffers(layer: TaskLayer, tensors: Mapping[str, object]) -> list[str]:
+    """Returns the names of the trained `tensors` that are neither shared nor named in `local`.
+
+    Such a buffer began empty, infinite or as `None`, and may now hold real examples.
+    """
+    shared = {name for entry in layer.entries for name in entry.names}
+    initial = layer.task.state_dict()
+    return [
+        name
+        for name, tensor in tensors.items()
+        if name not in shared
+        and not is_below(name, layer.task.local)
+        and not name.endswith("num_batches_tracked")
+        and packed(saved(tensor)) != packed(saved(initial.get(name)))
+    ]
