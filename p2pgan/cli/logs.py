@@ -111,7 +111,7 @@ def tail(
     Example: p2pgan logs tail runs/demo --kind vector_dropped --last 50
     """
     from p2pgan.inspect.terminal.sentences import Narrator
-    from p2pgan.inspect.terminal.tail import Filter, Since, last_records
+    from p2pgan.inspect.terminal.tail import Filter, Since, _is_of_built_in_gan, last_records
     from p2pgan.inspect.terminal.tail import follow as following
     from p2pgan.record.rundir import open_log
 
@@ -122,7 +122,8 @@ def tail(
         exchange=exchange,
         since=None if since is None else Since.parsed(since),
     )
-    log, printer = open_log(run), RecordPrinter(plain=plain, as_json=as_json)
+    log = open_log(run)
+    printer = RecordPrinter(plain=plain, as_json=as_json, is_gan=_is_of_built_in_gan(log))
     is_each = plain or as_json or node or kind or peer
     retell = (lambda record: record) if is_each else Narrator().retell
     if not follow:

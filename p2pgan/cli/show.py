@@ -9,13 +9,17 @@ from typing import Any, Final
 import typer
 from rich.console import Console
 from rich.table import Table
+from rich.text import Text
 
 from p2pgan.cli.terminal import print_json, print_whole
 from p2pgan.config.scorers import (
     DINO,
+    OF_SINGLE,
     RANDOM,
     RESNET,
     SCORERS,
+    _main_metric,
+    _shown_metrics,
     metrics_of,
     networks_of,
     samples_of,
@@ -154,15 +158,20 @@ def says(figure: str, scorer: str) -> bool:
 
 
 def _scores_table(summary: Mapping[str, Any]) -> Table:
-    scorer = summary["scorer"]
-    titles = {key: one.label for key, one in metrics_of(scorer).items()}
+    scorer, own_metrics = summary["scorer"], summary.get("metrics", {})
+    titles = {key: one.label for key, one in _shown_metrics(scorer, own_metrics).items()}
     if "fid_all" in summary["scores"]:
         own = {"fid": "FID, own test images", "fid_all": "FID, those of all nodes"}
         titles = own | titles | own
     if scorer == DISTANCE:
         titles = {"fid": "distance from the mean of all optima"}
     real = summary["real"] if samples_of(scorer) == "samples" else None
-    return _spread_table(titles, summary["scores"], real, _form(scorer))
+    table = _spread_table(titles, summary["scores"], real, _form(scorer))
+    for name, row in own_metrics.items():
+        if scorer not in OF_SINGLE or name != _main_metric(own_metrics):
+            figures = (fixed_text(row[key], "{:#.3g}") for key in ("mean", "std", "min", "max"))
+            table.add_row(Text(printable(name)), *figures)
+    return table
 
 
 def _form(scorer: str) -> str:
@@ -185,7 +194,8 @@ def _best_lines(summary: Mapping[str, Any]) -> list[str]:
     if not (best := summary.get("best")):
         return []
     iterations = count_text(best["iterations"], "iteration")
-    score = f"{titles_of(summary['scorer'])['fid']} {_form(summary['scorer']).format(best['fid'])}"
+    main = _shown_metrics(summary["scorer"], summary.get("metrics"))["fid"]
+    score = f"{main.title} {_form(summary['scorer']).format(best['fid'])}"
     return [f"best networks: {score} after {iterations}, in {best['path']}"]
 
 
@@ -251,7 +261,7 @@ def _spread_table(
         row = spreads[key]
         figures = [row["mean"], row["std"], row["min"], row["max"]]
         figures += [] if real is None else [real.get(key)]
-        table.add_row(title, *(fixed_text(figure, form) for figure in figures))
+        table.add_row(Text(title), *(fixed_text(figure, form) for figure in figures))
     return table
 
 
@@ -281,7 +291,8 @@ def _final_lines(summary: Mapping[str, Any]) -> list[str]:
     if final is None or (final["step"] == "average" and _is_of_sites(summary)):
         return []
     rounds = f"`{final['step']}` took {count_text(final['rounds'], 'round')}"
-    titles, form = titles_of(summary["scorer"]), _form(summary["scorer"])
+    shown = _shown_metrics(summary["scorer"], summary.get("metrics"))
+    titles, form = {key: one.title for key, one in shown.items()}, _form(summary["scorer"])
     means = ", ".join(
         f"{titles.get(key, key.upper())} {fixed_text(row['mean'], form)}, "
         f"std {fixed_text(row['std'], form)}"

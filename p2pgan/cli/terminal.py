@@ -110,14 +110,15 @@ class RecordPrinter:
     Args:
         plain: whether to print raw kinds and fields instead of sentences.
         as_json: whether to print each record as one line of JSON.
+        is_gan: whether the run is known to train a generator and a discriminator.
     """
 
-    def __init__(self, *, plain: bool, as_json: bool) -> None:
-        self._plain, self._as_json = plain, as_json
+    def __init__(self, *, plain: bool, as_json: bool, is_gan: bool = True) -> None:
+        self._plain, self._as_json, self._is_gan = plain, as_json, is_gan
 
     def show(self, records: Iterable["Record"], clock: "RecordClock") -> None:
         """Prints records, using `clock` to format their times."""
-        from p2pgan.inspect.terminal.sentences import line_in_words, weigh
+        from p2pgan.inspect.terminal.sentences import _line_about_model, line_in_words, weigh
         from p2pgan.inspect.terminal.tail import line_of
         from p2pgan.record.schema import encode
 
@@ -128,4 +129,5 @@ class RecordPrinter:
         elif self._plain:
             print_lines((line_of(record, clock), weigh(record)) for record in records)
         else:
-            print_lines((line_in_words(record, clock), weigh(record)) for record in records)
+            line = line_in_words if self._is_gan else _line_about_model
+            print_lines((line(record, clock), weigh(record)) for record in records)

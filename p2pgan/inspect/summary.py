@@ -187,6 +187,8 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
     """The attackers, whose scores are left out of all means."""
     verdict: RunVerdict = RunVerdict()
     study: StudySite | None = None
+    metrics: dict[str, dict[str, float]] = {}
+    """The mean, deviation and range over the nodes of each metric of a user's task."""
 
     @property
     def has_ms(self) -> bool:
@@ -421,6 +423,7 @@ class _Collected:
                 scorer=scorer_of(self.config),
             ),
             warnings=list(self._warnings(nodes, last_scores, loose)),
+            metrics=history._task_metrics(),
             too_large=self._too_large,
             hostile=sorted(history.hostile, key=natural),
             verdict=history.verdict(is_live=is_live, real_fid=figure_in(result, "real", "fid")),

@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Any, Final
 
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
-from p2pgan.config.scorers import metrics_of, scorer_of
+from p2pgan.config.scorers import _shown_metrics, scorer_of
 from p2pgan.record import schema, verdict
 from p2pgan.record.rundir import Log, skimmed
 from p2pgan.record.schema import VECTORS, Record, RunStarted, Scores, Shard
@@ -125,6 +125,14 @@ class RunHistory:
         last = self.latest.without(self.gone)
         return {node: last[node] for node in sorted(last.keys() - self.hostile, key=natural)}
 
+    def _task_metrics(self) -> dict[str, dict[str, float]]:
+        """Returns the mean, deviation and range over the nodes of each metric of a user's task."""
+        values: defaultdict[str, list[float | None]] = defaultdict(list)
+        for scores in self.counted().values():
+            for name, value in (scores.metrics or {}).items():
+                values[name].append(value)
+        return {name: asdict(spread(each)) for name, each in values.items()}
+
     def points(self) -> list[ScorePoint]:
         """Returns the scores over the course of training, aggregated over the nodes.
 
@@ -191,7 +199,8 @@ class RunHistory:
         has_sound = bool(sound) and COORDINATOR not in last
         title = verdict.trend_text(trend, is_over=standing != "running", has_sound=has_sound)
         way = " → ".join(map(figure_text, [*fids[:1], *fids[1:][-1:]]))
-        detail = f"{metrics_of(scorer_of(self.settings))['fid'].title} {way}"
+        main = _shown_metrics(scorer_of(self.settings), self._task_metrics())["fid"]
+        detail = f"{main.title} {way}"
         has_floor = real_fid is not None and math.isfinite(real_fid)
         detail += f"; real images score {figure_text(real_fid)}" if has_floor else ""
         if last and not any(scores.samples for scores in last.values()):

@@ -15,6 +15,7 @@ from torch import Tensor
 from torch.utils._pytree import tree_leaves, tree_map_only
 
 from p2pgan.config.run import RunConfig
+from p2pgan.config.scorers import _main_metric
 from p2pgan.config.values import check
 from p2pgan.data.streams import Stream
 from p2pgan.errors import ConfigError
@@ -187,7 +188,7 @@ def _stepped(layer: TaskLayer, values: Sequence[Tensor], batch: Any, node: str) 
 
 def _loss_in(metrics: Mapping[str, float], place: str) -> float:
     check(bool(metrics), place, "the task's `evaluate` or `step` to return a loss", None)
-    loss = metrics.get("loss", next(iter(metrics.values())))
+    loss = metrics[_main_metric(metrics)]
     return loss if math.isfinite(loss) else math.nan
 
 

@@ -2,7 +2,9 @@
 
 import copy
 import itertools
+import json
 import random
+import re
 import tarfile
 import types
 import warnings
@@ -14,9 +16,13 @@ import safetensors.torch
 import torch
 from torch import nn
 from torch.utils.data import TensorDataset
+from typer.testing import CliRunner
 
 import p2pgan
+from p2pgan.cli import logs
+from p2pgan.cli.show import print_results
 from p2pgan.config.run import RunConfig
+from p2pgan.config.scorers import worded
 from p2pgan.config.toml import config_from
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.run.own_code.loading import admit
@@ -325,3 +331,33 @@ def test_privacy_is_refused_if_a_discriminator_mixes_only_real_images(tmp_path):
     prepared("pair", torch.tanh, tmp_path, privacy={"noise": 1.0})
     with pytest.raises(ConfigError, match="mixes images"):
         prepared("pair", lambda x: x - x.mean(0), tmp_path, privacy={"noise": 1.0})
+
+
+class Measured(Base):
+    def step(self, batch):
+        return {"fit": super().step(batch)}
+
+    def evaluate(self, batch):
+        return {"rmse[all]": self.net(batch[0].flatten(1)).abs().mean(), "ms": 3.0}
+
+
+def test_results_and_logs_call_the_metrics_of_a_task_by_their_names(capsys):
+    run = trained(Measured, progress=True, score={"times": 2})
+    summary = worded(run.summary, back=True)
+    assert summary["metrics"]["ms"]["mean"] == 3
+    assert summary["metrics"]["rmse[all]"]["mean"] == pytest.approx(
+        summary["scores"]["fid"]["mean"]
+    )
+    texts = [capsys.readouterr().err]
+    written = worded(json.loads(run._saved.directory.summary.read_text()), back=True)
+    print_results(run._saved.directory, written, as_json=False, with_pictures=False)
+    texts.append(capsys.readouterr().out)
+    for command in (["summary"], ["tail", "--last", "99"]):
+        texts.append(CliRunner().invoke(logs.app, [*command, str(run.path)]).output)
+    for text in texts:
+        assert "rmse[all]" in text
+        words = re.sub(r"scorer +loss|training loss|\S*/\S*", "", text)
+        assert not re.search(r"loss|FID|G\+D|of D|real images", words), text
+    assert all(re.search(r"\bms +3", text) for text in texts[1:])
+    assert "iterations: fit " in texts[-1]
+    assert "sent the model to" in texts[-1]

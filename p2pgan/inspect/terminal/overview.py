@@ -9,7 +9,7 @@ from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
 from p2pgan.config.run import partition_of
-from p2pgan.config.scorers import metrics_of, networks_of, titles_of
+from p2pgan.config.scorers import OF_SINGLE, _main_metric, _shown_metrics, networks_of, titles_of
 from p2pgan.inspect._study import sites_text
 from p2pgan.inspect.summary import NodeSummary, RunSummary
 from p2pgan.inspect.terminal.tables import quality_lines, table
@@ -121,13 +121,17 @@ def _scores(summary: RunSummary) -> Iterator[str]:
         yield from textwrap.wrap(
             summary.verdict.remedy, 80, initial_indent=_INDENT, subsequent_indent=_INDENT
         )
-    labels = {key: (one.title, one.better) for key, one in metrics_of(summary.scorer).items()}
+    shown = _shown_metrics(summary.scorer, summary.metrics)
+    labels = {key: (one.title, one.better) for key, one in shown.items()}
     if not samples:  # stand-ins for networks generate no images
         labels = {"fid": ("distance", "from the mean of all optima")}
     for name, (title, meaning) in labels.items():
         if name in summary.scores:
             about = f"{meaning}, {samples} samples" if samples else meaning
-            yield f"{title:<10}{_spread(summary, name)} ({about})"
+            yield f"{title:<9} {_spread(summary, name)} ({about})"
+    for name, row in summary.metrics.items():
+        if summary.scorer not in OF_SINGLE or name != _main_metric(summary.metrics):
+            yield f"{printable(name):<9} {figure_text(row['mean'])} ± {figure_text(row['std'])}"
     if (of_all := summary.scores.get("fid_all")) is not None:
         whose = f"{of_all['images']:,} test images of {of_all['nodes']} nodes"
         yield f"{'FID (all)':<10}{_spread(summary, 'fid_all')} (against {whose})"
@@ -240,6 +244,7 @@ def _nodes(summary: RunSummary, *, every_node: bool) -> str:
     if not nodes:
         return ""
     titles = titles_of(summary.scorer)
+    titles["fid"] = _shown_metrics(summary.scorer, summary.metrics)["fid"].title
     titles |= {} if "d" in networks_of(summary.scorer) else {"loss_g": "training loss"}
     columns = [
         column._replace(title=titles.get(column.field, column.title))

@@ -196,6 +196,17 @@ def line_in_words(record: Record, clock: RecordClock | None = None) -> str:
     return f"{head_of(record, clock)} {mark}{text_of(record)}"
 
 
+def _line_about_model(record: Record, clock: RecordClock) -> str:
+    """Like `line_in_words`, for a run whose model need not be a generator and a discriminator."""
+    if record.kind in VECTORS and len(fields_of(record)["nets"]) > 1:
+        fields = fields_of(record) | {"nets": ["the model"]}
+    elif record.kind == "consensus":
+        fields = fields_of(record) | {"has_discriminator": bool(fields_of(record).get("d"))}
+    else:
+        return line_in_words(record, clock)
+    return f"{head_of(record, clock)} {words(record.kind, fields)}"
+
+
 def way_in_words(link: LinkChanged) -> str:
     """Describes how this node and a peer reach each other: directly, by a relay, or not at all."""
     match link.outward, link.inward:
@@ -311,7 +322,9 @@ def _of_work(kind: str, fields: Mapping[str, Any]) -> str:
         case "run_started":
             return f"the run begins: {printable(str(fields['config'].get('algorithm', '-')))}"
         case "round_finished":
-            return f"round {fields['round']}, {fields['iterations']} iterations"
+            progress = f"round {fields['round']}, {fields['iterations']} iterations"
+            metrics = _named_metrics(fields)
+            return f"{progress}: {', '.join(metrics)}" if metrics else progress
         case "scores":
             fid = f"FID {_figure(fields.get('fid'), 1)}"
             if fields.get("nodes_all") is not None:
@@ -320,9 +333,12 @@ def _of_work(kind: str, fields: Mapping[str, Any]) -> str:
             progress = f"round {fields['round']}, {fields['iterations']} iterations"
             if not math.isfinite(math.nan if fields.get("fid") is None else fields["fid"]):
                 return f"{progress}: diverged, no FID"
-            return f"{progress}: {fid}, MS {_figure(fields.get('ms'), 2)}"
+            figures = [fid, f"MS {_figure(fields.get('ms'), 2)}", *_named_metrics(fields)]
+            return f"{progress}: {', '.join(figures)}"
         case "evaluated":
             progress = f"round {fields['round']}, {fields['iterations']} iterations"
+            if metrics := _named_metrics(fields):
+                return f"{progress}: test {', '.join(metrics)}"
             loss, right = (
                 fields.get(a, fields.get(b)) for a, b in (("loss", "fid"), ("accuracy", "ms"))
             )
@@ -354,6 +370,8 @@ def _of_work(kind: str, fields: Mapping[str, Any]) -> str:
             known = [share for share in fields["classes"] if share is not None]
             forgotten = sum(share < FORGOTTEN for share in known)
             return f"its discriminator has forgotten {forgotten} of {len(known)} classes"
+        case "consensus" if not fields.get("has_discriminator", True):
+            return f"consensus distance {number_text(fields.get('g'))}"
         case "consensus":
             distances = (number_text(fields.get(net)) for net in "gd")
             return "consensus distance of G {}, of D {}".format(*distances)
@@ -373,6 +391,12 @@ def _of_work(kind: str, fields: Mapping[str, Any]) -> str:
             return f"resumes from {printable(fields['path'])}, after {progress}"
         case _:
             return ""
+
+
+def _named_metrics(fields: Mapping[str, Any]) -> list[str]:
+    """Returns each metric of a user's task in a record, as its name and its value."""
+    metrics = fields.get("metrics") or {}
+    return [f"{printable(name)} {number_text(value)}" for name, value in metrics.items()]
 
 
 def refusal_text(reason: str) -> str:

@@ -3,20 +3,23 @@
 import re
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
 from datetime import time
-from itertools import chain
+from itertools import chain, islice
 from pathlib import Path
 from typing import Any, Self
 
 import msgspec
 
+from p2pgan.config.scorers import OF_SINGLE, scorer_of
 from p2pgan.errors import RecordError, unknown_name
 from p2pgan.inspect.clock import RecordClock
 from p2pgan.record.order import LogMerger
 from p2pgan.record.reader import Follower
-from p2pgan.record.rundir import Log, event_files, records_of
-from p2pgan.record.schema import KINDS, Envelope, Record, RoundFinished
+from p2pgan.record.rundir import Log, event_files, records_of, skimmed
+from p2pgan.record.schema import KINDS, Envelope, Record, RoundFinished, RunStarted
 from p2pgan.text.wording import bytes_text, natural, number_text, printable
+from p2pgan.user_code import is_own
 
 _ENVELOPE = set(Envelope.__struct_fields__)
 
@@ -89,6 +92,9 @@ class Since(msgspec.Struct, frozen=True, kw_only=True):
             )
         return cls(of_day=of_day)
 
+
+_HEAD_RECORDS = 100
+"""The number of records at the head of a log among which the run's settings are looked for."""
 
 _ROUND = re.compile(r"round[: ]?([0-9]{1,9})")
 _SECONDS = re.compile(r"([0-9]{1,9}(?:\.[0-9]{1,9})?)([smh])")
@@ -238,3 +244,14 @@ def _text(name: str, value: Any) -> str:
             return "-"
         case _:
             return printable(str(value))
+
+
+def _is_of_built_in_gan(log: Log) -> bool:
+    """Returns whether a log is of a built-in GAN, as is assumed if it does not begin by saying."""
+    with suppress(RecordError):  # the log may not exist yet
+        for record in islice(skimmed(log), _HEAD_RECORDS):
+            if isinstance(record.body, RunStarted):
+                settings = record.body.config
+                is_single = scorer_of(settings) in OF_SINGLE
+                return not (is_single or is_own(str(settings.get("model"))))
+    return True

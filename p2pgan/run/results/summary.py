@@ -179,7 +179,7 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
     simulated attackers, which `scores` and `consensus` leave out. `unheld` lists classes that no
     node has images of. `unusable` names the nodes whose generators collapsed or diverged. `sites`
     says how well each site's images are covered. `speed` splits the time by activity only in
-    lockstep simulations.
+    lockstep simulations. Only a user's task has `metrics`, which holds its own by name.
     """
     config = design.config
     real, everybody = design.score_real(), Ensemble.of(design, directory)
@@ -192,6 +192,7 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
         RunHistory.of(directory) if directory.event_files() else RunHistory()
     )
     verdict = history.verdict(real_fid=real.fid if real.samples else None)
+    metrics = history._task_metrics()
     return {
         "run": directory.path.name,
         "algorithm": config.algorithm,
@@ -213,6 +214,7 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
         "unheld": _unheld(design),
         "hostile": [node for node in design.nodes if node in design.attackers],
         "scores": after["scores"],
+        **({"metrics": metrics} if metrics else {}),
         "best": best,
         "sites": _sites(design, directory, best, failures),
         "real": {"fid": real.fid, "ms": real.ms, "samples": real.samples},
