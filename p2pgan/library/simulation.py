@@ -3,6 +3,7 @@
 from pathlib import Path
 from typing import Literal, Unpack
 
+from p2pgan.config.values import check
 from p2pgan.library.argument_types import AlgorithmLike, Data, ModelLike, OverlayLike
 from p2pgan.library.arguments import read_arguments, with_settings
 from p2pgan.library.briefing import brief
@@ -84,6 +85,7 @@ def simulate(
             brief(wanted, stderr_lines())
         path = target = temporary(wanted.algorithm) if out is None else absolute(out)
     else:
+        check(not isinstance(resume, bool), "resume", "the directory of the run to resume", resume)
         path = absolute(resume)
         old = resumed(path, given.sources.given(), out=out, recipe=recipe, wanted_clock=clock)
         warn("; ".join(old.notes))

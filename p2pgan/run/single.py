@@ -55,8 +55,11 @@ def check_examples(model: Model, data: Dataset) -> None:
     is_alone = data.targets is not None and np.array_equal(data.targets, data.images)
     if is_alone and (objective.classifies or _needs_other_targets(objective, shape)):
         refuse("inputs and targets, `(x, y)`", "inputs alone")
-    if objective.classifies and data.targets is not None:
-        hint = "for regression, pass a loss, as in `p2pgan.Learner(module, loss=nn.MSELoss())`"
+    if objective.classifies and data.targets is not None and not _are_labels(objective, data):
+        hint = (
+            "for regression, pass `loss=nn.MSELoss()` to `p2pgan.Learner`; to leave out a negative "
+            "label, pass `loss=nn.CrossEntropyLoss(ignore_index=...)`"
+        )
         refuse("an integer label of 0 or more for each example", "other targets", hint)
     if objective.classifies and data.classes > objective.outputs[0]:
         refuse(f"at most {objective.outputs[0]} classes, one per network output", f"{data.classes}")
@@ -68,6 +71,18 @@ def check_examples(model: Model, data: Dataset) -> None:
         got = f"shape {tuple(targets.shape[1:])}"
         refuse(f"targets of shape {objective.outputs}, like the network's outputs", got, hint)
     objective.gradient(outputs[None], targets[None])
+
+
+def _are_labels(objective: Objective, data: Dataset) -> bool:
+    """Returns whether every target is one of the classes, or a label that the loss ignores."""
+    ignored = getattr(objective.function, "ignore_index", None)
+    if ignored is None or ignored >= 0:
+        return False
+    known = [ignored, *range(objective.outputs[0])]
+    return all(
+        targets.ndim == 1 and targets.dtype.kind == "i" and np.isin(targets, known).all()
+        for targets in (data.training_targets, data.held_out_targets)
+    )
 
 
 def _lacks_targets(data: Dataset) -> bool:
@@ -166,6 +181,10 @@ class LossScoring(Scoring):
     def _tested(self, vector_P: Tensor, inputs: np.ndarray, targets: np.ndarray) -> Scores:
         model, count, loss, right = self.plan.model, len(inputs), 0.0, 0.0
         assert model.objective is not None
+        if model.objective.classifies and (targets < 0).any():  # the loss ignores these examples
+            inputs, targets = inputs[targets >= 0], targets[targets >= 0]
+            if not (count := len(inputs)):
+                return Scores(math.nan, math.nan, 0)
         views = model.generator.views(vector_P[None].to(self.device, copy=True))
         for start in range(0, count, AT_ONCE):
             x, wanted = (

@@ -361,3 +361,28 @@ def test_results_and_logs_call_the_metrics_of_a_task_by_their_names(capsys):
     assert all(re.search(r"\bms +3", text) for text in texts[1:])
     assert "iterations: fit " in texts[-1]
     assert "sent the model to" in texts[-1]
+
+
+class Thaws(Base):
+    def __init__(self):
+        super().__init__()
+        self.late, self.steps = nn.Parameter(torch.ones(64), requires_grad=False), 0
+        self.average = torch.optim.swa_utils.AveragedModel(self.net)
+
+    def factor(self, batch):
+        self.steps += 1
+        if self.steps == 4:
+            self.adam.add_param_group({"params": [self.late.requires_grad_()], "lr": 0.1})
+        self.average.update_parameters(self.net)
+        return self.late
+
+
+@pytest.mark.filterwarnings("error:.*(cannot hold|no gradient)", "ignore:changed since")
+def test_a_parameter_group_that_a_step_adds_is_resumed_and_an_average_is_not_idle():
+    whole, half = (trained(Thaws, iterations=count) for count in (8, 4))
+    again = {"model": Thaws, "data": (IMAGES,), "iterations": 8, "progress": False}
+    task = p2pgan.simulate(resume=half.path, **again).task("0")
+    assert task.late.equal(whole.task("0").late)
+    assert task.adam.state[task.late]["step"] == 5
+    with pytest.raises(ConfigError, match="directory"):
+        p2pgan.simulate(resume=True, **again)

@@ -34,7 +34,7 @@ _DEPTH_MAX: Final = 32
 _HASHING_MAX: Final = 4
 """How many unsupported values within each other go into a hash."""
 _UNCHANGED: Final = ("other", None)
-_STATEFUL: Final = ("state", "module", "generator", "numpy", "numpy legacy", "python")
+_STATEFUL: Final = ("state", "optimizer", "module", "generator", "numpy", "numpy legacy", "python")
 """The tags of objects without which training cannot resume."""
 
 _DECODERS: Final[Mapping[str, Callable[[Any], Any]]] = {
@@ -205,7 +205,7 @@ class _Saver:
         if isinstance(value, nn.Module):
             return "module", self.module(value, name, depth)
         if hasattr(value, "state_dict") and hasattr(value, "load_state_dict"):
-            return "state", self.value(value.state_dict(), name, depth + 1)
+            return self._stateful(value, name, depth + 1)
         if isinstance(value, dict | list | tuple | deque | set):
             pair = self._container(value, name, depth + 1)
             del self._seen[id(value)]
@@ -214,6 +214,14 @@ class _Saver:
             return "object", self._container(vars(value), name, depth + 1)
         del self._seen[id(value)]
         return "unsaved", self._hash(value)
+
+    def _stateful(self, value: Any, name: str, depth: int) -> _Pair:
+        state = self.value(value.state_dict(), name, depth)
+        if not isinstance(value, Optimizer):
+            return "state", state
+        # A step may add parameter groups, and `state_dict` does not say which tensors they hold.
+        groups = [[self._names.get(id(one)) for one in own["params"]] for own in value.param_groups]
+        return "optimizer", (groups, state)
 
     def _tensor(self, tensor: Tensor) -> _Pair:
         if is_lazy(tensor) or tensor.is_quantized:
@@ -434,6 +442,12 @@ class _Restorer:
         (new.update if isinstance(new, set) else new.extend)(items)
         return new
 
+    def _optimizer(self, old: Any, groups: list[list[str]], state: Any, name: str) -> None:
+        if self._with_optimizers:
+            for names in groups[len(old.param_groups) :]:
+                old.add_param_group({"params": [self._parts[one] for one in names]})
+            old.load_state_dict(self.value(old.state_dict(), state, name))
+
     def _object(self, old: Any, kind: str, state: Any, name: str) -> Any:
         if kind == "member":
             return type(old)[state]
@@ -441,6 +455,8 @@ class _Restorer:
             old.grad = self.value(None, state, name)
         elif kind == "module":
             self.module(old, state, name)
+        elif kind == "optimizer":
+            self._optimizer(old, state[0], state[1], name)
         elif kind == "state":
             if self._with_optimizers or not isinstance(old, Optimizer | LRScheduler):
                 old.load_state_dict(self.value(old.state_dict(), state, name))

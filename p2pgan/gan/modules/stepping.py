@@ -202,7 +202,12 @@ class OwnStep:
     def _warn_of_idle(self, steps: int) -> None:
         for handle in self._idle.values():
             handle.remove()
-        if idle := [name for name in self._idle if name not in self._busy]:
+        first, now = (
+            dict(one.named_parameters()) for one in (self._layer.task, self._nodes[0].task)
+        )
+        without_gradient = (name for name in self._idle if name not in self._busy and name in now)
+        # A step may change a parameter without a gradient, as for an average of weights.
+        if idle := [name for name in without_gradient if _is_unchanged(first[name], now[name])]:
             at, hint = self._layer.place, "freeze the parameters that `step` should not train"
             line = (
                 f"{names_text(idle)} of the task at {at} got no gradient in {steps} steps; {hint}"
@@ -244,6 +249,10 @@ class OwnStep:
         own.task.node = own.name[1]
         _warn_of_lost(lost, place)
         return kept["counts"]
+
+
+def _is_unchanged(first: Tensor, now: Tensor) -> bool:
+    return first.shape == now.shape and torch.allclose(first, now.to(first))
 
 
 def _value(tensor: Tensor) -> Tensor:

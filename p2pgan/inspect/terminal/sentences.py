@@ -321,29 +321,8 @@ def _of_work(kind: str, fields: Mapping[str, Any]) -> str:
             return "no checkpoint to resume from: the run starts over"
         case "run_started":
             return f"the run begins: {printable(str(fields['config'].get('algorithm', '-')))}"
-        case "round_finished":
-            progress = f"round {fields['round']}, {fields['iterations']} iterations"
-            metrics = _named_metrics(fields)
-            return f"{progress}: {', '.join(metrics)}" if metrics else progress
-        case "scores":
-            fid = f"FID {_figure(fields.get('fid'), 1)}"
-            if fields.get("nodes_all") is not None:
-                nodes = f"test images of {fields['nodes_all']} nodes"
-                fid += f" ({_figure(fields.get('fid_all'), 1)} against the {nodes})"
-            progress = f"round {fields['round']}, {fields['iterations']} iterations"
-            if not math.isfinite(math.nan if fields.get("fid") is None else fields["fid"]):
-                return f"{progress}: diverged, no FID"
-            figures = [fid, f"MS {_figure(fields.get('ms'), 2)}", *_named_metrics(fields)]
-            return f"{progress}: {', '.join(figures)}"
-        case "evaluated":
-            progress = f"round {fields['round']}, {fields['iterations']} iterations"
-            if metrics := _named_metrics(fields):
-                return f"{progress}: test {', '.join(metrics)}"
-            loss, right = (
-                fields.get(a, fields.get(b)) for a, b in (("loss", "fid"), ("accuracy", "ms"))
-            )
-            suffix = f", accuracy {right:.3f}" if right is not None and right >= 0 else ""
-            return f"{progress}: test loss {number_text(loss)}{suffix}"
+        case "round_finished" | "scores" | "evaluated":
+            return _of_round(kind, fields)
         case "statistics_shared":
             return f"FID is now also measured against the test images of {fields['nodes']} nodes"
         case "sum_failed":
@@ -391,6 +370,30 @@ def _of_work(kind: str, fields: Mapping[str, Any]) -> str:
             return f"resumes from {printable(fields['path'])}, after {progress}"
         case _:
             return ""
+
+
+def _of_round(kind: str, fields: Mapping[str, Any]) -> str:
+    """Describes a finished round, or the scores after it."""
+    progress = f"round {fields['round']}, {fields['iterations']} iterations"
+    metrics = _named_metrics(fields)
+    if kind == "round_finished":
+        return f"{progress}: {', '.join(metrics)}" if metrics else progress
+    if kind == "evaluated":
+        if metrics:
+            return f"{progress}: test {', '.join(metrics)}"
+        loss, right = (
+            fields.get(a, fields.get(b)) for a, b in (("loss", "fid"), ("accuracy", "ms"))
+        )
+        suffix = f", accuracy {right:.3f}" if right is not None and right >= 0 else ""
+        return f"{progress}: test loss {number_text(loss)}{suffix}"
+    if not math.isfinite(math.nan if fields.get("fid") is None else fields["fid"]):
+        return f"{progress}: diverged, no FID"
+    fid = f"FID {_figure(fields.get('fid'), 1)}"
+    if fields.get("nodes_all") is not None:
+        nodes = f"test images of {fields['nodes_all']} nodes"
+        fid += f" ({_figure(fields.get('fid_all'), 1)} against the {nodes})"
+    figures = [fid, f"MS {_figure(fields.get('ms'), 2)}", *metrics]
+    return f"{progress}: {', '.join(figures)}"
 
 
 def _named_metrics(fields: Mapping[str, Any]) -> list[str]:

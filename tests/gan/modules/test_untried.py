@@ -87,3 +87,17 @@ def test_a_gan_of_volumes_trains_and_a_positive_generator_is_told_the_range():
     assert run.sample(3).shape == (3, 1, 4, 4, 4)
     with pytest.warns(UserWarning, match="range"):
         admit("model", (nn.Sequential(nn.Linear(8, 64), nn.ReLU()), judge))
+
+
+def test_labels_that_the_loss_ignores_are_left_out_of_training_and_scores():
+    x, y = 30 * SHARES - 10, SHARES.argmax(1)
+    y[::3] = -100
+    learner = p2pgan.Learner(nn.Linear(3, 3), nn.CrossEntropyLoss(), learning_rate=0.1)
+    run = p2pgan.simulate(model=learner, data=(x, y, x[:60], y[:60]), **QUICK | {"nodes": 1})
+    outputs, wanted = run.network()(x[:60]), y[:60]
+    accuracy = (outputs.argmax(1) == wanted)[wanted >= 0].float().mean().item()
+    assert run.scores[-1]["accuracy"] == pytest.approx(accuracy)
+    assert accuracy > 0.8
+    assert run.scores[-1]["loss"] == pytest.approx(learner.loss(outputs, wanted).item(), rel=1e-4)
+    with pytest.raises(DataError, match="ignore_index"):
+        p2pgan.simulate(model=learner, data=(x, y.clamp(min=-1)), **QUICK)
