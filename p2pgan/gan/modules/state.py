@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 
 import torch
 from torch import Tensor, nn
@@ -198,7 +198,8 @@ def copied(module: Module, replaced: Mapping[Tensor, Tensor] | None = None) -> M
 
 def _lazy_buffers(module: nn.Module) -> dict[int, object]:
     """Returns new buffers for those that have no shape yet, which `deepcopy` refuses, by id."""
-    lazy = (one for one in module.buffers() if nn.parameter.is_lazy(one))
+    # PyTorch's type stubs lack the `dtype` argument of these classes.
+    lazy: list[Any] = [one for one in module.buffers() if nn.parameter.is_lazy(one)]
     return {id(one): type(one)(dtype=one.dtype) for one in lazy}
 
 
