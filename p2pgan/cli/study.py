@@ -259,7 +259,7 @@ def end(sources: Sources, path: Folder) -> None:
         say("this site's running process now ends the study with the sites that are online")
         return
     say("looking for the sites that are online, to end the study with them")
-    _run(path, sources, {})
+    _run(path, sources, {}, is_ending=True)
 
 
 @app.command()
@@ -311,7 +311,12 @@ def address(
 
 
 def _run(
-    path: Path, sources: Sources, changes: Mapping[str, Any], *, is_read: bool = False
+    path: Path,
+    sources: Sources,
+    changes: Mapping[str, Any],
+    *,
+    is_read: bool = False,
+    is_ending: bool = False,
 ) -> None:
     with ended_by_interrupt():
         from p2pgan.daemon.process import leave_process
@@ -319,6 +324,8 @@ def _run(
         from p2pgan.run.images import unheard
         from p2pgan.study.site import run_site
 
+        if not is_ending and study._withdraw_end(path):
+            _say("an earlier `p2pgan study end` stopped before it took effect; the study goes on")
         changes = {key: value for key, value in changes.items() if value is not None}
         folder, plan = study.resumed(path, sources, changes, unheard if is_read else _say)
     stop, word = threading.Event(), shell_word(path)

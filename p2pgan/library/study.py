@@ -305,6 +305,15 @@ def end(path: Path) -> None:
     folder.write("end.json", True)
 
 
+def _withdraw_end(path: Path) -> bool:
+    """Drops a request of `end` that no process is there to sign; returns whether there was one."""
+    folder = StudyFolder.open(path)
+    if not folder.read("end.json", bool, False) or status(path)["is_running"]:
+        return False
+    folder.discard("end.json")
+    return True
+
+
 def extend(path: Path, minutes: float | None = None, iterations: int | None = None) -> int:
     """Reopens a finished study for more `minutes` or `iterations`, and returns the new total.
 

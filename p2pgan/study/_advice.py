@@ -3,12 +3,14 @@
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
-from p2pgan.study.replica import Replica
+from p2pgan.study.replica import _FETCHING_RESULT, Replica
 from p2pgan.text.wording import count_text, duration_text, names_text
 
 
 def done_state(replica: Replica, now_s: float) -> str:
     """Returns what a site that has done its training is waiting for."""
+    if replica.lacks_result:
+        return _FETCHING_RESULT
     unfinished, voting = replica.unfinished(now_s), replica.voting(now_s)
     if not replica.has_quorum(voting):
         absent = names_text({*replica.electorate()} - {*voting})
@@ -54,6 +56,11 @@ class Adviser:
         who = "" if replica.name in stewards else f" (only {names_text(stewards)} can)"
         for purpose, command, arguments in orders:
             lines.append(f"to {purpose}{who}: p2pgan study {command} {self.folder}{arguments}")
+        if not {*stewards} & {*present} and any(replica.iterations().values()):
+            lines.append(
+                "if no steward comes back, stop with Ctrl-C: this folder keeps the weights so far, "
+                f"and `p2pgan study new DIR --from {self.folder}` begins a new study from them"
+            )
         return lines
 
     def _wait(self, now_s: float) -> tuple[list[str], int, list[tuple[str, str, str]]]:
@@ -69,6 +76,8 @@ class Adviser:
             return absent, missing, orders
         others, voting = [*replica.members.current], replica.voting(now_s)
         others.remove(replica.name)
+        if replica.lacks_result:
+            return others, 0, [end]
         if not replica.status.is_done:  # it is alone, or fetches weights
             return [site for site in others if site in present] or others, 0, [end]
         if not replica.has_quorum(voting):

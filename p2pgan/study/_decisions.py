@@ -5,7 +5,7 @@ Paxos is usually reconfigured: the voters are themselves a value that the voters
 """
 
 from collections.abc import Collection, Iterable
-from typing import Annotated
+from typing import Annotated, Final
 
 import msgspec
 
@@ -17,6 +17,9 @@ Proof = Annotated[list[Signed], msgspec.Meta(min_length=1, max_length=SITES_MAX)
 """The statuses in which a majority of the voters accepts one proposal."""
 
 Voters = tuple[bytes, ...]
+
+_LISTS_MAX: Final = 4 * SITES_MAX
+"""The most lists of voters before a result. Honest leaders need one for each join and removal."""
 
 
 class _Voter(msgspec.Struct, tag="Status"):
@@ -102,7 +105,7 @@ class Decisions:
         It drops the removed sites, and adds the members in `present`.
         """
         members = self._members
-        if scope != self.digest:
+        if not self._may_list(scope):
             return None
         current = members.current
         kept = [key for key in self.voters if members.name_of(key) in current]
@@ -110,10 +113,14 @@ class Decisions:
         voters = tuple(dict.fromkeys(kept + online))
         return None if voters == self.voters else voters
 
+    def _may_list(self, scope: str) -> bool:
+        """Returns whether the vote `scope` may decide on a list of voters."""
+        return scope == self.digest and self.epoch[1] < _LISTS_MAX
+
     def lists_in(self, votes: Iterable[Vote], scope: str) -> dict[str, Voters]:
         """Returns the lists of voters in `votes` that the member list justifies, by hash."""
         members, before = self._members, {*self.voters}
-        lists = {one.voters for one in votes if one.voters and scope == self.digest}
+        lists = {one.voters for one in votes if one.voters and self._may_list(scope)}
         return {
             list_digest(voters): voters
             for voters in lists
@@ -155,7 +162,7 @@ class Decisions:
             is_next = stage >= self.stage and not first.voters
         else:
             voters, stage = self.voters, self.stage
-            is_next = first.scope == self.digest
+            is_next = self._may_list(first.scope) if first.voters else first.scope == self.digest
         keys = {one.key for one in proof}
         if not is_next or not keys <= {*voters} or 2 * len(keys) <= len(voters):
             return

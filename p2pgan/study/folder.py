@@ -9,6 +9,7 @@
     DIR/study/others.msgpack      the latest state received from other sites
     DIR/study/contacts.json       other sites' addresses, as `p2pgan study address` gave them
     DIR/study/end.json            a request by `p2pgan study end`, until the site has signed it
+    DIR/study/finished.json       which of the study's results the checkpoint holds (default: 1)
     DIR/study/heard.json          when each site was last heard
     DIR/study/status.json         what `p2pgan study status` shows
 

@@ -48,6 +48,8 @@ from p2pgan.text.wording import count_text, names_text
 PRESENT_S: Final = 20.0
 """A site counts as online for this long after its last new status."""
 
+_FETCHING_RESULT: Final = "the study has ended; fetching its result"
+
 _BEAT_S: Final = 3.0
 _CLAIM_S: Final = 60.0
 """The timeout after which a requested contribution is requested from another member."""
@@ -198,6 +200,11 @@ class Replica:
     def is_ending(self) -> bool:
         """Whether a steward has ordered the end of the training."""
         return self.members.ordered("end", self.decisions.stage)
+
+    @property
+    def lacks_result(self) -> bool:
+        """Whether this site knows that a result was decided, but has no copy of it."""
+        return bool(self.decisions.result) and self.decisions.result not in self.results
 
     @property
     def is_out_of_time(self) -> bool:
@@ -467,7 +474,10 @@ class Replica:
         vote = own.vote if own.vote.confirmed else replace(vote, confirmed="")
         is_done = own.is_done and vote.epoch[0] == own.vote.epoch[0]
         version = other.version[0] + 1, 0
-        self.declare(version=version, vote=vote, is_done=is_done, replaces=other.boot)
+        trained_s = max(own.trained_s, other.trained_s)
+        self.declare(
+            version=version, vote=vote, is_done=is_done, trained_s=trained_s, replaces=other.boot
+        )
 
     def _follow_list(self) -> None:
         """Forgets what was kept under a name that the member list now gives to another site."""
@@ -539,6 +549,8 @@ class Replica:
     def obstacle(self, now_s: float) -> str:
         """Returns why this site may not train now; empty if it may."""
         present, (absent, missing) = self.present(now_s), self.lacking(now_s)
+        if self.lacks_result:
+            return _FETCHING_RESULT
         if self.is_ending:
             return "a steward has ended the training"
         if absent or missing:
@@ -606,16 +618,29 @@ class Replica:
         """Orders the end of the training, as a steward.
 
         If no majority is online, or an earlier order has not led to a result, the sites that are
-        online decide in place of the voters, and this one leads them.
+        online decide in place of the voters, and this one leads them. A result that is decided
+        stands, unless no site that is online has a copy.
         """
-        stage, remaining = self.decisions.stage, []
-        if self.is_ending or not self.has_quorum(self.voting(now_s)):
+        members, stage, remaining = self.members, self.decisions.stage, []
+        if decided := self.decisions.result:
+            held = (self.statuses[site].vote.value for site in self.present(now_s))
+            if decided in self.results or decided in held:
+                return
+            # The study is reopened without more training, so that there is a vote to force.
+            members.order(
+                self._signer,
+                "extend",
+                stage,
+                iterations=members.iterations,
+                limit_s=members.limit_s,
+            )
+        if decided or self.is_ending or not self.has_quorum(self.voting(now_s)):
             remaining = [self.name]
             for site in self.present(now_s):
                 vote = self.statuses[site].vote
                 if site != self.name and vote.epoch[0] == stage and not vote.confirmed:
                     remaining.append(site)
-        self.members.order(self._signer, "end", stage, remaining=remaining)
+        members.order(self._signer, "end", stage, remaining=remaining)
 
     def tick(self, now_s: float, generator: Callable[[], Tensor]) -> None:
         """Advances the vote, and renews this site's status as a heartbeat.

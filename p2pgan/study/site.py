@@ -55,7 +55,8 @@ def run_site(
 ) -> dict[str, Any]:
     """Trains as one site of a study until it ends or `stop` is set, and returns a status report.
 
-    The report's state is `extended` if a steward has reopened the study with other iterations.
+    The report's state is `extended` if a steward has reopened the study, so that the site must be
+    prepared and run again.
 
     Raises:
         P2PGanError: if the site cannot run, its training diverges, or it is removed from the study.
@@ -115,6 +116,8 @@ class _Site:
         self._fids: dict[tuple[str, int], float] = {}
         """The FIDs that sites have shared, by site and scoring number."""
         self._saved_s = self._told_s = -float("inf")
+        self._finished = folder.read("finished.json", int, 1)
+        """Which of the study's results the checkpoint holds, if the folder has a summary."""
 
     def _say(self, line: str) -> None:
         """Prints a line for the user. A warning that was already printed is skipped."""
@@ -149,12 +152,7 @@ class _Site:
                 if not was_over:
                     self._begin(address)
             links.start(self._tick)
-            result = self._work(stop)
-            if result is None:
-                self._save()
-            elif not was_over:
-                self._finish(result)
-            reason = "interrupted" if result is None else "finished"
+            reason = "finished" if was_over or self._work(stop) else "interrupted"
             wall_s = time.monotonic() - self._start_s
             self._stay(stop, float("inf") if was_over else replica.members.terms.wait_s)
         finally:
@@ -166,20 +164,39 @@ class _Site:
             self._sum_up(wall_s)
         self._save_others()
         with self._lock:
-            self._state = "extended" if self._is_extended and not stop.is_set() else reason
+            is_outdated = reason == "finished" and not self._holds_result
+            if is_outdated:
+                self._put_result_aside()
+                reason = "interrupted"
+            goes_on = (is_outdated or self._is_extended) and not stop.is_set()
+            self._state = "extended" if goes_on else reason
             self._advice = []
             self._publish()
         return self._report
 
-    def _work(self, stop: threading.Event) -> Result | None:
-        """Trains until the study has a result, and returns it; `None` if the site stops before."""
+    def _work(self, stop: threading.Event) -> bool:
+        """Trains until the study has a result, and saves it. Returns `False` if it stops before."""
         while True:
             with self._lock:
-                result = self._replica.result
+                result, earlier = self._replica.result, self._replica.status.vote.epoch[0]
                 if result is not None or stop.is_set() or self._is_extended:
-                    return result
+                    break
             if not self._step():
                 stop.wait(_TICK_S)
+        if result is None:
+            self._save()
+        else:
+            self._finish(result, earlier + 1)
+        return result is not None
+
+    @property
+    def _holds_result(self) -> bool:
+        """Whether the result that this site has saved is the study's latest.
+
+        A site that was offline during an extension goes straight from one result to the next.
+        """
+        vote = self._replica.status.vote
+        return bool(vote.confirmed) and vote.epoch[0] + 1 == self._finished
 
     @property
     def _is_extended(self) -> bool:
@@ -193,22 +210,27 @@ class _Site:
         directory, vote = self._folder.directory, self._replica.status.vote
         if not directory.summary.is_file():
             return False
-        if vote.confirmed:
+        if self._holds_result:
             if self._replica.members.ordered("extend", vote.epoch[0] + 1):
                 self._say(
                     "warning: the study goes on only once a majority of its first sites is online"
                 )
             return True
-        kept = self._place.checkpoint.with_stem(f"result-{vote.epoch[0]}")
+        self._put_result_aside()
+        return False
+
+    def _put_result_aside(self) -> None:
+        """Keeps a copy of the result from before an extension, and marks the run as unfinished."""
+        directory = self._folder.directory
+        kept = self._place.checkpoint.with_stem(f"result-{self._finished}")
         try:
             shutil.copyfile(self._place.checkpoint, kept)
             directory.summary.unlink()
         except OSError as error:
             message = f"cannot keep the study's earlier result: {error.strerror}"
             raise RecordError(message=message, at=str(kept)) from None
-        total = self._plan.config.iterations
+        total = self._replica.members.iterations or self._plan.config.iterations
         self._say(f"the study goes on to {total:,} iterations; its earlier result is in {kept}")
-        return False
 
     def _begin(self, address: str) -> None:
         first, study = first_record(self._plan, node=self._name), self._replica.members.fingerprint
@@ -506,7 +528,8 @@ class _Site:
         if self._candidate is None:
             return
         (number, own, networks), replica = self._candidate, self._replica
-        others = {site: replica.statuses[site] for site in self._present - {self._name}}
+        online = (self._present & replica.statuses.keys()) - {self._name}
+        others = {site: replica.statuses[site] for site in online}
         scores = [one.score for one in others.values() if one.shares_scores and one.round]
         if all(score is not None and score[0] >= number for score in scores) and all(
             (site, one.score[0]) in self._fids for site, one in others.items() if one.score
@@ -517,11 +540,14 @@ class _Site:
                 keep_if_best(self._plan, self._place.checkpoint, networks, fid)
                 self._patience.note(fid)
 
-    def _finish(self, result: Result) -> None:
+    def _finish(self, result: Result, number: int) -> None:
+        """Scores and saves a result. `number` says which of the study's results it is."""
         generator_P = numbers(result.generator)
         self._enter("scoring the result")
         self._candidate = self._times + 1, *self._score(self._times + 1, generator_P)
         self._save(generator_P)
+        self._folder.write("finished.json", number)
+        self._finished = number
         with self._lock:
             self._publish()
             warnings = [*_result_warnings(self._report), *self._shortfalls(result)]
@@ -557,7 +583,7 @@ class _Site:
         """
         replica, end_s = self._replica, time.monotonic() + wait_s
         limit = "" if wait_s == float("inf") else f" for {duration_text(wait_s)}"
-        while replica.status.vote.confirmed and not stop.wait(_TICK_S):
+        while self._holds_result and not stop.wait(_TICK_S):
             with self._lock:
                 self._check()
                 self._judge_candidate()

@@ -1,6 +1,7 @@
 """Tickets and removals among real processes, on loopback."""
 
 import json
+import shutil
 import socket
 import threading
 from contextlib import contextmanager, suppress
@@ -12,6 +13,7 @@ import pytest
 from p2pgan.errors import P2PGanError
 from p2pgan.library import study
 from p2pgan.library.sources import Sources
+from p2pgan.overlay import files as overlay_files
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.study.folder import SiteFile, StudyFolder
 from p2pgan.study.signing import Ticket
@@ -181,6 +183,7 @@ def test_the_log_counts_what_the_sockets_carry_and_a_renamed_study_goes_on(found
 
     first = status("a")["digest"]
     Path("a").rename("moved")
+    shutil.copytree("b", "backup")
     with start("extend moved -i 10") as a:
         wait_until(lambda: "listens at" in a.output, a)
         with start("run b") as b:
@@ -189,3 +192,31 @@ def test_the_log_counts_what_the_sockets_carry_and_a_renamed_study_goes_on(found
     assert first != status("moved")["digest"] == status("b")["digest"]
     assert min(one["iterations"] for one in status("b")["members"]) >= 50
     assert Path("b/nodes/b/result-1.safetensors").is_file()
+
+    # The backup has missed the whole extension, and goes from one result straight to the next.
+    with start("run moved") as a:
+        wait_until(lambda: "asking the other sites" in a.output, a)
+        with start("run backup") as b:
+            assert b.wait() == 0, b.output
+    assert status("backup")["digest"] == status("b")["digest"]
+    for name in ("b", "backup"):
+        done(f"sample {name} --count 4 --out {name}.npy")
+    assert Path("b.npy").read_bytes() == Path("backup.npy").read_bytes()
+    kept = [Path(name, "nodes/b/result-1.safetensors").read_bytes() for name in ("b", "backup")]
+    assert kept[0] == kept[1]
+
+
+def test_a_request_to_end_does_not_outlast_its_command(found):
+    found("a", "-i 10")
+    folder = StudyFolder(Path("a"))
+    folder.write("end.json", True)
+    assert "cannot find this site's images" in refusal("run a --data nowhere")
+    assert not folder.read("end.json", bool, False)
+
+
+def test_the_founders_folder_names_the_slot_that_it_trains(found):
+    found("a", "-i 10", small="--set model=pixel-16-gray --set score.scorer=random")
+    folder, plan = study.resumed(Path("a"), Sources({}), {}, str)
+    stored = overlay_files.read(folder.directory.overlay_json)
+    slot = folder.members().size_table(plan.model.sites).slot("a")
+    assert stored.graph.nodes["a"]["slot"] == slot

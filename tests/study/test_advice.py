@@ -28,3 +28,4 @@ def test_a_site_without_a_majority_names_the_lost_site_and_who_can_end_the_study
     b.replica.declare(is_done=True)
     for part in ("one o'clock", "tcp://a:5550", "noon", "only `a` can", "study end chest"):
         assert part in advice(b, 100)
+    assert "study new DIR --from chest" in advice(b, 100)

@@ -7,6 +7,7 @@ import pytest
 import torch
 
 from p2pgan.errors import ConfigError, RemoteProtocolError
+from p2pgan.study import _decisions
 from p2pgan.study.replica import PRESENT_S, Letter
 from p2pgan.study.signing import decoded
 from tests.study.world import CODEC, VALUES, Site, call, founded, signer
@@ -98,3 +99,72 @@ def test_the_time_of_training_adds_up_over_restarts_until_it_is_extended():
     assert a.replica.is_out_of_time
     a.members.order(signer("a"), "extend", 1, iterations=9, limit_s=120)
     assert not a.replica.is_out_of_time
+
+
+def live(sites, start_s):
+    for now_s in range(start_s, start_s + 60, 5):
+        for site in sites:
+            site.tick(now_s)
+        for site in sites[1:]:
+            call(site, sites[0], now_s, times=2)
+
+
+def with_a_result_that_the_founder_only_hears_of(sites):
+    """Lets `b` and `c` finish without `a`, which then gets the proof but not the weights."""
+    a, b, c = sites
+    live(sites, 0)
+    for site in sites:
+        site.replica.contribute(torch.ones(VALUES), 1)
+    live(sites, 60)
+    for site in (b, c):
+        site.replica.declare(is_done=True)
+    for start_s in (120, 180, 240):
+        live([b, c], start_s)
+    a.replica.read("b", b.replica.letter("a", 300), 300)
+    assert b.replica.result is not None
+    assert a.replica.lacks_result
+    assert "fetching its result" in a.replica.obstacle(300)
+
+
+def test_an_end_that_comes_too_late_does_not_end_the_next_extension(sites):
+    a, b, _ = sites
+    with_a_result_that_the_founder_only_hears_of(sites)
+    a.replica.end(300)
+    live(sites, 300)
+    assert a.replica.result == b.replica.result
+    a.members.order(signer("a"), "extend", 1, iterations=9)
+    live(sites, 360)
+    assert [(site.replica.result, site.replica.obstacle(415)) for site in sites] == [(None, "")] * 3
+
+
+def test_a_steward_can_end_a_study_whose_result_was_lost_with_its_holders(sites):
+    a = sites[0]
+    with_a_result_that_the_founder_only_hears_of(sites)
+    a.replica.end(400)
+    live([a], 400)
+    assert a.replica.result is not None
+    assert a.replica.decisions.forced_by
+    live(sites, 460)
+    assert all(site.replica.result == a.replica.result for site in sites)
+
+
+def test_a_leader_that_keeps_changing_the_voters_cannot_fill_the_others(sites, monkeypatch):
+    a, b, _ = sites
+    monkeypatch.setattr(_decisions, "_LISTS_MAX", 3)
+    live(sites, 0)
+
+    def reordered(*_):
+        first, *others = a.replica.decisions.voters
+        return first, *reversed(others)
+
+    a.replica.decisions.next_voters = reordered
+    live(sites, 60)
+    assert len(b.replica.decisions.proofs) == 3
+
+
+def test_a_restored_site_does_not_train_its_time_again():
+    a, b, backup = (Site(name, founded("ab", limit_s=60)) for name in "abb")
+    b.replica.contribute(torch.ones(VALUES), 1, spent_s=60)
+    call(b, a)
+    call(backup, a)
+    assert backup.replica.is_out_of_time
