@@ -119,7 +119,7 @@ def two_results_go_untold(patch):
         (a_decline_blocks_the_start, "a connected majority finishes", 0),
         (nobody_can_end_a_study, "a steward can end", 0),
         (a_new_address_is_ignored, "a new address is called", 0),
-        (two_results_go_untold, "two results are told", 0),
+        (two_results_go_untold, "two results are told", 365),
     ],
 )
 def test_the_search_finds_a_planted_fault(monkeypatch, plant, finding, first):
