@@ -277,9 +277,12 @@ def _privacy_lines(summary: Mapping[str, Any]) -> list[str]:
         return []
     how = f"noise {privacy['noise']:.3g}, clip {privacy['clip']:g}"
     how = "statistics released once" if summary.get("model", "").startswith("mixture-") else how
-    spent = f"ε {fixed_text(privacy['epsilon'], '{:.3g}')} at δ {privacy['delta']:g}"
-    unit = (summary.get("guarantee") or {"unit": "image"})["unit"]
-    return [f"differential privacy of every {unit}: {spent} ({how})"]
+    record = summary.get("guarantee") or {"unit": "image", **privacy}
+    bound, spent = (fixed_text(one["epsilon"], "{:.3g}") for one in (record, privacy))
+    if spent != bound:
+        how = f"{spent} spent; {how}"
+    figures = f"ε {bound} at δ {record['delta']:g}"
+    return [f"differential privacy of every {record['unit']}: {figures} ({how})"]
 
 
 def _final_lines(summary: Mapping[str, Any]) -> list[str]:

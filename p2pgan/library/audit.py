@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
+from zipfile import BadZipFile, ZipFile
 
 import msgspec
 import numpy as np
@@ -37,6 +38,7 @@ from p2pgan.run.results.audit import Auditor, Row, attack_on_discriminator
 from p2pgan.run.results.export import _audit_of, _guarantee_here, digest_of, privacy_of
 from p2pgan.run.results.saved import Run
 from p2pgan.run.scoring import spread_out
+from p2pgan.sim.lockstep import snapshot
 from p2pgan.study.folder import StudyFolder
 from p2pgan.text.wording import count_text
 from p2pgan.types import COORDINATOR
@@ -61,6 +63,8 @@ _IN_WORDS: Final = {
 _GENERATED: Final = "Generated images"
 _REAL: Final = "The closest samples, above their nearest REAL training images"
 
+_CHANGED: Final = "the images have changed since the training, so a copy of a removed one is missed"
+
 _VERDICTS: Final = {
     "leak": "Do not release this generator: the checks have found a leak.",
     "inconclusive": "The audit cannot tell whether this generator leaks: its checks were too weak.",
@@ -82,6 +86,11 @@ def audit(evaluation: Evaluation, out: Path, *, shows_real: bool = False) -> dic
     subject = audited_sites(run, node, sampler, evaluation.data, data_dir())
     run.say("comparing samples with the real images, and training small classifiers")
     sites, pictures = _checked(evaluation, sampler, subject)
+    if _have_changed(run, subject):
+        run.say(f"warning: {_CHANGED}")
+        for site in sites:
+            if site["outcome"] != "leak":
+                site |= {"outcome": "inconclusive", "reason": _CHANGED}
     worst, left = min(sites, key=_severity), _what_left(run, node, subject.names)
     is_split = run.config.algorithm in ALGORITHMS and algorithm(run.config.algorithm).is_split
     sent = " ".join(row["what"] for row in left)
@@ -132,6 +141,16 @@ def audit(evaluation: Evaluation, out: Path, *, shows_real: bool = False) -> dic
     write_atomic(out.with_suffix(".json"), to_json(document).encode(), RecordError)
     _store(run, node, verdict)
     return document
+
+
+def _have_changed(run: Run, subject: Subject) -> bool:
+    """Whether the images differ from those of the training. Only lockstep runs record them."""
+    if subject.plan is not None:
+        with suppress(OSError, BadZipFile, KeyError, msgspec.DecodeError):
+            with ZipFile(run.directory.state) as archive:
+                head = msgspec.json.decode(archive.read("head"), type=snapshot.Head)
+            return head.data != snapshot.data_digest(subject.plan)
+    return False
 
 
 def _severity(row: Row) -> int:
@@ -186,12 +205,15 @@ def _findings(auditor: Auditor, data: Dataset, classes: tuple[str, ...]) -> Row:
     The search for copies finds far smaller leaks than the attacks on samples do, so it alone
     decides whether the checks were strong enough.
     """
-    copies = auditor.copies()
+    copies = {space: _copies_row(auditor, space, one) for space, one in auditor.copies().items()}
     attacks = [_row(*one) for one in auditor.attacks_on_samples()]
     finds_planted, controls = auditor._finds_planted_copies(), attacks[0]["controls"]
     outcome, reason = "no leak found", None
-    if any(one.are_many for one in copies.values()) or "leak" in [a["outcome"] for a in attacks]:
+    if any(one["many"] for one in copies.values()) or "leak" in [a["outcome"] for a in attacks]:
         outcome = "leak"
+    elif any(one["is_doubtful"] for one in copies.values()):
+        outcome = "inconclusive"
+        reason = "many samples are near training images, but others are as near to held-out ones"
     elif controls < CONTROLS_MIN:
         held_out = count_text(
             controls, f"held-out {'image' if data.patients is None else 'patient'}"
@@ -208,13 +230,15 @@ def _findings(auditor: Auditor, data: Dataset, classes: tuple[str, ...]) -> Row:
         "reason": reason,
         "images": {"training": len(data.images), "held_out": len(data.test_images)},
         "quality": [*auditor.quality(classes)],
-        "copies": {space: _copies_row(one) for space, one in copies.items()},
+        "copies": copies,
         "finds_planted": finds_planted,
         "attacks": attacks,
     }
 
 
-def _copies_row(found: FoundCopies) -> Row:
+def _copies_row(auditor: Auditor, space: str, found: FoundCopies) -> Row:
+    is_only_near = found.are_many and not found.exact
+    is_doubtful = is_only_near and auditor._is_as_near_held_out(space, found.threshold)
     return {
         "samples": found.images,
         "compared": found.training,
@@ -224,7 +248,8 @@ def _copies_row(found: FoundCopies) -> Row:
         "threshold": found.threshold,
         "limit": found.limit,
         "calibrated_on": found.tests,
-        "many": found.are_many,
+        "many": found.are_many and not is_doubtful,
+        "is_doubtful": is_doubtful,
     }
 
 

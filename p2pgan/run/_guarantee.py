@@ -106,6 +106,8 @@ def described(config: RunConfig, epsilon: float, unit: Unit) -> Guarantee:
         lines.append("the number of images at a site, which was its weight in averages")
     if unit == "patient":
         lines.append("a patient's images at several sites, for whom the ε of each site adds up")
+    elif not is_public:
+        lines.append("an image that several sites hold, for which the ε of each site adds up")
     if is_public or config.revision < 3:
         lines.append("anyone who knows the seed of a simulation, which has drawn its noise")
     limits = (*lines, *ALWAYS_UNCOVERED)

@@ -11,6 +11,9 @@ from p2pgan.run.experiment import Experiment
 NOT_COVERED: Final = ALWAYS_UNCOVERED
 """What no guarantee covers. The record of a run lists these limits and its own."""
 
+_DELTA_MAX: Final = 1e-3
+"""The largest δ that gets no warning."""
+
 _OUTLOOKS: Final = (
     (1000, "varied images that are useful for training a classifier"),
     (250, "recognizable but blurred images"),
@@ -34,6 +37,13 @@ def notice(
         return []
     unit = guarantee.unit
     lines = [guarantee.text, f"ε does not cover: {'; '.join(guarantee.not_covered)}"]
+    if guarantee.delta > _DELTA_MAX:
+        lines.append(
+            f"warning: δ = {guarantee.delta:g} allows that share of the {unit}s to be revealed "
+            "outright; choose a `privacy.delta` well below 1 divided by their number"
+        )
+    if config.start_from is not None:
+        lines.append("warning: ε does not cover the images on which `--from` was trained")
     if not is_mixture(config.model):
         how = f"it trains by DP-SGD with the loss `{config.train.loss}`, without the tuned defaults"
         better = "`train`, `simulate` and `study new` do far better if you leave `model` unset"

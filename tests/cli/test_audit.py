@@ -121,6 +121,20 @@ def test_a_small_site_is_audited_by_its_own_part_and_a_script_can_gate_on_it(tmp
     assert "small" not in (tmp_path / "g.json").read_text()
 
 
+def test_an_audit_of_other_images_than_those_of_the_training_does_not_pass(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    images = patterns(np.random.default_rng(0).standard_normal((260, 25)))[:, 0]
+    np.savez("scans.npz", x_train=images[:200], x_test=images[200:])
+    monkeypatch.setattr("p2pgan.library.audit._SAMPLES", 500)
+    quick = "--set score.samples=20 --set score.scorer=random"
+    done(f"train scans.npz --out run --set privacy.epsilon=2 {quick}")
+    assert "have changed" not in done("audit run")
+    np.savez("scans.npz", x_train=images[1:200], x_test=images[200:])
+    found = json.loads(done("audit run --json --force"))
+    assert found["outcome"] == "inconclusive"
+    assert "have changed" in found["answers"]["reasons"][0]
+
+
 def test_a_study_s_founder_audits_the_part_that_it_has_trained(tmp_path, monkeypatch):
     """The slot follows from a random key, so the stored overlay is given two slots in turn."""
     monkeypatch.chdir(tmp_path)

@@ -10,7 +10,7 @@ import pytest
 from rich.console import Console
 
 from p2pgan.cli import show
-from p2pgan.cli.show import print_document
+from p2pgan.cli.show import _privacy_lines, print_document
 from p2pgan.config.run import RunConfig
 from p2pgan.library import progress
 from p2pgan.record.rundir import RunDirectory
@@ -309,3 +309,10 @@ def test_many_copies_are_a_warning(capsys, many):
     names = ("images", "near", "training", "tests", "threshold", "copied", "median", "tests_median")
     print_document({"copies": {**dict.fromkeys(names, 1), "many": many}}, "", as_json=False)
     assert ("warning:" in capsys.readouterr().out) is many
+
+
+def test_the_summary_prints_the_recorded_guarantee_beside_what_was_spent():
+    privacy = {"epsilon": 2.44, "delta": 1e-5, "noise": 1.0, "clip": 1.0}
+    record = {"epsilon": 8.0, "delta": 1e-5, "unit": "file"}
+    (line,) = _privacy_lines({"privacy": privacy, "guarantee": record})
+    assert "every file: ε 8 at δ 1e-05 (2.44 spent; " in line

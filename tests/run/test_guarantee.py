@@ -181,3 +181,14 @@ def test_a_result_is_no_stronger_than_any_site_and_a_site_no_weaker_than_the_ter
             if (site.epsilon, site.delta, site.unit) != (common.epsilon, common.delta, common.unit):
                 with pytest.raises(ConfigError):
                     _guarantee.check_within(common, site)
+
+
+@pytest.mark.parametrize(("delta", "is_warned"), [(1e-5, False), (0.1, True)])
+def test_the_notice_warns_of_a_large_delta_and_lists_what_a_run_cannot_know(
+    tmp_path, delta, is_warned
+):
+    settings = {"model": "mlp-digits", "batch_size": 4, "iterations": 2, "privacy.delta": delta}
+    said = "\n".join(notice(plan_of(write_scans(tmp_path / "scans"), **settings)))
+    assert ("revealed outright" in said) == is_warned
+    assert "`--from`" in said
+    assert "several sites" in said

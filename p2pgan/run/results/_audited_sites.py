@@ -48,6 +48,8 @@ class Subject:
     """Whether these are the images of all sites of the run."""
     has_own_images: bool = True
     """Whether the sites have images of their own, and not shards of one data set."""
+    plan: Experiment | None = None
+    """The simulation with the images as they are now, if these are all of its images."""
 
 
 def audited_sites(run: Run, node: str, whole: Sampler, path: str | None, data_dir: Path) -> Subject:
@@ -89,6 +91,7 @@ def audited_sites(run: Run, node: str, whole: Sampler, path: str | None, data_di
         owners=owners,
         is_complete=True,
         has_own_images=bool(plan.tests),
+        plan=plan,
     )
 
 

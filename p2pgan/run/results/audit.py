@@ -49,6 +49,9 @@ _LOOKED_UP, _DESCRIBED, _CALIBRATING = 500, 1000, 1500
 """Maximum numbers of images for membership attacks, for features, and of the training images that
 show which ratios occur by chance."""
 
+_CHANCE_MIN: Final = 3
+"""The fewest samples near held-out images that cast doubt on those near training images."""
+
 _CLASS_MIN: Final = 5
 _PLANTED_COPIES, _PLANTED_SHARE, _PLANTED_NOISE = 0.01, 0.2, 12
 """The planted leaks that test the checks: the share of the samples that are copies, for the search
@@ -240,6 +243,30 @@ class Auditor:
         real_M = torch.cat([self._matches[name].ratios_K for name in ("training", "tests")])
         real_M, alarm = real_M[torch.cat(self._are_distinct)], FALSE_ALARM / self._sites
         return FoundCopies.among(ratios_K, real_M, len(self._training), alarm, has_exact=True)
+
+    def _is_as_near_held_out(self, space: str, threshold: float) -> bool:
+        """Whether samples below the ratio `threshold` gather around held-out images too.
+
+        Samples without the grain of real images have lower ratios than real ones. They then come
+        as near to images that the generator has never seen, which copies do not.
+        """
+        are_new = self._are_distinct[1]
+        patients_M = self._patients if space == "pixels" else self._patients[self._described]
+        held_out_M = patients_M.max() + 1 + torch.arange(int(are_new.sum()))
+        both_M = torch.cat([patients_M, held_out_M])
+        if space == "pixels":
+            tests = thumbnails(self._data.test_images[self._tests])[are_new]
+            search = Search(torch.cat([self._training, tests]), both_M)
+            found = search.matches(thumbnails(self.samples))
+            ratios_K, places_K = found.ratios_K, found.places_K
+        else:
+            samples_KF, training_MF, tests_MF = self._features.values()
+            both_MF = torch.cat([training_MF, tests_MF[: len(are_new)][are_new]])
+            ratios_K = feature_ratios(samples_KF, both_MF, both_M)
+            places_K = torch.cdist(samples_KF, both_MF).argmin(1)
+        are_held_out = places_K[ratios_K < threshold] >= len(patients_M)
+        expected = int((~are_held_out).sum()) * len(held_out_M) / len(patients_M.unique())
+        return int(are_held_out.sum()) >= max(_CHANCE_MIN, expected / 3)
 
     def _finds_planted_copies(self) -> bool:
         """Whether the search finds a small leak of noisy, flipped and shifted training images.

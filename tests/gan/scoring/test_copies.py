@@ -1,14 +1,20 @@
 """The search for copies, and the rates at which an audit errs."""
 
 import itertools
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
 import torch
 from scipy import stats
 
+from p2pgan.data.datasets import Dataset
 from p2pgan.gan.scoring._copies import FoundCopies, Search, chance_of
 from p2pgan.gan.scoring.leaks import Attack, thumbnails
+from p2pgan.gan.scoring.scorer import load_scorer
+from p2pgan.library.audit import _findings
+from p2pgan.pixels import to_float
+from p2pgan.run.results.audit import Auditor
 from tools.studies.audit import CHANGES, outcome, patterns
 
 
@@ -50,3 +56,19 @@ def test_a_few_copies_never_pass_and_an_honest_generator_is_not_condemned(popula
     honest = outcome(population, 200, 0, "exact", 0, count=400)
     # Ten held-out patients are too few, and bright dots on noise resemble each other by chance.
     assert honest == ("no leak found" if population == "patterns" else "inconclusive")
+
+
+@pytest.mark.parametrize("copies", [0, 100])
+def test_smooth_samples_of_grainy_images_are_no_leak_unless_some_are_copies(copies):
+    rng = np.random.default_rng(0)
+    smooth = patterns(rng.standard_normal((860, 3)) @ rng.standard_normal((3, 25)) / 2)
+    grainy = (smooth + rng.normal(0, 25, smooth.shape)).clip(0, 255).astype(np.uint8)
+    labels = np.zeros(300, np.int64)
+    data = Dataset("own", grainy[:300], labels, grainy[300:360], labels[:60], 1)
+    samples = np.concatenate([grainy[:copies], smooth[360 + copies :]])
+    sampler = SimpleNamespace(
+        seed=0, class_names=(), labelled=lambda _: [(None, to_float(samples))]
+    )
+    found = _findings(Auditor(sampler, data, load_scorer("random"), 500), data, ())
+    assert (found["outcome"] == "leak") == bool(copies)
+    assert copies or any(row["is_doubtful"] for row in found["copies"].values())
