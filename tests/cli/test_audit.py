@@ -13,7 +13,9 @@ from p2pgan.data.datasets import Dataset
 from p2pgan.gan.sampler import Sampler
 from p2pgan.gan.scoring.leaks import Attack, Estimate, pixel_distances
 from p2pgan.gan.scoring.scorer import load_scorer
+from p2pgan.library import study
 from p2pgan.library.audit import _store
+from p2pgan.library.sources import Sources
 from p2pgan.pixels import to_float
 from p2pgan.run.results._audited_sites import audited_sites
 from p2pgan.run.results.audit import Auditor
@@ -136,24 +138,23 @@ def test_an_audit_of_other_images_than_those_of_the_training_does_not_pass(tmp_p
 
 
 def test_a_study_s_founder_audits_the_part_that_it_has_trained(tmp_path, monkeypatch):
-    """The slot follows from a random key, so the stored overlay is given two slots in turn."""
+    """The slot follows from a random key, so the stored overlay is given one that is surely wrong."""
     monkeypatch.chdir(tmp_path)
     write_sites(tmp_path / "sites", count=40)
     private = "--set privacy.epsilon=10 --set score.scorer=random"
     done(f"study new a --data sites/a --name a --address 127.0.0.1:1 {private}")
     folder = StudyFolder(tmp_path / "a")
-    folder.directory.study_status.write_text("{}")
     model = Run.open(tmp_path / "a").model
     weights = torch.ones(model.generator.size)
     monkeypatch.setattr(Run, "saved_nodes", ["a"])
     table = folder.members().size_table(model.sites)
     overlay = json.loads(folder.directory.overlay_json.read_text())
-    for slot in (0, 1):
-        overlay["nodes"][0]["slot"] = slot
-        folder.directory.overlay_json.write_text(json.dumps(overlay))
-        whole = Sampler(model, {"a": weights})
-        (site,) = audited_sites(Run.open(tmp_path / "a"), "a", whole, None, tmp_path).sites
-        assert torch.equal(site.sampler.generators["a"], table.only(weights, "a"))
+    overlay["nodes"][0]["slot"] = table.slot("a") + 1
+    folder.directory.overlay_json.write_text(json.dumps(overlay))
+    study.resumed(tmp_path / "a", Sources(), {}, lambda line: None)
+    whole = Sampler(model, {"a": weights})
+    (site,) = audited_sites(Run.open(tmp_path / "a"), "a", whole, None, tmp_path).sites
+    assert torch.equal(site.sampler.generators["a"], table.only(weights, "a"))
 
 
 @pytest.mark.parametrize(

@@ -20,7 +20,6 @@ from p2pgan.run.images import site_names
 from p2pgan.run.results.audit import _held_out_of
 from p2pgan.run.results.export import _images_of
 from p2pgan.run.results.saved import Run
-from p2pgan.study.folder import StudyFolder
 
 
 class Site(NamedTuple):
@@ -71,8 +70,6 @@ def audited_sites(run: Run, node: str, whole: Sampler, path: str | None, data_di
     plan = run.prepared(data_dir, config.score, None)(node)
     data, table = plan.dataset, plan.size_table
     classes = plan.own_classes or plan.class_names or LABELS.get(data.name, ())
-    if table is not None and run.study is not None:  # a study's members decide the slots
-        table = StudyFolder(run.directory.path).members().size_table(table.shape)
     if is_own_site:
         site = Site(node, data, _parts(whole, table, node))
         return Subject(data=data, sites=[site], classes=classes)

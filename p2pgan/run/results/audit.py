@@ -265,7 +265,7 @@ class Auditor:
             ratios_K = feature_ratios(samples_KF, both_MF, both_M)
             places_K = torch.cdist(samples_KF, both_MF).argmin(1)
         are_held_out = places_K[ratios_K < threshold] >= len(patients_M)
-        expected = int((~are_held_out).sum()) * len(held_out_M) / len(patients_M.unique())
+        expected = int((~are_held_out).sum()) * len(held_out_M) / len(np.unique(patients_M))
         return int(are_held_out.sum()) >= max(_CHANCE_MIN, expected / 3)
 
     def _finds_planted_copies(self) -> bool:
