@@ -138,7 +138,7 @@ def test_an_audit_of_other_images_than_those_of_the_training_does_not_pass(tmp_p
 
 
 def test_a_study_s_founder_audits_the_part_that_it_has_trained(tmp_path, monkeypatch):
-    """The slot follows from a random key, so the stored overlay is given one that is surely wrong."""
+    """The slot follows from a random key, so the stored overlay is given a wrong one."""
     monkeypatch.chdir(tmp_path)
     write_sites(tmp_path / "sites", count=40)
     private = "--set privacy.epsilon=10 --set score.scorer=random"
@@ -151,7 +151,7 @@ def test_a_study_s_founder_audits_the_part_that_it_has_trained(tmp_path, monkeyp
     overlay = json.loads(folder.directory.overlay_json.read_text())
     overlay["nodes"][0]["slot"] = table.slot("a") + 1
     folder.directory.overlay_json.write_text(json.dumps(overlay))
-    study.resumed(tmp_path / "a", Sources(), {}, lambda line: None)
+    study.resumed(tmp_path / "a", Sources({}), {}, lambda line: None)
     whole = Sampler(model, {"a": weights})
     (site,) = audited_sites(Run.open(tmp_path / "a"), "a", whole, None, tmp_path).sites
     assert torch.equal(site.sampler.generators["a"], table.only(weights, "a"))
