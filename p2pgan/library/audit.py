@@ -213,7 +213,7 @@ def _findings(auditor: Auditor, data: Dataset, classes: tuple[str, ...]) -> Row:
         outcome = "leak"
     elif any(one["is_doubtful"] for one in copies.values()):
         outcome = "inconclusive"
-        reason = "many samples are near training images, but others are as near to held-out ones"
+        reason = "many samples are near training images, but smooth images come as near by chance"
     elif controls < CONTROLS_MIN:
         held_out = count_text(
             controls, f"held-out {'image' if data.patients is None else 'patient'}"
@@ -237,8 +237,10 @@ def _findings(auditor: Auditor, data: Dataset, classes: tuple[str, ...]) -> Row:
 
 
 def _copies_row(auditor: Auditor, space: str, found: FoundCopies) -> Row:
-    is_only_near = found.are_many and not found.exact
-    is_doubtful = is_only_near and auditor._is_as_near_held_out(space, found.threshold)
+    is_doubtful = False
+    if found.are_many and not found.exact:
+        is_far = space == "pixels" and auditor._are_barely_near(found.threshold)
+        is_doubtful = is_far or auditor._is_as_near_held_out(space, found.threshold)
     return {
         "samples": found.images,
         "compared": found.training,

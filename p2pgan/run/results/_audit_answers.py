@@ -73,7 +73,7 @@ def _copies(sites: list[Row]) -> str:
         count = f", with {count_text(exact, 'near-exact sample')}" if exact else ""
         return f"Yes, the generator copies training images of {_names(copied)}{count}."
     if alike := [site for site in sites if any(c["is_doubtful"] for c in site["copies"].values())]:
-        return f"The audit cannot tell for {_names(alike)}: samples are near held-out images too."
+        return f"The audit cannot tell for {_names(alike)}: samples may be near only by chance."
     if weak := [site for site in sites if not site["finds_planted"]]:
         return f"The audit cannot tell for {_names(weak)}: the search has missed planted copies."
     return "No copies were found, although the search finds a leak of one sample in a hundred."

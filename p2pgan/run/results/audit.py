@@ -49,6 +49,9 @@ _LOOKED_UP, _DESCRIBED, _CALIBRATING = 500, 1000, 1500
 """Maximum numbers of images for membership attacks, for features, and of the training images that
 show which ratios occur by chance."""
 
+_COPY_MAX: Final = 0.7
+"""The largest usual ratio of near samples whose number alone proves a leak."""
+
 _CHANCE_MIN: Final = 3
 """The fewest samples near held-out images that cast doubt on those near training images."""
 
@@ -243,6 +246,11 @@ class Auditor:
         real_M = torch.cat([self._matches[name].ratios_K for name in ("training", "tests")])
         real_M, alarm = real_M[torch.cat(self._are_distinct)], FALSE_ALARM / self._sites
         return FoundCopies.among(ratios_K, real_M, len(self._training), alarm, has_exact=True)
+
+    def _are_barely_near(self, threshold: float) -> bool:
+        """Whether most samples below the ratio `threshold` in pixels are too far to be copies."""
+        ratios_K = self._matches["samples"].ratios_K
+        return bool(ratios_K[ratios_K < threshold].median() > _COPY_MAX)
 
     def _is_as_near_held_out(self, space: str, threshold: float) -> bool:
         """Whether samples below the ratio `threshold` gather around held-out images too.
