@@ -29,8 +29,8 @@ _LISTED_MAX: Final = 20
 """The number of classes that the table lists."""
 
 
-def checked(sources: Sources, paths: Sequence[Path], sheet: Path, say: Say) -> dict[str, Any]:
-    """Reads the images at `paths` as a new run would, and returns a report on them.
+def checked(sources: Sources, path: Path | Sequence[Path], sheet: Path, say: Say) -> dict[str, Any]:
+    """Reads the images at `path`, or at several, as a new run would, and returns a report.
 
     The report has the reading plan, the image counts by class and all warnings. A picture with
     some images of each site and class, and some skipped ones, is written to `sheet`.
@@ -38,6 +38,7 @@ def checked(sources: Sources, paths: Sequence[Path], sheet: Path, say: Say) -> d
     Raises:
         P2PGanError: for any problem that would stop a run on these images.
     """
+    paths = [path] if isinstance(path, Path) else path
     config, said = sources.with_sites(paths).config(), list[str]()
     try:
         with reading_progress(say):

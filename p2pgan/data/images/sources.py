@@ -30,6 +30,9 @@ from p2pgan.data.types import Say
 from p2pgan.errors import DataError
 from p2pgan.text.wording import names_text
 
+LOOKED_AT: Final = 24
+"""A released name that nothing reads, since `survey` looks at all files."""
+
 TEST_MIN = 2
 """Fewest test images: FID needs a covariance."""
 
