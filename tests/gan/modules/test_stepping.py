@@ -88,7 +88,11 @@ def outcome(path, node):
             for name, own in plain.shared().items():
                 own.copy_(tensors[name])
 
-    load(trained.steps[0][1])
+    plan = run._saved.prepared(Path(), run._saved.config.score, None)(node)
+    # Local copies begin as the initial weights. In a study, another site may have changed the
+    # shared ones before this site's first step.
+    initial = plan.model.generator.layers[0].task.shared()
+    load(trained.steps[0][1] if run._saved.study is None else initial)
     plain.kinds["Teacher"].build()
     plain.kinds["MovingAverage"].build()
     for number, (batch, before, _) in enumerate(trained.steps):
@@ -96,7 +100,6 @@ def outcome(path, node):
             load(before)
         steps.append(plain.step(batch))
     load(trained.shared())
-    plan = run._saved.prepared(Path(), run._saved.config.score, None)(node)
     held_out = [one.own for one in _batches(plan, node, 1000, is_held_out=True)]
     with torch.no_grad(), torch.random.fork_rng():
         torch.manual_seed(3)
