@@ -93,6 +93,12 @@ def resumed(
     is_finished = directory.summary.is_file() and not directory.read_summary().get("interrupted")
     if is_finished and changed.isdisjoint(LENGTH):
         note = "the run has finished; to train it further, give more iterations with `-i TOTAL`"
+        if config.privacy.budget != was.privacy.budget:
+            raise ConfigError(
+                message="the run has finished, so a new ε cannot change its guarantee",
+                at=at,
+                hint="leave the setting out, or give more iterations with `-i TOTAL` as well",
+            )
         return Resumed(directory, config, clock, True, [note])
     has_star = clock == "virtual" and algorithm(config.algorithm).has_coordinator
     if not is_family(config.overlay) and not has_star:  # the file may have moved or changed

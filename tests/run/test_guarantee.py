@@ -192,3 +192,12 @@ def test_the_notice_warns_of_a_large_delta_and_lists_what_a_run_cannot_know(
     assert ("revealed outright" in said) == is_warned
     assert "`--from`" in said
     assert "several sites" in said
+
+
+def test_a_finished_run_refuses_another_epsilon(tmp_path):
+    scans, out = write_scans(tmp_path / "scans"), tmp_path / "run"
+    p2pgan.simulate(dataset=f"sites:{scans}|", out=out, privacy={"epsilon": 5}, **QUICK)
+    with pytest.raises(ConfigError, match="cannot change its guarantee"):
+        p2pgan.simulate(resume=out, privacy={"epsilon": 1}, progress=False)
+    with pytest.warns(UserWarning, match="has finished"):
+        p2pgan.simulate(resume=out, privacy={"epsilon": 5}, progress=False)
