@@ -155,7 +155,7 @@ def test_config_shows_what_a_run_gets():
     listed = json.loads(run("config", "--data", "north", "--data", "south", "--json").stdout)
     values = {setting["key"]: setting["value"] for setting in listed}
     assert (values["model"], values["algorithm"]) == ("parts-32-x2", "gossip-sites")
-    assert (values["train.loss"], values["exchange_every"]) == ("hinge", 32)
+    assert (values["train.loss"], values["exchange_every"]) == ("hinge", 64)
     assert '"hinge", plain "nonsaturating"' in run("config", "train.loss").stdout
 
 
