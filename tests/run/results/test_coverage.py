@@ -21,7 +21,7 @@ def test_forgetting_a_site_is_seen_and_not_rewarded(tmp_path, monkeypatch):
     plan = prepare(config_from(tables, at="test"), Path("nowhere"))
     everything = plan.scoring.real_images(100)
     own = torch.from_numpy(to_float(plan.dataset.images[plan.shards["0"][:100]]))
-    monkeypatch.setattr(Scoring, "_generated", lambda self, images, count, rng: images)
+    monkeypatch.setattr(Scoring, "_generated", lambda self, images, *more: images)
     kept, forgotten = site_coverage(plan, own)
     assert (kept["name"], kept["share"], forgotten["share"]) == ("a", 1, 0)
     assert kept["coverage"] > 0.8
