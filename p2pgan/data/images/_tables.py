@@ -69,6 +69,9 @@ def with_tables(tree: ImageTree, notes: list[str]) -> dict[tuple[str, ...], Imag
             if RULES.get().labels or names.are_flat:
                 raise
             notes.append(f"warning: the table is ignored, and subfolders are used: {error}")
+    if entries is None and (column := RULES.get().split) not in ("auto", "none"):
+        hint = "name the table with `--labels FILE`, or leave the setting out"
+        raise ChoiceError(message=f"no table has a column `{column}`", at="site.split", hint=hint)
     return entries
 
 
