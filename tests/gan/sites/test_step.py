@@ -106,15 +106,17 @@ def test_all_nodes_of_a_ring_end_with_the_last_copy_of_every_part(tmp_path, sett
 def test_every_loss_moves_the_generator(sites, monkeypatch):
     plan = plan_of(sites)
     cohort, moved = plan.cohort(plan.nodes[:1], threads=1), []
+    cohort.train(1)
     start = cohort.state(0)
-    for name in (None, *_step.WEIGHTS):
+    for name in (None, None, *_step.WEIGHTS):
         cohort.restore(0, start)
         with monkeypatch.context() as patch:
             if name:
                 patch.setitem(_step.WEIGHTS, name, 0.0)
             cohort.train(2)
         moved.append(cohort.task._sites[0].weights_P.clone())
-    assert not any(torch.equal(moved[0], without) for without in moved[1:])
+    assert torch.equal(moved[0], moved[1])
+    assert not any(torch.equal(moved[0], without) for without in moved[2:])
 
 
 @pytest.mark.usefixtures("no_warm_up")
