@@ -129,7 +129,9 @@ class Normalized(Plain):
     local = ("norm.running_mean", "norm.running_var")
 
     def build(self):
-        self.norm = nn.BatchNorm1d(WIDTH)
+        # The gradient of a bias before batch norm is only rounding error, which Adam would turn
+        # into steps that depend on the number of threads.
+        self.net, self.norm = nn.Linear(WIDTH, WIDTH, bias=False), nn.BatchNorm1d(WIDTH)
 
     def forward(self, x):
         return self.norm(self.net(x))
@@ -173,7 +175,8 @@ class Lazy(Plain):
     local = ("net.1",)
 
     def build(self):
-        self.net = nn.Sequential(nn.LazyLinear(3), nn.LazyBatchNorm1d(), nn.Linear(3, WIDTH))
+        first = nn.LazyLinear(3, bias=False)
+        self.net = nn.Sequential(first, nn.LazyBatchNorm1d(), nn.Linear(3, WIDTH))
 
 
 class OtherTypes(Plain):
