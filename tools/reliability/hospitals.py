@@ -6,10 +6,11 @@
 Each machine has an address from 10.0.0.3 on, a folder that is its home, and `p2pgan`. Root and
 iproute2 are needed.
 
-    python -m tools.reliability.hospitals SITES OUT --case disturbed
+    python -m tools.reliability.hospitals mednist.zip OUT --case leaver
 
-runs a study of the first three subfolders of `SITES`, with the third site behind a closed port, and
-prints its time and each site's digest. The run directories `OUT/a/study` and so on are kept.
+deals the classes of a folder or zip file out to three sites, as `tools.studies.gossip` does, and
+runs a study with the third site behind a closed port. It prints each site's digest, and the
+result's distance and kinds. The run directories `OUT/a/study` and so on, and a picture are kept.
 """
 
 import argparse
@@ -29,6 +30,10 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, Self
+
+import numpy as np
+
+import p2pgan
 
 CASES: Final = {
     "calm": "nothing happens",
@@ -128,6 +133,7 @@ class Machines:
             "HOME": str(home),
             "PYTHONPATH": str(Path(__file__).parents[2]),
             "OMP_NUM_THREADS": "1",
+            "HF_HUB_OFFLINE": "1",  # the machines reach no hub, and read its cache
             "COLUMNS": "120",
             "XDG_CACHE_HOME": os.environ.get("XDG_CACHE_HOME", str(Path.home() / ".cache")),
         }
@@ -178,10 +184,10 @@ def _made(home: Path) -> int:
     return next((row["iterations"] for row in rows if row["name"] == home.name), 0)
 
 
-def study(machines: Machines, options: argparse.Namespace) -> float:
-    """Runs a study, and returns the seconds from its first round to its first digest."""
+def study(machines: Machines, folders: Sequence[Path], options: argparse.Namespace) -> float:
+    """Runs a study of three `folders`, and returns the seconds from its first round to its end."""
     root, case, total = machines.root, options.case, options.iterations
-    for name, images in zip("abc", sorted(options.sites.resolve().iterdir()), strict=False):
+    for name, images in zip("abc", folders, strict=True):
         (root / name / "scans").symlink_to(images)
         machines.run(name, "ip rule add to 10.0.0.5 ipproto tcp dport 5550 blackhole")
     if case == "slow-link":
@@ -216,22 +222,39 @@ def study(machines: Machines, options: argparse.Namespace) -> float:
     for name, site in sites.items():
         digest = _status(root / name).get("digest")
         print(f"{name}: status {site.returncode}, {_made(root / name)} iterations, digest {digest}")
+    if "ended" not in times:
+        raise SystemExit(f"the study has no result; see {root / 'a/log'}")
     return times["ended"] - times["begun"]
 
 
 def main() -> None:
+    from tools.studies import gossip, judge  # those who need only `Machines` do not load them
+
     parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
-    parser.add_argument("sites", type=Path)
+    parser.add_argument("classes", type=Path)
     parser.add_argument("out", type=Path)
     cases = "; ".join(f"{name}: {text}" for name, text in CASES.items()).replace("%", "%%")
     parser.add_argument("--case", choices=CASES, default="calm", help=cases)
-    parser.add_argument("--iterations", type=int, default=672)
+    parser.add_argument("--iterations", type=int, default=1152, help="of each site")
+    parser.add_argument("--side", type=int, default=64)
     parser.add_argument("--seed", type=int, default=0)
     parser.add_argument("--late-s", type=float, default=200, help="how late `c` starts")
     parser.add_argument("--more", default="", help="further options of `study new`")
     options = parser.parse_args()
-    with Machines("abc", options.out.resolve()) as machines:
-        print(f"{options.case}: {study(machines, options):.0f} s")
+    if (out := options.out.resolve()).exists():
+        raise SystemExit(f"{out} exists already; name a new folder")
+    training, judging = gossip.read(options.classes, options.side)
+    shards = gossip.shards_of(training.labels, "unlike:3")
+    folders = gossip.write_sites(training, shards, out / "sites")
+    with Machines("abc", out) as machines:
+        seconds = study(machines, folders, options)
+    made = p2pgan.open(out / "a/study").sample(judge.IMAGES)
+    samples = (made * 127.5 + 127.5).round().byte().numpy()
+    verdict = judge.Judge(*judging)(samples)
+    np.save(out / "samples.npy", samples)
+    gossip.draw(samples, verdict.labels, judging, out / "samples.png")
+    kinds = f"{verdict.kinds} of {len(np.unique(judging.labels))} kinds"
+    print(f"{options.case}: {seconds:.0f} s, distance {verdict.distance:.0f}, {kinds}")
 
 
 if __name__ == "__main__":
