@@ -1,18 +1,27 @@
 """What every test needs: torch in the same surroundings as under the command line."""
 
+import gc
 import os
 import signal
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from datetime import UTC, datetime, timedelta
+from functools import cache
 from pathlib import Path
 
 import pytest
+import typer
 from hypothesis import settings
 
+from p2pgan.daemon.up import forks
 from p2pgan.record.schema import Body
 from p2pgan.record.writer import RecordWriter
 
+pytest_plugins = ["tests.durations"]
+
 os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")  # before torch is loaded; see p2pgan.cli.app
+
+# The tests fork whole commands, which would otherwise import these modules every time.
+forks.PRELOADED += ["p2pgan.cli.app", "p2pgan.cli.show", "p2pgan.library.study", "torch._dynamo"]
 
 # A slow machine is no failure, and the same examples everywhere make a failure reproducible.
 settings.register_profile("p2pgan", deadline=None, derandomize=True)
@@ -24,6 +33,29 @@ if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
 if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
     # Under `nohup`. Children inherit an ignored signal, but not a handler.
     signal.signal(signal.SIGHUP, lambda number, frame: None)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection():
+    """Hides the millions of objects of imports and test items from the garbage collector.
+
+    They live until the end, and each full collection would take a second to visit them.
+    """
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.set_threshold(20_000)
+        gc.enable()
+
+
+@pytest.fixture(autouse=True, scope="session")
+def commands_built_once() -> Iterator[None]:
+    """`CliRunner` builds all commands for every call, which takes longer than most of them run."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("typer.testing._get_command", cache(typer.main.get_command))
+        yield
 
 
 @pytest.fixture(scope="session")
@@ -70,3 +102,10 @@ def own_cache(tmp_path_factory: pytest.TempPathFactory) -> None:
     os.environ.setdefault("HF_HOME", str(usual / "huggingface"))  # downloaded once, not every run
     os.environ["XDG_CACHE_HOME"] = str(tmp_path_factory.mktemp("cache"))
     os.environ["XDG_STATE_HOME"] = str(tmp_path_factory.mktemp("state"))
+
+
+@pytest.fixture
+def blank_figures(monkeypatch):
+    """Figures are built, but saved blank: painting them takes longer than these runs."""
+    for method in ("figure.Figure.draw", "layout_engine.ConstrainedLayoutEngine.execute"):
+        monkeypatch.setattr(f"matplotlib.{method}", lambda *_: None)

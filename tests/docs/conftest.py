@@ -19,10 +19,3 @@ def brief_library(monkeypatch):
 
     for name in ("simulate", "compare"):
         monkeypatch.setitem(vars(p2pgan), name, shortened(getattr(p2pgan, name)))
-
-
-@pytest.fixture
-def blank_figures(monkeypatch):
-    """Figures are built, but saved blank: painting them takes longer than these runs."""
-    for method in ("figure.Figure.draw", "layout_engine.ConstrainedLayoutEngine.execute"):
-        monkeypatch.setattr(f"matplotlib.{method}", lambda *_: None)

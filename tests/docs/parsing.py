@@ -24,3 +24,14 @@ def parse(words: tuple[str, ...]) -> None:
             context, [*context._protected_args, *context.args]
         )
         parent = context
+
+
+def leaf_commands(command: Any = ROOT_COMMAND, words: tuple[str, ...] = ()) -> dict[str, Any]:
+    """Returns every listed command that has no subcommands, by its words after `p2pgan`."""
+    if not hasattr(command, "commands"):
+        return {" ".join(words): command}
+    found = {}
+    for name, below in command.commands.items():
+        if not below.hidden:
+            found |= leaf_commands(below, (*words, name))
+    return found

@@ -150,7 +150,9 @@ class Terminal(ExitStack):
 
 
 def _begins_a_run(command):
-    """False if it takes the settings of a run or a comparison that exists."""
+    """False if it takes the settings of a run, a study or a comparison that exists."""
+    if command.startswith("p2pgan study "):
+        return command.startswith("p2pgan study new ")
     out = re.search(r"--out (\S+)", command)
     is_extension = out and Path(out[1], "compare.toml").exists()
     return not (is_extension or "--resume" in command or "--join" in command)

@@ -26,6 +26,7 @@ from p2pgan.config.toml import config_from, flat, read_settings, tables_of, told
 from p2pgan.daemon.directory import run_name
 from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.gan.models import model
+from p2pgan.library.briefing import Forecast
 from p2pgan.record.reader import merged
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import KINDS, NodeStopped
@@ -210,6 +211,8 @@ def test_a_new_node_pairs_with_an_old_one_of_the_same_options(
     version: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
+    # Timing the training for the forecast takes long, and has no part in the handshake.
+    monkeypatch.setattr(Forecast, "of", lambda experiment, **_: Forecast(experiment, 1.0))
     make_released.write_node_files()
     options = RELEASED[version]["node_options"]
     nodes = {name: make_released.node_handshake(given) for name, given in options.items()}
