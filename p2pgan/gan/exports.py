@@ -27,6 +27,7 @@ from p2pgan.gan.layers import (
     MaxPool,
     Reshape,
     Residual,
+    _UnitRange,
 )
 from p2pgan.gan.mixture.generator import MixtureGenerator
 from p2pgan.gan.models import Model
@@ -67,6 +68,13 @@ class Skip(nn.Sequential):
     def forward(self, image: Tensor) -> Tensor:
         change: Tensor = super().forward(image)  # type: ignore[no-untyped-call]
         return image + change
+
+
+class _ToUnitRange(nn.Module):
+    """Maps pixels from [-1, 1] to [0, 1]."""
+
+    def forward(self, images: Tensor) -> Tensor:
+        return (images + 1) / 2
 
 
 @dataclass(frozen=True, eq=False)
@@ -130,9 +138,10 @@ class PlainGenerator:
             parts["torch"], parts["names"] = "import torch\n", "Tensor, nn"
             parts["definition"] = f"\n\n{inspect.getsource(Conditional)}\n"
             parts["made"] = f"Conditional(layers, {self.classes})"
-        if f"{Skip.__name__}(" in self.code:
-            parts["names"] = "Tensor, nn"
-            parts["definition"] = f"{parts['definition'][:-1]}\n\n{inspect.getsource(Skip)}\n"
+        for kind in (Skip, _ToUnitRange):
+            if f"{kind.__name__}(" in self.code:
+                parts["names"] = "Tensor, nn"
+                parts["definition"] = f"{parts['definition'][:-1]}\n\n{inspect.getsource(kind)}\n"
         if isinstance(self.layers, PartsGenerator | SiteGenerator | MixtureGenerator):
             parts["torch"], parts["names"] = "import math\nimport torch\n", "Tensor, nn"
             source = inspect.getsource(type(self.layers))
@@ -218,7 +227,7 @@ class TorchLayer(NamedTuple):
     """The layers of a residual branch. If there are any, this layer is a `Skip` around them."""
 
     def __str__(self) -> str:
-        if self.branch:
+        if self.branch or self.kind == _ToUnitRange.__name__:
             return f"{self.kind}({', '.join(map(str, self.branch))})"
         return f"nn.{self.kind}({', '.join(map(repr, self.arguments))})"
 
@@ -226,6 +235,8 @@ class TorchLayer(NamedTuple):
         """Creates the layer with PyTorch's default initial weights."""
         if self.branch:
             return Skip(*(part.build() for part in self.branch))
+        if self.kind == _ToUnitRange.__name__:
+            return _ToUnitRange()
         module: nn.Module = getattr(nn, self.kind)(*self.arguments)
         return module
 
@@ -269,6 +280,8 @@ def _translated(layer: Layer, *, is_image: bool) -> TorchLayer:
         case Residual():
             branch = tuple(_translated(inner, is_image=is_image) for inner in layer.branch)
             return TorchLayer(Skip.__name__, branch=branch)
+        case _UnitRange():
+            return TorchLayer(_ToUnitRange.__name__)
         case MaxPool():
             return TorchLayer("MaxPool2d", (2,))
         case Activation():

@@ -26,6 +26,7 @@ from p2pgan.gan.layers import (
     MinibatchDiscrimination,
     Reshape,
     Residual,
+    _UnitRange,
     leaky_relu,
     relu,
     tanh,
@@ -424,8 +425,11 @@ def _classifier(name: str, side: int, widths: tuple[int, ...], filters: int = 0)
     """Builds an MLP classifier with layers of these `widths`, for gray `side` x `side` images.
 
     If `filters` is not 0, two convolutions with max pooling come first (thesis, chapter 3).
+
+    The first layer maps pixels to [0, 1], so that a black background has no gradient. At -1 it
+    would weigh as much as the ink, and fill the largest values that a sparse update keeps.
     """
-    layers: list[Layer] = []
+    layers: list[Layer] = [_UnitRange()]
     for channels in (1, filters) if filters else ():
         layers += [Conv(channels, filters, 3, 1, 1), relu(), MaxPool()]
     layers.append(Reshape(widths[:1]))
@@ -433,6 +437,31 @@ def _classifier(name: str, side: int, widths: tuple[int, ...], filters: int = 0)
         layers += [Linear(inputs, outputs), relu()]
     objective = Objective(outputs=widths[-1:])
     return single(Network(tuple(layers[:-1])), (1, side, side), objective, name=name)
+
+
+def _before_revision_5(current: Model) -> Model:
+    """Returns a model as stored runs of revision 4 or less have it.
+
+    Their classifiers keep pixels in [-1, 1], and all other models are the same.
+    """
+    if current.name not in CLASSIFIERS:
+        return current
+    return replace(current, generator=Network(current.generator.layers[1:]))
+
+
+def _for_unit_range(classifier: Model, vector_P: torch.Tensor) -> torch.Tensor:
+    """Converts the weights of a classifier of revision 4 or less to pixels in [0, 1].
+
+    An MLP then computes the same outputs. The CNN's differ through the image's border, because
+    its first convolution now pads with black instead of gray.
+    """
+    converted_P = vector_P.clone()
+    weight, bias, *_ = classifier.generator.views(converted_P[None])
+    is_kernel = weight.dim() == 5
+    sums = weight.sum((2, 3, 4)) if is_kernel else weight.sum(1)
+    bias -= sums.view_as(bias)
+    weight *= 2
+    return converted_P
 
 
 PROJECTED, PIXEL = "projected-", "pixel-"

@@ -488,7 +488,7 @@ def _of_start(config: RunConfig) -> dict[str, Any]:
         stored = flat(read_tables(run_toml))
         plain = {"classes": [], "train.conditional": False, "train.projection": False}
         values |= {key: stored.get(key, value) for key, value in plain.items()}
-    elif about.layout != pair.digest():
+    elif about.layout != pair.digest() and not is_single(about.model):
         values["train.conditional"] = True
         if is_built_in(config):
             values["classes"] = list(DIGITS)

@@ -26,7 +26,15 @@ from p2pgan.gan.checkpoint import about_of, load
 from p2pgan.gan.cohort import Cohort, Inputs, game_of
 from p2pgan.gan.hardware import Hardware
 from p2pgan.gan.latents import LatentSource, LatentStreams
-from p2pgan.gan.models import Model, _has_parts, is_mixture, model
+from p2pgan.gan.models import (
+    CLASSIFIERS,
+    Model,
+    _before_revision_5,
+    _for_unit_range,
+    _has_parts,
+    is_mixture,
+    model,
+)
 from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.gan.sites._parts import Parts
 from p2pgan.gan.stores import Store, Stores, StoreSettings, origin_of
@@ -159,8 +167,16 @@ class Experiment(RunPlan):
 
     @cached_property
     def _given_model(self) -> Model:
-        """The model of the checkpoint `start_from`: this run's, but with any number of parts."""
+        """The model of the checkpoint `start_from`.
+
+        It is this run's, but may have any number of parts, or an older classifier's pixel range.
+        """
         about = about_of(Path(self.config.start_from or "").expanduser())
+        older = (
+            _before_revision_5(model(self.model.name)) if self.model.name in CLASSIFIERS else None
+        )
+        if about is not None and older is not None and about.layout == older.digest():
+            return older
         stem = self.model.name.rpartition("-x")[0]
         if about is None or not _has_parts(about.model) or about.model.rpartition("-x")[0] != stem:
             return self.model
@@ -186,6 +202,8 @@ class Experiment(RunPlan):
                 hint = "copy `model`, `classes` and `train.conditional` from its run's `run.toml`"
             raise error.changed(at=f"--from {path}", hint=hint) from None
         vectors: dict[Net, Tensor] = {**saved.vectors, "G": saved.generator}
+        if self.model.name in CLASSIFIERS and self._given_model.digest() != self.model.digest():
+            vectors["G"] = _for_unit_range(self.model, vectors["G"])
         # The sites of the earlier run are not those of this one.
         if self.size_table is not None and not _has_parts(self.model.name):
             self.size_table.view(vectors["G"]).zero_()

@@ -20,7 +20,7 @@ from p2pgan.config.scorers import DISTANCE as DISTANCE
 from p2pgan.data.datasets import OWN, SITES
 from p2pgan.errors import OverlayError
 from p2pgan.gan.hardware import cores
-from p2pgan.gan.models import Model, _has_parts, model
+from p2pgan.gan.models import Model, _before_revision_5, _has_parts, model
 from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.gan.sites._parts import keeping_newest
 from p2pgan.gan.sites.groups import SizeTable
@@ -420,7 +420,9 @@ def model_of(config: RunConfig) -> Model:
         ConfigError: if there is no such model.
     """
     pair = for_classes(model(config.model or ""), config)
-    if pair.step == "own" and config.revision > 4:
+    if config.revision < 5:
+        return _before_revision_5(pair)
+    if pair.step == "own":
         return optional.own_step.as_started(pair, config.seed)
     return pair
 

@@ -29,7 +29,7 @@ def test_scores_are_the_loss_and_accuracy_of_the_saved_network(clock, algorithm)
 def test_a_resumed_run_ends_as_a_whole_one_and_is_exported(tmp_path):
     whole = p2pgan.simulate(**SHORT | {"iterations": 80})
     run = p2pgan.simulate(resume=p2pgan.simulate(**SHORT).path, iterations=80, progress=False)
-    assert torch.equal(run.network("0")[1].weight, whole.network("0")[1].weight)
+    assert torch.equal(run.network("0")[2].weight, whole.network("0")[2].weight)
     run.export(tmp_path / "net.safetensors")
     assert json.loads((tmp_path / "net.json").read_text())["scores"]["loss"] > 0
     with pytest.raises(ConfigError, match="single network"):
