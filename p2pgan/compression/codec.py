@@ -22,6 +22,8 @@ from p2pgan.compression.formats import (
     Format,
     Linear,
     Logarithmic,
+    numbers,
+    words,
 )
 
 Name = Literal["float32", "bfloat16", "int8"]
@@ -142,12 +144,17 @@ class Codec:
 
     def to_bytes(self, values_E: Tensor) -> builtins.bytes:
         """Encodes a single network as bytes."""
-        return self.encode(values_E.detach()[None]).cpu().numpy().tobytes() if self.parts else b""
+        if self.is_plain:
+            assert values_E.shape == (self.values,), (values_E.shape, self.values)
+            return words(values_E)
+        return self.encode(values_E.detach()[None]).cpu().numpy().tobytes()
 
     def from_bytes(self, data: builtins.bytes | memoryview) -> Tensor:
         """Decodes a single network. Raises `ValueError` if the data has the wrong length."""
         coded_1B = np.frombuffer(data, np.uint8).reshape(1, self.bytes)
-        return self.decode(torch.from_numpy(coded_1B.copy()))[0] if self.parts else torch.zeros(0)
+        if self.is_plain:
+            return numbers(data)
+        return self.decode(torch.from_numpy(coded_1B.copy()))[0]
 
     def round_(self, values_NE: Tensor) -> None:
         """Simulates lossy transmission in place: encodes and then decodes the values."""

@@ -262,6 +262,6 @@ def words(values: Tensor) -> bytes:
     return values.detach().cpu().numpy().astype("<f4", copy=False).tobytes()
 
 
-def numbers(data: bytes, device: torch.device | str = "cpu") -> Tensor:
+def numbers(data: bytes | memoryview, device: torch.device | str = "cpu") -> Tensor:
     """Returns a new tensor from little-endian float32 bytes."""
     return torch.from_numpy(np.frombuffer(data, dtype="<f4").copy()).to(device)

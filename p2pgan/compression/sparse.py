@@ -8,23 +8,29 @@ encoding is:
     deflate (G + K)       the gaps between the K integers that are not 0, then those integers
 
 A piece is a tensor, or one of its two factors. A gap of 255 or more takes further bytes of 255.
+The errors are 0 in an update for a coordinator, which does not read them.
 
-Shape letters: P values of a network, T its trained tensors, F buffers, M pieces, C their values.
+Shape letters: P values of a network, T its trained tensors, F buffers, M pieces.
 """
 
 import math
 import zlib
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from functools import cached_property
+from itertools import pairwise
 from typing import Final, NamedTuple
 
 import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan.compression.formats import WORD_BYTES
+from p2pgan.compression.formats import FLOAT32, WORD_BYTES
 
 ESCAPE: Final = 255
+
+_SAMPLE_STRIDE: Final = 61
+"""The distance between sampled values. It is prime, so that a sample covers all columns."""
 
 
 class Change(NamedTuple):
@@ -35,13 +41,25 @@ class Change(NamedTuple):
     """The typical error of each decoded value, caused by what the encoder left out."""
 
 
+class _Quantized(NamedTuple):
+    """The pieces of a change as integers, which stand for multiples of their piece's step."""
+
+    steps_M: np.ndarray
+    places_K: np.ndarray
+    """The ascending indices of the integers that are not 0, among the values of all pieces."""
+    integers_K: np.ndarray
+
+
 def change_of(vector_P: Tensor, base_P: Tensor, trained: int) -> Tensor:
     """Returns the update that turns the flat weights `base_P` into `vector_P`.
 
     The first `trained` values are differences. The rest, which are buffers such as batch-norm
     statistics, are the new values themselves.
     """
-    return torch.cat([vector_P[:trained] - base_P[:trained], vector_P[trained:]])
+    change_P = vector_P - base_P
+    if trained < change_P.numel():
+        change_P[trained:] = vector_P[trained:]
+    return change_P
 
 
 def changed(base_P: Tensor, change_P: Tensor, trained: int) -> Tensor:
@@ -63,7 +81,7 @@ class SparseCodec:
     rank: int = 0
     """Above 0, a matrix is sent as its best approximation of this rank, where that is smaller."""
 
-    @property
+    @cached_property
     def trained(self) -> int:
         return sum(rows * columns for rows, columns in self.matrices)
 
@@ -74,34 +92,53 @@ class SparseCodec:
 
     def encode(self, change_P: Tensor) -> bytes:
         """Compresses a weight update. If it has a NaN or infinity, the weights decode as NaN."""
-        values_P = change_P.detach().cpu().numpy()
-        is_finite = bool(np.isfinite(values_P).all())
-        steps, errors, integers = [], [], [np.zeros(0, np.int8)]
-        for matrix in self._tensors(values_P if is_finite else np.zeros_like(values_P)):
-            pieces = [self._rounded(piece) for piece in self._pieces(matrix)]
-            sent = _product(pieces, matrix.shape)
-            left = (matrix - sent)[sent == 0] if len(pieces) == 1 else matrix - sent
-            errors.append(math.sqrt(np.square(left, dtype=np.float64).sum() / max(1, left.size)))
-            steps += [step if is_finite else math.nan for step, _ in pieces]
-            integers += [piece.ravel() for _, piece in pieces]
-        floats = np.concatenate([steps, errors, values_P[self.trained :]]).astype("<f4")
-        return floats.tobytes() + _entropy_coded(np.concatenate(integers))
+        return self._encoded(change_P, with_errors=True)
 
     def decode(self, data: bytes) -> Change:
         """Decodes a compressed weight update. Raises `ValueError` if the data is malformed."""
-        floats, sizes = np.frombuffer(data, "<f4", self._floats), self._sizes
-        integers_C = _entropy_decoded(data[floats.nbytes :], sum(sizes))
-        pieces = zip(floats, np.split(integers_C, np.cumsum(sizes)[:-1]), strict=False)
-        values_P, error_P = np.zeros((2, self.trained + self.buffers), np.float32)
-        errors_T, values_P[self.trained :] = np.split(floats[len(sizes) :], [len(self.matrices)])
+        values_P = self._values(data)
+        error_P = np.zeros_like(values_P)
+        errors_T = np.frombuffer(data, "<f4", len(self.matrices), WORD_BYTES * len(self._sizes))
         both = zip(self._tensors(values_P), self._tensors(error_P), errors_T, strict=True)
         for matrix, errors, error in both:
-            count = 2 if self._is_factored(*matrix.shape) else 1
-            matrix[:] = _product([next(pieces) for _ in range(count)], matrix.shape)
-            errors[:] = np.where((matrix == 0) | (count == 2), abs(error), 0)
+            errors[:] = np.where((matrix == 0) | self._is_factored(*matrix.shape), abs(error), 0)
         return Change(torch.from_numpy(values_P), torch.from_numpy(error_P))
 
-    @property
+    def _encoded(self, change_P: Tensor, *, with_errors: bool) -> bytes:
+        """Compresses a weight update. Without `with_errors`, all errors are sent as 0."""
+        values_P = change_P.numpy(force=True)
+        sizes_P = np.abs(values_P)
+        largest = sizes_P.max(initial=0)
+        errors_T = np.zeros(len(self.matrices))
+        if largest == 0 or not math.isfinite(largest):
+            steps_M = np.full(len(self._sizes), math.nan if largest else 0)
+            coded = _NO_INTEGERS
+        else:
+            quantized = self._quantized(values_P, sizes_P)
+            steps_M, coded = quantized.steps_M, _entropy_coded(*quantized[1:])
+            if with_errors:
+                errors_T[:] = self._errors(values_P, self._dequantized(quantized))
+        floats = np.concatenate([steps_M, errors_T, values_P[self.trained :]])
+        return floats.astype("<f4").tobytes() + coded
+
+    def _values(self, data: bytes) -> np.ndarray:
+        """Decodes a weight update without its errors."""
+        floats = np.frombuffer(data, "<f4", self._floats)
+        steps_M, coded = floats[: len(self._sizes)], data[floats.nbytes :]
+        if coded == _NO_INTEGERS and not steps_M.any():
+            values_P = np.zeros(self.trained + self.buffers, np.float32)
+        else:
+            places_K, integers_K = _entropy_decoded(coded, self._starts[-1])
+            values_P = self._dequantized(_Quantized(steps_M, places_K, integers_K))
+        values_P[self.trained :] = floats[self._floats - self.buffers :]
+        return values_P
+
+    @cached_property
+    def _starts(self) -> np.ndarray:
+        """Where each piece starts among the values of all pieces, and where the last one ends."""
+        return np.cumsum([0, *self._sizes])
+
+    @cached_property
     def _sizes(self) -> list[int]:
         """The length of each array to quantize: a weight tensor, or a low-rank factor of one."""
         return [
@@ -123,30 +160,96 @@ class SparseCodec:
             yield values_P[begin : begin + rows * columns].reshape(rows, columns)
             begin += rows * columns
 
-    def _pieces(self, matrix: np.ndarray) -> Sequence[np.ndarray]:
+    def _kept(self, matrix: np.ndarray, sizes: np.ndarray) -> list[tuple[np.ndarray, np.ndarray]]:
+        """Returns the ascending indices and the values to send of each piece of a tensor."""
         if self._is_factored(*matrix.shape):
-            return _factors(matrix, self.rank)
-        return [_largest(matrix.ravel(), self.share)]
+            return [(np.arange(one.size), one.ravel()) for one in _factors(matrix, self.rank)]
+        places = _largest(sizes.ravel(), self.share)
+        return [(places, matrix.ravel()[places])]
 
-    def _rounded(self, piece: np.ndarray) -> tuple[np.float32, np.ndarray]:
-        """Quantizes an array, and returns `(step, integers)` with `piece ≈ step * integers`."""
-        step = np.float32(np.abs(piece).max() / (2 ** (self.bits - 1) - 1))
-        if step < np.finfo(np.float32).tiny:
-            return np.float32(0), np.zeros(piece.shape, np.int8)
-        return step, np.rint(piece / step).astype(np.int8)
+    def _quantized(self, values_P: np.ndarray, sizes_P: np.ndarray) -> _Quantized:
+        """Selects and rounds the values to send. `sizes_P` holds their magnitudes."""
+        pieces = []
+        for matrix, sizes in zip(self._tensors(values_P), self._tensors(sizes_P), strict=True):
+            pieces += self._kept(matrix, sizes)
+        steps_M = np.zeros(len(pieces), np.float32)
+        places, multiples = [np.zeros(0, np.int64)], [np.zeros(0, np.float32)]
+        for number, (indices, values) in enumerate(pieces):
+            step = np.float32(np.abs(values).max() / (2 ** (self.bits - 1) - 1))
+            if step >= FLOAT32.tiny:
+                steps_M[number] = step
+                places.append(indices + self._starts[number])
+                multiples.append(values / step)
+        integers = np.rint(np.concatenate(multiples)).astype(np.int8)
+        is_sent = integers != 0
+        return _Quantized(steps_M, np.concatenate(places)[is_sent], integers[is_sent])
+
+    def _dequantized(self, quantized: _Quantized) -> np.ndarray:
+        """Returns the change that the integers stand for, with 0 for the buffers.
+
+        Factors are multiplied before scaling. That is exact, so all computers get the same result.
+        """
+        steps_M, places_K, integers_K = quantized
+        cuts = pairwise(places_K.searchsorted(self._starts).tolist())
+        pieces = (
+            (step, places_K[begin:end] - start, integers_K[begin:end])
+            for step, start, (begin, end) in zip(steps_M, self._starts, cuts, strict=False)
+        )
+        values_P = np.zeros(self.trained + self.buffers, np.float32)
+        with np.errstate(all="ignore"):
+            for matrix in self._tensors(values_P):
+                step, places, integers = next(pieces)
+                if self._is_factored(*matrix.shape):
+                    left, right = (np.zeros((side, self.rank), np.float32) for side in matrix.shape)
+                    left.put(places, integers)
+                    other_step, places, integers = next(pieces)
+                    right.put(places, integers)
+                    matrix[:] = left @ right.T * (step * other_step)
+                elif math.isfinite(step):
+                    matrix.put(places, integers * step)
+                else:
+                    matrix[:] = math.nan
+        return values_P
+
+    def _errors(self, values_P: np.ndarray, sent_P: np.ndarray) -> list[float]:
+        """Returns for each tensor the root mean square of what compression has left out."""
+        errors = []
+        for matrix, sent in zip(self._tensors(values_P), self._tensors(sent_P), strict=True):
+            left = matrix - sent if self._is_factored(*matrix.shape) else matrix[sent == 0]
+            errors.append(math.sqrt(np.square(left, dtype=np.float64).sum() / max(1, left.size)))
+        return errors
 
 
-def _largest(values: np.ndarray, share: float) -> np.ndarray:
-    """Keeps the fraction `share` of the values with the largest magnitude, and zeroes the rest.
+def _largest(sizes: np.ndarray, share: float) -> np.ndarray:
+    """Returns the ascending indices of the largest fraction `share` of `sizes`.
 
-    Among equal magnitudes, the values with lower indices are kept.
+    Among equal sizes, those with lower indices are kept.
     """
-    count, sizes = max(1, math.ceil(round(share * len(values), 6))), np.abs(values)
+    count = max(1, math.ceil(round(share * len(sizes), 6)))
+    if count == 1:
+        return sizes.argmax(keepdims=True)
+    places = _candidates(sizes, count)
+    sizes = sizes[places]
     least = np.sort(sizes)[-count]  # faster than a partition where most values are 0
-    is_kept = sizes > least
-    is_kept[np.flatnonzero(sizes == least)[: count - np.count_nonzero(is_kept)]] = True
-    kept: np.ndarray = values * is_kept
+    is_kept = sizes >= least
+    if excess := np.count_nonzero(is_kept) - count:
+        is_kept[(sizes == least).nonzero()[0][-excess:]] = False
+    kept: np.ndarray = places[is_kept]
     return kept
+
+
+def _candidates(sizes: np.ndarray, count: int) -> np.ndarray:
+    """Returns ascending indices that include those of the `count` largest `sizes` and their ties.
+
+    A sample gives a bound that about twice as many values reach, so that only those need sorting.
+    The sample affects the time, but never which values are the largest.
+    """
+    if len(sizes) < _SAMPLE_STRIDE**2:
+        return np.arange(len(sizes))
+    sample = np.sort(sizes[::_SAMPLE_STRIDE])
+    rank = min(len(sample), 2 * count // _SAMPLE_STRIDE + 4)
+    places = (sizes >= sample[-rank]).nonzero()[0]
+    return places if len(places) >= count else np.arange(len(sizes))
 
 
 def _factors(matrix: np.ndarray, rank: int) -> Sequence[np.ndarray]:
@@ -162,38 +265,28 @@ def _factors(matrix: np.ndarray, rank: int) -> Sequence[np.ndarray]:
     return [(left * roots).numpy(), (wide.T @ left / roots).numpy()]
 
 
-def _product(pieces: Sequence[tuple[np.float32, np.ndarray]], shape: Sequence[int]) -> np.ndarray:
-    """Dequantizes a matrix from one `(step, integers)` pair, or from two low-rank factors.
-
-    The integers are multiplied before scaling. That is exact, so all computers get the same result.
-    """
-    integers = [
-        piece.reshape(side, -1).astype(np.float32)
-        for (_, piece), side in zip(pieces, shape, strict=False)
-    ]
-    whole: np.ndarray = integers[0] if len(pieces) == 1 else integers[0] @ integers[1].T
-    with np.errstate(all="ignore"):
-        return whole * math.prod(step for step, _ in pieces)
-
-
-def _entropy_coded(integers_C: np.ndarray) -> bytes:
-    """Compresses a mostly zero int8 array as its nonzero values and the gaps between them.
+def _entropy_coded(places_K: np.ndarray, integers_K: np.ndarray) -> bytes:
+    """Compresses the nonzero int8 values of an array, and the gaps between their indices.
 
     Gaps and values are deflated as separate blocks, so that each gets its own Huffman table.
     """
-    places_K = np.flatnonzero(integers_C)
-    gaps_K = np.diff(places_K, prepend=-1) - 1
-    ends_K = np.cumsum(gaps_K // ESCAPE + 1)
+    gaps_K = places_K.copy()
+    gaps_K[1:] -= places_K[:-1] + 1
+    ends_K = (gaps_K // ESCAPE + 1).cumsum()
     gaps = np.full(ends_K[-1] if len(ends_K) else 0, ESCAPE, np.uint8)
     gaps[ends_K - 1] = gaps_K % ESCAPE
     coder = zlib.compressobj(wbits=-zlib.MAX_WBITS, strategy=zlib.Z_RLE)
     coded = coder.compress(gaps.tobytes()) + coder.flush(zlib.Z_BLOCK)
-    coded += coder.compress(integers_C[places_K].tobytes()) + coder.flush()
+    coded += coder.compress(integers_K.tobytes()) + coder.flush()
     return len(gaps).to_bytes(WORD_BYTES, "little") + coded + bytes(-len(coded) % WORD_BYTES)
 
 
-def _entropy_decoded(data: bytes, size: int) -> np.ndarray:
-    """Decodes the output of `_entropy_coded` into an array of `size` integers.
+_NO_INTEGERS: Final = _entropy_coded(np.zeros(0, np.int64), np.zeros(0, np.int8))
+"""The code of an unchanged network, such as the dummy discriminator beside a classifier."""
+
+
+def _entropy_decoded(data: bytes, size: int) -> tuple[np.ndarray, np.ndarray]:
+    """Returns the indices and values that `_entropy_coded` took from an array of length `size`.
 
     The decompressed size is capped, so that a malicious message cannot exhaust memory.
     """
@@ -207,14 +300,14 @@ def _entropy_decoded(data: bytes, size: int) -> np.ndarray:
     places_K = np.cumsum(gaps + is_last, dtype=np.int64)[is_last] - 1
     if not coder.eof or len(places_K) != len(values_K) or places_K.max(initial=-1) >= size:
         raise ValueError("the encoded positions and values do not fit the network")
-    integers_C = np.zeros(size, np.int8)
-    integers_C[places_K] = values_K
-    return integers_C
+    return places_K, values_K
 
 
 def joined(parts: Sequence[bytes]) -> bytes:
     """Concatenates byte strings, each prefixed with its length."""
-    return b"".join(len(part).to_bytes(WORD_BYTES, "little") + part for part in parts)
+    return b"".join(
+        one for part in parts for one in (len(part).to_bytes(WORD_BYTES, "little"), part)
+    )
 
 
 def parted(data: bytes, count: int) -> list[bytes]:

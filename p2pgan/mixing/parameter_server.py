@@ -2,7 +2,7 @@
 
 Source: thesis, section 3.2, equations 3.1 to 3.3; n-softsync is from section 2.3.
 
-Shape letters: P values of a network, T the trained ones among them.
+Shape letters: P values of a network, T the trained ones among them, K changed ones.
 """
 
 import torch
@@ -55,18 +55,48 @@ class ParameterServer:
             The factor by which the change was scaled. The rule `parameter` scales each value
                 separately, and this is then a lower bound.
         """
-        trained = len(self.sum_T)
+        trained = self.sum_T.numel()
         delay = self.pushes // self._buffer - version // self._buffer
         most = 1 if self._rule == "none" else max(1, delay)
-        divisor: Tensor | int = most
-        if self._rule == "parameter":  # the upper bound matters after a reconnect
-            divisor = (self._touched_T - self._pulled.get(worker, 0)).clamp_(1, most)
-        self.sum_T += change_P[:trained] / divisor
-        self.model_P[trained:].lerp_(change_P[trained:], 1 / (1 + delay))
+        change_T, model_T = change_P, self.model_P
+        if trained < change_P.numel():
+            change_T, model_T = change_P[:trained], self.model_P[:trained]
+            self.model_P[trained:].lerp_(change_P[trained:], 1 / (1 + delay))
         self.pushes += 1
-        if self.pushes % self._buffer == 0:
-            self.model_P[:trained].add_(self.sum_T, alpha=self._step_size / self._buffer)
-            if self._rule == "parameter":
-                self._touched_T += self.sum_T.bool()
+        is_step = self.pushes % self._buffer == 0
+        if self._rule == "parameter":
+            places_K = _nonzero(change_T)
+            if places_K.numel():
+                delays_K = self._delays(worker, places_K).clamp_(1, most)
+                self.sum_T.index_add_(0, places_K, change_T.index_select(0, places_K) / delays_K)
+            if is_step:
+                self._count(places_K if self._buffer == 1 else _nonzero(self.sum_T))
+        else:
+            self.sum_T += change_T / most
+        if is_step:
+            model_T.add_(self.sum_T, alpha=self._step_size / self._buffer)
             self.sum_T.zero_()
         return self._step_size / self._buffer / most
+
+    def _delays(self, worker: str, places_K: Tensor) -> Tensor:
+        """Returns how many steps have changed each of these values since a worker's pull.
+
+        For a worker that has reconnected without a pull, it counts all steps, which is too many.
+        """
+        delays_K = self._touched_T.index_select(0, places_K)
+        if worker in self._pulled:
+            delays_K -= self._pulled[worker].index_select(0, places_K)
+        return delays_K
+
+    def _count(self, places_K: Tensor) -> None:
+        """Counts the coming step for those of these values that it changes."""
+        if places_K.numel():
+            is_changed_K = self.sum_T.index_select(0, places_K).bool()
+            self._touched_T.index_add_(0, places_K, is_changed_K.int())
+
+
+def _nonzero(values_T: Tensor) -> Tensor:
+    """Returns the indices of the values that are not 0."""
+    if values_T.is_cpu:  # NumPy is several times faster
+        return torch.from_numpy((values_T.numpy(force=True) != 0).nonzero()[0])
+    return values_T.nonzero()[:, 0]

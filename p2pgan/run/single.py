@@ -144,9 +144,25 @@ class LossScoring(Scoring):
     def score(self, vector_P: Tensor, node: str, shared: Reference | None = None) -> Scores:
         """Returns loss and accuracy on the node's own test examples, or else the common ones."""
         data = self.dataset
+        is_common = node not in self.tests and not self.plan.model.outline
+        key = vector_P.detach().cpu().numpy().tobytes() if is_common else None
+        if key in self._latest:
+            return self._latest[key]
         own = self.tests.get(node, np.arange(len(data.test_images)))
         chosen = stream(self._seed, EVERYONE, "scores").permutation(own)[: self._samples]
-        return self._tested(vector_P, data.test_images[chosen], data.held_out_targets[chosen])
+        scores = self._tested(vector_P, data.test_images[chosen], data.held_out_targets[chosen])
+        if key is not None:
+            self._latest.clear()
+            self._latest[key] = scores
+        return scores
+
+    @cached_property
+    def _latest(self) -> dict[bytes, Scores]:
+        """The latest scores of a built-in network on the common test examples, by its weights.
+
+        Under a coordinator, all nodes of a simulation hold the same network.
+        """
+        return {}
 
     def vote(self, vector_P: Tensor, voter: str) -> float:
         """Returns a network's loss on the training data of `voter`; infinity if it has diverged."""

@@ -54,13 +54,16 @@ class UpdateWriter:
         for net in NETS:
             trained = plan.model.networks[net].parameters
             change_P = change_of(own[net], base[net], trained)
-            change_P[:trained] += self._left.get(net, 0.0)
-            encode = plan.sparse[net].encode if plan.sparse else plan.codecs[net].to_bytes
-            parts.append(encode(change_P))
+            if net in self._left:
+                change_P[:trained] += self._left[net]
+            if plan.sparse:
+                parts.append(plan.sparse[net]._encoded(change_P, with_errors=False))
+            else:
+                parts.append(plan.codecs[net].to_bytes(change_P))
             if plan.config.codec.feedback:
                 sent_P = _decoded(plan, net, parts[-1]).to(change_P)
                 self._left[net] = (change_P - sent_P)[:trained].nan_to_num_(0.0, 0.0, 0.0)
-        return joined([*parts, LOSS.pack(torch.tensor(loss).item())])
+        return joined([*parts, LOSS.pack(torch.tensor(loss).item() if loss else 0.0)])
 
 
 def read_update(plan: RunPlan, data: bytes) -> Update:
@@ -74,7 +77,7 @@ def read_update(plan: RunPlan, data: bytes) -> Update:
 
 def _decoded(plan: RunPlan, net: Net, data: bytes) -> Tensor:
     if plan.sparse:
-        return plan.sparse[net].decode(data).values_P
+        return torch.from_numpy(plan.sparse[net]._values(data))
     return plan.codecs[net].from_bytes(data)
 
 

@@ -117,3 +117,14 @@ def test_buffers_are_no_differences_and_parts_keep_their_lengths():
     for count in (1, 3):
         with pytest.raises(ValueError, match="parts"):
             parted(data, count)
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_a_misleading_sample_and_ties_do_not_change_the_largest_values(seed):
+    rng = np.random.default_rng(seed)
+    values = (rng.integers(-60, 61, 9000) * (rng.random(9000) < rng.choice([0.005, 0.5]))) * 1.0
+    values[:: 61 if seed % 2 else 9000] = 127
+    codec, wanted = SparseCodec(((90, 100),), 0, 8, 0.02), np.zeros(9000)
+    kept = np.argsort(-abs(values), kind="stable")[:180]
+    wanted[kept] = values[kept]
+    assert codec.decode(codec.encode(torch.tensor(values).float())).values_P.tolist() == [*wanted]

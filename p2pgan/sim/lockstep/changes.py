@@ -67,6 +67,8 @@ class ChangeFederation(Federation):
 
     def _sent(self, net: Net) -> Tensor:
         """Returns the coordinator's network as a worker gets it, after any lossy compression."""
+        if self._coordinator[net].codec.is_exact:
+            return self._servers[net].model_P
         model_1P = self._servers[net].model_P[None].clone()
         self._coordinator[net].round_(model_1P)
         return model_1P[0]
@@ -98,14 +100,16 @@ class AsyncFederation(ChangeFederation):
 
     @torch.no_grad()
     def aggregate(self, weights: Weights) -> Weights:
-        used_weights = {}
+        used_weights, nodes = {}, self._experiment.nodes
+        pulled = {net: matrix_NP.unbind() for net, matrix_NP in self._pulled.items()}
         for worker in self._rng.permutation(len(weights)).tolist():
-            update = self._update(worker, {net: self._pulled[net][worker] for net in NETS})
-            node, version = self._experiment.nodes[worker], self._versions[worker]
-            used_weights[worker] = push(self._parameters, node, update, version)
+            base = {net: pulled[net][worker] for net in NETS}
+            update, node = self._update(worker, base), nodes[worker]
+            used_weights[worker] = push(self._parameters, node, update, self._versions[worker])
             for net, server in self._parameters.items():
                 server.pull(node)
-                self._pulled[net][worker], self._versions[worker] = self._sent(net), server.pushes
+                base[net].copy_(self._sent(net))
+                self._versions[worker] = server.pushes
         for net, server in self._parameters.items():
             self._exchanged[net][:] = server.model_P
         return used_weights
