@@ -4,8 +4,8 @@ Source: thesis, section 3.3, table 3.1 and figures 3.5, 3.6 (--cnn) and 3.8.
 
     python examples/thesis/adacomp.py
 
-The default runs are short and do not converge. `--search --workers 200 --updates 250000` has the
-thesis's size. See docs/results/thesis.md for both.
+The default runs are short and do not converge. `--workers 200 --updates 250000` has the thesis's
+size, and `--only` runs a single row. docs/results/thesis.md has the commands and their results.
 """
 
 import argparse
@@ -18,15 +18,23 @@ from matplotlib.figure import Figure
 import p2pgan
 
 METHODS = {"ASGD": "asgd", "Comp-ASGD": "asgd", "AdaComp": "adacomp"}
-RATES = {"ASGD": 0.03, "Comp-ASGD": 0.1, "AdaComp": 0.01}  # the best of --search, for the MLP
-SEARCHED = {"ASGD": (0.03, 0.1), "Comp-ASGD": (0.1,), "AdaComp": (0.003, 0.01)}
+RATES = {"ASGD": 0.1, "Comp-ASGD": 0.1, "AdaComp": 0.1}  # 0.1 is that of the author's code
+SEARCHED = {"ASGD": (0.1, 0.3), "Comp-ASGD": (0.1,), "AdaComp": (0.1,)}
+FAULTS = (
+    "crashes",
+    "1/5 of the images",
+    "1/5, crashes",
+    "1/10, half the workers",
+    "three speeds",
+    "1/5, three speeds",
+)
 CLASSES = "classes:0.3x100,0.4x10,0.3x1"  # section 3.3.5
 
 
 class Curve(NamedTuple):
     updates: np.ndarray
     accuracy: np.ndarray  # in %, a row per seed
-    update_bytes: float  # the mean, with headers; NaN if a crash has lost their count
+    update_bytes: float  # the mean, with headers in virtual time; NaN if a crash lost the count
     failed: int  # workers, of the last seed
 
 
@@ -43,20 +51,31 @@ def train(method: str, updates: int, share: float, rate: float, **settings: Any)
     )
 
 
-def measure(method: str, seeds: int, faults: dict[str, Any], **settings: Any) -> Curve:
-    """Runs in virtual time, where a random latency shuffles the updates (section 3.3.1)."""
-    virtual = {"iteration_s": 1, "speeds": "lognormal:0.1", "latency_s": "uniform:0,0.2"} | faults
-    # The thesis refuses no update.
-    settings |= {"gate": {"norm": 0}, "coordinator": {"checkpoint_every": 0}}
+def measure(
+    method: str, seeds: int, faults: dict[str, Any], *, lockstep: bool = False, **settings: Any
+) -> Curve:
+    """Runs in virtual time, where a random latency shuffles the updates (section 3.3.1).
+
+    With `lockstep`, a row without faults uses that faster simulator, which shuffles each round.
+    """
+    if lockstep and not faults:
+        settings |= {"engine": {"resumable": False}}
+    else:
+        timing = {"iteration_s": 1, "speeds": "lognormal:0.1", "latency_s": "uniform:0,0.2"}
+        settings |= {"clock": "virtual", "virtual": timing | faults | {"check": False}}
+        # The thesis refuses no update.
+        settings |= {"gate": {"norm": 0}, "coordinator": {"checkpoint_every": 0}}
     accuracy, sizes = [], []
     for seed in range(seeds):
-        run = train(method, clock="virtual", virtual=virtual, seed=seed, **settings)
-        scores, summary = run.scores, run.summary
+        run = train(method, seed=seed, **settings)
+        # Lockstep scores the coordinator's network at every node.
+        scores, summary = [*{row["round"]: row for row in run.scores}.values()], run.summary
         accuracy.append([100 * (row["accuracy"] or 0) for row in scores])  # None: diverged
         inbound = summary["traffic"]["kinds"]["update"]
-        sizes.append((inbound["bytes"] or np.nan) / inbound["messages"])
+        counted = inbound["bytes" if "clock" in settings else "payload_bytes"]
+        sizes.append((counted or np.nan) / inbound["messages"])
     updates = np.array([row["round"] for row in scores]) * settings["nodes"]
-    failed = summary["virtual"]["faults"].get("crash", 0)
+    failed = summary["virtual"]["faults"].get("crash", 0) if faults else 0
     return Curve(updates, np.array(accuracy), float(np.mean(sizes)), failed)
 
 
@@ -92,6 +111,7 @@ def main(
     *,
     cnn: bool = False,
     search: bool = False,
+    lockstep: bool = False,
 ) -> dict[str, Curve]:
     model = f"classifier-{data}" + "-cnn" * cnn
     common = {"data": data, "model": model, "nodes": workers, "updates": updates, "share": share}
@@ -104,8 +124,8 @@ def main(
                 )
         return {}
 
-    cases = {method: (method, seeds, {}, {}) for method in METHODS if only != "faults"}
-    if only != "methods":
+    cases = {method: (method, seeds, {}, {}) for method in METHODS}
+    if only not in ("methods", *METHODS):
         # The thesis's 0.0004 is 0.5 crashes in a worker's 1,250 iterations; so is ours.
         crash, images = {"crash": min(0.5, 0.5 * workers / updates)}, len(p2pgan.dataset(data)[0])
         speeds = {"speeds": CLASSES, "iteration_s": 100}  # latency stays small for the fastest
@@ -118,15 +138,19 @@ def main(
             "three speeds": ("AdaComp", 1, speeds, {}),
             "1/5, three speeds": ("AdaComp", 1, speeds, fifth),
         }
+    if only:
+        titles = {"methods": METHODS, "faults": FAULTS}.get(only, [only])
+        cases = {title: cases[title] for title in titles}
     curves = {}
     print(f"{'':<24}{'best accuracy, % (seeds)':<30}{'updates':>8}{'inbound MB':>12}{'failed':>8}")
     for title, (method, runs, faults, changed) in cases.items():
         settings = common | changed | {"rate": rate or RATES[method]}
-        curve = curves[title] = measure(method, runs, faults, **settings)
+        curve = curves[title] = measure(method, runs, faults, lockstep=lockstep, **settings)
         best, made = curve.accuracy.max(1), curve.updates[-1]
         told = f"{best.mean():.2f} ({', '.join(f'{one:.2f}' for one in best)})"
         megabytes = made * curve.update_bytes / 1e6
         print(f"{title:<24}{told:<30}{made:>8}{megabytes:>12.1f}{curve.failed:>8}", flush=True)
+        print("  tests:", *(f"{one:.2f}" for one in curve.accuracy.mean(0)), flush=True)
     draw(curves, out)
     return curves
 
@@ -139,8 +163,9 @@ if __name__ == "__main__":
     parser.add_argument("--updates", type=int, default=4000, help="the thesis has 250,000")
     parser.add_argument("--seeds", type=int, default=3, help="of the methods; faults have one")
     parser.add_argument("--share", type=float, default=0.01, help="c: of the values, sent")
-    parser.add_argument("--rate", type=float, help="for all methods; unset: each one's best")
-    parser.add_argument("--only", choices=("methods", "faults"))
+    parser.add_argument("--rate", type=float, help="for all methods; unset: 0.1")
+    parser.add_argument("--only", choices=("methods", "faults", *METHODS, *FAULTS))
+    parser.add_argument("--lockstep", action="store_true", help="for rows without faults; faster")
     parser.add_argument("--search", action="store_true", help="only try rates, in lockstep")
     parser.add_argument("--out", type=Path, default=Path("adacomp.png"))
     options = parser.parse_args()

@@ -25,3 +25,11 @@ def test_the_others_make_up_for_dead_and_slow_workers(tmp_path: Path) -> None:
     curves = EXAMPLE["main"](**SMALL, updates=16, only="faults", out=tmp_path / "figure.png")
     assert {curve.updates[-1] for curve in curves.values()} == {16}
     assert [title for title, curve in curves.items() if curve.failed] == ["crashes", "1/5, crashes"]
+
+
+def test_a_single_row_runs_in_lockstep(tmp_path: Path) -> None:
+    out = tmp_path / "figure.png"
+    curves = EXAMPLE["main"](**SMALL, updates=16, only="AdaComp", lockstep=True, out=out)
+    assert list(curves) == ["AdaComp"]
+    assert curves["AdaComp"].updates.tolist() == [4, 8, 12, 16]
+    assert curves["AdaComp"].update_bytes < PARAMETERS / 4
