@@ -173,7 +173,8 @@ class SparseCodec:
         for matrix, sizes in zip(self._tensors(values_P), self._tensors(sizes_P), strict=True):
             pieces += self._kept(matrix, sizes)
         steps_M = np.zeros(len(pieces), np.float32)
-        places, multiples = [np.zeros(0, np.int64)], [np.zeros(0, np.float32)]
+        places = [np.zeros(0, np.int64)]
+        multiples: list[np.ndarray] = [np.zeros(0, np.float32)]
         for number, (indices, values) in enumerate(pieces):
             step = np.float32(np.abs(values).max() / (2 ** (self.bits - 1) - 1))
             if step >= FLOAT32.tiny:
@@ -227,7 +228,7 @@ def _largest(sizes: np.ndarray, share: float) -> np.ndarray:
     """
     count = max(1, math.ceil(round(share * len(sizes), 6)))
     if count == 1:
-        return sizes.argmax(keepdims=True)
+        return np.array([sizes.argmax()])
     places = _candidates(sizes, count)
     sizes = sizes[places]
     least = np.sort(sizes)[-count]  # faster than a partition where most values are 0
