@@ -19,7 +19,7 @@ import p2pgan
 
 METHODS = {"ASGD": "asgd", "Comp-ASGD": "asgd", "AdaComp": "adacomp"}
 RATES = {"ASGD": 0.1, "Comp-ASGD": 0.1, "AdaComp": 0.1}  # 0.1 is that of the author's code
-SEARCHED = {"ASGD": (0.1, 0.3), "Comp-ASGD": (0.1,), "AdaComp": (0.1,)}
+SEARCHED = {"ASGD": (0.1, 0.3), "Comp-ASGD": (0.1,), "AdaComp": (0.05, 0.1)}
 FAULTS = (
     "crashes",
     "1/5 of the images",
