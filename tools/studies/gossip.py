@@ -17,6 +17,7 @@ import io
 import json
 import os
 import statistics
+import warnings
 import zipfile
 from collections import defaultdict
 from collections.abc import Iterator
@@ -159,6 +160,9 @@ def main() -> None:
     if options.out.exists():
         raise SystemExit(f"{options.out} exists already; name a new folder")
     torch.set_num_threads(options.cores)
+    warnings.filterwarnings(
+        "ignore", "the training was too short"
+    )  # the table shows the iterations
     training, judging = read(options.classes, options.side)
     shards = shards_of(training.labels, options.sites)
     folders, judge = write_sites(training, shards, options.out / "sites"), Judge(*judging)
