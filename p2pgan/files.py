@@ -145,8 +145,9 @@ def made_whole(
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
         yield part
-        for written in (*part.rglob("*"), part) if outlasts_power_cut else ():
-            _sync(written)
+        if outlasts_power_cut:
+            for written in (*part.rglob("*"), part):
+                _sync(written)
         part.replace(path)
         if outlasts_power_cut:
             _sync(path.parent)

@@ -223,7 +223,8 @@ def commands_page() -> str:
         takes += [_name(own_lines.pop(line)) for line in common]
         about = " ".join(command.help.partition("Example:")[0].split())
         lines += [f"\n## `{name}`\n", about + (f" Takes {', '.join(takes)}." if takes else "")]
-        lines += ["", *own_lines] if own_lines else []
+        if own_lines:
+            lines += ["", *own_lines]
     return "\n".join([*lines, "", GENERATED, ""])
 
 
@@ -389,9 +390,12 @@ DEFAULTS_FOOT = """
 A node must be able to pair with a node of the previous release that was given the same options.
 `node start` therefore skips the defaults that the handshake compares, such as the site models, the
 classes and the scorer. With a coordinator it skips all rows. It prints the options that you can add
-at every node to get them. With `--algorithm gossip-sites` it skips only the classes, whose names
-peers would learn, the last step, which would keep newcomers from joining, and the batch size and
-period.
+at every node to get them. With `--algorithm gossip-sites` it skips only these:
+
+- the classes, whose names peers would learn;
+- the last step, which would keep newcomers from joining;
+- the batch size and the period, so its batches can differ from those of `train`. `--batch-size` and
+  `--exchange-every` set them.
 """
 
 

@@ -162,10 +162,11 @@ def signatures(module: ModuleType) -> dict[str, str | None]:
             continue
         if not inspect.isclass(value) or _has_own_constructor(value):
             recorded[name] = parameters(value)
-        for member in _members(value) if inspect.isclass(value) else ():
-            is_called_by_python = member in PROTOCOLS and member != "__call__"
-            accepted = None if is_called_by_python else member_parameters(value, member)
-            recorded[f"{name}.{member}"] = accepted
+        if inspect.isclass(value):
+            for member in _members(value):
+                is_called_by_python = member in PROTOCOLS and member != "__call__"
+                accepted = None if is_called_by_python else member_parameters(value, member)
+                recorded[f"{name}.{member}"] = accepted
     return recorded
 
 

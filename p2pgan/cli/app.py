@@ -34,6 +34,7 @@ from p2pgan.cli import (
 )
 from p2pgan.cli.completion import rejoined
 from p2pgan.cli.group import group
+from p2pgan.cli.options import _hint_for
 from p2pgan.cli.terminal import say
 from p2pgan.errors import CheckFailed, P2PGanError
 
@@ -104,6 +105,14 @@ class _Remarks(io.FileIO):
         return len(data)
 
 
+def _command_of(words: list[str]) -> Any:
+    """Returns the command that a command line calls."""
+    command: Any = typer.main.get_command(app)
+    for word in words:
+        command = getattr(command, "commands", {}).get(word, command)
+    return command
+
+
 def main() -> None:
     """Runs the command line. A `P2PGanError` becomes one line on stderr and exit status 1."""
     # OpenMP threads that busy-wait slow small models down up to a hundredfold when another
@@ -120,6 +129,7 @@ def main() -> None:
     except P2PGanError as error:
         if isinstance(error, CheckFailed):
             say(error.story)
+        error.hint = _hint_for(_command_of(sys.argv[1:]), error.hint)
         say(f"p2pgan: {error}")
         sys.exit(EXIT_FAILED)
     except UnicodeEncodeError as error:

@@ -1,4 +1,4 @@
-"""`p2pgan compare`: the same data under several algorithms, sizes and settings."""
+"""`p2pgan compare`: trains and compares a grid of runs."""
 
 import os
 import sys
@@ -177,7 +177,10 @@ def _check_nothing_said(sources: Sources, own: Sequence[object]) -> None:
     specific to `compare`. Environment variables are not checked.
     """
     given = [f"--{key.replace('_', '-')}" for key, v in sources.options.items() if v is not None]
-    given += ["--config"] * (sources.file is not None) + ["--set"] * bool(sources.assignments)
+    if sources.file is not None:
+        given.append("--config")
+    if sources.assignments:
+        given.append("--set")
     names = ("--algorithms", "--nodes", "--seeds", "--vary", "--track", "--cluster")
     given += [name for name, value in zip(names, own, strict=True) if value]
     if given:

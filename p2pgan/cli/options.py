@@ -9,6 +9,7 @@ priority, such as a recipe.
 import functools
 import inspect
 import os
+import re
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Annotated, Any, Literal
@@ -66,7 +67,9 @@ RUN_OPTIONS: dict[str, Any] = {
     ),
     "labels": _option(str, "A table of your images' classes and patients, such as a CSV file."),
     "partition": _named("partition", PARTITION_HELP, "iid"),
-    "model": _named("model", "{}, or your own as FILE.py:NAME.", "by the data set"),
+    "model": _named(
+        "model", "{}, or your own as FILE.py:NAME.", "by the data set; parts-… for your images"
+    ),
     "start_from": _option(str, "Start all nodes from this checkpoint.", "--from"),
     "iterations": _option(int, "Generator steps per node.", "--iterations", "-i", default="3000"),
     "exchange_every": _option(
@@ -125,6 +128,25 @@ TrackOption = Annotated[
         metavar="TRACKER", help=f"Log live to {TRACKERS_HELP}", autocompletion=values_of("tracker")
     ),
 ]
+
+
+def _hint_for(command: Any, hint: str) -> str:
+    """Rewrites each run option in a hint as `--set KEY=VALUE`, if `command` offers only that form.
+
+    The code that raises an error does not know which command has called it.
+    """
+    offered = {flag for parameter in command.params for flag in parameter.opts}
+    if "--set" not in offered or "`p2pgan " in hint:  # the options may be those of another command
+        return hint
+
+    def rewritten(match: re.Match[str]) -> str:
+        key = match[1].removeprefix("--").replace("-", "_")
+        if match[1] in offered or key not in RUN_OPTIONS or key == "labels":
+            return match[0]
+        value = match[2] or ("true" if key == "allow_disconnected" else "…")
+        return f"`--set {key}={value}`"
+
+    return re.sub(r"`(--[a-z-]+)(?: ([^` ]+))?`", rewritten, hint)
 
 
 def with_run_options(command: Callable[..., None]) -> Callable[..., None]:

@@ -10,6 +10,7 @@ from p2pgan.cli.completion import values_of
 from p2pgan.cli.options import ForceOption, JsonOption, _images_path
 from p2pgan.cli.runs import run_argument
 from p2pgan.cli.terminal import print_json, say
+from p2pgan.config.run import _names_by_node
 from p2pgan.config.training import SAMPLES_MAX
 from p2pgan.errors import ConfigError, unknown_name
 from p2pgan.run.own_code.loading import admit
@@ -319,7 +320,19 @@ def score(
             document["copies"] = evaluation.copies(picture)
     if has_rows:
         document |= (quality_document if quality else scores_document)(opened, samples, data)
-    print_document(document, whose, as_json=json)
+    print_document(document if json else _with_site_names(document, opened), whose, as_json=json)
+
+
+def _with_site_names(document: dict[str, Any], run: "Run") -> dict[str, Any]:
+    """Returns the scores with each site's name beside its node id, such as `0 (north)`."""
+    if "nodes" not in document:
+        return document
+    names = _names_by_node(run.config.dataset, run.overlay.nodes)
+    rows = {
+        printable(f"{node} ({names[node]})") if node in names else node: row
+        for node, row in document["nodes"].items()
+    }
+    return document | {"nodes": rows}
 
 
 def export(

@@ -12,6 +12,7 @@ from rich.table import Table
 from rich.text import Text
 
 from p2pgan.cli.terminal import print_json, print_whole
+from p2pgan.config.run import _dataset_text
 from p2pgan.config.scorers import (
     DINO,
     OF_SINGLE,
@@ -39,7 +40,6 @@ from p2pgan.record.verdict import RunVerdict
 from p2pgan.run.plan import DISTANCE
 from p2pgan.run.results.saved import Run
 from p2pgan.text.wording import bytes_text, count_text, duration_text, printable
-from p2pgan.types import SITE_SEPARATOR
 
 QUALITY_TITLES = {
     "fid": "FID (lower is better)",
@@ -110,7 +110,7 @@ def print_results(
 
 def _settings_lines(summary: Mapping[str, Any]) -> list[str]:
     nodes, rounds = count_text(summary["nodes"], "node"), count_text(summary["rounds"], "round")
-    dataset = summary["dataset"].removesuffix(SITE_SEPARATOR).replace(SITE_SEPARATOR, ", ")
+    dataset = _dataset_text(summary["dataset"])
     setting = (
         f"{summary['algorithm']} on {dataset} ({summary['partition']}), "
         f"{nodes}, overlay {summary['overlay']}, seed {summary['seed']}"
@@ -260,7 +260,8 @@ def _spread_table(
     for key, title in titles.items():
         row = spreads[key]
         figures = [row["mean"], row["std"], row["min"], row["max"]]
-        figures += [] if real is None else [real.get(key)]
+        if real is not None:
+            figures.append(real.get(key))
         table.add_row(Text(title), *(fixed_text(figure, form) for figure in figures))
     return table
 
@@ -326,7 +327,7 @@ def _cost_lines(summary: Mapping[str, Any]) -> list[str]:
         return [f"{length}, and each site sent about {bytes_text(traffic['bytes_per_node'])}"]
     networks = networks_of(summary["scorer"])
     distances = ", ".join(
-        f"{net.upper()} " * (len(networks) > 1) + f"{consensus[net]:.2f}"
+        f"{net.upper()} {consensus[net]:.2f}" if len(networks) > 1 else f"{consensus[net]:.2f}"
         for net in networks
         if consensus[net] is not None
     )
@@ -387,7 +388,7 @@ def _scores(document: Mapping[str, Any]) -> None:
         ["node", *(titles_of(scorer)[name] for name in metrics)],
         ([title, *(_form(scorer).format(row[name]) for name in metrics)] for title, row in rows),
         f"{rows[0][1]['samples']} {samples_of(scorer)}"
-        + f" per generator, scored by `{scorer}`" * (scorer in SCORERS),
+        + (f" per generator, scored by `{scorer}`" if scorer in SCORERS else ""),
     )
     own = {node: row["metrics"] for node, row in nodes.items() if row.get("metrics")}
     if names := [*dict.fromkeys(name for values in own.values() for name in values)]:

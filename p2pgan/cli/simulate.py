@@ -129,8 +129,9 @@ def _resume(
     if run.clock == "virtual":
         _check_one_process(place)
     is_first = place is None or place.rank == 0
-    for note in run.notes if is_first else ():
-        say(note)
+    if is_first:
+        for note in run.notes:
+            say(note)
     if not run.is_over:
         _play(run.config, run.clock, run.directory, place, tracking, json=json, pictures=pictures)
     elif is_first:

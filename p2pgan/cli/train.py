@@ -83,8 +83,9 @@ def train(
         f"  p2pgan sample {run} --count 1000 --out samples",
         f"  p2pgan audit {run}",
         f"  p2pgan export {run} --out generator.pt2",
-        *[f"  p2pgan train --resume {run}{more}"] * (not summary["model"].startswith("mixture-")),
     ]
+    if not summary["model"].startswith("mixture-"):
+        lines.append(f"  p2pgan train --resume {run}{more}")
     if not json:
         typer.echo("\n".join(map(printable, lines)))
     if summary["interrupted"] or summary.get("unusable"):

@@ -65,7 +65,8 @@ class Absences:
         """Returns warnings about neighbors that never connected or missed many rounds."""
         hint = "`p2pgan study` waits for sites, and keeps what they have contributed"
         never = f"{names_text(self._unmet)} never took part, and the generator lacks those images"
-        lines = [never] * bool(self._unmet) + [
+        lines = [never] if self._unmet else []
+        lines += [
             f"`{peer}` was absent in {self._missed[peer]} of {self._round} rounds, in which the "
             "generator forgets its images"
             for peer in self._gone(_WARNED)

@@ -18,7 +18,7 @@ from p2pgan.protocol.vectors.gate import reason_of
 from p2pgan.record.schema import LinkChanged
 
 ONE_WAY_S: Final = 5.0
-"""Delay before a one-way link is reported; a reverse circuit takes less."""
+"""The delay before a one-way link is reported: longer than opening a reverse circuit takes."""
 
 NO_WAY_S: Final = 30.0
 """Delay before a missing link is reported; nodes are started by hand, one by one."""

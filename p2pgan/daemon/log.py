@@ -92,8 +92,9 @@ class Log:
         """
         is_peer = experiment.system.is_owner(plan.node) and plan.node != COORDINATOR
         self.absences, self.is_site = Absences(neighbors), is_peer and bool(experiment.images_told)
-        for record in earlier_records(plan) if self.is_site else ():
-            self.absences.add(record.body)
+        if self.is_site:
+            for record in earlier_records(plan):
+                self.absences.add(record.body)
 
     def _write(self, body: Body, clock: int) -> None:
         try:

@@ -188,8 +188,9 @@ def _lacks_others(plan: NodePlan, log: Log, say: Say) -> bool:
             "each site's generator differs a little; for a shared one, use `--final agree` or a "
             "study"
         )
-    for line in log.absences.warnings() if log.is_site else ():
-        say(f"warning: {line}")
+    if log.is_site:
+        for line in log.absences.warnings():
+            say(f"warning: {line}")
     return log.is_site and log.absences.spoil_result
 
 
@@ -263,7 +264,8 @@ def _signals(loop: NodeLoop) -> Iterator[None]:
 
     numbers = [signal.SIGINT, signal.SIGTERM]
     # `nohup` ignores it.
-    numbers += [signal.SIGHUP] * (signal.getsignal(signal.SIGHUP) != signal.SIG_IGN)
+    if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:
+        numbers.append(signal.SIGHUP)
     before = {number: signal.signal(number, on_signal) for number in numbers}
     try:
         yield

@@ -237,8 +237,9 @@ class Cohort:
             nodes: make(self._game, player("G", nodes), player("D", nodes))
             for nodes in blocks(model, len(rows["G"]), machine)
         }
-        for nodes, block in self.blocks.items() if config.augment else ():
-            block.augmenter = Augmenter(len(nodes), self.scored.device)
+        if config.augment:
+            for nodes, block in self.blocks.items():
+                block.augmenter = Augmenter(len(nodes), self.scored.device)
 
     def train(self, iterations: int, nodes: Collection[int] | None = None) -> Losses:
         """Trains the nodes. An iteration is the discriminator's steps plus one generator step.

@@ -124,7 +124,10 @@ def scores_figure(
 
 
 def _panels(curves: Iterable[Curves], has_ms: bool) -> list[str]:
-    return ["FID", *["MS"] * has_ms, *["consensus distance"] * any(c.consensus for c in curves)]
+    panels = ["FID", "MS"] if has_ms else ["FID"]
+    if any(one.consensus for one in curves):
+        panels.append("consensus distance")
+    return panels
 
 
 def _caption(curves: Iterable[Curves]) -> str:
@@ -146,9 +149,10 @@ def _panel(
             zip([*metrics_of(curve.scorer), ""], curve_charts(curve, by_time=by_time), strict=True)
         )
         chart = charts.get(name.lower() if name in BETTER else "")
-        for line in chart.lines if chart else ():
-            rows = [[one for one in astuple(point) if one is not None] for point in line.points]
-            draw_line(axes, rows, series, "-" if line.series == 1 else "--")
+        if chart:
+            for line in chart.lines:
+                rows = [[one for one in astuple(point) if one is not None] for point in line.points]
+                draw_line(axes, rows, series, "-" if line.series == 1 else "--")
     is_diverged = any(math.isnan(point.fid.mean) for curve in curves for point in curve.scores)
     unit, empty = (
         "virtual time, s" if by_time else "iterations",

@@ -81,7 +81,8 @@ def read_arguments(
             raise ConfigError(message="pass either `data` or `dataset`, not both", at="arguments")
         name = admit("model", tables.get("model"))
         name, named, images = _with_data(name, data, is_own=is_own)
-        tables |= {} if name is None else {"model": name}
+        if name is not None:
+            tables["model"] = name
         tables |= named
     file = None if config is None else absolute(config)
     return Arguments(Sources({}, file, arguments=tables), images)

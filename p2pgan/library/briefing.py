@@ -59,8 +59,10 @@ class Forecast(NamedTuple):
         iterations = iterations or config.iterations
         total_s, shape = iterations * self.iteration_s, experiment.model.image_shape
         size = " x ".join(map(str, shape[1:]))
-        kind = f" for {size} {'gray' if shape[0] == 1 else 'color'} images" * (len(shape) == 3)
-        kind *= experiment.model.step != "own" or experiment.model.objective is None
+        is_supervised = experiment.model.step == "own" and experiment.model.objective is not None
+        kind = ""
+        if len(shape) == 3 and not is_supervised:
+            kind = f" for {size} {'gray' if shape[0] == 1 else 'color'} images"
         nodes = count_text(len(experiment.nodes), "node")
         lines = [f"model: {config.model}{kind}, trained by {config.algorithm} on {nodes}"]
         if config.train.conditional and is_site_model(config.model):

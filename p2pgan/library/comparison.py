@@ -1,4 +1,4 @@
-"""`p2pgan.compare`: the same data under several algorithms, sizes and settings."""
+"""`p2pgan.compare`: trains and compares a grid of runs."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -152,8 +152,9 @@ def compare(
     grid = grid_from(base, given.sources.given(), usual, axes)
     base = fresh_base(base, grid, given.sources, directory)
     warn(without_a_run(grid))
-    for name in grid.vary.get("model", [base.model]) if given.images else ():
-        given.warn_of_fitting(with_model(replace(base, model=name)))
+    if given.images:
+        for name in grid.vary.get("model", [base.model]):
+            given.warn_of_fitting(with_model(replace(base, model=name)))
     with (
         Tracking(track) as tracking,
         grid_progress(is_shown=progress, tracking=tracking) as watcher,

@@ -60,7 +60,8 @@ def open_settings(
         threads = threads_of_calls(
             chosen, config.batch_size or chosen.batch_size, Hardware(cores())
         )
-        best |= {"daemon.threads": threads} if threads > 1 else {}
+        if threads > 1:
+            best["daemon.threads"] = threads
     return best
 
 

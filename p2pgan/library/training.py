@@ -134,8 +134,9 @@ def train_sites(
             scored = config.score.every or max(1, round(rounds / config.score.times))
             planned = {"iterations": iterations, "score.every": scored}
             config = defaults.with_settings(config, planned)
-    for line in forecast.lines(iterations) if minutes or not resume else ():
-        say(line)
+    if minutes or not resume:
+        for line in forecast.lines(iterations):
+            say(line)
     watch = _Watch(start_s, minutes, say)
     finished = run_lockstep(config, place, tracking, is_shown, watch=watch.after_round)
     sheets.draw_comparison(forecast.experiment, finished.directory)

@@ -106,8 +106,9 @@ class OwnExchange:
         """
         heard: dict[str, list[int]] = {node: [] for node in self.first}
         for sender, (node, around) in enumerate(self.first.items()):
-            for peer in self.targets(node, round_, nets, around, self.first) if around else ():
-                heard[peer].append(sender)
+            if around:
+                for peer in self.targets(node, round_, nets, around, self.first):
+                    heard[peer].append(sender)
         return list(heard.values())
 
     def at(

@@ -121,13 +121,14 @@ def inspection(
         if read is not None and not np.isfinite(values).all():
             return NOT_FINITE
         age = min(max(arrival.round, round), age_max)
-        for name, parts in pieces_of(arrival) if factor else ():
-            if name not in usual:
-                usual[name] = UsualNorms(parts, factor)
-            end = begin + sum(part.values for part in parts)
-            if not usual[name].admit(arrival.peer, values[begin:end], round, age):
-                return NORM
-            begin = end
+        if factor:
+            for name, parts in pieces_of(arrival):
+                if name not in usual:
+                    usual[name] = UsualNorms(parts, factor)
+                end = begin + sum(part.values for part in parts)
+                if not usual[name].admit(arrival.peer, values[begin:end], round, age):
+                    return NORM
+                begin = end
         return ""
 
     return inspect if factor or read is not None else lambda arrival, round: ""

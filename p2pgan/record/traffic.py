@@ -131,9 +131,10 @@ class MeasuredTraffic:
                 self.config = self.config or body.config
             case TrafficBody():
                 count_sent(self._told.setdefault(node, {}), body)
-                for _, is_sent, tally in counted_in(body) if node != COORDINATOR else ():
-                    ends = (node, COORDINATOR) if is_sent else (COORDINATOR, node)
-                    self.spokes[ends] += tally.messages
+                if node != COORDINATOR:
+                    for _, is_sent, tally in counted_in(body):
+                        ends = (node, COORDINATOR) if is_sent else (COORDINATOR, node)
+                        self.spokes[ends] += tally.messages
             case VectorSent():
                 count_vector(self._vectors.setdefault(node, {}), node, body)
             case RoundFinished():

@@ -419,10 +419,12 @@ def device_of(config: RunConfig) -> str:
     count = torch.cuda.device_count() if config.device != "cpu" and torch.cuda.is_available() else 0
     if config.device.startswith("cuda"):
         if int(config.device.partition(":")[2] or 0) >= count:
-            message = f"PyTorch finds {count or 'no'} CUDA GPU{'s' * (count > 1)} on this machine"
-            hint = (
-                "GPUs are numbered from 0; " * bool(count) + "use `--device cpu` to run without one"
+            message = (
+                f"PyTorch finds {count or 'no'} CUDA GPU{'s' if count > 1 else ''} on this machine"
             )
+            hint = "use `--device cpu` to run without one"
+            if count:
+                hint = f"GPUs are numbered from 0; {hint}"
             raise ConfigError(message=message, at=f"--device {config.device}", hint=hint)
         return config.device
     return "cuda" if count else "cpu"

@@ -251,19 +251,19 @@ def check_rules(config: RunConfig, chosen: Algorithm, nodes: int) -> None:
     """Rejects a robust aggregation rule if the coordinator gets too few updates for it to work."""
     check(config, None, chosen)
     quorum = system_of(config, chosen).quorum(nodes)
-    for key, text in _robust_rules(config).items() if quorum else ():
-        assert quorum is not None
-        optional.robust.check_rows(text, key, *quorum)
-        rule = optional.robust.aggregator(text, key)
-        # Clipping limits even a single vector. Stored runs of earlier revisions still open.
-        is_vote = config.revision > 2 and not text.startswith("centred-clipping")
-        if rule is not None and is_vote and quorum.size < rows_min(rule):
-            raise ConfigError(
-                message=f"`{text}` needs at least {rows_min(rule)} {quorum.source} to outvote an "
-                f"attacker, and this run has {quorum.size}",
-                at=key,
-                hint="use more `--nodes`" + ", or `md.batches=1`" * chosen.is_split,
-            )
+    if quorum:
+        for key, text in _robust_rules(config).items():
+            optional.robust.check_rows(text, key, *quorum)
+            rule = optional.robust.aggregator(text, key)
+            # Clipping limits even a single vector. Stored runs of earlier revisions still open.
+            is_vote = config.revision > 2 and not text.startswith("centred-clipping")
+            if rule is not None and is_vote and quorum.size < rows_min(rule):
+                raise ConfigError(
+                    message=f"`{text}` needs at least {rows_min(rule)} {quorum.source} to outvote "
+                    f"an attacker, and this run has {quorum.size}",
+                    at=key,
+                    hint="use more `--nodes`" + (", or `md.batches=1`" if chosen.is_split else ""),
+                )
 
 
 def _robust_rules(config: RunConfig) -> dict[str, str]:
@@ -313,8 +313,9 @@ def check_own_draw(plan: RunPlan) -> None:
     rounds = range(1, min(plan.rounds, TRIED_ROUNDS) + 1)
     for nets in plan.algorithm.own_drawn:
         most = max(len(heard) for i in rounds for heard in plan.own_exchange.arrivals(i, nets))
-        for net in nets if most else ():
-            _check_arrivals(plan.config, net, most, "send to {} peers, or use `clipped-gossip`")
+        if most:
+            for net in nets:
+                _check_arrivals(plan.config, net, most, "send to {} peers, or use `clipped-gossip`")
 
 
 def _check_arrivals(config: RunConfig, net: Net, arrivals: int, hint: str) -> None:

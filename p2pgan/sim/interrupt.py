@@ -57,11 +57,12 @@ class Interrupt:
 
     def __enter__(self) -> Self:
         usual = {signal.SIGINT: signal.default_int_handler} | dict.fromkeys(ENDING, signal.SIG_DFL)
-        for number, default in usual.items() if _in_main_thread() else ():
-            handler = signal.getsignal(number)
-            if handler is default or isinstance(handler, _Outside):
-                self._before[number] = handler
-                signal.signal(number, self._note)
+        if _in_main_thread():
+            for number, default in usual.items():
+                handler = signal.getsignal(number)
+                if handler is default or isinstance(handler, _Outside):
+                    self._before[number] = handler
+                    signal.signal(number, self._note)
         return self
 
     def __exit__(

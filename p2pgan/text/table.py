@@ -119,7 +119,10 @@ def _separator(lines: Sequence[str]) -> str:
             if is_spaced
             else [mark for mark in "\t;,|" if mark in re.sub(r"([,;])\t", r"\1", line)]
         )
-        votes.update(marks or [" "] * (len(line.split()) > 1))
+        if marks:
+            votes.update(marks)
+        elif len(line.split()) > 1:
+            votes[" "] += 1
     best = max("\t;,| ", key=votes.__getitem__) if votes else " "
     # Mixed: split at tabs only if names have spaces.
     if best in "\t " and votes["\t"] and votes[" "]:

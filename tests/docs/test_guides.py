@@ -52,7 +52,16 @@ def check_long_runs(printed):
     assert Run.open(Path("runs/long")).checkpoint("0").iterations == 60
 
 
+def check_readme(printed):
+    assert len(list(Path("runs/daemons/nodes").glob("*/checkpoint.safetensors"))) == 3
+    assert list(Path("runs/ring/pictures").iterdir())
+    assert Path("runs/ring/report.html").is_file()
+    table = Path("runs/three/table.md").read_text()
+    assert all(name in table for name in ("gossip", "fl-gan", "md-gan"))
+
+
 CHECKS = {
+    "README": check_readme,
     "generators": check_generators,
     "own-code": check_own_code,
     "comparing": check_comparing,

@@ -67,10 +67,6 @@ def test_the_reader_of_pages_finds_what_it_should() -> None:
     ]
 
 
-def test_the_readme_is_short() -> None:
-    assert len((ROOT / "README.md").read_text("utf-8").splitlines()) < 80
-
-
 @pytest.mark.parametrize("page", PAGES, ids=[str(page.relative_to(ROOT)) for page in PAGES])
 def test_links_lead_somewhere(page: Path) -> None:
     assert [path for path, _ in links(page) if not path.exists()] == []

@@ -96,7 +96,8 @@ def main(
     options = [f"--nodes={nodes}", f"--edges={edges}", f"--exchanges={exchanges}"]
     with ExitStack() as servers, sync_playwright() as playwright:
         urls = [url or servers.enter_context(made_up(Path(__file__).parents[2], options))]
-        urls += [servers.enter_context(made_up(against, options))] if against else []
+        if against:
+            urls.append(servers.enter_context(made_up(against, options)))
         chromium = playwright.chromium.launch(executable_path=browser, args=["--no-sandbox"])
         turns = [[look(chromium, one, seconds) for one in urls] for _ in range(repeats)]
         chromium.close()

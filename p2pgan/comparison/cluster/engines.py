@@ -82,19 +82,21 @@ def check_available(cluster: Cluster) -> None:
             message="cluster jobs need Linux or macOS", at=at, hint="omit `--cluster` on Windows"
         )
     _check_submitit(at)
-    for program in ("sbatch", "squeue", "scancel", "srun") if cluster.engine == "slurm" else ():
-        if shutil.which(program) is None:
-            hint = "run this command on a Slurm login node, or use `--cluster local`"
-            raise ConfigError(message=f"Slurm's `{program}` was not found", at=at, hint=hint)
-    for key in ("array", "output", *cluster.sbatch) if cluster.engine == "slurm" else ():
-        name = f"SBATCH_{VARIABLES.get(key, key.upper().replace('-', '_'))}"
-        if (value := os.environ.get(name)) and cluster.sbatch.get(key) not in (value, ""):
-            raise ConfigError(
-                message=f"this environment variable would override Slurm's option `{key}` with "
-                f"`{value}`",
-                at=name,
-                hint=f"run `unset {name}`",
-            )
+    if cluster.engine == "slurm":
+        for program in ("sbatch", "squeue", "scancel", "srun"):
+            if shutil.which(program) is None:
+                hint = "run this command on a Slurm login node, or use `--cluster local`"
+                raise ConfigError(message=f"Slurm's `{program}` was not found", at=at, hint=hint)
+    if cluster.engine == "slurm":
+        for key in ("array", "output", *cluster.sbatch):
+            name = f"SBATCH_{VARIABLES.get(key, key.upper().replace('-', '_'))}"
+            if (value := os.environ.get(name)) and cluster.sbatch.get(key) not in (value, ""):
+                raise ConfigError(
+                    message=f"this environment variable would override Slurm's option `{key}` with "
+                    f"`{value}`",
+                    at=name,
+                    hint=f"run `unset {name}`",
+                )
 
 
 def _check_submitit(at: str) -> None:

@@ -150,10 +150,11 @@ def provide(keys: str, run: Path, nodes: Iterable[str]) -> None:
         keys: the value of the setting `keys`: "auto", "none" or the path of a folder.
         run: the key folder inside the run directory; with "auto", missing keys are created in it.
     """
-    for node in nodes if keys == "auto" else ():
-        if not _secret(run, node).exists():
-            _public(run, node).unlink(missing_ok=True)
-            create(run, node)
+    if keys == "auto":
+        for node in nodes:
+            if not _secret(run, node).exists():
+                _public(run, node).unlink(missing_ok=True)
+                create(run, node)
     folder = folder_of(keys, run)
     if folder is not None:
         for node in nodes:

@@ -366,7 +366,7 @@ RECEIVED: Final = slice(128, 136)
 """Position of `tcpi_bytes_received`, a u64 that counts each stream byte once (Linux 4.1+)."""
 
 AT_ONCE: Final = struct.pack("ii", 1, 0)
-"""`SO_LINGER` for a reset on close. Otherwise a blocked sender could wait for a minute."""
+"""Makes closing reset the connection. Otherwise a blocked sender could wait for a minute."""
 
 
 def cut(fd: int, port: int | None = None) -> None:

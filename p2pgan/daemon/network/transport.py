@@ -225,8 +225,9 @@ class Transport:
             self._note_arrivals()
         if self._authenticator is not None and self._authenticator.socket in ready:
             self._authenticator.answer()
-        for call in messages(self._router) if self._router in ready else ():
-            self._called(call)
+        if self._router in ready:
+            for call in messages(self._router):
+                self._called(call)
         self._end_callers()
         events: list[ev.Event | ControlRequest] = [*self._events]
         self._events.clear()

@@ -220,6 +220,8 @@ class _Look:
         total = figure_in(configs[-1], "iterations") if configs else 0
         if not total or self._rounds["iterations"].max(initial=0) > total:
             total = self._planned()
+        elif self._is_last and self.standing == "finished":
+            total = min(total, self._planned() or total)  # a time limit may have shortened the run
         return int(total) if total >= self.iterations else 0
 
     @property

@@ -315,10 +315,14 @@ class MatrixPart(CardPart, frozen=True):
             path = Path.make_compound_path_from_polys(cells)
             axes.add_artist(PathPatch(path, color=ramp()(tone), linewidth=0, in_layout=False))
         brief = EngFormatter(sep="")
-        for row, column in np.argwhere(values_NN) if len(self.ids) <= _NUMBERED_MAX else ():
-            value, ink = values_NN[row, column], "white" if tones_NN[row, column] > 0.45 else INK
-            text = brief(float(f"{value:.2g}")) if value >= 1000 else f"{round(value, 2):.3g}"
-            axes.text(column, row, text, color=ink, ha="center", va="center", fontsize=6.5)
+        if len(self.ids) <= _NUMBERED_MAX:
+            for row, column in np.argwhere(values_NN):
+                value, ink = (
+                    values_NN[row, column],
+                    "white" if tones_NN[row, column] > 0.45 else INK,
+                )
+                text = brief(float(f"{value:.2g}")) if value >= 1000 else f"{round(value, 2):.3g}"
+                axes.text(column, row, text, color=ink, ha="center", va="center", fontsize=6.5)
         for axis in (axes.xaxis, axes.yaxis):
             name_ticks(axis, [short(name, 12) for name in self.ids], 16)
         axes.tick_params("x", rotation=90 * (max(map(len, self.ids)) > 2))

@@ -12,6 +12,8 @@ from urllib.parse import quote
 import numpy as np
 import numpy.typing as npt
 
+from p2pgan.config.run import _dataset_text, _names_by_node, partition_of
+from p2pgan.config.scorers import _shown_metrics
 from p2pgan.dashboard.state.frames import (
     FIGURES,
     Frame,
@@ -203,10 +205,7 @@ class WatchedRun:
         }
         return {
             "run": self.name,
-            "settings": {
-                **{key: run.settings[key] for key in SETTINGS if key in run.settings},
-                **({"scorer": run.scorer} if run.scorer else {}),
-            },
+            "settings": self._shown_settings(),
             "is_live": self.is_live,
             "end_s": run.end_s,
             "at_s": run.end_s if at_s is None else min(at_s, run.end_s),
@@ -222,6 +221,22 @@ class WatchedRun:
             "curves": self._curves(record),
             "news": self.news(0, record),
         }
+
+    def _shown_settings(self) -> dict[str, Any]:
+        """Returns the settings for the page, with the names of sites and of a task's metric."""
+        run = self.timeline
+        shown: dict[str, Any] = {key: run.settings[key] for key in SETTINGS if key in run.settings}
+        if run.scorer:
+            shown["scorer"] = run.scorer
+        if metrics := run.history._task_metrics():
+            shown["metric"] = _shown_metrics(run.scorer, metrics)["fid"].title
+        if "dataset" in shown:
+            if sites := _names_by_node(shown["dataset"], run.nodes):
+                shown["sites"] = sites
+            if "partition" in shown:
+                shown["partition"] = partition_of(shown["dataset"], shown["partition"])
+            shown["dataset"] = _dataset_text(shown["dataset"])
+        return shown
 
     def _curves(self, record: int) -> dict[str, list[list[float]]]:
         """Returns the run's score, loss and consensus curves over its first `record` log records.

@@ -19,7 +19,7 @@ export class Legend {
   }
 
   /** Show the settings of a newly opened run. */
-  open({ settings }) {
+  open({ settings: { sites, ...settings } }) {
     const { algorithm, dataset, overlay } = settings;
     byId("facts").textContent = [algorithm, dataset, overlay].filter(Boolean).join(" · ");
     const pairs = Object.entries(settings).map(([name, value]) => {

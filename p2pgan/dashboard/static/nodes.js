@@ -106,6 +106,8 @@ export class Nodes {
       const value = this._value(key, index);
       return typeof value === "string" ? value : number(value);
     });
+    const { sites = {} } = this.run.settings ?? {};
+    if (Object.hasOwn(sites, texts[0])) texts[0] += ` (${sites[texts[0]]})`;
     texts.forEach((text, i) => {
       const cell = i === 0 ? row.cells[0].firstChild : row.cells[i];
       if (cell.textContent !== text) cell.textContent = text;

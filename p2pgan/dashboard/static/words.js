@@ -54,6 +54,7 @@ let isSingle = false;
 /** Name the metrics after the runs shown, which may be states or list rows; `null` resets. */
 export function nameScoresBy(...runs) {
   isSingle = runs.length > 0 && runs.every((run) => run?.is_single ?? run?.settings?.scorer?.startsWith("loss"));
+  OF_SINGLE.FID = (runs.length === 1 && runs[0]?.settings?.metric) || "test loss";
   for (const place of document.querySelectorAll("[data-title]")) place.textContent = titled(place.dataset.title);
 }
 

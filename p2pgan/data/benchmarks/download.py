@@ -266,7 +266,7 @@ def _chunks(response: Response, limit_bytes: int) -> Iterator[bytes]:
             return
         limit_bytes -= len(chunk)
         if limit_bytes < 0:
-            raise _MirrorError("more bytes than the publishers' file has")
+            raise _MirrorError("the download is larger than the original")
         yield chunk
 
 

@@ -362,7 +362,7 @@ def _header(rows: list[Row], width: int, at: str) -> tuple[list[str], list[Row]]
     given = {_key(name) for name in (RULES.get().label_column, RULES.get().patient_column) if name}
 
     def known(row: Row) -> int:
-        keys = [*map(_key, row.cells)] * (len(row.cells) > 1)
+        keys = [*map(_key, row.cells)] if len(row.cells) > 1 else []
         kinds = sum(any(map(kind.fullmatch, keys)) for kind in (_FILE, _LABEL, _PATIENT))
         return kinds + len(given.intersection(keys))
 

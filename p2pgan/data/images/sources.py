@@ -67,14 +67,26 @@ def images_at(path: Path) -> ImageTree | Arrays:
         DataError: if it cannot be read.
     """
     if path.is_file() and path.suffix.lower() in ARRAYS:
+        _refuse_split_column(path)
         parts, others = read_arrays(path)
         return Arrays(parts, f"passed over: {', '.join(sorted(others))}" if others else "")
     tree = images_below(path)
     # Too few to train on: a data set may come with a picture of itself.
     if len(tree.files) < IMAGES_MIN and (published := published_in(path)):
+        _refuse_split_column(path)
         beside = f"passed over: {len(tree.files)} image files" if tree.files else ""
         return Arrays(_published_parts(*published), beside)
     return tree
+
+
+def _refuse_split_column(path: Path) -> None:
+    """Raises `DataError` if `site.split` names a column, since the arrays at `path` have none."""
+    if (column := RULES.get().split) not in ("auto", "none"):
+        raise DataError(
+            message=f"no table has a column `{column}`, because {path} holds arrays",
+            at="site.split",
+            hint="leave the setting out; arrays named `x_train` and `x_test` give their own split",
+        )
 
 
 def _described(tree: ImageTree, agreed: Sequence[str], notes: list[str]) -> ImageTree:

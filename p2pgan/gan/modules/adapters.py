@@ -76,8 +76,9 @@ class Adapter(nn.Module):
         """Re-registers the user's gradient hooks on the module's parameters; copying drops them."""
         for name, hooks in self.hooks.items():
             tensor = attrgetter(name)(self.module)
-            for hook in hooks if tensor.requires_grad and not tensor._backward_hooks else ():
-                tensor.register_hook(hook)
+            if tensor.requires_grad and not tensor._backward_hooks:
+                for hook in hooks:
+                    tensor.register_hook(hook)
 
 
 class GeneratorAdapter(Adapter):
@@ -135,7 +136,8 @@ class DiscriminatorAdapter(Adapter):
         form = self.form
         if form.is_one_hot:
             labels = nn.functional.one_hot(labels, form.labels).to(images)
-        parts = self._parts(images, form.sigmoids or None, *[labels] * bool(form.labels))
+        conditions = [labels] if form.labels else []
+        parts = self._parts(images, form.sigmoids or None, *conditions)
         return [parts[place] for place in form.logits]
 
     def _parts(

@@ -47,7 +47,8 @@ def outline(adapter: Adapter, x: Tensor, *, training: bool = False) -> list[str]
     with seeded(0), torch.no_grad(), steps:
         tried(x)
     tensors = [
-        f"{' = '.join(entry.names)} of {entry.shape}{', not trained' * entry.slot.is_buffer}"
+        f"{' = '.join(entry.names)} of {entry.shape}"
+        + (", not trained" if entry.slot.is_buffer else "")
         for entry in entries_of(adapter.module)
     ]
     others = [line for line in layers.values() if line not in steps.lines]

@@ -280,7 +280,7 @@ def pair_of(code: Brought, *, sends_frozen: bool = False) -> models.Model:
         form_g, form_d = trial.forms(_copy(model, code.place), code.place)
         latent = math.prod(form_g.latent_shape) + form_g.labels
         if model.classes >= latent:
-            expected = f"fewer than {latent} classes, since the one-hot class must fit the latent"
+            expected = f"fewer than {latent} classes, since N classes need a latent larger than N"
             raise ConfigError(expected=expected, got=f"`{model.classes}`", at=code.place)
         shapes: dict[Net, trial.Shape] = {"G": (latent,), "D": form_g.image_shape}
         # The user may later modify modules that were passed as objects, so use our copies.

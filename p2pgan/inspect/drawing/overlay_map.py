@@ -102,7 +102,8 @@ def overlay_map(
     names = dict(_names(in_order, where_N2, radii_N, leaving, np.vstack(spared)))
     for (node, mark), (x, y), radius in zip(in_order.items(), where_N2, radii_N, strict=True):
         children = [element("title", mark.told), shape(mark.state, mark.level, radius)]
-        children += [names[node]] if node in names else []
+        if node in names:
+            children.append(names[node])
         parts.append(at(x / SIDE, y / SIDE, *children, class_="node"))
     return drawing("map scores", told, parts, box=(SIDE, SIDE))
 

@@ -216,7 +216,8 @@ class _Story:
                 for (at_s, metrics), end_s in zip(scores, ends, strict=False)
                 if (value := metrics[name]) is not None
             ]
-            times |= {name: values} if values else {}
+            if values:
+                times[name] = values
         return dict(worded(times, self._scorer))
 
     def ways(self) -> dict[Pair, list[Spell]]:

@@ -257,7 +257,7 @@ def charts(curves: Curves, losses: Losses, nodes: int, pace: Pace | None = None)
     return [
         Chart(
             title=title,
-            hint=hint + "; logarithmic" * log,
+            hint=f"{hint}; logarithmic" if log else hint,
             svg=on_both_axes(
                 title, shown, pace, is_timed=is_timed and lines is not trained, log=log
             ),

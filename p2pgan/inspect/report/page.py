@@ -16,8 +16,8 @@ import jinja2
 import msgspec
 from markupsafe import Markup
 
-from p2pgan.config.run import RunConfig
-from p2pgan.config.scorers import Metric, metrics_of, networks_of, titles_of
+from p2pgan.config.run import RunConfig, _dataset_text, _names_by_node, partition_of
+from p2pgan.config.scorers import Metric, _shown_metrics, networks_of, titles_of
 from p2pgan.config.toml import RUN_TABLE, flat
 from p2pgan.errors import P2PGanError
 from p2pgan.inspect.report.collected import ReportData, of_the_end, over_time
@@ -108,7 +108,8 @@ def tiles(summary: RunSummary, result: Mapping[str, Any], collected: ReportData)
     `result` is the content of `summary.json`, or empty if the run has none.
     """
     headlines = []
-    metrics = metrics_of(summary.scorer) | {"fid_all": Metric("fid_all", "FID (all)", "lower")}
+    of_all = Metric("fid_all", "FID (all)", "lower")
+    metrics = _shown_metrics(summary.scorer, summary.metrics) | {"fid_all": of_all}
     for name, score in summary.scores.items():
         if name not in metrics:
             continue
@@ -186,10 +187,13 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
     grid = over_time(folder, collected.samples) if folder else None
     pace, spokes = collected.pace, collected.traffic.spokes if COORDINATOR in states else None
     pace.dead = {node for node, state in states.items() if state == "gone"}
+    main = _shown_metrics(summary.scorer, summary.metrics)["fid"]
     return _template().render(
         name=summary.run or (log.path if isinstance(log, RunDirectory) else log).resolve().name,
         summary=summary,
-        titles=titles_of(summary.scorer),
+        titles=titles_of(summary.scorer) | {"fid": main.title},
+        facts=_facts(summary.settings),
+        sites=_names_by_node(summary.settings.get("dataset"), states),
         verdict=stands,
         states=states,
         now=now,
@@ -214,6 +218,16 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
         again=_again(log, tables),
         **_style(),
     )
+
+
+def _facts(settings: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns the main settings for the page's header, with sites by their names."""
+    facts = dict(settings)
+    if "dataset" in facts:
+        if "partition" in facts:
+            facts["partition"] = partition_of(facts["dataset"], facts["partition"])
+        facts["dataset"] = _dataset_text(facts["dataset"])
+    return facts
 
 
 def _again(log: Log, tables: Mapping[str, Any]) -> str | None:

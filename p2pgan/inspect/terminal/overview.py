@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
-from p2pgan.config.run import partition_of
+from p2pgan.config.run import _dataset_text, partition_of
 from p2pgan.config.scorers import OF_SINGLE, _main_metric, _shown_metrics, networks_of, titles_of
 from p2pgan.inspect._study import sites_text
 from p2pgan.inspect.summary import NodeSummary, RunSummary
@@ -98,6 +98,8 @@ def _settings(settings: Mapping[str, Any]) -> str:
     if "partition" in settings:
         spread = partition_of(settings.get("dataset"), settings["partition"])
         settings = {**settings, "partition": spread}
+    if "dataset" in settings:
+        settings = {**settings, "dataset": _dataset_text(settings["dataset"])}
     parts = [form.format(settings[name]) for name, form in forms.items() if name in settings]
     return "".join(parts).lstrip(" ,")
 
@@ -245,7 +247,8 @@ def _nodes(summary: RunSummary, *, every_node: bool) -> str:
         return ""
     titles = titles_of(summary.scorer)
     titles["fid"] = _shown_metrics(summary.scorer, summary.metrics)["fid"].title
-    titles |= {} if "d" in networks_of(summary.scorer) else {"loss_g": "training loss"}
+    if "d" not in networks_of(summary.scorer):
+        titles["loss_g"] = "training loss"
     columns = [
         column._replace(title=titles.get(column.field, column.title))
         for column in COLUMNS

@@ -6,6 +6,7 @@ from typing import Any, Literal
 
 import msgspec
 
+from p2pgan.config.scorers import networks_of, scorer_of
 from p2pgan.errors import RecordError
 from p2pgan.inspect.clock import RecordClock
 from p2pgan.inspect.terminal.sentences import words
@@ -13,7 +14,14 @@ from p2pgan.inspect.terminal.tail import fields_of
 from p2pgan.inspect.vectors.accounts import REPEATED
 from p2pgan.inspect.vectors.exchanges import Edge, VectorTally
 from p2pgan.record.rundir import Log, records_of, skimmed
-from p2pgan.record.schema import NodeStarted, NodeStopped, Record, VectorDropped, VectorSent
+from p2pgan.record.schema import (
+    NodeStarted,
+    NodeStopped,
+    Record,
+    RunStarted,
+    VectorDropped,
+    VectorSent,
+)
 from p2pgan.text.escaping import shell_word
 from p2pgan.text.wording import printable
 
@@ -59,9 +67,12 @@ def way_of(log: Log, exchange: str) -> VectorPath:
     tally, clock = VectorTally(), RecordClock()
     records: list[tuple[Record, float, str]] = []
     reasons: dict[str, str] = {}
+    is_single = False
     for record in records_of(log):
         clock.see(record)
         body: Any = record.body
+        if isinstance(body, RunStarted):
+            is_single = "d" not in networks_of(scorer_of(body.config))
         if getattr(body, "exchange", None) == exchange:
             records.append((record, clock.since_s(record), clock.text(record)))
             tally.add(record)
@@ -88,12 +99,20 @@ def way_of(log: Log, exchange: str) -> VectorPath:
                 node=record.node,
                 at=at,
                 after_s=since_s - begun_s,
-                told=words(record.kind, fields_of(record)).removesuffix(f": {printable(exchange)}"),
+                told=_told(record, is_single=is_single).removesuffix(f": {printable(exchange)}"),
                 record=record.to_dict(),
             )
             for record, since_s, at in records
         ],
     )
+
+
+def _told(record: Record, *, is_single: bool) -> str:
+    """Returns a record as a sentence. A single network travels under the names `G` and `D`."""
+    fields = dict(fields_of(record))
+    if is_single and fields.get("nets"):
+        fields["nets"] = ["the network"]
+    return words(record.kind, fields)
 
 
 def way_text(way: VectorPath, reasons: Mapping[str, str]) -> str:

@@ -490,7 +490,8 @@ class Narrator:
             return self._doubted(record, peer)
         if (reported := self._forget(peer)) and status != "stopped":
             is_wrong = "died" in reported
-            return _turn(record, peer, "answered again" + ", alive after all" * is_wrong, "news")
+            told = "answered again, alive after all" if is_wrong else "answered again"
+            return _turn(record, peer, told, "news")
         if standing.own_status(peer) is None and status != before:
             return _turn(record, peer, _predicate(record, peer), weigh(record))
         return None

@@ -293,7 +293,7 @@ def table_parts(table: Table, comments: str, literals: Mapping[int, Attributes])
     names, rows = split_header(table)
     if not names:
         is_konect = re.match(r"% *a?sym\b", comments) is not None
-        names = [*ENDS, "weight", *["time"] * is_konect]
+        names = [*ENDS, "weight", "time"] if is_konect else [*ENDS, "weight"]
         if table.separator == "\t":  # several tabs align columns
             rows = [
                 row if _is_gap(row) else Row(row.line, [*filter(None, row.cells)]) for row in rows

@@ -229,8 +229,9 @@ class LastStep:
         elif self.settings.stage(self.round) == "judging":
             self._ask(ready, round)
         else:
-            for peer in self._draw(ready) if ready else ():
-                self._tell(peer, round)
+            if ready:
+                for peer in self._draw(ready):
+                    self._tell(peer, round)
 
     def _ask(self, ready: Sequence[str], round: int) -> None:
         if self.round <= len(self._asked) and self._asked[self.round - 1] in ready:

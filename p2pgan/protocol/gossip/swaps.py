@@ -347,7 +347,8 @@ class Swaps(Strategy):
         self._suitors.pop(out.peer, None)
         if bond.former is None:
             self.core.emit(Forget(exchange=out.exchange))
-            self._told += [out.peer] if self._waits else []  # it may have known that we were free
+            if self._waits:
+                self._told.append(out.peer)
             self._seek_if_free()
             return
         self._next, self._held = arrival, bond.former

@@ -238,11 +238,12 @@ class Probes:
         around = frozenset(self._voice.around(probe.peer))
         common = [peer for peer in self._voice.neighbors() if peer in around]
         asked: list[str] = []
-        for peer in self._order(common) if common else ():
-            if len(asked) == self._timing.helpers:
-                break
-            if self._may_miss(peer) and self._say_ask(peer, number, probe.peer):
-                asked.append(peer)
+        if common:
+            for peer in self._order(common):
+                if len(asked) == self._timing.helpers:
+                    break
+                if self._may_miss(peer) and self._say_ask(peer, number, probe.peer):
+                    asked.append(peer)
         probe.helpers = tuple(asked)
         wait_s = HELP_TIMES * self._limit_s(probe.peer) if asked or probe.is_pinged else 0.0
         self._alarms.put(number, wait_s)

@@ -147,10 +147,11 @@ def _scores_at(run: Run, iterations: Mapping[str, int]) -> dict[str, Scores]:
     If a node was scored several times at that iteration, the lowest FID is taken.
     """
     by_node: dict[str, Scores] = {}
-    for record in skimmed(run.directory) if run.directory.event_files() else ():
-        node, body = record.node, record.body
-        if isinstance(body, Scores) and body.iterations == iterations.get(node):
-            by_node[node] = min(by_node.get(node, body), body, key=_rank)
+    if run.directory.event_files():
+        for record in skimmed(run.directory):
+            node, body = record.node, record.body
+            if isinstance(body, Scores) and body.iterations == iterations.get(node):
+                by_node[node] = min(by_node.get(node, body), body, key=_rank)
     return by_node
 
 
@@ -161,8 +162,9 @@ def _rank(score: Scores) -> list[float]:
 def _scores(run: Run, nodes: Sequence[str]) -> dict[str, Scores]:
     """Returns each node's last scores that were logged no later than its saved checkpoint."""
     latest = LatestScores()
-    for record in skimmed(run.directory) if run.directory.event_files() else ():
-        latest.add(record)
+    if run.directory.event_files():
+        for record in skimmed(run.directory):
+            latest.add(record)
     return {node: scores for node in nodes if (scores := latest.of_checkpoint(node)) is not None}
 
 

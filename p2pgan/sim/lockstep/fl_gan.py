@@ -66,7 +66,7 @@ class Federation:
         self._elastic: dict[tuple[Net, int], Tensor] | None = {} if self._kept else None
         """The networks of each worker of this rank after its last training, by row."""
         self.sizes: dict[tuple[str, str], int] = {}
-        """The sizes of the last messages that were not whole networks, by sender and receiver."""
+        """The sizes of the last partial updates, by sender and receiver."""
 
     def select(self) -> Weights:
         """Selects the next round's workers; returns their shares in the mean, by node index.

@@ -295,8 +295,9 @@ def _rewind(simulation: Simulation, head: snapshot.Head) -> bool:
     directory = simulation.directory
     if head.records:
         rewind(directory.events, head.records)
-    for path in () if head.records else [*directory.path.glob("events*.jsonl*")]:
-        path.unlink()
+    if not head.records:
+        for path in [*directory.path.glob("events*.jsonl*")]:
+            path.unlink()
     directory.summary.unlink(missing_ok=True)
     remove_parts(directory.path)
     for name in {*snapshot.sample_files(directory)} - {*head.samples}:

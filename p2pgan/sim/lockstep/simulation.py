@@ -108,10 +108,11 @@ class Simulation(ABC):
         """Runs the remaining rounds, then any final quality measurement and final vote or
         averaging."""
         with self._timed("log_s"):
-            for node in () if self._is_resumed else self._nodes():
-                self._record(schema.NodeStarted(), node)
-                if node in self.experiment.attackers:
-                    self._record(attacks(self.experiment.config), node)
+            if not self._is_resumed:
+                for node in self._nodes():
+                    self._record(schema.NodeStarted(), node)
+                    if node in self.experiment.attackers:
+                        self._record(attacks(self.experiment.config), node)
             self._flush()  # a first round may be long
         while self.round < self.experiment.rounds and not self.patience.is_over:
             if self.round == self.experiment.rounds - 1:

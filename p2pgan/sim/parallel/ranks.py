@@ -215,8 +215,9 @@ class Processes:
             distributed.P2POp(distributed.irecv, received[of], of, self._group) for of in received
         ]
         with self._reporting_loss():
-            for work in distributed.batch_isend_irecv(operations) if operations else ():
-                self._wait(work)
+            if operations:
+                for work in distributed.batch_isend_irecv(operations):
+                    self._wait(work)
         return list(received.values())
 
     def over_nccl(self, gpu: torch.device) -> "Processes":

@@ -391,11 +391,12 @@ class SimulatedWire:
     def _reach(self, connection: Connection) -> None:
         """Delivers the messages held up by a suspension or partition, and reconnects if needed."""
         session = connection.session
-        for lane in (session.forward, session.back) if session is not None else ():
-            if self._passes(*lane.ends):
-                stuck, lane.stuck = lane.stuck, []
-                for passage in stuck:  # at once, ahead of later messages due at this instant
-                    self._arrive(passage)
+        if session is not None:
+            for lane in (session.forward, session.back):
+                if self._passes(*lane.ends):
+                    stuck, lane.stuck = lane.stuck, []
+                    for passage in stuck:  # at once, ahead of later messages due at this instant
+                        self._arrive(passage)
         if not self._hears(connection.caller, connection.callee):
             return
         if connection.silence is not None:

@@ -438,13 +438,14 @@ class VirtualRun:
         has_hub = self._cohort is None
         networks_of = {} if has_hub else self._honest_networks()
         is_logged = self.records is not None and design.config.revision > 1
-        for node in filter(self._is_cut_short, self.survivors) if is_logged else ():
-            saved = load(self.directory.checkpoint(node), design.model)
-            self._score(node, {**saved.vectors, "G": saved.generator})
-            self._save_samples({node: {"G": saved.generator}})
-            if not has_hub:
-                networks_of[node] = dict(saved.vectors)
-                self._recognise(node, saved.vectors)
+        if is_logged:
+            for node in filter(self._is_cut_short, self.survivors):
+                saved = load(self.directory.checkpoint(node), design.model)
+                self._score(node, {**saved.vectors, "G": saved.generator})
+                self._save_samples({node: {"G": saved.generator}})
+                if not has_hub:
+                    networks_of[node] = dict(saved.vectors)
+                    self._recognise(node, saved.vectors)
         self._write_consensus(
             {node: networks_of[node] for node in design.nodes if node in networks_of}
         )

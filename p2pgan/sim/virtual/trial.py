@@ -150,7 +150,9 @@ def drawn(seed: int, nodes: int = NODES, *, watched: bool = False) -> RunConfig:
 
 def command(seed: int, nodes: int, *, watched: bool, statistics: bool) -> str:
     """Returns the shell command that repeats one randomized fault-injection test (`trial`)."""
-    flags = " --watched" * watched + " --statistics" * statistics
+    flags = " --watched" if watched else ""
+    if statistics:
+        flags += " --statistics"
     return f"python -m tools.dst --seed {seed} --nodes {nodes}{flags}"
 
 

@@ -131,7 +131,7 @@ def test_the_next_mirror_is_tried(server: Server, tmp_path: Path) -> None:
 @pytest.mark.parametrize("extra", [1, 10_000_000])
 def test_more_than_was_promised_is_not_kept(server: Server, tmp_path: Path, extra: int) -> None:
     server.files["/a/file.gz"] = CONTENTS + bytes(extra)
-    with pytest.raises(DataError, match="more bytes than"):
+    with pytest.raises(DataError, match="larger than the original"):
         get(server.remote("a"), tmp_path / "file.gz")
     assert not (tmp_path / "file.gz").exists()
     part = tmp_path / "file.gz.part"

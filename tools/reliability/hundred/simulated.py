@@ -127,8 +127,9 @@ class Simulation:
         )
         known = replace(known_members(plan, experiment, overlay), views=self._views)
         parts = assemble(experiment, overlay, place, known)
-        for peer in parts.neighbors if contact is not None else ():
-            self._world.network.connect(node, peer)
+        if contact is not None:
+            for peer in parts.neighbors:
+                self._world.network.connect(node, peer)
         return Role.of(parts)
 
     def _ask(self, member: str, inquire: Inquire) -> Invitation:

@@ -17,7 +17,7 @@ from p2pgan.sim.virtual.network import RECONNECT_MAX_S, SILENCE_S
 from p2pgan.sim.virtual.world import World
 
 HANDSHAKE_S: Final = 10.0
-"""The time allowed for dialing and a handshake, with latencies of seconds."""
+"""The time allowed for dialing and a handshake, even on links with several seconds' latency."""
 
 HEALED_S: Final = (
     SILENCE_S + RECONNECT_MAX_S + max(GREET_AGAIN_MAX_S, REFUSED_S) + HANDSHAKE_S

@@ -61,11 +61,12 @@ class CommonSums(Invariant):
                     self._fail(step, "every node to be in only one secure sum", got)
 
     def _tells(self, step: MachineStep, order: do.Send) -> None:
-        for row in order.message.rows if isinstance(order.message, Summing) else ():
-            if row.key:
-                known = self._keys.setdefault(row.node, (row.roster, row.key))
-                if known != (row.roster, row.key):
-                    self._fail(step, f"one unmasking key from `{row.node}`", "a second one")
+        if isinstance(order.message, Summing):
+            for row in order.message.rows:
+                if row.key:
+                    known = self._keys.setdefault(row.node, (row.roster, row.key))
+                    if known != (row.roster, row.key):
+                        self._fail(step, f"one unmasking key from `{row.node}`", "a second one")
 
     def _fail(self, step: MachineStep, expected: str, got: str) -> None:
         self.ground.fail(step.node, expected=expected, got=got)

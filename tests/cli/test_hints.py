@@ -1,0 +1,39 @@
+"""A hint names a run option only in a form that the running command accepts."""
+
+import re
+import sys
+
+import pytest
+
+from p2pgan.cli.app import main
+from p2pgan.cli.options import RUN_OPTIONS, _hint_for
+from p2pgan.config.run import RunConfig
+from p2pgan.errors import ConfigError
+from tests.docs.parsing import leaf_commands
+
+FLAGS = {
+    name: {flag for parameter in command.params for flag in parameter.opts}
+    for name, command in leaf_commands().items()
+}
+
+
+@pytest.mark.parametrize("name", [name for name in FLAGS if "--set" in FLAGS[name]])
+def test_a_hint_names_only_options_of_the_command(name):
+    for key in RUN_OPTIONS.keys() - {"labels", "start_from"}:
+        assert key in RunConfig.__struct_fields__
+        flag = f"--{key.replace('_', '-')}"
+        hint = _hint_for(leaf_commands()[name], f"lower `{flag}`, or use `{flag} 3`")
+        assert set(re.findall("--[a-z-]+", hint)) <= FLAGS[name]
+        assert f"`{flag} 3`" in hint or f"`--set {key}=3`" in hint
+
+
+def test_train_prints_the_rewritten_hint(monkeypatch, capsys):
+    def refuse(*arguments):
+        raise ConfigError(message="too large", at="batch_size", hint="use `--batch-size 2`")
+
+    monkeypatch.setattr("p2pgan.library.training.train_sites", refuse)
+    monkeypatch.setattr(sys, "argv", ["p2pgan", "train"])
+    monkeypatch.setattr(sys, "excepthook", sys.excepthook)  # Typer replaces it
+    with pytest.raises(SystemExit):
+        main()
+    assert "use `--set batch_size=2`" in capsys.readouterr().err
