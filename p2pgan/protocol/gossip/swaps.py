@@ -348,7 +348,7 @@ class Swaps(Strategy):
         if bond.former is None:
             self.core.emit(Forget(exchange=out.exchange))
             if self._waits:
-                self._told.append(out.peer)
+                self._told.append(out.peer)  # it may have known that we were free
             self._seek_if_free()
             return
         self._next, self._held = arrival, bond.former
