@@ -72,10 +72,11 @@ def wait_until(condition, *jobs):
 
 
 def wait_for_mixing(folder, jobs):
-    """Waits until as many daemons below the folder have mixed a vector as there are jobs."""
+    """Waits until as many running daemons below the folder have mixed a vector as there are jobs."""
 
     def count():
-        return sum(b'"vector_mixed"' in log.read_bytes() for log in folder.rglob("events.jsonl"))
+        logs = [log.read_bytes() for log in folder.rglob("events.jsonl")]
+        return sum(b'"vector_mixed"' in log and b'"node_stopped"' not in log for log in logs)
 
     wait_until(lambda: count() >= len(jobs), *jobs)
 

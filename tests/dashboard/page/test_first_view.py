@@ -75,7 +75,8 @@ def test_the_strip_counts_the_coordinator_as_the_map_does(show, folder, site):
     expect(strip).to_contain_text("of 2 nodes and the coordinator")
 
 
-def test_escape_while_a_run_is_read_keeps_the_moment_asked_for(show, folder, site):
+def test_escape_while_a_run_is_read_keeps_the_moment_asked_for(folder, site, show):
+    """The page may still be loading files at the end, so the server has to outlive it."""
     folder.add("one")
     page = show(f"{site}#one/a")
     page.route("**/state*", lambda _: None)
