@@ -110,7 +110,7 @@ def test_commands_that_run_daemons(terminal):
         terminal.run(f"p2pgan node start --id {node} {shared} &")
     wait_for_mixing(Path("two"), terminal.jobs)
     terminal.run("p2pgan node pause --run two")
-    assert "paused" in terminal.run("p2pgan node status --run two")
+    wait_until(lambda: "paused" in terminal.run("p2pgan node status --run two"), *terminal.jobs)
     assert terminal.run("p2pgan node peers --run two")
     assert terminal.run("p2pgan node scores --run two")
     terminal.run("p2pgan node checkpoint --run two")
