@@ -72,7 +72,7 @@ def wait_until(condition, *jobs):
 
 
 def wait_for_mixing(folder, jobs):
-    """Waits until as many running daemons below the folder have mixed a vector as there are jobs."""
+    """Waits until as many live daemons below the folder have mixed a vector as there are jobs."""
 
     def count():
         logs = [log.read_bytes() for log in folder.rglob("events.jsonl")]
