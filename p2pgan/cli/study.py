@@ -133,7 +133,7 @@ def invite(
 
 
 @app.command()
-@with_sources(*RUN_OPTIONS.keys() - {"device", "model", "labels"})
+@with_sources(*RUN_OPTIONS.keys() - {"device", "start_from", "model", "labels"})
 def join(
     sources: Sources,
     path: Folder,
@@ -155,7 +155,7 @@ def join(
 
     Your machine needs only outgoing connections. Without --address, it also accepts connections
     from other members, on port 5550 if that is free, so that the study does not depend on the
-    machine that created it.
+    machine that created it. With --from, this site goes on from its part in an earlier study.
 
     Example: p2pgan study join chest TICKET --data scans
     """
@@ -181,7 +181,7 @@ def join(
             raise typer.Exit(1)
     _run(
         path,
-        sources,
+        replace(sources, options={**sources.options, "start_from": None}),
         {"data": data, "address": address or None, "shares_scores": scores},
         is_read=True,
     )
@@ -376,7 +376,7 @@ def _print_status(report: Mapping[str, Any]) -> None:
     import msgspec
 
     from p2pgan.run._guarantee import Guarantee
-    from p2pgan.study.report import _result_warnings
+    from p2pgan.study.report import _status_warnings
 
     is_over = report["is_running"] or report["state"] in ("finished", "removed", "not started")
     state = report["state"] if is_over else "not running"
@@ -386,7 +386,7 @@ def _print_status(report: Mapping[str, Any]) -> None:
     lines.append(f"digest: {report['digest'] or 'no result yet'}")
     if report.get("guarantee"):
         lines.append(msgspec.convert(report["guarantee"], Guarantee).text)
-    lines += [f"warning: {line}" for line in _result_warnings(report)]
+    lines += [f"warning: {line}" for line in _status_warnings(report)]
     typer.echo("\n".join(map(printable, lines)))
     score = report.get("score", "FID")
     rows: list[tuple[object, ...]] = [("site", "role", "iterations", "share", score, "state")]

@@ -27,7 +27,10 @@ ENDED: Final = (
 def described(members: Members, plan: Experiment, site: SiteFile) -> list[str]:
     """Returns a study's terms as lines for the user: members, model, time, and what is shared."""
     terms = members.terms
-    names, time_ = names_text(members.current, SITES_MAX), left_text(_training_s(members, plan))
+    names, time_ = (
+        names_text(members.current, SITES_MAX),
+        left_text(_training_s(members, plan, site)),
+    )
     pace = "the slowest site sets the pace"
     if members.limit_s:
         pace = f"a slower site stops after {left_text(members.limit_s)}, with fewer iterations"
@@ -46,7 +49,7 @@ def described(members: Members, plan: Experiment, site: SiteFile) -> list[str]:
         f"study {members.fingerprint} (compare this fingerprint with the other sites)",
         f"founder: `{terms.founder}`; members: {names}; it begins with {terms.sites} sites",
         *room,
-        *_model_lines(plan),
+        *_model_lines(plan, _iterations(members, plan, site)),
         f"time: about {time_} on the founder's machine; {pace}",
         f"leaves this machine, encrypted and to members only: {'; '.join(_sent(plan, site))}",
         _traffic_line(members, plan, site),
@@ -56,16 +59,21 @@ def described(members: Members, plan: Experiment, site: SiteFile) -> list[str]:
     ]
 
 
-def _training_s(members: Members, plan: Experiment) -> float:
-    return members.iteration_s * plan.config.iterations
+def _iterations(members: Members, plan: Experiment, site: SiteFile) -> int:
+    """Returns the iterations of a new site, which in an extended study are only the added ones."""
+    return members._goal(site.name, plan.config.iterations)
 
 
-def _model_lines(plan: Experiment) -> Iterator[str]:
+def _training_s(members: Members, plan: Experiment, site: SiteFile) -> float:
+    return members.iteration_s * _iterations(members, plan, site)
+
+
+def _model_lines(plan: Experiment, iterations: int) -> Iterator[str]:
     config, images = plan.config, ""
     channels, height, width = plan.model.image_shape
     if plan.model.objective is None or plan.model.step == "own":
         images = f", for {width} x {height} {'gray' if channels == 1 else 'color'} images"
-    yield f"model: {config.model}{images}; {config.iterations:,} iterations at each site"
+    yield f"model: {config.model}{images}; {iterations:,} iterations at each site"
     if images and config.revision > 4:
         yield from _reading_terms(config)
     if config.classes:
@@ -115,9 +123,10 @@ def _traffic_line(members: Members, plan: Experiment, site: SiteFile) -> str:
     begins with the initial weights, and the founder usually proposes the result.
     """
     sites, codec = max(members.terms.sites, len({*members.current, site.name})), codec_of(plan)
-    member = 4 * codec.values + (plan.rounds - 1) * codec.bytes
+    rounds = -(-_iterations(members, plan, site) // plan.exchange_every)
+    member = 4 * codec.values + (rounds - 1) * codec.bytes
     founder = member + codec.bytes + 4 * plan.model.generator.size
-    progress = _PROGRESS_BYTES_S * _training_s(members, plan) * (sites - 1) / sites
+    progress = _PROGRESS_BYTES_S * _training_s(members, plan, site) * (sites - 1) / sites
     fetched = founder + (sites - 2) * member
     if site.name == members.terms.founder:
         out, in_ = (sites - 1) * founder, (sites - 1) * member

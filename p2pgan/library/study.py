@@ -148,18 +148,18 @@ def found(
         training_s=iterations * iteration_s,
         limit_s=limit_s,
         guarantee=_guarantee.promised(plan, site.name),
+        continues=bool(config.start_from) and _has_parts(config.model),
     )
     signer, folder = Signer(raw(pair.secret)), StudyFolder(path)
     members = Members(signer.sign(terms, ""))
     replica = folder.replica(members, signer, plan, say)
     replica.contribute(_first_contribution(plan, site.name), 0, is_exact=True)
-    if config.start_from and _has_parts(config.model):
+    if terms.continues:
         say(
-            "warning: only this site's part carries over from `--from`, and the other sites begin "
-            "anew; `p2pgan study extend` trains all parts of a finished study for longer"
+            "warning: `--from` carries over this site's part; each other site brings its own with "
+            "`p2pgan study join --from`, and the part of a site that does not join is left out"
         )
-    settings = {key: value for key, value in site.settings.items() if key != "start_from"}
-    _create(folder, members, msgspec.structs.replace(site, settings=settings), plan)
+    _create(folder, members, site, plan)
     return described(members, plan, site)
 
 
@@ -315,7 +315,9 @@ def _withdraw_end(path: Path) -> bool:
 
 
 def extend(path: Path, minutes: float | None = None, iterations: int | None = None) -> int:
-    """Reopens a finished study for more `minutes` or `iterations`, and returns the new total.
+    """Reopens a finished study for more `minutes` or `iterations` at each site, new ones too.
+
+    Returns this site's new total of iterations.
 
     Raises:
         P2PGanError: if this site is no steward, or the study is private or has not ended.
@@ -341,14 +343,15 @@ def extend(path: Path, minutes: float | None = None, iterations: int | None = No
         raise ConfigError(message="this study has not ended yet", at=at, hint=hint)
     limit_s = 0.0
     if iterations is None:
-        more_s, every = 60 * (minutes or _MINUTES), settings["exchange_every"]
-        rounds = more_s / max(members.iteration_s, 1e-6) / every
+        limit_s, every = 60 * (minutes or _MINUTES), settings["exchange_every"]
+        rounds = limit_s / max(members.iteration_s, 1e-6) / every
         iterations = min(every * max(1, round(rounds)), 2**30)
-        limit_s = report.get("trained_s", 0) + more_s
-    total = max(row["iterations"] for row in report["members"]) + iterations
-    members.order(folder.signer, "extend", results, iterations=total, limit_s=limit_s)
+    earlier = {row["name"]: row["iterations"] for row in report["members"] if not row["is_removed"]}
+    members.order(
+        folder.signer, "extend", results, iterations=iterations, earlier=earlier, limit_s=limit_s
+    )
     folder.level(members)
-    return int(total)
+    return members._goal(folder.site.name, 0)
 
 
 def readdress(path: Path, name: str, address: str) -> str:
@@ -397,6 +400,7 @@ def join(
         ticket.name,
     ):
         return True
+    sources = _with_result(sources)
     site = _checked(
         site, {key: value for key, value in flat(sources.given()).items() if _is_local(key)}
     )
@@ -413,7 +417,11 @@ def join(
     members, welcome = _apply(ticket, (Signer(raw(pair.secret)).key, raw(pair.public)), say)
     contacts = {members.name_of(ticket.inviter) or "": ticket.address}
     site = msgspec.structs.replace(site, host=welcome.host, contacts=contacts)
-    _create(folder, members, site, _prepared(_config(members, site, sources), site, members))
+    plan = _prepared(_config(members, site, sources), site, members)
+    if plan.config.start_from:
+        replica = folder.replica(members, Signer(raw(pair.secret)), plan, say)
+        replica.contribute(_first_contribution(plan, site.name), 0, is_exact=True)
+    _create(folder, members, site, plan)
     return True
 
 
@@ -433,10 +441,25 @@ def _offer(
     plan = _prepared(_config(members, site, sources), site, members, sort)
     _guarantee.check_within(_guarantee.promised(plan, site.name), _bound(members))
     lines = described(members, plan, site)
+    if plan.config.start_from:
+        _check_earlier_part(plan)
+    elif members.terms.continues:
+        warnings.append(
+            "warning: this study continues an earlier one, but this site's part begins anew; if it "
+            "has one there, decline, and join with `--from` and the earlier study's folder"
+        )
     if has_ended:
         lines = [line for line in lines if not line.startswith(("time:", "traffic:"))]
         warnings.append(f"warning: {ENDED}")
     return [*lines, *warnings]
+
+
+def _check_earlier_part(plan: Experiment) -> None:
+    """Raises a `P2PGanError` unless a joining site can take its part from `--from`."""
+    if not _has_parts(plan.model.name):
+        message = "all sites of this study train the same weights, which the founder has chosen"
+        raise ConfigError(message=message, at="--from", hint="leave the option out")
+    _ = plan.given_vectors  # it reads the checkpoint
 
 
 def _bound(members: Members) -> _guarantee.Guarantee | None:
@@ -576,7 +599,8 @@ def _checked(site: SiteFile, local: Mapping[str, Any]) -> SiteFile:
     Its image path becomes absolute, and `local` (by dotted key) becomes its own settings.
     """
     address = site.address if site.address in ("", "none") else _address(site.address, "--address")
-    settings = merge(*(nested(key, value) for key, value in local.items()))
+    # The weights of `start_from` are read once, and go into the site's contribution.
+    settings = merge(*(nested(key, value) for key, value in local.items() if key != "start_from"))
     changes = {"data": str(absolute(site.data)), "address": address, "settings": settings}
     return msgspec.structs.replace(site, name=_name(site.name, "--name"), **changes)
 

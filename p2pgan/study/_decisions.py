@@ -11,7 +11,7 @@ import msgspec
 
 from p2pgan.study.agreement import Ballot, Vote
 from p2pgan.study.members import SITES_MAX, Members
-from p2pgan.study.signing import Signed, decoded, digest_of
+from p2pgan.study.signing import Signed, _check_size, decoded, digest_of
 
 Proof = Annotated[list[Signed], msgspec.Meta(min_length=1, max_length=SITES_MAX)]
 """The statuses in which a majority of the voters accepts one proposal."""
@@ -153,7 +153,7 @@ class Decisions:
         """Adds a decision, if `proof` has a majority's votes for the next one or a forced result.
 
         Raises:
-            RemoteProtocolError: if a vote is malformed or its signature is not valid.
+            RemoteProtocolError: if a vote is malformed or too long, or its signature is not valid.
         """
         first = decoded(proof[0].body, _Voter, "vote").vote
         order = self._members.orders.get(first.scope)
@@ -166,6 +166,8 @@ class Decisions:
         keys = {one.key for one in proof}
         if not is_next or not keys <= {*voters} or 2 * len(keys) <= len(voters):
             return
+        for one in proof:
+            _check_size(one, "vote")
         votes = [one.opened(_Voter, self._members.study).vote for one in proof]
         first = next((one for one in votes if not one.confirmed), first)
         if not first.value or not all(self._backs(one, first) for one in votes):

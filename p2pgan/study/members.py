@@ -7,7 +7,7 @@ train; who votes is decided by a majority (`_decisions.py`).
 """
 
 import tomllib
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Annotated, Final, Literal, NamedTuple
 
@@ -51,6 +51,8 @@ class Terms(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """How long each site trains at most; 0 if only its iterations count."""
     guarantee: Guarantee | None = None
     """The differential privacy that every site must give at least."""
+    continues: bool = False
+    """Whether the founder began from an earlier generator with a part for each site."""
 
 
 class _Stamp(msgspec.Struct):
@@ -86,9 +88,16 @@ class _Order(msgspec.Struct, frozen=True, kw_only=True, tag="Order"):
     remaining: Keys = ()
     """The sites that decide the result in place of the voters, if the end is forced."""
     iterations: Count = 0
-    """The new number of iterations at each site."""
+    """The iterations that each site adds."""
+    earlier: Annotated[dict[Name, Count], msgspec.Meta(max_length=SITES_MAX)] = {}
+    """The iterations that each site had in the result."""
     limit_s: Amount = 0
-    """The new limit of each site's time of training; 0 for none."""
+    """How long each site trains further at most; 0 if only its iterations count."""
+
+    @property
+    def total(self) -> int:
+        """The iterations that the site with the most has after this extension."""
+        return max(self.earlier.values(), default=0) + self.iterations
 
 
 class _Kind(msgspec.Struct):
@@ -124,6 +133,8 @@ class Members:
         self.removed: set[str] = set()
         self.orders: dict[str, _Order] = {}
         """The stewards' orders by id, the latest last."""
+        self._late_orders: list[str] = []
+        """A warning for each order that the founder did not know when it removed its author."""
         self.applicants: dict[bytes, Entry] = {}
         """The admission of every signing key, even one that lost its name to another site."""
         self._current: list[str] = []
@@ -145,19 +156,25 @@ class Members:
 
     @property
     def iterations(self) -> int:
-        """The iterations at each site that stewards have raised the study to; 0 if none did."""
-        return self._extension.iterations if self._extension else 0
+        """The most iterations that a site has after the study's extension; 0 if it has none."""
+        return self._extension.total if self._extension else 0
+
+    def _goal(self, site: str, planned: int) -> int:
+        """Returns the iterations at which `site` is done. `planned` is the number in the terms."""
+        if (order := self._extension) is None:
+            return planned
+        return order.earlier.get(site, 0) + order.iterations
 
     @property
     def limit_s(self) -> float:
-        """How long each site trains at most, over all of its starts; 0 if there is no limit."""
+        """How long each site trains at most, since the last result; 0 if there is no limit."""
         return (self._extension or self.terms).limit_s
 
     @property
     def _extension(self) -> _Order | None:
         """The latest order to train further; of simultaneous ones, the longest."""
         orders = (one for one in self.orders.values() if one.kind == "extend")
-        return max(orders, key=lambda one: (one.stage, one.iterations), default=None)
+        return max(orders, key=lambda one: (one.stage, one.total), default=None)
 
     @property
     def number(self) -> int:
@@ -216,6 +233,7 @@ class Members:
         *,
         remaining: Iterable[str] = (),
         iterations: int = 0,
+        earlier: Mapping[str, int] | None = None,
         limit_s: float = 0,
     ) -> None:
         """Signs and adds a steward's order. `remaining` names the sites of a forced end.
@@ -231,6 +249,7 @@ class Members:
             stage=stage,
             remaining=keys,
             iterations=iterations,
+            earlier=dict(earlier or {}),
             limit_s=limit_s,
         )
         self.merge([signer.sign(order, self.study)], kind)
@@ -348,6 +367,12 @@ class Members:
         self.removed = removed - {terms.founder}
         self._current = [name for name in admitted if name not in self.removed]
         self.orders = {place: one for place, one in opened.items() if isinstance(one, _Order)}
+        self._late_orders = [
+            f"the removed steward `{names.get(entries[place].key)}` gave the order `{one.kind}` "
+            "without the founder's knowledge; it stands, since sites may have followed it"
+            for place, one in self.orders.items()
+            if place in void
+        ]
         self.applicants = {one.key: one for one in changes.values() if one.key}
         self._named = {one.name for one in changes.values() if not one.key} - {terms.founder}
 
@@ -358,7 +383,7 @@ def _void(changes: dict[str, Entry], signers: dict[str, bytes], founder: bytes) 
     founders = [one for place, one in changes.items() if signers[place] == founder]
     dismissals = {one.name: one.after for one in founders if one.key is None}
     known = {one.key: dismissals[one.name] for one in founders if one.name in dismissals}
-    return {place for place in changes if place not in known.get(signers[place], (place,))}
+    return {place for place, key in signers.items() if place not in known.get(key, (place,))}
 
 
 def _settings(text: str) -> dict[str, object]:

@@ -33,6 +33,7 @@ from p2pgan.study.contributions import (
 )
 from p2pgan.study.members import PROTOCOL, SITES_MAX, Amount, Members
 from p2pgan.study.signing import (
+    _STATEMENT_BYTES,
     COUNT_MAX,
     Address,
     Count,
@@ -40,6 +41,7 @@ from p2pgan.study.signing import (
     Name,
     Signed,
     Signer,
+    _check_size,
     decoded,
     digest_of,
 )
@@ -60,7 +62,10 @@ _BEHIND_MAX: Final = 2
 _MISSES_MAX: Final = 3
 """The number of unanswered requests after which a member's offers are no longer waited for."""
 
-_PROOFS_AT_ONCE: Final = 8
+_PROOFS_AT_ONCE: Final = 4
+
+_RESULT_WORDS_BYTES: Final = SITES_MAX * _STATEMENT_BYTES
+"""The size limit of a result, not counting its generator."""
 
 Tag = Annotated[str, msgspec.Meta(pattern=r"\A[\w.-]{0,80}\Z")]
 Some = Annotated[list[Signed], msgspec.Meta(max_length=4 * SITES_MAX)]
@@ -82,7 +87,7 @@ class Status(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """The number of its latest scoring, and the FID or loss for its own images."""
     vote: Vote = Vote()
     trained_s: Amount = 0
-    """The seconds that its rounds of training have taken, over all of its starts."""
+    """The seconds that its rounds of training have taken since the last result."""
     boot: Tag = ""
     """A random id of the site's process."""
     replaces: Tag = ""
@@ -400,6 +405,8 @@ class Replica:
         if peer in members.current and letter.entries:
             members.merge(letter.entries, peer)
             self._follow_list()
+            for line in members._late_orders:
+                self._say(f"warning: {line}")
         if peer not in members.current:
             return f"`{peer}` was removed from the study, and is not let in"
         if self.is_out:
@@ -414,18 +421,20 @@ class Replica:
             if rounds != [*map(self.round_of, members.admitted)]:
                 del self._misses[peer]
         if letter.result and (digest := digest_of(letter.result)) in self._voted():
-            generator = decoded(letter.result, Result, "result").generator
-            if len(generator) != 4 * self._result_values or not is_sound(
-                numbers(generator), SITES_MAX * self.value_max
-            ):
-                message = "the generator sent as the study's result has a wrong size or bad values"
-                raise RemoteProtocolError(message=message, at=peer)
+            self._check_result(letter.result, peer)
             self.results[digest] = letter.result
         if 0 < letter.number < before:
             return (
                 f"ignored an older member list of `{peer}`: number {letter.number} after {before}"
             )
         return ""
+
+    def _check_result(self, data: bytes, peer: str) -> None:
+        generator, size = decoded(data, Result, "result").generator, 4 * self._result_values
+        fits = len(generator) == size and len(data) <= size + _RESULT_WORDS_BYTES
+        if not (fits and is_sound(numbers(generator), SITES_MAX * self.value_max)):
+            message = "the generator sent as the study's result has a wrong size or bad values"
+            raise RemoteProtocolError(message=message, at=peer)
 
     def take_status(self, signed: Signed, now_s: float | None) -> None:
         """Verifies and stores a site's signed status, if it is newer than the known one.
@@ -435,6 +444,7 @@ class Replica:
         site = self.members.name_of(signed.key)
         if site is None or site in self.members.removed or signed == self.signed.get(site):
             return
+        _check_size(signed, site)
         known, status = self.statuses.get(site), decoded(signed.body, Status, site)
         if site == self.name:
             own = self.status
@@ -474,7 +484,7 @@ class Replica:
         vote = own.vote if own.vote.confirmed else replace(vote, confirmed="")
         is_done = own.is_done and vote.epoch[0] == own.vote.epoch[0]
         version = other.version[0] + 1, 0
-        trained_s = max(own.trained_s, other.trained_s)
+        trained_s = max(one.trained_s for one in (own, other) if one.vote.epoch[0] == vote.epoch[0])
         self.declare(
             version=version, vote=vote, is_done=is_done, trained_s=trained_s, replaces=other.boot
         )
@@ -500,6 +510,7 @@ class Replica:
         networks.
         """
         site = self.members.name_of(parcel.share.key)
+        _check_size(parcel.share, site or "contribution")
         share = parcel.share.opened(Share, self.members.study)
         if site is not None and share.round > self.round_of(site):
             self._spoiled.add(site)
@@ -627,13 +638,7 @@ class Replica:
             if decided in self.results or decided in held:
                 return
             # The study is reopened without more training, so that there is a vote to force.
-            members.order(
-                self._signer,
-                "extend",
-                stage,
-                iterations=members.iterations,
-                limit_s=members.limit_s,
-            )
+            members.order(self._signer, "extend", stage, earlier=self.iterations())
         if decided or self.is_ending or not self.has_quorum(self.voting(now_s)):
             remaining = [self.name]
             for site in self.present(now_s):
@@ -698,7 +703,8 @@ class Replica:
             if result in self.results and (not own.confirmed or own.epoch[0] < epoch[0]):
                 self.declare(vote=Vote(value=result, confirmed=result, epoch=epoch))
         elif own.epoch[0] < decisions.stage:  # the study was extended
-            self.declare(vote=Vote(scope=scope, epoch=decisions.epoch), is_done=False, score=None)
+            vote = Vote(scope=scope, epoch=decisions.epoch)
+            self.declare(vote=vote, is_done=False, score=None, trained_s=0)
         elif not own.confirmed and own.scope != scope and decisions.may_leave(own, scope):
             self.declare(vote=Vote(scope=scope, epoch=decisions.epoch))
         if self.is_ending and not self.status.is_done:

@@ -42,7 +42,6 @@ def site_report(
         "digest": digest,
         "iterations": iterations,
         "results": vote.epoch[0] + bool(confirmed),
-        "trained_s": max(status.trained_s for status in replica.statuses.values()),
         "voters": replica.electorate(),
         "is_forced": bool(forced_by),
         "forced_by": [members.name_of(key) or "?" for key in forced_by],
@@ -64,7 +63,7 @@ def _opened(data: bytes) -> tuple[str, dict[str, int], list[_guarantee.Guarantee
 
 def _result_warnings(report: Mapping[str, Any]) -> list[str]:
     """Returns the ways in which a study's result may not be that of all sites."""
-    lines = []
+    lines = [*report.get("late_orders", ())]
     if report.get("is_forced"):
         lines.append(
             f"a steward forced the end: only {names_text(report['forced_by'])} decided this "
@@ -72,6 +71,25 @@ def _result_warnings(report: Mapping[str, Any]) -> list[str]:
         )
     if report.get("dissenters"):
         lines.append(f"{names_text(report['dissenters'])} ended the study with a different result")
+    return lines
+
+
+def _status_warnings(report: Mapping[str, Any]) -> list[str]:
+    """Returns the result's warnings, and one about the members that have not confirmed it.
+
+    A site that has voted twice can give them another result, and nobody can tell until they meet.
+    """
+    lines, dissenters = _result_warnings(report), report.get("dissenters", ())
+    silent = [
+        row["name"]
+        for row in report["members"]
+        if not (row["confirmed"] or row["is_removed"] or row["name"] in dissenters)
+    ]
+    if report["digest"] and silent and not report.get("is_forced"):
+        lines.append(
+            f"{names_text(silent)} did not confirm this result, and may have none or another; "
+            "`p2pgan study run` here and there compares them"
+        )
     return lines
 
 
@@ -87,6 +105,7 @@ def listed_report(
     return {
         **own,
         "fingerprint": members.fingerprint,
+        "late_orders": members._late_orders,
         "sites": members.terms.sites,
         "list_number": members.number,
         "members": [

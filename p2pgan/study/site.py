@@ -55,8 +55,8 @@ def run_site(
 ) -> dict[str, Any]:
     """Trains as one site of a study until it ends or `stop` is set, and returns a status report.
 
-    The report's state is `extended` if a steward has reopened the study, so that the site must be
-    prepared and run again.
+    The report's state is `extended` if the site must be prepared and run again, as after a steward
+    has reopened the study.
 
     Raises:
         P2PGanError: if the site cannot run, its training diverges, or it is removed from the study.
@@ -168,7 +168,7 @@ class _Site:
             if is_outdated:
                 self._put_result_aside()
                 reason = "interrupted"
-            goes_on = (is_outdated or self._is_extended) and not stop.is_set()
+            goes_on = (is_outdated or self._needs_new_plan) and not stop.is_set()
             self._state = "extended" if goes_on else reason
             self._advice = []
             self._publish()
@@ -179,7 +179,7 @@ class _Site:
         while True:
             with self._lock:
                 result, earlier = self._replica.result, self._replica.status.vote.epoch[0]
-                if result is not None or stop.is_set() or self._is_extended:
+                if result is not None or stop.is_set() or self._needs_new_plan:
                     break
             if not self._step():
                 stop.wait(_TICK_S)
@@ -199,11 +199,22 @@ class _Site:
         return bool(vote.confirmed) and vote.epoch[0] + 1 == self._finished
 
     @property
-    def _is_extended(self) -> bool:
-        """Whether the study now asks for other iterations than this process was prepared for."""
+    def _needs_new_plan(self) -> bool:
+        """Whether this process was prepared for other iterations or another slot than it has now.
+
+        A site's slot moves if another steward has given it to another site at the same time.
+        """
+        members, config, table = self._replica.members, self._plan.config, self._plan.size_table
+        if table and members.size_table(table.shape).slot(self._name) != table.slot(self._name):
+            return True
+        return members.iterations not in (0, config.iterations) and not config.privacy.is_on
+
+    def _goal(self, site: str) -> int:
+        """Returns the iterations at which a site is done."""
         config = self._plan.config
-        is_other = self._replica.members.iterations not in (0, config.iterations)
-        return is_other and not config.privacy.is_on
+        if config.privacy.is_on:
+            return config.iterations
+        return self._replica.members._goal(site, config.iterations)
 
     def _is_over(self) -> bool:
         """Returns whether this folder holds the study's result. An earlier result is put aside."""
@@ -229,7 +240,7 @@ class _Site:
         except OSError as error:
             message = f"cannot keep the study's earlier result: {error.strerror}"
             raise RecordError(message=message, at=str(kept)) from None
-        total = self._replica.members.iterations or self._plan.config.iterations
+        total = self._goal(self._name)
         self._say(f"the study goes on to {total:,} iterations; its earlier result is in {kept}")
 
     def _begin(self, address: str) -> None:
@@ -340,16 +351,16 @@ class _Site:
             if replica.members.name_of(self._folder.signer.key) is None:
                 message = f"another site was admitted as `{self._name}` at the same time"
                 hint = "ask for a new ticket with another name"
+            elif self._name not in replica.members._named:
+                message = (
+                    "this site's admission is void: its inviter was removed, or another steward "
+                    "gave away the study's last place at the same time"
+                )
+                hint = "ask the founder for a new ticket with another name"
             raise RemoteProtocolError(message=message, at=at, hint=hint)
         if replica.is_twin:
             message = "this site runs twice: another copy of its folder is running, and goes on"
             raise ConfigError(message=message, at=at, hint="run only one of the copies")
-        if (table := self._plan.size_table) is not None:
-            slot = replica.members.size_table(table.shape).slot(self._name)
-            if slot != table.slot(self._name):
-                message = "a site that joined at the same time has got this one's part of the model"
-                hint = "take another part by starting again with `p2pgan study run`"
-                raise ConfigError(message=message, at=at, hint=hint)
 
     def _enter(self, state: str) -> None:
         if state != self._state:
@@ -377,9 +388,9 @@ class _Site:
         replica, config = self._replica, self._plan.config
         with self._lock:
             self._check()
-            if self._is_extended:
+            if self._needs_new_plan:
                 return True
-            now_s, left = time.monotonic(), config.iterations - self._made
+            now_s, left = time.monotonic(), self._goal(self._name) - self._made
             is_over = left <= 0 or self._patience.is_over or replica.is_out_of_time
             if is_over and not replica.status.is_done:
                 if left > 0 and replica.is_out_of_time:
@@ -391,7 +402,8 @@ class _Site:
             self._judge_candidate()
             obstacle, current = replica.obstacle(now_s), replica.members.current
             done = sum(replica.iterations().get(site, 0) for site in current)
-            due = min(self._times * done // (config.iterations * len(current)), self._times - 1)
+            wanted = max(1, sum(map(self._goal, current)))
+            due = min(self._times * done // wanted, self._times - 1)
             waiting = done_state(replica, now_s) if replica.status.is_done else obstacle
             if not (self._plan.model.sites or obstacle):
                 waiting = self._in_step(now_s, waiting)
@@ -558,16 +570,17 @@ class _Site:
 
     def _shortfalls(self, result: Result) -> list[str]:
         """Returns a line for each site whose training was cut short, except by early stopping."""
-        replica, total = self._replica, self._plan.config.iterations
+        replica = self._replica
         stopped_early = {
             site for site, one in replica.statuses.items() if one.is_done and one.round
         }
         if replica.members.ordered("end", replica.status.vote.epoch[0]):
             stopped_early = set()
         return [
-            f"`{site}` has contributed only {count:,} of {total:,} iterations"
+            f"`{site}` has contributed only {count:,} of {self._goal(site):,} iterations"
             for site in replica.members.current
-            if (count := result.iterations.get(site, 0)) < total and site not in stopped_early
+            if (count := result.iterations.get(site, 0)) < self._goal(site)
+            if site not in stopped_early
         ]
 
     def _sum_up(self, wall_s: float) -> None:

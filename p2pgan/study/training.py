@@ -8,7 +8,7 @@ from torch import Tensor
 from p2pgan.compression.codec import Codec, Part
 from p2pgan.compression.formats import numbers, words
 from p2pgan.gan.exports import plain_generator
-from p2pgan.gan.models import _has_parts
+from p2pgan.gan.models import _has_parts, is_mixture
 from p2pgan.gan.sites._parts import Parts
 from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.gan.sites.task import SiteTask
@@ -31,7 +31,7 @@ def codec_of(plan: Experiment) -> Codec:
 
 
 def _first_contribution(plan: Experiment, node: str) -> Tensor:
-    """Returns what the founder `node` contributes before training: the initial weights."""
+    """Returns the initial weights that the founder, or a site with an earlier part, contributes."""
     if not _has_parts(plan.model.name):
         return torch.cat([plan.first_vectors[net] for net in plan.algorithm.mixed])
     cohort = plan.cohort([node])
@@ -94,6 +94,12 @@ class Means:
                 one = replica.contributions[site].sum_P
                 Parts.of(mean_P, table.shape).put(table.slot(site), one)
             return mean_P
+        if table is not None and is_mixture(self._plan.model.name):
+            # A release moves to its site's present slot, which may not be the one it was made in.
+            table.view(mean_P).zero_()
+            for site in replica.contributions.keys() & table.slots:
+                (rows_SV,) = table.view(replica.contributions[site].sum_P)
+                table.view(mean_P)[0, table.slot(site)] = rows_SV[rows_SV[:, 0].argmax()]
         for site in replica.members.removed & table.slots.keys() if table else ():
             assert table is not None
             table.view(mean_P)[:, table.slot(site)] = 0
@@ -104,7 +110,7 @@ class Means:
 
         A teacher is the generator as it was when a site that is not `active` last contributed.
         """
-        if _has_parts(self._plan.model.name):
+        if _has_parts(self._plan.model.name) or is_mixture(self._plan.model.name):
             own = replica.contributions.get(replica.name)
             return torch.zeros(replica.codec.values) if own is None else own.sum_P, []
         quiet = sorted((self.at_last.keys() & replica.members.current) - {*active})

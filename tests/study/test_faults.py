@@ -2,13 +2,15 @@
 
 import pytest
 
-from p2pgan.study import members
+from p2pgan.study import members, signing
 from p2pgan.study._decisions import Decisions, _Voter
 from p2pgan.study.agreement import is_quorum
 from p2pgan.study.links import Links
 from p2pgan.study.members import Members
 from p2pgan.study.replica import Replica
+from p2pgan.study.report import _result_warnings
 from p2pgan.study.signing import decoded
+from tools.reliability.study_lives import life
 from tools.reliability.study_lives.life import Life, Violation
 from tools.reliability.study_lives.sites import quick_signatures
 
@@ -106,6 +108,14 @@ def two_results_go_untold(patch):
     patch(Replica, "dissenters", property(lambda self: []))
 
 
+def only_known_dissent_is_told(patch):
+    patch(life, "_status_warnings", _result_warnings)
+
+
+def padding_is_passed_on(patch):
+    patch(signing, "_STATEMENT_BYTES", 2**16)
+
+
 @pytest.mark.parametrize(
     ("plant", "finding", "first"),
     [
@@ -120,6 +130,8 @@ def two_results_go_untold(patch):
         (nobody_can_end_a_study, "a steward can end", 0),
         (a_new_address_is_ignored, "a new address is called", 0),
         (two_results_go_untold, "two results are told", 365),
+        (only_known_dissent_is_told, "who may have another result", 0),
+        (padding_is_passed_on, "honest messages are bounded", 0),
     ],
 )
 def test_the_search_finds_a_planted_fault(monkeypatch, plant, finding, first):

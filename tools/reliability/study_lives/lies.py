@@ -1,6 +1,7 @@
 """What a dishonest member can sign and send."""
 
 import random
+from typing import Final
 
 import msgspec
 import torch
@@ -12,8 +13,10 @@ from p2pgan.study.agreement import Vote
 from p2pgan.study.contributions import Parcel, Share
 from p2pgan.study.members import Entry, _Order
 from p2pgan.study.replica import Letter, Result
-from p2pgan.study.signing import COUNT_MAX, digest_of
-from tools.reliability.study_lives.sites import VALUES, Site
+from p2pgan.study.signing import COUNT_MAX, Signed, digest_of
+from tools.reliability.study_lives.sites import MESSAGE_BYTES, VALUES, Site, _seal
+
+_PADDING: Final = bytes(MESSAGE_BYTES)
 
 
 def lying(site: Site, letter: Letter, rng: random.Random) -> Letter:
@@ -22,7 +25,10 @@ def lying(site: Site, letter: Letter, rng: random.Random) -> Letter:
     kind = rng.choice(["vote"] * 4 + ["proof", "offer", "entry", "parcel", "name"])
     if kind in ("vote", "proof"):
         data = msgspec.msgpack.encode(Result(words(torch.full((VALUES,), rng.random())), {}))
+        if rng.random() < 0.1:
+            data = _padded(data, 5 * _PADDING)
         signed = signer.sign(_status(site, digest_of(data), rng), members.study)
+        signed = _maybe_padded(signed, members.study, rng)
         proof = [signed] * rng.choice([1, 5])
         if rng.random() < 0.5:  # others' true votes, or forgeries of them
             proof += site.replica.signed.values()
@@ -43,9 +49,22 @@ def lying(site: Site, letter: Letter, rng: random.Random) -> Letter:
     if kind == "parcel":
         whole = words(torch.full((rng.choice([VALUES, 3]),), rng.choice([0.5, torch.nan])))
         share = Share(round=rng.choice([0, 9]), iterations=3, digest=digest_of(whole))
-        parcel = Parcel(signer.sign(share, members.study), [b"?"], rng.choice([whole, b""]))
+        signed = _maybe_padded(signer.sign(share, members.study), members.study, rng)
+        parcel = Parcel(signed, [b"?"], rng.choice([whole, b""]))
         return replace(letter, parcel=parcel)
     return replace(letter, decided=digest_of(b"?"), listed="", number=1, result=b"?")
+
+
+def _padded(data: bytes, padding: bytes) -> bytes:
+    """Returns an encoded struct with one more field, which its readers ignore."""
+    return msgspec.msgpack.encode(msgspec.msgpack.decode(data) | {"padding": padding})
+
+
+def _maybe_padded(signed: Signed, study: str, rng: random.Random) -> Signed:
+    if rng.random() >= 0.1:
+        return signed
+    body = _padded(signed.body, _PADDING)
+    return Signed(body, signed.key, _seal(signed.key, body, study))
 
 
 def _status(site: Site, value: str, rng: random.Random) -> msgspec.Struct:

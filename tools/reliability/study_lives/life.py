@@ -18,9 +18,9 @@ from p2pgan.study._advice import Adviser, done_state
 from p2pgan.study.agreement import Ballot, Vote
 from p2pgan.study.members import Members, Terms
 from p2pgan.study.replica import Letter, Status
-from p2pgan.study.report import site_report
+from p2pgan.study.report import _status_warnings, site_report
 from tools.reliability.study_lives.lies import lying
-from tools.reliability.study_lives.sites import VALUES, QuickSigner, Site, sent
+from tools.reliability.study_lives.sites import MESSAGE_BYTES, VALUES, QuickSigner, Site, sent
 
 _STEP_S: Final = 7.0
 _ROUNDS: Final = 2
@@ -60,6 +60,7 @@ class Life:
         self._backups: list[tuple[Site, Site]] = []
         self._cut: list[Site] = []
         self._liar: Site | None = None
+        self._copied: list[QuickSigner] = []
         self._is_troubled = False
         self._latest: dict[tuple[bytes, str], Vote] = {}
         self._accepted: defaultdict[str, dict[Ballot, set[bytes]]] = defaultdict(dict)
@@ -206,7 +207,8 @@ class Life:
         for site in self._stewards():
             if site.replica.status.vote.confirmed and not site.members.iterations:
                 stage = site.replica.status.vote.epoch[0] + 1
-                site.members.order(site.signer, "extend", stage, iterations=_ROUNDS + 1)
+                earlier = site.replica.result.iterations
+                site.members.order(site.signer, "extend", stage, iterations=1, earlier=earlier)
                 self.events.add("extend")
 
     def _restore(self) -> None:
@@ -218,6 +220,7 @@ class Life:
             site.members, site.folder = backup.members, backup.folder
             site.said.clear()
             self._boot(site)
+            self._copied.append(site.signer)
             self.events.add("restore")
 
     def _clone(self) -> None:
@@ -225,6 +228,7 @@ class Life:
             self._sites.append(twin := self._rng.choice(self._sites).copy())
             twin.address = self._address()
             self._boot(twin)
+            self._copied.append(twin.signer)
             self.events.add("clone")
 
     def _lie(self) -> None:
@@ -255,7 +259,9 @@ class Life:
             return None
         if self._is_liar(sender) and self._rng.random() < 0.7:
             letter = lying(sender, letter, self._rng)
-        return sent(letter)
+        letter, size = sent(letter)
+        _require(size < MESSAGE_BYTES or self._is_liar(sender), "honest messages are bounded")
+        return letter
 
     def _call(self, caller: Site, called: Site) -> None:
         letter = self._wire(caller, caller.replica.letter(called.name, self._now_s))
@@ -278,6 +284,7 @@ class Life:
                 site.train(self._now_s, _ROUNDS, self._rng.random())
             if not self._is_liar(site):
                 self._check(site)
+        self._check_told()
 
     # -- the rules ---------------------------------------------------------------------------------
 
@@ -317,6 +324,25 @@ class Life:
         if len(self._results[vote.epoch[0]]) > 1:
             _require("double vote" in self.events, "two results need a forced end or double vote")
             self.events.add("two results by a double vote")
+
+    def _check_told(self) -> None:
+        """Checks that the status of a site warns of any member that has another result."""
+        ended = [one for one in self._running() if one.replica.status.vote.confirmed]
+        if len({one.replica.status.vote.confirmed for one in ended}) < 2:
+            return
+        # Two copies of a site cannot be told apart, nor can a restored site and its past.
+        ended = [one for one in ended if not self._is_liar(one) and one.signer not in self._copied]
+        for one in ended:
+            report = site_report(one.replica, _ROUNDS, "", [])
+            lines = _status_warnings(report)
+            is_warned = any("another" in line or "different result" in line for line in lines)
+            for other in ended:
+                is_member = one.members.name_of(other.signer.key) in one.members.current
+                if is_member and other.replica.result != one.replica.result:
+                    row = next(row for row in report["members"] if row["name"] == other.name)
+                    is_later = other.replica.status.vote.epoch > one.replica.status.vote.epoch
+                    is_told = is_warned and not row["confirmed"]
+                    _require(is_told or is_later, "a site is told who may have another result")
 
     def _calm(self, members: list[str] | None) -> None:
         """Loses some sites for good, connects the rest, and checks that they end the study.

@@ -21,6 +21,8 @@ from p2pgan.study.signing import Signed, Signer
 
 VALUES: Final = 8
 CODEC: Final = Codec.of("int8", VALUES, VALUES)
+MESSAGE_BYTES: Final = 60_000
+"""More than any honest message among nine sites needs."""
 
 _decode_letter = msgspec.msgpack.Decoder(Letter).decode
 
@@ -137,7 +139,7 @@ class Site:
         replica = self.replica
         if replica.status.vote.confirmed or replica.status.is_done:
             return
-        if replica.iterations().get(self.name, 0) >= max(rounds, self.members.iterations):
+        if replica.iterations().get(self.name, 0) >= self.members._goal(self.name, rounds):
             replica.declare(is_done=True)
         elif not replica.obstacle(now_s):
             replica.contribute(torch.full((VALUES,), change), 1)
@@ -152,6 +154,7 @@ class Site:
         )
 
 
-def sent(letter: Letter) -> Letter:
-    """Returns a message as it arrives. It raises if the receiver could not read it."""
-    return _decode_letter(msgspec.msgpack.encode(letter))
+def sent(letter: Letter) -> tuple[Letter, int]:
+    """Returns a message as it arrives, and its size. It raises if nobody could read it."""
+    data = msgspec.msgpack.encode(letter)
+    return _decode_letter(data), len(data)
