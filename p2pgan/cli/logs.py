@@ -15,7 +15,7 @@ from p2pgan.cli.results import ModelOption, RunArgument
 from p2pgan.cli.runs import RunAndId, latest_run, run_argument
 from p2pgan.cli.terminal import RecordPrinter, print_json, print_lines, print_text, say
 from p2pgan.config.toml import keys_without_code
-from p2pgan.errors import ConfigError
+from p2pgan.errors import ConfigError, RecordError
 from p2pgan.types import Net
 
 if TYPE_CHECKING:
@@ -310,7 +310,6 @@ def graph(
 
     Example: p2pgan logs graph runs/demo --out demo.gexf
     """
-    from p2pgan.errors import RecordError
     from p2pgan.inspect.exports.graph import graph_of
     from p2pgan.overlay.files import format_of, write
     from p2pgan.record.rundir import open_log
@@ -509,6 +508,10 @@ def replay(
     from p2pgan.record.rundir import RunDirectory
 
     directory = RunDirectory.open(run)
+    if directory.study_status.is_file():
+        message = "a study cannot be replayed, because its sites do not record their inputs"
+        hint = "read what this site did with `p2pgan logs tail` or `p2pgan logs node`"
+        raise RecordError(message=message, at=str(run), hint=hint)
     given = Sources({"model": model, "algorithm": algorithm}, assignments=code or ()).given()
     if settings := keys_without_code(given):
         raise ConfigError(

@@ -593,7 +593,9 @@ class Replica:
     def is_training(self, site: str) -> bool:
         """Returns whether `site` may still change the networks, or its last change is missing."""
         status = self.statuses.get(site)
-        if status is None or not status.is_done or status.vote.epoch[0] < self.decisions.stage:
+        if status is None or status.vote.epoch[0] < self.decisions.stage:
+            return True
+        if not (status.is_done or status.vote.confirmed):  # a result ends a site's training too
             return True
         # A site that was stopped before its first round has no changes to wait for.
         return status.round > max(self.round_of(site), 0 if self.is_ending else -1)

@@ -180,6 +180,7 @@ def test_the_log_counts_what_the_sockets_carry_and_a_renamed_study_goes_on(found
         assert edge["sent"] == edge["received"] == sum(size > 10_000 for size in turns[way]) > 0
     assert "2 nodes, 1 edge" in p2pgan("logs graph b --out b.gexf").stdout
     assert "spectral gap:" not in p2pgan("logs mixing b").stdout
+    assert "a study cannot be replayed" in str(p2pgan("logs replay b").exception)
 
     first = status("a")["digest"]
     Path("a").rename("moved")

@@ -30,6 +30,10 @@ def test_no_life_breaks_a_rule(first):
             pytest.fail(f"seed {seed}: {violation}")
 
 
+def test_a_forced_end_does_not_wait_for_a_site_that_has_another_result():
+    Life(3201).play()
+
+
 def first_sites_stay_indispensable(patch):
     def has_quorum(self, names):
         return is_quorum(names, self.electorate(), self.members.terms.sites)

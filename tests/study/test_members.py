@@ -98,6 +98,19 @@ def test_a_removed_steward_keeps_its_earlier_admissions_and_makes_no_more():
     assert members.current == ["a", "early"]
 
 
+def test_a_site_is_warned_of_an_order_that_the_founder_did_not_know_at_the_removal():
+    members = founded("ab")
+    members.change(signer("a"), "s", member("s", is_steward=True))
+    members.order(signer("s"), "start")
+    a, b = Site("a", members), Site("b", members)
+    a.members.change(signer("a"), "s", None)
+    b.members.order(signer("s"), "end")
+    call(b, a)
+    for site in (a, b):
+        (warning,) = {line for line in site.said if "removed steward `s`" in line}
+        assert "`end`" in warning
+
+
 @pytest.mark.parametrize(
     ("by", "name", "new", "reason"),
     [

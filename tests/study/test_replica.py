@@ -90,15 +90,13 @@ def test_damaged_letters_change_no_contribution(sites):
     assert c.members.current == ["a", "b", "c"]
 
 
-def test_the_time_of_training_adds_up_over_restarts_until_it_is_extended():
+def test_the_time_of_training_adds_up_over_restarts():
     a = Site("a", founded("ab", limit_s=60))
     a.replica.contribute(torch.ones(VALUES), 1, spent_s=40)
     assert not a.replica.is_out_of_time
     a.boot(1000)
     a.replica.contribute(torch.ones(VALUES), 1, spent_s=20)
     assert a.replica.is_out_of_time
-    a.members.order(signer("a"), "extend", 1, iterations=9, limit_s=120)
-    assert not a.replica.is_out_of_time
 
 
 def live(sites, start_s):
@@ -135,6 +133,19 @@ def test_an_end_that_comes_too_late_does_not_end_the_next_extension(sites):
     a.members.order(signer("a"), "extend", 1, iterations=9)
     live(sites, 360)
     assert [(site.replica.result, site.replica.obstacle(415)) for site in sites] == [(None, "")] * 3
+
+
+def test_an_extension_asks_the_same_of_old_and_new_sites(sites):
+    a, b, _ = sites
+    a.replica.declare(trained_s=500)
+    with_a_result_that_the_founder_only_hears_of(sites)
+    live(sites, 300)
+    a.members.order(signer("a"), "extend", 1, iterations=9, earlier={"a": 50, "b": 20}, limit_s=60)
+    live(sites, 360)
+    assert [b.members._goal(site, 50) for site in ("a", "b", "new")] == [59, 29, 9]
+    assert not a.replica.is_out_of_time
+    a.replica.contribute(torch.ones(VALUES), 1, spent_s=60)
+    assert a.replica.is_out_of_time
 
 
 def test_a_steward_can_end_a_study_whose_result_was_lost_with_its_holders(sites):

@@ -2,22 +2,28 @@
 
 import socket
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import torch
 
 import p2pgan
+from p2pgan.compression.codec import Codec
+from p2pgan.gan.models import model
 from p2pgan.gan.sites._parts import Parts
 from p2pgan.run.results.saved import Run
+from p2pgan.study.replica import Replica
+from p2pgan.study.training import Means
 from tests.daemon.forked import Forked
 from tests.docs.terminal import done
 from tests.sites import write_shaded
+from tests.study.world import founded, signer
 
 
 def run_both(founder, other):
     sites = [Forked("-m", "p2pgan", "study", *command.split()) for command in (founder, other)]
     assert [site.wait(140) for site in sites] == [0, 0]
-    saved = [Run.open(Path(name)) for name in "ab"]
+    saved = [Run.open(Path(command.split()[1])) for command in (founder, other)]
     one, other = (run.checkpoint(run.saved_nodes[0]).generator for run in saved)
     assert torch.equal(one, other)
     return Parts.of(one, saved[0].model.sites)
@@ -40,3 +46,26 @@ def test_a_default_study_of_64_pixels_ends_with_both_parts_and_goes_on(tmp_path,
     assert 0.25 < float((brightness > 0.2).float().mean()) < 0.75
     assert float((brightness.abs() > 0.2).float().mean()) > 0.9
     assert sorted(run_both("extend a --iterations 8", "run b").iterations())[-2:] == [32, 32]
+
+    # The sites have equally many images, and each must still go on from its own part.
+    small = small.replace("-i 24", "-i 1 --set score.times=1 --from a")
+    done(f"study new a2 --data images/a --name a --address {address} {small}")
+    joining = f"join b2 {done('study invite a2 b').strip()} --data images/b --address none --yes"
+    assert min(sorted(run_both("run a2", f"{joining} --from b").iterations())[-2:]) > 32
+    assert 0.25 < float((p2pgan.open("b2").sample(60).mean((1, 2, 3)) > 0.2).float().mean()) < 0.75
+
+
+def test_two_private_sites_that_were_given_one_slot_both_reach_the_result():
+    mixture, members = model("mixture-4-gray-x3"), founded("abc")
+    size, table = mixture.generator.size, members.size_table(mixture.sites)
+    codec = Codec.of("int8", size, size)
+    replicas = [Replica(members, signer(name), codec, lambda: None, print) for name in "abc"]
+    for value, replica in enumerate(replicas, 1):
+        release = torch.zeros(size)
+        table.view(release)[0, table.slot("b" if replica.name == "c" else replica.name)] = value
+        replica.contribute(release, 1, is_exact=True)
+        replicas[0].take_parcel(replica.contributions[replica.name].parcel())
+    means = Means(SimpleNamespace(model=mixture), {})
+    means.follow(replicas[0])
+    slots = table.view(means.generator(replicas[0]))[0]
+    assert [slots[table.slot(name)].unique().tolist() for name in "abc"] == [[1], [2], [3]]

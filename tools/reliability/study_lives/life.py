@@ -76,7 +76,7 @@ class Life:
         self._is_troubled = True
         for _ in range(rng.choice([4, 14, 28])):
             for _ in range(2):
-                getattr(self, f"_{rng.choice([*self._troubles, 'mend'])}")()
+                self._happen(rng.choice([*self._troubles, "mend"]))
             self._step(self._random_calls(), pace=0.6)
             self._start()
             is_over = all(site.replica.status.vote.confirmed for site in self._sites)
@@ -86,6 +86,14 @@ class Life:
         self._calm(None if self.events & {"admit", "remove", "end", "extend"} else members)
 
     # -- what happens ------------------------------------------------------------------------------
+
+    def _happen(self, event: str) -> None:
+        try:
+            getattr(self, f"_{event}")()
+        except ConfigError:
+            # A removed steward that has just restarted runs until its first tick, and is refused.
+            if not any(one.replica.is_out for one in self._stewards()):
+                raise
 
     def _running(self) -> list[Site]:
         return [site for site in self._sites if site.is_running]

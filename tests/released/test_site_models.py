@@ -1,0 +1,84 @@
+"""Studies and a run of a site model that `bf7adb4f` wrote open, sample and train on.
+
+`begun` has the sites `a` and `b` after 4 of 8 iterations. `finished` is that study at its end, with
+the folder of `a` renamed on the way, so that `bf7adb4f` could no longer open it. `run` has trained
+for 72 iterations. The `.npy` files are samples of that commit, and `losses.json` has its losses up
+to iteration 80. The initial weights repeat along their wide axes, so that the archive is small.
+Such a generator counts as collapsed, for which a command that trains it ends with status 1.
+"""
+
+import json
+import socket
+import tarfile
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from p2pgan.library import study
+from p2pgan.record.rundir import RunDirectory, records_of
+from tests.daemon.forked import Forked
+from tests.docs.terminal import done, p2pgan
+
+
+@pytest.fixture(autouse=True)
+def _stored(tmp_path, monkeypatch):
+    with tarfile.open(Path(__file__).with_name("bf7adb4f-sites.tar.xz")) as archive:
+        archive.extractall(tmp_path, filter="data")
+    monkeypatch.chdir(tmp_path)
+
+
+def samples(folder):
+    out = Path(f"{folder}-now.npy")
+    done(f"sample {folder} --count 4 --out {out}")
+    return np.load(out).astype(float)
+
+
+def status(folder):
+    return json.loads(done(f"study status {folder} --json"))
+
+
+def run_sites(founder, other):
+    """Runs both sites to the end, with their images and the founder's port in new places."""
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        address = f"127.0.0.1:{probe.getsockname()[1]}"
+    done(f"study address {other} a {address}")
+    run = "-m", "p2pgan", "study", "run"
+    with (
+        Forked(*run, founder, "--data", "images/a", "--address", address) as a,
+        Forked(*run, other, "--data", "images/b") as b,
+    ):
+        for site in (a, b):
+            site.wait()
+            assert "p2pgan sample" in site.output, site.output
+    assert status(founder)["digest"] == status(other)["digest"] is not None
+    return [row["iterations"] for row in status(other)["members"]]
+
+
+def test_a_finished_study_samples_as_before_even_from_its_locked_folder():
+    for folder in ("finished/b", "finished/renamed"):
+        np.testing.assert_allclose(samples(folder), np.load("study.npy"), atol=1e-4)
+        done(f"logs summary {folder}")
+
+
+@pytest.mark.slow
+def test_a_begun_study_finishes():
+    assert run_sites("begun/a", "begun/b") == [8, 8]
+    np.testing.assert_array_equal(samples("begun/a"), samples("begun/b"))
+
+
+@pytest.mark.slow
+def test_a_finished_study_is_extended():
+    before = status("finished/b")["digest"]
+    assert study.extend(Path("finished/renamed"), iterations=4) == 12
+    assert run_sites("finished/renamed", "finished/b") == [12, 12]
+    assert status("finished/b")["digest"] != before
+
+
+def test_a_run_samples_as_before_and_resumes_with_its_own_step():
+    np.testing.assert_allclose(samples("run"), np.load("run.npy"), atol=1e-4)
+    resumed = p2pgan("train images/a images/b --resume run -i 80")
+    assert "80 iterations in 10 rounds" in resumed.output, resumed.output
+    rounds = [one for one in records_of(RunDirectory(Path("run"))) if one.kind == "round_finished"]
+    losses = {one.node: one.body.loss_g for one in rounds if one.body.iterations == 80}
+    assert losses == pytest.approx(json.loads(Path("losses.json").read_text()), rel=0.01)
