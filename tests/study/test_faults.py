@@ -123,18 +123,18 @@ def padding_is_passed_on(patch):
 @pytest.mark.parametrize(
     ("plant", "finding", "first"),
     [
-        (first_sites_stay_indispensable, "a connected majority finishes", 0),
+        (first_sites_stay_indispensable, "a connected majority finishes", 21),
         (a_removal_shrinks_the_majority, "two results need", 147),
         (one_voice_decides, "a result has a majority's votes", 0),
-        (proposals_are_kept, "proposals are bounded", 0),
+        (proposals_are_kept, "proposals are bounded", 42),
         (void_sites_vanish, "KeyError", 0),
         (the_model_overflows, "every member has room", 0),
         (clones_go_unnoticed, "a site runs only once", 0),
-        (a_decline_blocks_the_start, "a connected majority finishes", 0),
+        (a_decline_blocks_the_start, "a connected majority finishes", 34),
         (nobody_can_end_a_study, "a steward can end", 0),
         (a_new_address_is_ignored, "a new address is called", 0),
-        (two_results_go_untold, "two results are told", 365),
-        (only_known_dissent_is_told, "who may have another result", 0),
+        (two_results_go_untold, "two results are told", 522),
+        (only_known_dissent_is_told, "who may have another result", 124),
         (padding_is_passed_on, "honest messages are bounded", 0),
     ],
 )
