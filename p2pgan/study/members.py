@@ -7,9 +7,9 @@ train; who votes is decided by a majority (`_decisions.py`).
 """
 
 import tomllib
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from contextlib import suppress
-from typing import Annotated, Final, Literal, NamedTuple
+from typing import Annotated, Any, Final, Literal, NamedTuple
 
 import msgspec
 
@@ -232,26 +232,18 @@ class Members:
         stage: int = 0,
         *,
         remaining: Iterable[str] = (),
-        iterations: int = 0,
-        earlier: Mapping[str, int] | None = None,
-        limit_s: float = 0,
+        **extension: Any,
     ) -> None:
         """Signs and adds a steward's order. `remaining` names the sites of a forced end.
+
+        An order to extend takes `iterations`, `earlier` and `limit_s`, as `_Order` describes them.
 
         Raises:
             ConfigError: if `signer` is not a steward.
         """
         self.check_steward(signer, f"{kind} the study")
         keys = tuple(self.admitted[name].key for name in remaining)
-        order = _Order(
-            number=self.number + 1,
-            kind=kind,
-            stage=stage,
-            remaining=keys,
-            iterations=iterations,
-            earlier=dict(earlier or {}),
-            limit_s=limit_s,
-        )
+        order = _Order(number=self.number + 1, kind=kind, stage=stage, remaining=keys, **extension)
         self.merge([signer.sign(order, self.study)], kind)
 
     def check_steward(self, signer: Signer, action: str) -> None:
