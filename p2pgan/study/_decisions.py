@@ -129,6 +129,10 @@ class Decisions:
             if all(map(members.may_lose_vote, before - {*voters}))
         }
 
+    def knows(self, digest: str) -> bool:
+        """Returns whether the decisions with this hash are this site's, or their beginning."""
+        return digest in self._places
+
     def after(self, digest: str) -> list[Proof]:
         """Returns the proofs that a site lacks whose decisions have the hash `digest`.
 

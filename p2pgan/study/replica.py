@@ -642,12 +642,21 @@ class Replica:
             # The study is reopened without more training, so that there is a vote to force.
             members.order(self._signer, "extend", stage, earlier=self.iterations())
         if decided or self.is_ending or not self.has_quorum(self.voting(now_s)):
-            remaining = [self.name]
-            for site in self.present(now_s):
-                vote = self.statuses[site].vote
-                if site != self.name and vote.epoch[0] == stage and not vote.confirmed:
-                    remaining.append(site)
+            others = (site for site in self.present(now_s) if site != self.name)
+            remaining = [self.name, *filter(self._can_follow_end, others)]
         members.order(self._signer, "end", stage, remaining=remaining)
+
+    def _can_follow_end(self, site: str) -> bool:
+        """Returns whether a forced end may count on the vote of `site`.
+
+        After a double vote, a site can hold other decisions than this one, and then never joins.
+        Its messages show that, or else its absence from an earlier forced vote that named it.
+        """
+        vote, decided = self.statuses[site].vote, self._letters.get(site, (0, Letter()))[1].decided
+        if vote.epoch[0] != self.decisions.stage or vote.confirmed:
+            return False
+        was_named = self.scope in self.members.orders and site in self.electorate()
+        return self.decisions.knows(decided) and not (was_named and vote.scope != self.scope)
 
     def tick(self, now_s: float, generator: Callable[[], Tensor]) -> None:
         """Advances the vote, and renews this site's status as a heartbeat.

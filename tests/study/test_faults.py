@@ -30,8 +30,9 @@ def test_no_life_breaks_a_rule(first):
             pytest.fail(f"seed {seed}: {violation}")
 
 
-def test_a_forced_end_does_not_wait_for_a_site_that_has_another_result():
-    Life(3201).play()
+@pytest.mark.parametrize("seed", [3201, 4907])
+def test_a_forced_end_does_not_wait_for_a_site_that_has_decided_otherwise(seed):
+    Life(seed).play()
 
 
 def first_sites_stay_indispensable(patch):
