@@ -120,7 +120,8 @@ def _traffic_line(members: Members, plan: Experiment, site: SiteFile) -> str:
     """Returns the line with the bytes that a site sends and receives during training.
 
     A contribution travels uncompressed at first, and then as one change a round. The founder's
-    begins with the initial weights, and the founder usually proposes the result.
+    begins with the initial weights, and the founder usually proposes the result. A site that joins
+    an extended study fetches the earlier result too.
     """
     sites, codec = max(members.terms.sites, len({*members.current, site.name})), codec_of(plan)
     rounds = -(-_iterations(members, plan, site) // plan.exchange_every)
@@ -128,6 +129,8 @@ def _traffic_line(members: Members, plan: Experiment, site: SiteFile) -> str:
     founder = member + codec.bytes + 4 * plan.model.generator.size
     progress = _PROGRESS_BYTES_S * _training_s(members, plan, site) * (sites - 1) / sites
     fetched = founder + (sites - 2) * member
+    if members.iterations:
+        fetched += 4 * plan.model.generator.size
     if site.name == members.terms.founder:
         out, in_ = (sites - 1) * founder, (sites - 1) * member
         other = f"up to {bytes_text((sites - 1) * fetched + progress)} out if the others reach"

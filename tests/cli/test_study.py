@@ -181,6 +181,8 @@ def test_the_log_counts_what_the_sockets_carry_and_a_renamed_study_goes_on(found
     assert "2 nodes, 1 edge" in p2pgan("logs graph b --out b.gexf").stdout
     assert "spectral gap:" not in p2pgan("logs mixing b").stdout
     assert "a study cannot be replayed" in str(p2pgan("logs replay b").exception)
+    done("logs report b --out b.html")
+    assert "in a study of 2 sites" in Path("b.html").read_text("utf-8")
 
     first = status("a")["digest"]
     Path("a").rename("moved")

@@ -218,6 +218,8 @@ class _Look:
         starts = self._timeline.starts
         configs = [start.config for record, start in starts if record < max(self._end, 1)]
         total = figure_in(configs[-1], "iterations") if configs else 0
+        if self._timeline._is_study and self._is_last and self.standing == "finished":
+            return self.iterations  # a late or slow site makes fewer than the study's total
         if not total or self._rounds["iterations"].max(initial=0) > total:
             total = self._planned()
         elif self._is_last and self.standing == "finished":

@@ -228,6 +228,8 @@ class WatchedRun:
         shown: dict[str, Any] = {key: run.settings[key] for key in SETTINGS if key in run.settings}
         if run.scorer:
             shown["scorer"] = run.scorer
+        if run._is_study and len(run.started) == 1:
+            (shown["site"],) = run.started
         if metrics := run.history._task_metrics():
             shown["metric"] = _shown_metrics(run.scorer, metrics)["fid"].title
         if "dataset" in shown:

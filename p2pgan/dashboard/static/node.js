@@ -64,13 +64,12 @@ export class NodePanel {
   /** Show the node's values, and its samples if they are new. */
   show() {
     if (this.host.hidden) return;
-    const { nodes } = this.run;
     this.askFilm(this.run, this.index, this.visits);
     this.askMix(this.run);
     this.name.textContent = this.id === "coordinator" ? "Coordinator" : `Node ${this.id}`;
     const state = ["State", this.run.condition(this.index)];
     const facts = Object.entries(FACTS)
-      .map(([key, name]) => [titled(name), nodes[key]?.[this.index]])
+      .map(([key, name]) => [titled(name), this.run.figure(key, this.index)])
       .filter(([, value]) => value !== null && value !== undefined)
       .map(([name, value]) => [name, number(value)]);
     this.facts.replaceChildren(

@@ -95,7 +95,7 @@ export class Nodes {
     if (key === "round" && this.run.nodes.ids[index] === "coordinator") {
       return this.run.nodes.round[index] || null; // a simulated coordinator logs no rounds
     }
-    return key === "status" ? this.run.condition(index) : this.run.nodes[key][index];
+    return key === "status" ? this.run.condition(index) : this.run.figure(key, index);
   }
 
   _fill(row, index) {

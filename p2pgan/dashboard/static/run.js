@@ -59,6 +59,13 @@ export class Run extends EventTarget {
     return this.stuck?.has(ids[index]) ? "stuck" : this.stateName(index);
   }
 
+  /** A node's figure. A study's log has no rounds of the other sites, so theirs are `null`. */
+  figure(key, index) {
+    const site = this.settings?.site;
+    const isElsewhere = site !== undefined && this.nodes.ids[index] !== site;
+    return isElsewhere && ["round", "iterations"].includes(key) ? null : this.nodes[key]?.[index];
+  }
+
   /** The name of a node's status; a node that stopped at its end is `finished`. */
   stateName(index) {
     const { ids, status } = this.nodes;

@@ -99,6 +99,9 @@ def _told(standing: RunStatus, summary: RunSummary, last: datetime | None) -> st
             return f"So far {progress}; the last record is from {when}."
         case "silent":
             return f"Its log breaks off at {when}, after {progress}."
+        case "finished" if summary.study is not None:
+            sites = count_text(len(summary.study.members), "site")
+            return f"This site completed {progress}, in a study of {sites}."
         case "finished" if not silent:
             return f"{count_text(len(nodes), 'node')} completed {progress}."
         case "finished":
