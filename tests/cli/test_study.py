@@ -110,7 +110,8 @@ def test_a_killed_site_continues_and_one_that_comes_after_the_end_gets_the_resul
         assert c.wait() == 0, c.output
     assert len({status(name)["digest"] for name in "abc"} - {None}) == 1
     made = [one["iterations"] for one in status("c")["members"]]
-    assert (min(made[:2]), made[2]) == (400, 0)
+    assert min(made[:2]) >= 400  # each site trains on until it hears that the other is done
+    assert made[2] == 0
     for name in "ac":
         done(f"sample {name} --out {name}.npy")
     assert Path("a.npy").read_bytes() == Path("c.npy").read_bytes()
