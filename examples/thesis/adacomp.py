@@ -18,7 +18,7 @@ from matplotlib.figure import Figure
 import p2pgan
 
 METHODS = {"ASGD": "asgd", "Comp-ASGD": "asgd", "AdaComp": "adacomp"}
-RATES = {"ASGD": 0.1, "Comp-ASGD": 0.1, "AdaComp": 0.1}  # 0.1 is that of the author's code
+RATES = {"ASGD": 0.1, "Comp-ASGD": 0.1, "AdaComp": 0.05}  # at 0.1, AdaComp diverges
 SEARCHED = {"ASGD": (0.1, 0.3), "Comp-ASGD": (0.1,), "AdaComp": (0.05, 0.1)}
 FAULTS = (
     "crashes",
