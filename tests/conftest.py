@@ -16,7 +16,7 @@ from p2pgan.daemon.up import forks
 from p2pgan.record.schema import Body
 from p2pgan.record.writer import RecordWriter
 
-pytest_plugins = ["tests.durations"]
+pytest_plugins = ["tests.durations", "tests.isolation"]
 
 os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")  # before torch is loaded; see p2pgan.cli.app
 
@@ -102,6 +102,16 @@ def own_cache(tmp_path_factory: pytest.TempPathFactory) -> None:
     os.environ.setdefault("HF_HOME", str(usual / "huggingface"))  # downloaded once, not every run
     os.environ["XDG_CACHE_HOME"] = str(tmp_path_factory.mktemp("cache"))
     os.environ["XDG_STATE_HOME"] = str(tmp_path_factory.mktemp("state"))
+
+
+@pytest.fixture(autouse=True, scope="session")
+def other_hashes_in_children() -> None:
+    """A fixed order of sets stays fixed in child processes, but differs from the order here.
+
+    A result that depends on that order then differs between the two in every run.
+    """
+    if (seed := os.environ.get("PYTHONHASHSEED", "")).isdigit():
+        os.environ["PYTHONHASHSEED"] = str(int(seed) ^ 1)
 
 
 @pytest.fixture
