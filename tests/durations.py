@@ -2,6 +2,7 @@
 
 `--measure` writes the slow test functions to `slow.toml`, and `--quick` skips those listed there.
 A function that is not listed counts as quick, and so does one that is marked `always`.
+The same list divides the test files among the workers of `--dist loadfile`, alike in every run.
 """
 
 import time
@@ -11,11 +12,15 @@ from dataclasses import dataclass, field
 
 import pytest
 import tomli_w
+from xdist.scheduler import LoadFileScheduling
 
 LIST = "tests/slow.toml"
 
 QUICK_S = 0.25
 """The most that the cases of a quick test function may take on average."""
+
+USUAL_S = 0.05
+"""About what a case of a quick test function takes."""
 
 HEADER = """\
 # The test functions that `tools/test` leaves out, with the seconds that all their cases took.
@@ -34,17 +39,12 @@ def pytest_configure(config):
         if config.option.quick:
             raise pytest.UsageError("`--measure` needs the slow tests too, so add `--all`")
         config.pluginmanager.register(Stopwatch(config))
-    if not config.option.quick:
-        config.option.loadscopereorder = False  # xdist would start with the files of most tests
 
 
 def pytest_collection_modifyitems(config, items):
-    listed = read_list(config.rootpath)
     if not config.option.quick:
-        # The longest files come first, so that no worker begins one when the others are done.
-        file_s = Counter({file: sum(functions.values()) for file, functions in listed.items()})
-        items.sort(key=lambda item: -file_s[function_of(item.nodeid)[0]])
         return
+    listed = read_list(config.rootpath)
     quick, slow = [], []
     for item in items:
         file, name = function_of(item.nodeid)
@@ -54,6 +54,37 @@ def pytest_collection_modifyitems(config, items):
             quick.append(item)
     items[:] = quick
     config.hook.pytest_deselected(items=slow)
+
+
+def pytest_xdist_make_scheduler(config, log):
+    return FixedShares(config, log) if config.option.dist == "loadfile" else None
+
+
+class FixedShares(LoadFileScheduling):
+    """Gives each worker one share of the files, whichever worker turns out to be faster."""
+
+    _shares = None
+
+    def _split_scope(self, nodeid):
+        if self._shares is None:
+            listed = read_list(self.config.rootpath)
+            self._shares = shares_of(self.collection, listed, self.numnodes)
+        return str(self._shares[function_of(nodeid)[0]])
+
+
+def shares_of(nodeids, listed, workers):
+    """Returns the number of each file's share. Shares take about equally long.
+
+    A share consists of consecutive files, so a new test moves only files at its ends.
+    """
+    file_s = Counter()
+    for (file, name), cases in Counter(map(function_of, nodeids)).items():
+        file_s[file] += listed.get(file, {}).get(name, cases * USUAL_S)
+    shares, before_s, share_s = {}, 0.0, file_s.total() / workers
+    for file, seconds in file_s.items():
+        shares[file] = int((before_s + seconds / 2) / share_s)
+        before_s += seconds
+    return shares
 
 
 def function_of(nodeid):
