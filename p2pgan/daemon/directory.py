@@ -2,6 +2,7 @@
 
 import hashlib
 import os
+import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -67,9 +68,31 @@ def node_lock(directory: RunDirectory, node: str) -> Iterator[None]:
             os.close(held)
 
 
+def _is_locked(directory: RunDirectory, node: str) -> bool:
+    """Returns whether a process holds `node_lock`. Asking does not keep any from taking it."""
+    if fcntl is None:
+        return False
+    try:
+        folder = os.open(directory.node_events(node).parent, os.O_RDONLY)
+        try:
+            fcntl.flock(folder, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        finally:
+            os.close(folder)
+    except OSError as error:
+        return isinstance(error, BlockingIOError)
+    return False
+
+
 def _lock(held: int, directory: RunDirectory, node: str) -> None:
     try:
-        fcntl.flock(held, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        while True:
+            with suppress(BlockingIOError):
+                fcntl.flock(held, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                return
+            # A shared lock can be had if the holder is only asking, as `_is_locked` does.
+            fcntl.flock(held, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            fcntl.flock(held, fcntl.LOCK_UN)
+            time.sleep(0.01)
     except BlockingIOError:
         pid = _latest_pid(directory, node)
         raise RecordError(

@@ -27,7 +27,7 @@ from p2pgan.config.toml import (
     to_toml,
 )
 from p2pgan.config.values import check
-from p2pgan.daemon.directory import node_lock
+from p2pgan.daemon.directory import _is_locked, node_lock
 from p2pgan.daemon.network import keys
 from p2pgan.daemon.network.calls import MESSAGE_BYTES_MAX, Line, RebuffError, pair_of, raw
 from p2pgan.daemon.network.names import is_wildcard
@@ -573,9 +573,7 @@ def resumed(
 def status(path: Path) -> dict[str, Any]:
     """Returns a site's last known status of its study, whether or not it is running."""
     folder = StudyFolder.open(path)
-    members, is_running = folder.members(), True
-    with suppress(RecordError), node_lock(folder.directory, folder.site.name):
-        is_running = False
+    members, is_running = folder.members(), _is_locked(folder.directory, folder.site.name)
     last = folder.read("status.json", dict[str, Any], {"state": "not started", "digest": None})
     online = {} if is_running else {"is_online": False}
     report = listed_report(

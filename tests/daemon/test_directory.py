@@ -1,5 +1,6 @@
 """Run directories are found again by what they hold, not by what they would be called today."""
 
+import fcntl
 import os
 import signal
 from datetime import UTC, datetime
@@ -12,6 +13,7 @@ from p2pgan.config.daemon import DaemonConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig, TrainConfig
 from p2pgan.daemon.directory import (
+    _is_locked,
     find_run,
     name_of,
     node_lock,
@@ -258,6 +260,18 @@ def test_other_nodes_of_the_run_do_not_matter(directory: RunDirectory, other) ->
         pass
     with pytest.raises(RecordError, match="running - at"), node_lock(directory, "0"):
         pytest.fail("two are one node")
+
+
+def test_asking_whether_a_node_runs_does_not_keep_it_from_starting(directory, monkeypatch) -> None:
+    assert not _is_locked(directory, "0")
+    folder = directory.node_events("0").parent
+    folder.mkdir(parents=True, exist_ok=True)
+    asking = os.open(folder, os.O_RDONLY)
+    fcntl.flock(asking, fcntl.LOCK_SH)
+    assert not _is_locked(directory, "0")
+    monkeypatch.setattr("time.sleep", lambda _: os.close(asking))
+    with node_lock(directory, "0"):
+        assert _is_locked(directory, "0")
 
 
 def test_whoever_lets_go_leaves_nothing(directory: RunDirectory) -> None:
