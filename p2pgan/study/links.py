@@ -80,6 +80,8 @@ class Links:
         self._limit = 4 * whole + 3 * replica.codec.bytes + WORDS_BYTES
         self._called_s: dict[str, float] = {}
         self._callers: set[str] = set()
+        self._tried: set[tuple[str, str]] = set()
+        """Each site and address from which a further call would bring no news."""
         self.stop = threading.Event()
         self.failure: BaseException | None = None
         """The exception that ended a thread, if any. The site then stops."""
@@ -139,6 +141,11 @@ class Links:
         known = (status.address if status else None, self.contacts.get(peer))
         return [address for address in dict.fromkeys(known) if address]
 
+    def _has_untried_address(self) -> bool:
+        """Returns whether another member may still answer at one of its known addresses."""
+        peers = {*self._replica.members.current} - {self._replica.name}
+        return any((peer, one) not in self._tried for peer in peers for one in self.addresses(peer))
+
     def relay_of(self, peer: str) -> str | None:
         """Returns the member through which this site hears `peer`; `None` if it needs none."""
         is_direct = time.monotonic() < self._direct_s.get(peer, -PRESENT_S) + PRESENT_S
@@ -162,14 +169,17 @@ class Links:
                     return
             if addresses and not self._is_called_by(peer):
                 address, attempts = addresses[attempts % len(addresses)], attempts + 1
+                tried = [address]
                 with (
                     suppress(TransportError, RemoteProtocolError),
                     closing(Line(address, self._folder.pair, key, self.stop)) as line,
                 ):
                     attempts -= 1
+                    tried = addresses  # the site is here, so its other addresses are not called
                     self._converse(peer, key, line)
                 with self._lock:
                     replica.hang_up(peer)
+                    self._tried.update((peer, one) for one in tried)
             self.stop.wait(_RETRY_S)
 
     def _key_of(self, peer: str) -> bytes | None:

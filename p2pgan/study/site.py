@@ -595,15 +595,18 @@ class _Site:
         set.
         """
         replica, end_s = self._replica, time.monotonic() + wait_s
+        needed_s = time.monotonic()  # when this site last had a reason to stay
         limit = "" if wait_s == float("inf") else f" for {duration_text(wait_s)}"
         while self._holds_result and not stop.wait(_TICK_S):
             with self._lock:
                 self._check()
                 self._judge_candidate()
                 self._publish()
-            rows = self._report["members"]
+                # Both are read under the lock, so that a site that joins now is in one of them.
+                rows, invited = self._report["members"], self._folder.invited(replica.members)
+                may_miss_extension = self._may_miss_extension(wait_s)
             missing = [one["name"] for one in rows if not (one["confirmed"] or one["is_removed"])]
-            missing += self._folder.invited(replica.members)
+            missing += invited
             if self._report["is_forced"]:  # the others are taken to be gone
                 missing = [site for site in missing if site in self._present]
             if missing:
@@ -611,17 +614,19 @@ class _Site:
                     f"finished; offering the result to {names_text(missing)}{limit}; Ctrl-C stops "
                     "that, and `p2pgan study run` offers it again"
                 )
-            elif self._may_miss_extension(wait_s):
+            elif may_miss_extension:
                 self._enter("finished; asking the other sites whether the study goes on")
-            elif rows and self._candidate is None:
-                end_s = min(end_s, time.monotonic() + _LINGER_S)
-            if time.monotonic() > end_s:
+            if missing or may_miss_extension or not rows or self._candidate is not None:
+                needed_s = time.monotonic()
+            if time.monotonic() > min(end_s, needed_s + _LINGER_S):
                 return
 
     def _may_miss_extension(self, wait_s: float) -> bool:
         """Returns whether a site that was started after the end has yet to hear from any other."""
         is_alone = wait_s == float("inf") and len(self._present) == 1
-        is_early = time.monotonic() < self._start_s + PRESENT_S
+        is_early = (
+            time.monotonic() < self._start_s + PRESENT_S or self._links._has_untried_address()
+        )
         return is_alone and is_early and not self._plan.config.privacy.is_on
 
 
