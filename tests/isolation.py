@@ -10,6 +10,7 @@ import signal
 import sys
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -59,8 +60,13 @@ SETTINGS = (
 
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
+SECRETS = random.Random()
+"""Stands in for the system's generator wherever a secret influences a result. Keys stay random."""
+os.register_at_fork(after_in_child=SECRETS.seed)  # forks must not share their noise
+
 
 def seed_globals():
+    SECRETS.seed(0)
     random.seed(0)
     np.random.seed(0)  # noqa: NPY002 - the generator that a user's code draws from
     torch.default_generator.manual_seed(0)
@@ -74,6 +80,19 @@ def pytest_collectstart():
 def pytest_runtest_setup():
     """Seeds a test and its fixtures."""
     seed_globals()
+
+
+@pytest.fixture(autouse=True, scope="session")
+def repeatable_secrets():
+    """Two private runs in one test get different noise, which repeats with the test."""
+    secrets = SimpleNamespace(
+        randbits=SECRETS.getrandbits, token_hex=lambda size: SECRETS.randbytes(size).hex()
+    )
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("p2pgan.seeds.os", SimpleNamespace(urandom=SECRETS.randbytes))
+        for module in ("run.prepare", "daemon.process", "study.replica"):
+            patch.setattr(f"p2pgan.{module}.secrets", secrets)
+        yield
 
 
 @pytest.fixture(autouse=True, scope="module")

@@ -25,14 +25,6 @@ from tests.sites import digits, write_sites
 from tools.studies.audit import patterns
 
 
-@pytest.fixture(autouse=True)
-def repeatable_noise(monkeypatch):
-    """Seeds the secret noise of private runs, because the audit's verdict is a statistical test."""
-    rng = np.random.default_rng(0)
-    monkeypatch.setattr("p2pgan.seeds.SecretStream.random", lambda _, size: 1 - rng.random(size))
-    monkeypatch.setattr("p2pgan.run.prepare.secrets", SimpleNamespace(randbits=lambda bits: 1))
-
-
 def done(command):
     result = CliRunner().invoke(app, command.split())
     assert result.exit_code == 0, (result.output, result.exception)

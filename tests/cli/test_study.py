@@ -71,7 +71,6 @@ def test_a_study_that_cannot_run_is_not_founded(found, more, at):
     assert not Path("a").exists()
 
 
-@pytest.mark.slow
 def test_wrong_tickets_and_a_removed_site_are_refused_on_both_sides(found):
     found("a", "-i 1000000")
     found("other", "-i 10")
@@ -98,7 +97,6 @@ def test_wrong_tickets_and_a_removed_site_are_refused_on_both_sides(found):
     assert (status("b")["state"], status("a")["list_number"]) == ("removed", 3)
 
 
-@pytest.mark.slow
 def test_a_killed_site_continues_and_one_that_comes_after_the_end_gets_the_result(found):
     found("a", "-i 400")
     with start("run a") as a:
@@ -117,7 +115,6 @@ def test_a_killed_site_continues_and_one_that_comes_after_the_end_gets_the_resul
     assert Path("a.npy").read_bytes() == Path("c.npy").read_bytes()
 
 
-@pytest.mark.slow
 def test_a_private_study_needs_only_an_epsilon_and_its_audit_names_the_receiver(found):
     terms = found("a", "--set privacy.epsilon=50", small="--set score.scorer=random")
     assert "ε 4" in terms or "ε 50" in terms
@@ -160,7 +157,6 @@ def counting(port):
         server.shutdown(socket.SHUT_RDWR)
 
 
-@pytest.mark.slow
 def test_the_log_counts_what_the_sockets_carry_and_a_renamed_study_goes_on(found):
     found("a", "-i 40")
     port = int(StudyFolder(Path("a")).site.address.rpartition(":")[2])
@@ -172,13 +168,17 @@ def test_the_log_counts_what_the_sockets_carry_and_a_renamed_study_goes_on(found
         with start("run b") as b:
             assert (a.wait(), b.wait()) == (0, 0), (a.output, b.output)
     edges = json.loads(p2pgan("logs exchanges b --json").stdout)["edges"]
-    records = records_of(RunDirectory(Path("b")))
+    records = list(records_of(RunDirectory(Path("b"))))
     counts = [one.body for one in records if one.kind == "traffic"]
     for way, field, sender in (("out", "sent", "b"), ("in", "received", "a")):
         logged = sum(tally.bytes for one in counts for tally in getattr(one, field).values())
         assert logged == pytest.approx(sum(turns[way]), rel=0.02)
         (edge,) = (one for one in edges if one["sender"] == sender)
-        assert edge["sent"] == edge["received"] == sum(size > 10_000 for size in turns[way]) > 0
+        ids = [one.body.exchange for one in records if one.kind == f"vector_{field}"]
+        assert edge["sent"] == edge["received"] == len(ids)
+        # One message may carry both a site's last contribution and the result.
+        messages = {one.removesuffix("r") for one in ids}
+        assert len(messages) == sum(size > 10_000 for size in turns[way]) > 0
     assert "2 nodes, 1 edge" in p2pgan("logs graph b --out b.gexf").stdout
     assert "spectral gap:" not in p2pgan("logs mixing b").stdout
     assert "a study cannot be replayed" in str(p2pgan("logs replay b").exception)

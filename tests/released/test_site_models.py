@@ -18,7 +18,7 @@ import pytest
 from p2pgan.library import study
 from p2pgan.record.rundir import RunDirectory, records_of
 from tests.daemon.forked import Forked
-from tests.docs.terminal import done, p2pgan
+from tests.docs.terminal import done, p2pgan, wait_until
 
 
 @pytest.fixture(autouse=True)
@@ -44,13 +44,12 @@ def run_sites(founder, other):
         address = f"127.0.0.1:{probe.getsockname()[1]}"
     done(f"study address {other} a {address}")
     run = "-m", "p2pgan", "study", "run"
-    with (
-        Forked(*run, founder, "--data", "images/a", "--address", address) as a,
-        Forked(*run, other, "--data", "images/b") as b,
-    ):
-        for site in (a, b):
-            site.wait()
-            assert "p2pgan sample" in site.output, site.output
+    with Forked(*run, founder, "--data", "images/a", "--address", address) as a:
+        wait_until(lambda: "listens at" in a.output, a)  # a site with a result waits only briefly
+        with Forked(*run, other, "--data", "images/b") as b:
+            for site in (a, b):
+                site.wait()
+                assert "p2pgan sample" in site.output, site.output
     assert status(founder)["digest"] == status(other)["digest"] is not None
     return [row["iterations"] for row in status(other)["members"]]
 
@@ -61,13 +60,11 @@ def test_a_finished_study_samples_as_before_even_from_its_locked_folder():
         done(f"logs summary {folder}")
 
 
-@pytest.mark.slow
 def test_a_begun_study_finishes():
     assert run_sites("begun/a", "begun/b") == [8, 8]
     np.testing.assert_array_equal(samples("begun/a"), samples("begun/b"))
 
 
-@pytest.mark.slow
 def test_a_finished_study_is_extended():
     before = status("finished/b")["digest"]
     assert study.extend(Path("finished/renamed"), iterations=4) == 12
@@ -75,7 +72,10 @@ def test_a_finished_study_is_extended():
     assert status("finished/b")["digest"] != before
 
 
-def test_a_run_samples_as_before_and_resumes_with_its_own_step():
+def test_a_run_samples_as_before_and_resumes_with_its_own_step(monkeypatch):
+    """The stored losses come from a processor without bfloat16."""
+    for module in ("sites.task", "hardware"):
+        monkeypatch.setattr(f"p2pgan.gan.{module}.has_bfloat16", lambda device: False)
     np.testing.assert_allclose(samples("run"), np.load("run.npy"), atol=1e-4)
     resumed = p2pgan("train images/a images/b --resume run -i 80")
     assert "80 iterations in 10 rounds" in resumed.output, resumed.output

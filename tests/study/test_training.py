@@ -15,21 +15,22 @@ from p2pgan.run.results.saved import Run
 from p2pgan.study.replica import Replica
 from p2pgan.study.training import Means
 from tests.daemon.forked import Forked
-from tests.docs.terminal import done
+from tests.docs.terminal import done, wait_until
 from tests.sites import write_shaded
 from tests.study.world import founded, signer
 
 
 def run_both(founder, other):
-    sites = [Forked("-m", "p2pgan", "study", *command.split()) for command in (founder, other)]
-    assert [site.wait(140) for site in sites] == [0, 0]
+    with Forked("-m", "p2pgan", "study", *founder.split()) as a:
+        wait_until(lambda: "listens at" in a.output, a)  # a site with a result waits only briefly
+        with Forked("-m", "p2pgan", "study", *other.split()) as b:
+            assert (a.wait(), b.wait()) == (0, 0), (a.output, b.output)
     saved = [Run.open(Path(command.split()[1])) for command in (founder, other)]
     one, other = (run.checkpoint(run.saved_nodes[0]).generator for run in saved)
     assert torch.equal(one, other)
     return Parts.of(one, saved[0].model.sites)
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("pretrained")
 def test_a_default_study_of_64_pixels_ends_with_both_parts_and_goes_on(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
