@@ -65,7 +65,6 @@ def p2pgan(*arguments: str) -> Any:
     return CliRunner().invoke(app, ["node", *arguments])
 
 
-@pytest.mark.slow
 def test_two_terminals_share_a_run(two: Path, terminal: Any, tmp_path: Path) -> None:
     """With nothing but the overlay file they find each other; they can be asked and stopped."""
     common = ["--overlay", str(two), "--iterations", "100000000", "--out", "run"]
@@ -103,7 +102,6 @@ def test_two_terminals_share_a_run(two: Path, terminal: Any, tmp_path: Path) -> 
     assert isinstance(gone.exception, P2PGanError)
 
 
-@pytest.mark.slow
 def test_a_running_node_pauses_scores_and_goes_on(two: Path, terminal: Any, tmp_path: Path) -> None:
     terminal("--id", "A", "--overlay", str(two), "--iterations", "100000000", "--out", "run",
              "--set", "daemon.wait_s=0", "--http", "0")  # fmt: skip
@@ -146,7 +144,6 @@ main()
 """
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("first", [signal.SIGINT, signal.SIGTERM])
 def test_amid_a_step_that_never_ends_only_who_insists_is_heard(
     two: Path, terminal: Any, tmp_path: Path, first: signal.Signals
@@ -169,7 +166,6 @@ def test_amid_a_step_that_never_ends_only_who_insists_is_heard(
     assert '"aborted"' in log.read_text()
 
 
-@pytest.mark.slow
 def test_a_taken_id_ends_the_second_process(two: Path, terminal: Any, tmp_path: Path) -> None:
     """The second A listens elsewhere, so that nothing but B's word can stop it."""
     common = ["--overlay", str(two), "--iterations", "100000000"]

@@ -232,7 +232,6 @@ def torchrun(count: int, *arguments: str) -> subprocess.CompletedProcess[str]:
     )
 
 
-@pytest.mark.slow
 def test_torchrun_shares_the_nodes_and_one_process_speaks(tmp_path: Path) -> None:
     done = torchrun(2, "--out", "here", "--json", "-n", "3", "--algorithm", "fl-gan")
     assert done.returncode == 0, done.stderr
@@ -243,7 +242,6 @@ def test_torchrun_shares_the_nodes_and_one_process_speaks(tmp_path: Path) -> Non
     assert len(list(tmp_path.glob("here/nodes/*/checkpoint.safetensors"))) == 3
 
 
-@pytest.mark.slow
 def test_torchrun_with_more_processes_than_nodes_is_one_line(tmp_path: Path) -> None:
     done = torchrun(2, "--out", "here", "-n", "1")
     assert done.returncode == 1

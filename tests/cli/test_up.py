@@ -48,7 +48,6 @@ def is_running(pid: int) -> bool:
     return True
 
 
-@pytest.mark.slow
 def test_one_json_document_and_nothing_else_on_stdout(tmp_path: Path) -> None:
     arguments = ["-n", "3", "--algorithm", "gossip-ind", "--iterations", "60", "--json"]
     done = subprocess.run(
@@ -71,7 +70,6 @@ def test_one_json_document_and_nothing_else_on_stdout(tmp_path: Path) -> None:
     assert {tuple(r.body.nets) for r in sent} == {("G",), ("D",)}  # type: ignore[union-attr]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("to_group", [False, True], ids=["kill -INT", "Ctrl-C in a terminal"])
 def test_ctrl_c_stops_all_saves_all_and_leaves_nobody(tmp_path: Path, to_group: bool) -> None:
     out = tmp_path / "run"
@@ -105,7 +103,6 @@ def test_ctrl_c_stops_all_saves_all_and_leaves_nobody(tmp_path: Path, to_group: 
     assert directory.read_summary()["interrupted"] is True
 
 
-@pytest.mark.slow
 def test_nodes_do_not_outlive_a_supervisor_that_was_killed(tmp_path: Path) -> None:
     out = tmp_path / "run"
     process = subprocess.Popen(

@@ -18,7 +18,6 @@ while not node.status()["iterations"]:
 """
 
 
-@pytest.mark.slow
 def test_it_saves_and_leaves_when_the_program_ends(tmp_path):
     # The output is read to its end, which comes when the fork has closed it too.
     subprocess.run([sys.executable, "-c", PROGRAM, tmp_path], capture_output=True, check=True)

@@ -110,7 +110,6 @@ class Once:
             self._act()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("algorithm", ["fl-gan", "md-gan"])
 def test_a_run_ends_well_and_its_generator_is_the_coordinator_s(
     tmp_path: Path, algorithm: str
@@ -145,7 +144,6 @@ HOSTILE: dict[str, Any] = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("algorithm", "iterations", "settings"),
     [
@@ -186,7 +184,6 @@ def test_daemons_compute_what_the_simulator_computes(
         assert real[key] == pytest.approx(simulated[key], abs=1e-4)
 
 
-@pytest.mark.slow
 def test_each_feedback_counts_as_it_comes(tmp_path: Path) -> None:
     out = tmp_path / "run"
     md = SplitConfig(asynchronous=True, staleness="parameter", share=0.2)
@@ -194,7 +191,6 @@ def test_each_feedback_counts_as_it_comes(tmp_path: Path) -> None:
     assert bodies(out, NodeStopped, HUB)[0].iterations == 30
 
 
-@pytest.mark.slow
 def test_a_killed_worker_costs_a_deadline_and_no_more(tmp_path: Path) -> None:
     """The others make all iterations, and an idle worker gets a copy of a live discriminator."""
     out = tmp_path / "run"
@@ -220,7 +216,6 @@ def test_a_killed_worker_costs_a_deadline_and_no_more(tmp_path: Path) -> None:
     assert longest_s < limits.deadline_first_s + 10 * usual_s  # far from `lost_after_s`
 
 
-@pytest.mark.slow
 def test_updates_are_masked_and_a_killed_worker_spoils_no_sum(tmp_path: Path) -> None:
     out = tmp_path / "run"
     config = config_of(
@@ -241,7 +236,6 @@ def test_updates_are_masked_and_a_killed_worker_spoils_no_sum(tmp_path: Path) ->
     assert bodies(out, SumFailed) == []
 
 
-@pytest.mark.slow
 def test_a_frozen_worker_is_waited_for_no_longer_than_the_deadline(tmp_path: Path) -> None:
     """The run does not end before the worker thaws, so it must go on without it; then it has it
     back."""
@@ -266,7 +260,6 @@ def test_a_frozen_worker_is_waited_for_no_longer_than_the_deadline(tmp_path: Pat
     assert "2" in {body.peer for body in bodies(out, PeerSuspected, HUB)}
 
 
-@pytest.mark.slow
 def test_a_worker_that_stays_frozen_is_killed_when_all_is_over(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -285,7 +278,6 @@ def test_a_worker_that_stays_frozen_is_killed_when_all_is_over(
     assert outcome.summary["iterations"] == 100
 
 
-@pytest.mark.slow
 def test_a_coordinator_that_was_killed_goes_on_from_its_checkpoint(tmp_path, restarted) -> None:
     """Workers wait; the run ends with all iterations, and one log tells of both starts."""
     out = tmp_path / "run"
@@ -310,7 +302,6 @@ def test_a_coordinator_that_was_killed_goes_on_from_its_checkpoint(tmp_path, res
     assert workers == {"finished"}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("algorithm", ["fl-gan", "md-gan"])
 def test_a_supervisor_can_start_a_killed_coordinator_again(tmp_path, monkeypatch, algorithm):
     """Workers wait for it, and no round is left out."""
@@ -329,7 +320,6 @@ def test_a_supervisor_can_start_a_killed_coordinator_again(tmp_path, monkeypatch
     assert {body.reason for body in bodies(out, NodeStopped)} == {"finished"}
 
 
-@pytest.mark.slow
 def test_a_run_that_was_stopped_goes_on_where_it_lies(tmp_path: Path) -> None:
     out = tmp_path / "run"
     config = config_of(algorithm="fl-gan", nodes=2, iterations=200, exchange_every=10)
@@ -347,7 +337,6 @@ def test_a_run_that_was_stopped_goes_on_where_it_lies(tmp_path: Path) -> None:
         assert len({body.address for body in bodies(moved, NodeStarted, node)}) == 1
 
 
-@pytest.mark.slow
 def test_a_coordinator_that_has_saved_nothing_begins_anew(tmp_path, restarted) -> None:
     """With workers that are further on; the run ends with all iterations."""
     out = tmp_path / "run"
@@ -367,7 +356,6 @@ def test_a_coordinator_that_has_saved_nothing_begins_anew(tmp_path, restarted) -
     assert {body.reason for body in bodies(out, NodeStopped)} == {"finished"}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("algorithm", ["fl-gan", "md-gan"])
 def test_a_worker_that_was_killed_comes_back_into_its_log(tmp_path, restarted, algorithm) -> None:
     """It is given the current model, or a discriminator, and makes rounds again."""

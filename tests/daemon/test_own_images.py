@@ -71,7 +71,6 @@ def taps() -> Iterator[dict[str, Wiretap]]:
         reserved.close()
 
 
-@pytest.mark.slow
 def test_nothing_of_the_images_is_heard_or_logged(tmp_path: Path, taps: dict[str, Wiretap]) -> None:
     """Each node in a folder of its own, as on two machines; others hear networks alone."""
     sites = write_sites(tmp_path / "hidden-place", {"a": (0, 1), "b": (2,)}, count=60)
@@ -112,7 +111,6 @@ def test_nothing_of_the_images_is_heard_or_logged(tmp_path: Path, taps: dict[str
             assert image.tobytes() not in logged
 
 
-@pytest.mark.slow
 def test_a_node_that_has_met_nobody_says_so(tmp_path: Path, taps: dict[str, Wiretap]) -> None:
     write_sites(tmp_path, {"scans": (0, 1)})
     rows = [{"id": node, "address": f"tcp://127.0.0.1:{taps[node]._port}"} for node in NODES]

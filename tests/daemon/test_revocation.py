@@ -38,7 +38,6 @@ def status(directory: RunDirectory, node: str) -> control.StatusAnswer:
     return answer
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(180)
 def test_a_node_that_belongs_no_more_is_cut_and_the_others_go_on(
     tmp_path: Path, until: Callable[[Callable[[], Any]], Any]

@@ -53,7 +53,6 @@ def test_a_run_of_own_networks_is_read_without_them():
     read_without_code()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "axes", ["gossip,mine.py:metropolis", "gossip --vary train.loss=hinge,loss.py:smoothed"]
 )
@@ -64,7 +63,6 @@ def test_comparisons(axes):
     assert done(command) == table == done("compare --draw-only --out run")
 
 
-@pytest.mark.slow
 def test_daemons():
     done(f"up {ALGORITHM} {LOSS} {BRIEF} -n 3 -i 60 --set daemon.tape_mb=10 --no-pictures")
     assert '"weight":0.333' in "".join(log.read_text() for log in Path().rglob("events.jsonl"))

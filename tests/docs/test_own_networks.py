@@ -86,7 +86,6 @@ def test_images_of_another_shape_are_told_with_file_and_line():
     assert re.search(r"\(1, 9, 9\) - at nets.py:4", str(p2pgan(f"simulate {MODEL}").exception))
 
 
-@pytest.mark.slow
 def test_daemons_train_them_and_go_on_with_the_same_alone():
     done(f"up {MODEL} {BRIEF} --no-pictures")
     assert Run.open(Path("run"), admit("model", "nets.py:pair")).checkpoint("2").iterations == 4

@@ -23,7 +23,6 @@ runpy.run_module(sys.argv.pop(1), run_name="__main__")
 BRIEF = " -i 8 --set exchange_every=2 --set batch_size=2 --set score.samples=8 --set score.times=2"
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(not can_have_machines(), reason="needs root and iproute2: network namespaces")
 def test_the_guide_works_as_written(tmp_path, monkeypatch):
     """The study is shortened, and `c` is behind a closed port."""

@@ -267,7 +267,6 @@ MODELS_AND_LOSSES = [
 ]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("name", "game", "conditional"), MODELS_AND_LOSSES)
 def test_every_model_equals_what_autograd_makes_of_it(
     name: str, game: str, conditional: bool

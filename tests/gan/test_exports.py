@@ -124,7 +124,6 @@ def test_without_its_packages_onnx_is_refused(
         encode(generator(DIGITS), ".onnx", "{}")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("ending", [".pt2", ".onnx"])
 def test_a_users_module_that_calls_len_takes_any_batch(ending: str, tmp_path: Path) -> None:
     runtime = pytest.importorskip("onnxruntime") if ending == ".onnx" else None

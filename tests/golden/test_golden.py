@@ -48,7 +48,6 @@ def test_what_is_written_passes_the_check(tool: ModuleType, tmp_path: Path) -> N
     assert tool.check(tmp_path) == []
 
 
-@pytest.mark.slow
 def test_the_tolerance_is_far_above_rounding(tool: ModuleType) -> None:
     """Else another processor's kernels would fail the check."""
     assert tool.measured_sensitivity() < tool.TOLERANCE / 5

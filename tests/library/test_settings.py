@@ -5,8 +5,6 @@ import subprocess
 import sys
 from typing import is_typeddict
 
-import pytest
-
 import p2pgan
 from p2pgan.config.toml import keys
 from tools import make_settings
@@ -76,7 +74,6 @@ def test_every_key_is_an_argument():
     assert typed >= set(keys())
 
 
-@pytest.mark.slow
 def test_a_users_script_passes_strict_mypy(tmp_path):
     (script := tmp_path / "script.py").write_text(SCRIPT)
     (config := tmp_path / "mypy.ini").write_text(MYPY)

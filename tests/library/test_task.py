@@ -221,7 +221,6 @@ def test_only_shared_networks_travel_and_own_metrics_are_logged(more):
     assert run.sample(3, seed=1).equal(run.sample(3, seed=1))
 
 
-@pytest.mark.slow
 def test_a_daemon_resumes_a_task_to_the_bit(tmp_path):
     def trained(out, iterations, **more):
         settings = ALONE | {"model": Adversaries, "data": loaders()[1], "iterations": iterations}

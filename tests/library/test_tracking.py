@@ -8,7 +8,6 @@ from p2pgan.library import tracking
 QUICK = {"nodes": 2, "iterations": 20, "progress": False}
 
 
-@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:a run in virtual time")
 @pytest.mark.parametrize(("clock", "runs"), [("lockstep", 1), ("virtual", 2)])
 def test_a_resumed_run_is_sent_too(clock, runs, tmp_path, capsys):
@@ -24,7 +23,6 @@ def test_a_resumed_run_is_sent_too(clock, runs, tmp_path, capsys):
     assert "tensorboard" not in (run.path / "run.toml").read_text()
 
 
-@pytest.mark.slow
 def test_each_run_of_a_comparison_and_a_node_are_runs(tmp_path):
     track = f"tensorboard:{tmp_path / 'board'}"
     p2pgan.compare(algorithms=["gossip"], seeds=2, score={"final_samples": 0}, track=track, **QUICK)

@@ -56,7 +56,6 @@ def outcome(host, settings, out):
     return samples.nan_to_num().numpy().tobytes(), run.summary["traffic"]["bytes_total"]
 
 
-@pytest.mark.slow
 def test_a_feature_that_is_neither_refused_nor_idle_changes_the_run(tmp_path):
     rng, plain = np.random.default_rng(0), {}
     for place, feature in enumerate(FEATURES):
@@ -73,7 +72,6 @@ def test_a_feature_that_is_neither_refused_nor_idle_changes_the_run(tmp_path):
             pytest.fail(f"no algorithm runs {feature}")
 
 
-@pytest.mark.slow
 def test_every_accepted_pair_of_features_runs_or_is_refused_at_once(tmp_path):
     """Each run takes as many features as go together, so that a few dozen cover all pairs."""
     rng, covered, runs = np.random.default_rng(1), set(), 0

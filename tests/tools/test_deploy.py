@@ -313,7 +313,6 @@ def test_the_shell_understands_the_scripts(name: str) -> None:
     assert os.access(DEPLOY / name, os.X_OK)
 
 
-@pytest.mark.slow
 def test_two_tasks_find_each_other_through_the_shared_folder(
     tmp_path: Path, shims: Callable[[str], dict[str, str]]
 ) -> None:

@@ -64,7 +64,6 @@ def test_nobody_gets_in_whose_key_nobody_has(monkeypatch: pytest.MonkeyPatch) ->
     assert outcome.measured.count(": 0 messages") == 3
 
 
-@pytest.mark.slow
 def test_what_is_sent_again_to_a_daemon_is_not_taken() -> None:
     outcome = members.replay(ASKED, count=40)
     assert outcome.is_met, outcome.measured

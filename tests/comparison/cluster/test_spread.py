@@ -45,7 +45,6 @@ def finishing(slurm, *jobs):
     return step
 
 
-@pytest.mark.slow
 def test_a_job_gets_own_code_and_images_and_equals_a_local_run_to_the_bit(slurm):
     Path("nets.py").write_text(PAIR)
     Path("images").mkdir()

@@ -130,7 +130,6 @@ def outcomes(request, tmp_path_factory):
         return [outcome(*place) for places in request.param() for place in places]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", kinds.KINDS)
 def test_step_sample_and_evaluate_agree_with_the_plain_loop(outcomes, kind):
     column = [*kinds.KINDS].index(kind)
@@ -147,7 +146,6 @@ def test_step_sample_and_evaluate_agree_with_the_plain_loop(outcomes, kind):
     assert last["rounds"][0][kind] == pytest.approx(first_round, rel=1e-4)
 
 
-@pytest.mark.slow
 def test_all_sites_number_their_classes_alike_and_share_what_is_optimized(outcomes):
     assert set().union(*(one["labels"] for one in outcomes)) == {(-1, 0), (1, 1), (0, 2)}
     shared = outcomes[0]["shared"]

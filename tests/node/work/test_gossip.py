@@ -525,7 +525,6 @@ def overlay():
         yield graph
 
 
-@pytest.mark.slow
 def test_a_newcomer_names_the_same_code_and_resumes_with_its_memory(tmp_path, overlay, monkeypatch):
     calls, sender = multiprocessing.Pipe(duplex=False)  # a node may be a process of its own
     said = queue.SimpleQueue()

@@ -111,7 +111,6 @@ def test_a_node_knows_that_it_has_diverged_and_that_it_has_recovered():
     assert seen == [False, False, True, False]
 
 
-@pytest.mark.slow
 def test_real_processes_resume_after_each_stop_signal():
     words = [sys.executable, "-m", "tools.reliability.interruptions", "--count", "3"]
     done = subprocess.run(words, capture_output=True, text=True, check=False)

@@ -65,8 +65,6 @@ SETTINGS = {
 }
 ENDLESS = 1_000_000
 
-pytestmark = pytest.mark.slow
-
 
 class Rank:
     """One process of a run, which tells of its first rounds and of its error."""

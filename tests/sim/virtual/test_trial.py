@@ -49,7 +49,6 @@ def test_no_check_fails(seed: int) -> None:
     assert clean_trial(seed, watched=False).events > 0
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS_OF_MANY)
 def test_no_check_fails_among_many(seed: int) -> None:
     """Hubs have more connections here, and queues more to hold."""
@@ -92,7 +91,6 @@ def trace_of(seed: int, folder: Path, threads: int) -> str:
     return run.trace.digest()
 
 
-@pytest.mark.slow
 def test_a_seed_has_one_trace_on_any_number_of_threads(tmp_path: Path) -> None:
     traces = set()
     for seed in range(TRACED):

@@ -113,7 +113,6 @@ def test_sides_take_turns_and_a_failing_one_does_not_stop_the_others(
     assert (results["b"].error, results["c"].error) == ("lost", "never came")
 
 
-@pytest.mark.slow
 def test_a_real_process_answers_twice() -> None:
     job = Job(side="plain", nodes=2, batch=2, exchange_every=1, threads=1)
     measured = measure({"plain": job}, repeats=2, seconds=0.0)["plain"]
@@ -184,7 +183,6 @@ def test_runs_take_turns_and_one_that_fails_is_not_run_again(tmp_path: Path) -> 
     assert "timed out" in found["bad"][1]
 
 
-@pytest.mark.slow
 def test_a_run_as_users_type_it_gives_its_speed_and_its_start(tmp_path: Path) -> None:
     started_s = Simulation(iterations=1, exchange_every=1, nodes=2).run(tmp_path / "run", threads=1)
     assert started_s > 0

@@ -29,7 +29,6 @@ def pids(keep: Path) -> list[int]:
     return [r.body.pid for r in records if isinstance(r.body, NodeStarted) and r.body.pid]
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(bool(obstacle()), reason=obstacle())
 def test_it_prints_both_clocks_and_leaves_no_daemon(tmp_path) -> None:
     command = [*COMMAND, "--keep", str(tmp_path / "runs")]
@@ -41,7 +40,6 @@ def test_it_prints_both_clocks_and_leaves_no_daemon(tmp_path) -> None:
     assert not [pid for pid in started if Path(f"/proc/{pid}").exists()]
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(bool(obstacle()), reason=obstacle())
 def test_no_daemon_outlives_a_killed_command(tmp_path) -> None:
     command = [*COMMAND, "--steady-s", "600", "--keep", str(tmp_path / "runs")]
