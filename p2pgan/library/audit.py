@@ -213,7 +213,10 @@ def _findings(auditor: Auditor, data: Dataset, classes: tuple[str, ...]) -> Row:
         outcome = "leak"
     elif any(one["is_doubtful"] for one in copies.values()):
         outcome = "inconclusive"
-        reason = "many samples are near training images, but smooth images come as near by chance"
+        reason = (
+            "many samples are near training images, but smooth or repetitive samples can come as "
+            "near by chance; more held-out images would help to tell"
+        )
     elif controls < CONTROLS_MIN:
         held_out = count_text(
             controls, f"held-out {'image' if data.patients is None else 'patient'}"
@@ -240,7 +243,7 @@ def _copies_row(auditor: Auditor, space: str, found: FoundCopies) -> Row:
     is_doubtful = False
     if found.are_many and not found.exact:
         is_far = space == "pixels" and auditor._are_barely_near(found.threshold)
-        is_doubtful = is_far or auditor._is_as_near_held_out(space, found.threshold)
+        is_doubtful = is_far or not auditor._prefers_training(space, found.threshold)
     return {
         "samples": found.images,
         "compared": found.training,

@@ -140,7 +140,8 @@ def write_array(images: Floats, out: Path) -> None:
 
 
 COPIES_WARNING: Final = (
-    "warning: the generator reproduces training images; anyone who gets it can see them"
+    "warning: the generator reproduces training images, unless its images are merely blurred or "
+    "repetitive; run `p2pgan audit` before you pass it on, because a holder can see any copies"
 )
 
 

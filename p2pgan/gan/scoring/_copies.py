@@ -182,6 +182,23 @@ def chance_of(count: int, rank: int, known: int) -> Tensor:
     return logs.softmax(0).flip(0).cumsum(0).flip(0)
 
 
+def chance_of_preference(places_K: Tensor, patients_M: Tensor, training: int) -> float:
+    """Returns the probability that chance puts near samples at so many training patients.
+
+    `patients_M` has the patient of each searched image. The first `training` images are training
+    images, and the others are held out. `places_K` has the nearest image of each near sample.
+
+    A generator that has seen none of the images comes near to both kinds alike, however smooth or
+    repetitive its samples are. A patient counts once, because one lucky mode of a generator puts
+    any number of samples there.
+    """
+    hits = len(patients_M[places_K[places_K < training]].unique())
+    count = len(patients_M[places_K].unique())
+    share = torch.tensor(training / len(patients_M), dtype=torch.float64)
+    as_many = torch.arange(hits, count + 1, dtype=torch.float64)
+    return float(torch.distributions.Binomial(count, share).log_prob(as_many).exp().sum())
+
+
 def _exact_threshold(sorted_N: Tensor, share: float) -> float:
     """Returns the ratio below which only the tiny `share` of images falls by chance.
 
@@ -202,7 +219,8 @@ class FoundCopies(Copies):
     """Copies by their ratios. `tests` counts the real images that have set the thresholds."""
 
     limit: int = 0
-    """The largest number of near samples that chance explains."""
+    """The most near samples that chance explains, if samples vary as real images do. More prove no
+    leak before `chance_of_preference` confirms them."""
     exact: int = 0
     """The number of near-exact copies, of which chance explains none."""
     exact_threshold: float = 0.0
@@ -235,5 +253,5 @@ class FoundCopies(Copies):
 
     @property
     def are_many(self) -> bool:
-        """Whether there is a near-exact copy, or there are more near samples than by chance."""
+        """Whether there is a near-exact copy, or there are more near samples than the limit."""
         return self.exact > 0 or self.near > self.limit

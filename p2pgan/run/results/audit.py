@@ -29,6 +29,7 @@ from p2pgan.gan.scoring._copies import (
     Search,
     are_blank,
     are_duplicates,
+    chance_of_preference,
     feature_ratios,
 )
 from p2pgan.gan.scoring.leaks import Attack, Estimate, thumbnails
@@ -51,9 +52,6 @@ show which ratios occur by chance."""
 
 _COPY_MAX: Final = 0.7
 """The largest usual ratio of near samples whose number alone proves a leak."""
-
-_CHANCE_MIN: Final = 3
-"""The fewest samples near held-out images that cast doubt on those near training images."""
 
 _CLASS_MIN: Final = 5
 _PLANTED_COPIES, _PLANTED_SHARE, _PLANTED_NOISE = 0.01, 0.2, 12
@@ -252,29 +250,31 @@ class Auditor:
         ratios_K = self._matches["samples"].ratios_K
         return bool(ratios_K[ratios_K < threshold].median() > _COPY_MAX)
 
-    def _is_as_near_held_out(self, space: str, threshold: float) -> bool:
-        """Whether samples below the ratio `threshold` gather around held-out images too.
+    def _prefers_training(self, space: str, threshold: float) -> bool:
+        """Whether samples below the ratio `threshold` single out training over held-out patients.
 
-        Samples without the grain of real images have lower ratios than real ones. They then come
-        as near to images that the generator has never seen, which copies do not.
+        The search is repeated among both, so that a generator that has seen neither has no way to
+        tell them apart.
         """
-        are_new = self._are_distinct[1]
-        patients_M = self._patients if space == "pixels" else self._patients[self._described]
-        held_out_M = patients_M.max() + 1 + torch.arange(int(are_new.sum()))
-        both_M = torch.cat([patients_M, held_out_M])
+        held_out = held_out_patients(self._data)
+        are_new = np.isin(held_out, held_out[self._tests[self._are_distinct[1].numpy()]])
         if space == "pixels":
-            tests = thumbnails(self._data.test_images[self._tests])[are_new]
-            search = Search(torch.cat([self._training, tests]), both_M)
-            found = search.matches(thumbnails(self.samples))
+            patients_M, others = self._patients, held_out[are_new]
+        else:
+            are_new = are_new[self._shown]
+            patients_M, others = self._patients[self._described], held_out[self._shown][are_new]
+        both_M = torch.cat([patients_M, patients_M.max() + 1 + torch.from_numpy(others)])
+        if space == "pixels":
+            both = torch.cat([self._training, thumbnails(self._data.test_images[are_new])])
+            found = Search(both, both_M).matches(thumbnails(self.samples))
             ratios_K, places_K = found.ratios_K, found.places_K
         else:
             samples_KF, training_MF, tests_MF = self._features.values()
-            both_MF = torch.cat([training_MF, tests_MF[: len(are_new)][are_new]])
+            both_MF = torch.cat([training_MF, tests_MF[are_new]])
             ratios_K = feature_ratios(samples_KF, both_MF, both_M)
             places_K = torch.cdist(samples_KF, both_MF).argmin(1)
-        are_held_out = places_K[ratios_K < threshold] >= len(patients_M)
-        expected = int((~are_held_out).sum()) * len(held_out_M) / len(np.unique(patients_M))
-        return int(are_held_out.sum()) >= max(_CHANCE_MIN, expected / 3)
+        chance = chance_of_preference(places_K[ratios_K < threshold], both_M, len(patients_M))
+        return chance < FALSE_ALARM / self._sites
 
     def _finds_planted_copies(self) -> bool:
         """Whether the search finds a small leak of noisy, flipped and shifted training images.
