@@ -27,12 +27,9 @@ export function asking(take) {
   };
 }
 
-/** `node 3`, `the coordinator`. */
-export const called = (id) => (id === "coordinator" ? "the coordinator" : `node ${id}`);
-
 /** A button that opens a node's panel. */
-export function nodeButton(page, id, text = id) {
-  const button = element("button", { type: "button", class: "to-node", title: `Show ${called(id)}` }, text);
+export function nodeButton(page, id, text = page.run.nameOf(id)) {
+  const button = element("button", { type: "button", class: "to-node", title: `Show ${page.run.called(id)}` }, text);
   button.addEventListener("click", () => page.choose(page.run.indexOf(id)));
   return button;
 }

@@ -1,7 +1,6 @@
 /** Shows one generator's samples over time: the selected node's, or else the median node's. */
 
 import { address } from "./api.js";
-import { called } from "./asking.js";
 import { element } from "./dom.js";
 import { followFilm, noSamples, sheetOf } from "./samples.js";
 import { count } from "./words.js";
@@ -43,7 +42,7 @@ export class Film {
   _draw() {
     const { run, node, frames = [], is_from_checkpoint } = this.film ?? {};
     const median = node === this.median ? ", median by FID" : "";
-    this.title.textContent = frames.length ? `Samples of ${called(node)}${median}` : "Samples";
+    this.title.textContent = frames.length ? `Samples of ${run.called(node)}${median}` : "Samples";
     const how = is_from_checkpoint ? "made from its checkpoint" : "from the same noise, by iteration";
     this.note.textContent = frames.length ? how : this.film ? noSamples(this.run) : this.isAsked ? "Loading…" : "";
     const shown = spread(frames, Math.max(2, Math.floor(this.frames.clientWidth / FRAME_PX)));

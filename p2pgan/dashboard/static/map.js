@@ -213,10 +213,11 @@ export class OverlayMap {
     const isFew = seen.length <= LABELS_MAX;
     const named = new Set([...notable.filter(Boolean).slice(0, LABELS_MAX), ...(isFew ? seen : [])]);
     const wishes = [...named].map((mark) => {
-      const name = shortened(mark.id, 16);
+      const whole = this.run.nameOf(mark.id);
+      const name = shortened(whole, 16);
       const hasValue = mark.value !== null && (this.hasFaces || !isFew);
       const note = mark.trouble ?? (hasValue ? `${titled(SCORES[this.by])} ${number(mark.value)}` : null);
-      const texts = [...(note ? [`${name}: ${note}`] : []), name, shortened(mark.id, 8), shortened(mark.id, 3)];
+      const texts = [...(note ? [`${name}: ${note}`] : []), name, shortened(whole, 8), shortened(whole, 3)];
       return { mark, texts, sides: scene.sides(mark.index), isHub: mark.index === scene.hub };
     });
     context.font = `${LABEL_PX}px ${this.font}`;
@@ -327,7 +328,7 @@ export class OverlayMap {
     const [image, value] = [this.faces.of(run, mark.index, 2), run.nodes[by][mark.index]];
     tip.replaceChildren(
       image ?? "",
-      element("b", {}, `Node ${mark.id}`),
+      element("b", {}, run.titleOf(mark.id)),
       element("span", {}, mark.trouble ?? mark.state),
       value === null ? "" : `${titled(SCORES[by])} ${number(value)}`,
     );

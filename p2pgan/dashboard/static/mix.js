@@ -27,7 +27,7 @@ export class Mix {
       host.hidden = !mix?.shards.length;
       if (host.hidden) return;
       this.mix = mix;
-      this.body.saved = saver(mix.classes, mix.shards);
+      this.body.saved = saver(mix.classes, mix.shards, page.run);
       draw();
     });
   }
@@ -57,7 +57,7 @@ export class Mix {
       return [made];
     });
     const bar = element("div", { class: "stack", role: "img", "aria-label": inWords(classes, shard) }, ...pieces);
-    return element("div", {}, nodeButton(this.page, shard.id, `Node ${shard.id}`), bar, element("span", {}, size(shard)));
+    return element("div", {}, nodeButton(this.page, shard.id, this.page.run.titleOf(shard.id)), bar, element("span", {}, size(shard)));
   }
 
   _columns(classes, shards, most) {
@@ -75,7 +75,7 @@ export class Mix {
     const told = element("p", { class: "quiet cut" }, usual);
     const at = ({ offsetX }) => shards[Math.floor((Math.max(0, offsetX) / (canvas.clientWidth + 1)) * shards.length)];
     canvas.addEventListener("pointermove", (event) => {
-      told.textContent = `Node ${at(event).id}: ${inWords(classes, at(event))}`;
+      told.textContent = `${this.page.run.titleOf(at(event).id)}: ${inWords(classes, at(event))}`;
     });
     canvas.addEventListener("click", (event) => this.page.choose(this.page.run.indexOf(at(event).id)));
     return [canvas, told];
@@ -83,7 +83,7 @@ export class Mix {
 }
 
 /** Return the class bars for a node's panel, or nothing if the log has no counts. */
-export function holdings(mix, id) {
+export function holdings(mix, id, run) {
   const shard = mix?.shards.find((one) => one.id === id);
   if (!shard) return [];
   const title = element("h3", {}, shard.images === null ? "Training images" : `It holds ${size(shard)}${shard.counts ? ", by class" : ""}`);
@@ -101,7 +101,7 @@ export function holdings(mix, id) {
     ),
   );
   const bars = element("div", { class: "shards" }, ...rows);
-  bars.saved = saver(mix.classes, [shard]);
+  bars.saved = saver(mix.classes, [shard], run);
   return [title, bars];
 }
 
@@ -122,10 +122,10 @@ function inWords(classes, shard) {
 }
 
 /** Return a function that describes the card for export. */
-function saver(classes, shards) {
+function saver(classes, shards, run) {
   const told = shards.filter((shard) => shard.counts);
   if (!told.length) {
-    return () => ({ kind: "table", name: "Class mix", head: ["Node", "Holds"], rows: shards.map((one) => [one.id, size(one)]) });
+    return () => ({ kind: "table", name: "Class mix", head: ["Node", "Holds"], rows: shards.map((one) => [run.nameOf(one.id), size(one)]) });
   }
-  return () => ({ kind: "classes", classes, nodes: told.map((one) => one.id), counts: told.map((one) => one.counts) });
+  return () => ({ kind: "classes", classes, nodes: told.map((one) => run.nameOf(one.id)), counts: told.map((one) => one.counts) });
 }

@@ -1,7 +1,6 @@
 /** The node panel: state, samples, peers and story. */
 
 import { get } from "./api.js";
-import { called } from "./asking.js";
 import { Curves } from "./curves.js";
 import { byId, calm, element } from "./dom.js";
 import { followMix, holdings } from "./mix.js";
@@ -30,7 +29,7 @@ export class NodePanel {
     this.askFilm = followFilm((film) => this._showSamples(film));
     this.askMix = followMix((mix) => {
       this.mix = mix;
-      this.held.replaceChildren(...holdings(mix, this.id));
+      this.held.replaceChildren(...holdings(mix, this.id, this.run));
     });
     this.peers = element("details", { class: "peers" });
     this.story = element("ol", { class: "story" });
@@ -52,7 +51,7 @@ export class NodePanel {
     if (isOther) {
       this.sample = null;
       for (const part of [this.pictures, this.peers, this.story]) part.replaceChildren();
-      this.held.replaceChildren(...holdings(this.mix, id));
+      this.held.replaceChildren(...holdings(this.mix, id, run));
       this.visits = (this.visits ?? 0) + 1;
       this.curves.clear();
       this.curves.show({}, 0, false);
@@ -66,7 +65,7 @@ export class NodePanel {
     if (this.host.hidden) return;
     this.askFilm(this.run, this.index, this.visits);
     this.askMix(this.run);
-    this.name.textContent = this.id === "coordinator" ? "Coordinator" : `Node ${this.id}`;
+    this.name.textContent = this.run.titleOf(this.id);
     const state = ["State", this.run.condition(this.index)];
     const facts = Object.entries(FACTS)
       .map(([key, name]) => [titled(name), this.run.figure(key, this.index)])
@@ -110,9 +109,9 @@ export class NodePanel {
     const src = sheetOf(this.run, film.node, { record, columns: images > 16 ? 8 : 4 });
     if (image.getAttribute("src") !== src) image.src = src;
     image.about = { node: film.node, iterations, fid };
-    image.alt = `${text}, made by the generator of ${called(film.node)}`;
+    image.alt = `${text}, made by the generator of ${this.run.called(film.node)}`;
     slider.setAttribute("aria-valuetext", `after ${count(iterations)} iterations`);
-    const whose = film.node === this.id ? "" : `, by ${called(film.node)}`;
+    const whose = film.node === this.id ? "" : `, by ${this.run.called(film.node)}`;
     this.caption.textContent = text + (film.is_from_checkpoint ? ", made from its checkpoint" : whose);
   }
 
@@ -135,7 +134,7 @@ export class NodePanel {
       element(
         "tr",
         {},
-        element("th", { scope: "row" }, peer.id),
+        element("th", { scope: "row" }, this.run.nameOf(peer.id)),
         ...Object.keys(FATES).map((key) => element("td", {}, number(peer[key]))),
       ),
     );

@@ -72,7 +72,8 @@ export class Nodes {
   _found() {
     const { ids } = this.run.nodes;
     const wanted = this.search.value.trim().toLowerCase();
-    const found = [...ids.keys()].filter((index) => ids[index].toLowerCase().includes(wanted));
+    const isWanted = (id) => [id, this.run.nameOf(id)].some((name) => name.toLowerCase().includes(wanted));
+    const found = [...ids.keys()].filter((index) => isWanted(ids[index]));
     if (wanted) found.sort((a, b) => ids[a].length - ids[b].length);
     if (this.key === null) return found;
     const column = ids.map((_, index) => this._value(this.key, index));
@@ -106,8 +107,8 @@ export class Nodes {
       const value = this._value(key, index);
       return typeof value === "string" ? value : number(value);
     });
-    const { sites = {} } = this.run.settings ?? {};
-    if (Object.hasOwn(sites, texts[0])) texts[0] += ` (${sites[texts[0]]})`;
+    const name = this.run.nameOf(texts[0]);
+    if (name !== texts[0]) texts[0] += ` (${name})`;
     texts.forEach((text, i) => {
       const cell = i === 0 ? row.cells[0].firstChild : row.cells[i];
       if (cell.textContent !== text) cell.textContent = text;

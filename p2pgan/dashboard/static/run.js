@@ -23,6 +23,26 @@ export class Run extends EventTarget {
     return this.nodes.ids.indexOf(id);
   }
 
+  /** The name of a node's site, or else its id. */
+  nameOf(id) {
+    return this._siteOf(id) ?? id;
+  }
+
+  /** A node within a sentence: `north`, `node 3`, `the coordinator`. */
+  called(id) {
+    return this._siteOf(id) ?? (id === "coordinator" ? "the coordinator" : `node ${id}`);
+  }
+
+  /** A node as a heading: `north`, `Node 3`, `Coordinator`. */
+  titleOf(id) {
+    return this._siteOf(id) ?? (id === "coordinator" ? "Coordinator" : `Node ${id}`);
+  }
+
+  _siteOf(id) {
+    const { sites = {} } = this.settings ?? {};
+    return Object.hasOwn(sites, id) ? sites[id] : null;
+  }
+
   /** Apply a frame's changes. */
   apply(frame) {
     this.at_s = frame.at_s ?? this.at_s;

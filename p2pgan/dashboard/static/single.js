@@ -178,8 +178,8 @@ function showNode() {
   map.choose(index);
   panel.choose(run, index);
   byId("chosen").hidden = index < 0;
-  byId("chosen").textContent = `More about node ${node}`;
-  entitle(run.run, node && `node ${node}`);
+  byId("chosen").textContent = `More about ${run.called(node)}`;
+  entitle(run.run, node && run.called(node));
   showCards();
 }
 

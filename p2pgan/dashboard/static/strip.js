@@ -1,6 +1,6 @@
 /** The status strip: trend, progress, time left, and nodes in trouble. */
 
-import { asking, called, nodeButton, renew } from "./asking.js";
+import { asking, nodeButton, renew } from "./asking.js";
 import { element } from "./dom.js";
 import { count, many, number, titled } from "./words.js";
 
@@ -35,7 +35,7 @@ export class Strip {
 
   _draw() {
     const { glance } = this;
-    if (!glance) return;
+    if (!glance || !this.page.run) return; // an answer may arrive while another run is opened
     const time = { name: "Time", big: [glance.time], note: [glance.time_note] };
     [learning(glance), progress(glance), time, this._ranks(), this._troubles()].forEach((told, i) => {
       const [name, big, note] = this.cells[i].children;
@@ -58,8 +58,8 @@ export class Strip {
     if (worst.fid < NOISE * best.fid) return { name, big: ["None"], note: ["the scores differ only by sampling noise"] };
     return {
       name: trend === "diverged" ? "Worst of the other nodes" : name,
-      big: [nodeButton(this.page, worst.id, `Node ${worst.id}`), element("small", {}, titled(` FID ${number(worst.fid)}`))],
-      note: ["best: ", nodeButton(this.page, best.id, called(best.id)), titled(`, FID ${number(best.fid)}`)],
+      big: [nodeButton(this.page, worst.id, this.page.run.titleOf(worst.id)), element("small", {}, titled(` FID ${number(worst.fid)}`))],
+      note: ["best: ", nodeButton(this.page, best.id, this.page.run.called(best.id)), titled(`, FID ${number(best.fid)}`)],
     };
   }
 
@@ -77,7 +77,7 @@ export class Strip {
   /** `Node 2 died`, `Nodes 2, 5, 7 and 9 others stuck`, `All diverged`. */
   _trouble(what, ids) {
     const verb = what === "dead" ? " died" : ` ${what}`;
-    if (ids.length === 1) return [nodeButton(this.page, ids[0], capital(called(ids[0]))), verb];
+    if (ids.length === 1) return [nodeButton(this.page, ids[0], capital(this.page.run.called(ids[0]))), verb];
     if (ids.filter((id) => id !== "coordinator").length === this.glance.nodes) return ["All", verb];
     const most = ids.length > NAMED + 1 ? NAMED : ids.length; // never "and 1 other"
     const named = ids.slice(0, most).flatMap((id) => [", ", nodeButton(this.page, id)]).slice(1);

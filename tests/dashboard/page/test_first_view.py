@@ -6,7 +6,7 @@ from playwright.sync_api import expect
 
 from p2pgan.data.sheets import png_sheet
 from p2pgan.record import schema
-from tests.dashboard.conftest import stop, train
+from tests.dashboard.conftest import Run, stop, train
 from tests.dashboard.page.conftest import scrolled_to
 from tools.page_server import dashboard
 
@@ -47,6 +47,27 @@ def test_the_first_view_follows_a_run(show, run):
         expect(page.get_by_test_id("held")).to_contain_text("<b>cat7dog2")
         stop(run, "a", 3)
         expect(strip).to_contain_text("Node b died")
+
+
+def test_named_sites_go_by_their_names(show, tmp_path, say):
+    run = Run(tmp_path / "named", say)
+    run.directory.overlay_json.unlink()
+    shards = {node: schema.Shard(images=9, classes=[7, 2]) for node in "01"}
+    config = {"algorithm": "gossip", "dataset": "sites:/data/north|/data/<b>|"}
+    run.write("", schema.RunStarted(config=config, versions={}, shards=shards), 0)
+    for node, fid in ("0", 50), ("1", 150):
+        run.write(node, schema.NodeStarted(), 0)
+        train(run, node, 1, 1, fid)
+    run.finish()
+    with dashboard(run.directory.path) as url:
+        page = show(url)
+        labels = "document.querySelector('#map').saved().nodes.map((one) => one.label?.text)"
+        page.wait_for_function(f"() => {labels}.join() === 'north,<b>'")
+        expect(page.get_by_test_id("strip")).to_contain_text("best: north")
+        buttons = scrolled_to(page, "mix").locator(".to-node")
+        expect(buttons).to_have_text(["north", "<b>"])
+        buttons.last.click()
+        expect(page.locator("#node-name")).to_have_text("<b>")
 
 
 def test_a_plateau_far_from_real_images_is_amber(show, run):
