@@ -114,6 +114,11 @@ def _shown_metrics(scorer: str, metrics: Mapping[str, object] | None) -> dict[st
     return shown
 
 
+def _own_title(scorer: str, metrics: Mapping[str, object] | None) -> str:
+    """Returns a task's own name for the main score, or an empty string if it has none."""
+    return _shown_metrics(scorer, metrics)["fid"].title if metrics else ""
+
+
 def networks_of(scorer: str) -> dict[str, str]:
     """Returns display names for a run's networks, by their key in log records (`g`, `d`).
 

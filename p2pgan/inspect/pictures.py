@@ -163,6 +163,8 @@ def _panel(
         keys["real images"] = axes.axhline(real_fid, color=INK, linestyle=":", linewidth=0.9)
     scorer = next((curve.scorer for curve in curves), "")
     title = titles_of(scorer).get(name.lower(), name)
+    if name == "FID" and len(own := {curve.metric for curve in curves}) == 1:
+        title = own.pop() or title
     finish(axes, "", x=unit, y=title, log=name == "FID", empty=empty)
     if name == "FID" and is_diverged and axes.lines and len(curves) == 1:
         first = next(p for curve in curves for p in curve.scores if math.isnan(p.fid.mean))

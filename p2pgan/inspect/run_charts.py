@@ -32,7 +32,8 @@ def curve_charts(curves: Curves, *, by_time: bool) -> list[CurveChart]:
     for key, metric in metrics_of(curves.scorer).items():
         spreads, log = [(x(point), getattr(point, key)) for point in curves.scores], key == "fid"
         rows = [(at, of.mean, of.min, of.max) for at, of in spreads if of.min > 0 or not log]
-        charts.append(CurveChart(metric.title, metric.better, [line_of("mean", rows)], log))
+        title = curves.metric if key == "fid" and curves.metric else metric.title
+        charts.append(CurveChart(title, metric.better, [line_of("mean", rows)], log))
     distances = [
         line_of(name, [(x(point), getattr(point, net)) for point in curves.consensus], series)
         for series, (net, name) in enumerate(networks_of(curves.scorer).items(), 1)

@@ -8,7 +8,7 @@ from typing import Any, Protocol
 
 import msgspec
 
-from p2pgan.config.scorers import metrics_of, scorer_of
+from p2pgan.config.scorers import _own_title, metrics_of, scorer_of
 from p2pgan.errors import P2PGanError
 from p2pgan.inspect.troubles import NodeTroubles, Troubles
 from p2pgan.inspect.vectors.accounts import OpenVector, OpenVectors
@@ -77,6 +77,8 @@ class Curves(msgspec.Struct, frozen=True, kw_only=True):
     consensus: list[ConsensusPoint]
     scorer: str = ""
     """The scorer's name, which determines the names of the scores."""
+    metric: str = ""
+    """The name of the main score, if a task has given it one."""
 
 
 class NodeSummary(msgspec.Struct, kw_only=True):
@@ -421,6 +423,7 @@ class _Collected:
                 scores=history.points(),
                 consensus=self._consensus_curve(),
                 scorer=scorer_of(self.config),
+                metric=_own_title(scorer_of(self.config), history._task_metrics()),
             ),
             warnings=list(self._warnings(nodes, last_scores, loose)),
             metrics=history._task_metrics(),

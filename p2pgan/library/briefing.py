@@ -88,7 +88,8 @@ def survey_run(config: RunConfig, say: Say) -> Forecast:
         P2PGanError: if the run cannot be prepared.
     """
     experiment = prepare_all(config, data_dir(), say)
-    if not has_own(config):  # each site has already reported its own counts
+    # Each site has already reported its own counts, and a task's stream is not read in advance.
+    if not has_own(config) and not experiment.streams:
         data, names = experiment.dataset, experiment.own_classes or experiment.dataset.class_names
         counts = Counter([*data.labels.tolist(), *data.test_labels.tolist()])
         listed = [f"`{name}` {counts[place]:,}" for place, name in enumerate(names)]

@@ -8,7 +8,7 @@ import msgspec
 from markupsafe import Markup
 from msgspec.structs import replace
 
-from p2pgan.config.scorers import networks_of, titles_of
+from p2pgan.config.scorers import _shown_metrics, networks_of
 from p2pgan.errors import OverlayError
 from p2pgan.inspect._study import sites_of
 from p2pgan.inspect.drawing.charts import Line, bars, heat_map, line_chart
@@ -376,13 +376,13 @@ def nodes_map(
     diverged = {node.node: LEVELS for node in summary.nodes if node.is_scored and node.fid is None}
     # A single score gets the best color, since there is nothing to compare it with.
     levels = Levels((replace(levels.levels[0], number=1),)) if len(levels.levels) == 1 else levels
-    marks = {}
+    marks, title = {}, _shown_metrics(summary.scorer, summary.metrics)["fid"].title
     for name in overlay.nodes:
         state = states.get(name, "unheard")
         marks[name] = Mark(
             state=state,
             level=levels(scored[name]) if name in scored else diverged.get(name),
-            told=_told(name, by_name.get(name), state, summary.scorer),
+            told=_told(name, by_name.get(name), state, title),
             is_notable=name in (*extremes, COORDINATOR) or name in diverged or state == "gone",
         )
     edges = overlay.graph.number_of_edges()
@@ -471,14 +471,14 @@ def time_line(found: Lanes, *, is_virtual: bool, pace: Pace | None = None) -> Re
     return ReportFigure(svg=svg, told=caption, shapes=_signs(shown))
 
 
-def _told(name: str, node: NodeSummary | None, state: State, scorer: str) -> str:
-    """Returns a node's tooltip."""
+def _told(name: str, node: NodeSummary | None, state: State, title: str) -> str:
+    """Returns a node's tooltip, in which `title` names the score."""
     if node is None:
         return f"{name}: {STATES[state]}"
     ending = "training came to the end" if state == "ended" else STATES[state]
     known = [ending, count_text(node.iterations, "iteration")]
     if node.is_scored:
-        known.append(f"{titles_of(scorer)['fid']} {figure_text(node.fid)}")
+        known.append(f"{title} {figure_text(node.fid)}")
     known.append(f"{node.traffic.sent} sent, {node.traffic.received} received")
     return f"{name}: {', '.join(known)}"
 

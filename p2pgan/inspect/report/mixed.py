@@ -7,6 +7,7 @@ from typing import Any
 import msgspec
 from markupsafe import Markup
 
+from p2pgan.config.scorers import networks_of, scorer_of
 from p2pgan.config.toml import config_from
 from p2pgan.errors import P2PGanError
 from p2pgan.inspect._study import NO_MIXING, is_study, scope_note
@@ -64,12 +65,13 @@ def mixed(log: Log, config: Mapping[str, Any], pace: Pace | None = None) -> list
         groups = mixing_of(log) if known.nodes and logged == (known.algorithm, known.nodes) else []
     except P2PGanError:
         return []
+    names = NETWORKS if "d" in networks_of(scorer_of(config)) else {"G": "networks"}
     return [
         MixingSection(
-            title=" and ".join(NETWORKS[net] for net in group.nets),
+            title=" and ".join(names[net] for net in group.nets if net in names),
             facts=list(_facts(group)),
             influence=_influence(group) if len(group.nodes) <= NODES_MAX else None,
-            distances=list(_distances(group, pace)),
+            distances=list(_distances(group, names, pace)),
             notes=group.notes,
         )
         for group in groups
@@ -113,12 +115,17 @@ def _influence(group: Mixing) -> ReportFigure:
     )
 
 
-def _distances(group: Mixing, pace: Pace | None) -> Iterator[tuple[str, Markup]]:
+def _distances(
+    group: Mixing, names: Mapping[str, str], pace: Pace | None
+) -> Iterator[tuple[str, Markup]]:
     """Yields (title, chart) of the measured and the predicted distance between the nodes' weights.
 
     The prediction assumes that training moves every node equally far, in a random direction.
+    `names` has the networks that the run trains.
     """
     for net, spread in group.spread.items():
+        if net not in names:
+            continue
         iterations = (
             pace.rounds if pace and all(x.round in pace.rounds for x in spread.looks) else {}
         )
@@ -132,7 +139,7 @@ def _distances(group: Mixing, pace: Pace | None) -> Iterator[tuple[str, Markup]]
             for n, (name, ys) in enumerate(curves.items(), 1)
             if ys and all(map(math.isfinite, ys))
         ]
-        name = f"Distance of {NETWORKS[net]}"
+        name = f"Distance of {names[net]}"
         if lines and iterations:
             yield name, on_both_axes(f"{name} from their mean", lines, pace)
         elif lines:

@@ -121,6 +121,8 @@ class NodeStory(msgspec.Struct, frozen=True, kw_only=True):
     run: str
     scorer: str = ""
     """The scorer's name; empty if the log has none."""
+    metric: str = ""
+    """The name of the main score, if a task has given it one."""
     node: NodeSummary
     chapters: list[Chapter]
     partners: list[Edge]
@@ -286,6 +288,7 @@ def story_of(log: Log, node: str) -> NodeStory:
     return NodeStory(
         run=summary.run,
         scorer=summary.scorer,
+        metric=summary.curves.metric,
         node=own,
         chapters=teller.chapters,
         partners=teller.tally.edges(),
@@ -301,8 +304,9 @@ def story_lines(story: NodeStory) -> list[tuple[str, Weight]]:
     head = f"node {node.node} of run {story.run}: {progress}, {node.ending}"
     lines: list[tuple[str, Weight]] = [(printable(head), "news")]
     if node.is_scored:
-        metrics = metrics_of(story.scorer).items()
-        scores = ", ".join(f"{one.title} {figure_text(getattr(node, key))}" for key, one in metrics)
+        titles = {key: one.title for key, one in metrics_of(story.scorer).items()}
+        titles["fid"] = story.metric or titles["fid"]
+        scores = ", ".join(f"{titles[key]} {figure_text(getattr(node, key))}" for key in titles)
         by = f", scored by `{printable(story.scorer)}`" if story.scorer else ""
         lines.append((scores + by, "progress"))
     lines.append(("", "progress"))
