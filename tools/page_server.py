@@ -38,6 +38,14 @@ from p2pgan.dashboard.state.watched import drawing_of
 PACKAGE = Path(p2pgan.__file__).parent
 STATIC = PACKAGE / "dashboard" / "static"
 THEME = PACKAGE / "inspect" / "static" / "theme.css"
+STARTED = {
+    "id": 1,
+    "at_s": 0.0,
+    "node": "0",
+    "kind": "node_started",
+    "weight": "news",
+    "text": "started",
+}
 
 POLICY = HEADERS["Content-Security-Policy"]
 """What the page has to do with."""
@@ -139,11 +147,7 @@ class MadeUp:
                 "bytes": 9e7,
             },
             "curves": {**curves, "loss_d": half, "loss_g": down},
-            "news": [
-                {"id": 1, "at_s": 0.0, "node": "0", "kind": "node_started", "weight": "news"}
-                | {"text": "started"}
-            ]
-            * (count > 0),
+            "news": [STARTED] if count > 0 else [],
         }
 
     def glance(self) -> Glance:

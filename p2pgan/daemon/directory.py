@@ -277,9 +277,10 @@ def find_run(runs: Path, node: str | None, given: Mapping[str, Any]) -> RunDirec
         node: the node's id; `None` matches any run with exactly one log.
         given: the settings that the user specified.
     """
+    paths = sorted(runs.iterdir()) if runs.is_dir() else []
     matches = [
         RunDirectory(path)
-        for path in (sorted(runs.iterdir()) if runs.is_dir() else [])
+        for path in paths
         if _was_started(RunDirectory(path), node) and _has(RunDirectory(path), given)
     ]
     same_length = [

@@ -427,8 +427,9 @@ def _program(generator: PlainGenerator, about: str) -> bytes:
     file = io.BytesIO()
     program = _traced(generator)
     for module in program.graph_module.modules():
-        for node in module.graph.nodes if isinstance(module, torch.fx.GraphModule) else ():
-            node.meta.pop("stack_trace", None)  # it holds paths of this machine
+        if isinstance(module, torch.fx.GraphModule):
+            for node in module.graph.nodes:
+                node.meta.pop("stack_trace", None)  # it holds paths of this machine
     torch.export.save(program, file, extra_files={ABOUT: about})
     return file.getvalue()
 

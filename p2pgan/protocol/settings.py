@@ -427,7 +427,10 @@ class PeerSettings(NodeSettings):
 
     def __post_init__(self) -> None:
         NodeSettings.__post_init__(self)
-        for group in {*self.groups, *(self.last_step.groups if self.last_step else ())}:
+        groups = set(self.groups)
+        if self.last_step:
+            groups.update(self.last_step.groups)
+        for group in groups:
             total = self.bytes_of(group)
             if not 0 < total <= MAX_VECTOR_BYTES or total % NET_WORD_BYTES:
                 raise _wrong(

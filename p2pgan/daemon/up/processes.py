@@ -209,7 +209,9 @@ class NodeProcesses:
             yield
         finally:
             there = [child.process for child in self.children if child.process is not None]
-            for process in (*there, *([self._guard] if self._guard is not None else [])):
+            if self._guard is not None:
+                there.append(self._guard)
+            for process in there:
                 process.kill()
                 process.join()
             self._lifelines.close()

@@ -50,8 +50,9 @@ class FlGan:
         return min(announced, self.update_max) if self.update_max else self.model_bytes
 
     def __post_init__(self) -> None:
-        for size in (self.model_bytes, *((self.masks_bytes,) if self.masks_bytes else ())):
-            _check_bytes(size)
+        _check_bytes(self.model_bytes)
+        if self.masks_bytes:
+            _check_bytes(self.masks_bytes)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
