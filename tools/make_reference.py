@@ -84,7 +84,7 @@ A command exits with one of these statuses:
   diverged, and in `train` one that has collapsed.
 - 2: A command, option or argument is unknown or missing.
 - 3: `node start` finished without ever meeting a neighbor. A node with its own images also exits
-  with 3 if one of its neighbors never came or left early.
+  with 3 if one of its neighbors never came or left early, and `audit --fail-on` on that verdict.
 - 130: `train`, `simulate`, `compare` or `up` saved and stopped after SIGTERM or Ctrl-C, or a second
   Ctrl-C ended `node start` without saving.
 """
@@ -394,8 +394,8 @@ at every node to get them. With `--algorithm gossip-sites` it skips only these:
 
 - the classes, whose names peers would learn;
 - the last step, which would keep newcomers from joining;
-- the batch size and the period, so its batches can differ from those of `train`. `--batch-size` and
-  `--exchange-every` set them.
+- the batch size and the period. A site model thus trains in batches of 12, where `train` takes 6.
+  `--batch-size` and `--exchange-every` set them.
 """
 
 

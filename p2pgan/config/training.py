@@ -171,7 +171,7 @@ class SamplesConfig(Table, frozen=True, kw_only=True):
     """Images per file; 0: none."""
     nodes: Annotated[int, COUNT] = 10
     """Maximum number of nodes that save samples; they are evenly spaced among all nodes. New runs
-    of all nodes default to 32."""
+    of `simulate` and `up` default to 32."""
 
 
 RELATIVE = 0.8
