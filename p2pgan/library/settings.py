@@ -250,7 +250,7 @@ class SamplesSettings(TypedDict, total=False):
     """Images per file; 0: none."""
     nodes: int
     """Maximum number of nodes that save samples; they are evenly spaced among all nodes. New runs
-    of all nodes default to 32."""
+    of `simulate` and `up` default to 32."""
 
 
 class SiteSettings(TypedDict, total=False):
