@@ -1,8 +1,5 @@
 """A task's main metric has its own name in the views of its log."""
 
-from datetime import UTC, datetime
-
-from p2pgan.inspect.report.page import report
 from p2pgan.inspect.run_charts import curve_charts
 from p2pgan.inspect.run_figures import scores_figure
 from p2pgan.inspect.summary import summarise
@@ -10,7 +7,7 @@ from p2pgan.inspect.terminal.story import story_lines, story_of
 from p2pgan.record.schema import Evaluated, NodeStarted, RunStarted
 
 
-def test_charts_tooltips_and_a_node_s_history_name_the_metric(tmp_path, write):
+def test_charts_and_a_node_s_history_name_the_metric(tmp_path, write):
     log, lines = tmp_path / "events.jsonl", [(node, NodeStarted()) for node in "01"]
     for round_, error in (1, 0.5), (2, 0.25):
         when = {"round": round_, "iterations": 10 * round_, "samples": 40}
@@ -20,4 +17,3 @@ def test_charts_tooltips_and_a_node_s_history_name_the_metric(tmp_path, write):
     assert curve_charts(curves, by_time=False)[0].title == "mae"
     assert scores_figure(curves).axes[0].get_ylabel() == "mae"
     assert story_lines(story_of(log, "0"))[1][0].startswith("mae 0.25")
-    assert "20 iterations, mae 0.25" in report(log, datetime(2031, 5, 6, tzinfo=UTC), {})

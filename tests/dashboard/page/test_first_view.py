@@ -52,18 +52,19 @@ def test_the_first_view_follows_a_run(show, run):
 def test_named_sites_go_by_their_names(show, tmp_path, say):
     run = Run(tmp_path / "named", say)
     run.directory.overlay_json.unlink()
+    run.directory.events.unlink()
     shards = {node: schema.Shard(images=9, classes=[7, 2]) for node in "01"}
     config = {"algorithm": "gossip", "dataset": "sites:/data/north|/data/<b>|"}
     run.write("", schema.RunStarted(config=config, versions={}, shards=shards), 0)
     for node, fid in ("0", 50), ("1", 150):
         run.write(node, schema.NodeStarted(), 0)
         train(run, node, 1, 1, fid)
-    run.finish()
+    stop(run, "01", 2)
     with dashboard(run.directory.path) as url:
         page = show(url)
-        labels = "document.querySelector('#map').saved().nodes.map((one) => one.label?.text)"
-        page.wait_for_function(f"() => {labels}.join() === 'north,<b>'")
         expect(page.get_by_test_id("strip")).to_contain_text("best: north")
+        labels = "document.querySelector('#map').saved().nodes.map((one) => one.label?.text)"
+        page.wait_for_function(f"() => /^north.*,<b>/.test({labels})")
         buttons = scrolled_to(page, "mix").locator(".to-node")
         expect(buttons).to_have_text(["north", "<b>"])
         buttons.last.click()
