@@ -19,7 +19,8 @@ def chosen_values(sites, rng):
     proposals, backers = iter(PROPOSALS), defaultdict(set)
     for _ in range(12):
         present = rng.sample(sites, len(sites) // 2 + 1)
-        for site in itertools.islice(itertools.cycle(present), rng.randint(1, 4 * len(present))):
+        steps = rng.randint(len(present) + 1, 2 * len(present))  # until some have accepted
+        for site in itertools.islice(itertools.cycle(present), steps):
             views[site] |= {other: views[other][other] for other in present}
             propose = partial(next, proposals) if site == present[0] else None
             vote = next_vote(site, views[site], PROPOSALS, has_quorum, propose, present)
