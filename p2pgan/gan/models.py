@@ -34,7 +34,8 @@ from p2pgan.gan.layers import (
 from p2pgan.gan.networks import Network
 from p2pgan.gan.objective import Objective
 from p2pgan.gan.scoring import resnet
-from p2pgan.gan.sites._generator import new_parts
+from p2pgan.gan.sites._generator import PartsGenerator, new_parts
+from p2pgan.gan.sites._parcel import Parcel
 from p2pgan.gan.sites.networks import (
     SiteDiscriminator,
     SiteGenerator,
@@ -537,8 +538,12 @@ def _parts_model(name: str, classes: int = 0) -> Model:
     match = _PARTS_MODEL.fullmatch(name)
     assert match is not None
     channels, side = 1 if match[2] else 3, int(match[1])
-    generator = _module_network(partial(new_parts, channels, side, classes, int(match[3])), name)
-    heads = partial(_LightDiscriminator, views_of(side))
+    shape = (channels, side, classes, int(match[3]))
+    generator = _module_network(partial(new_parts, *shape), name)
+
+    def heads() -> nn.Module:
+        return _LightDiscriminator(views_of(side), Parcel(PartsGenerator(*shape)))
+
     return Model(
         name=name,
         latent=SiteGenerator.CHOOSERS + SiteGenerator.NOISE + classes,

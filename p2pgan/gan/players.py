@@ -504,18 +504,23 @@ class Player:
                 self._step(placed, _sum(total), staleness)
 
     def step(self, gradients: Sequence[Tensor]) -> None:
-        """Takes one optimizer step for every node, given the gradient of each trained tensor."""
+        """Takes one optimizer step for every node, given the gradient of each trained tensor.
+
+        If there are fewer gradients than such tensors, the last tensors stay as they are.
+        """
         for clock in self._running:
             clock.steps += 1
         for placed in self._layers:
-            self._step(placed, [gradients[i] for i in placed.positions[: placed.trained]], None)
+            given = [i for i in placed.positions[: placed.trained] if i < len(gradients)]
+            self._step(placed, [gradients[i] for i in given], None)
 
     def _step(self, placed: Placed, gradients: list[Tensor], staleness: Staleness | None) -> None:
-        tensors, gradients = placed.tensors[: placed.trained], [*map(widened, gradients)]
+        tensors, gradients = placed.tensors[: len(gradients)], [*map(widened, gradients)]
+        first, second = (moments[: len(gradients)] for moments in placed.moments)
         counts = [clock.steps for clock in self._running]
 
         def take() -> None:
-            self._adam.step(tensors, gradients, placed.moments, counts)
+            self._adam.step(tensors, gradients, (first, second), counts)
 
         if staleness is None:
             take()

@@ -54,7 +54,6 @@ from p2pgan.gan.models import (
     is_mixture,
     model,
 )
-from p2pgan.gan.sites._parts import Parts
 from p2pgan.library._study_terms import ENDED
 from p2pgan.library._study_terms import described as described
 from p2pgan.library.briefing import Forecast
@@ -154,7 +153,6 @@ def found(
     signer, folder = Signer(raw(pair.secret)), StudyFolder(path)
     members = Members(signer.sign(terms, ""))
     replica = folder.replica(members, signer, plan, say)
-    _choose_earlier_part(plan)
     replica.contribute(_first_contribution(plan, site.name), 0, is_exact=True)
     if terms.continues:
         say(
@@ -172,22 +170,6 @@ def _with_result(sources: Sources) -> Sources:
         return sources
     checkpoint = folder.directory.checkpoint(folder.site.name)
     return replace(sources, options={**sources.options, "start_from": str(checkpoint)})
-
-
-def _choose_earlier_part(plan: Experiment) -> None:
-    """Hides the other sites' parts in a checkpoint that `--from` has taken from a study's folder.
-
-    Otherwise a site would recognize its part by the sizes of its groups, which two sites can share.
-    """
-    if not (plan.config.start_from and _has_parts(plan.model.name)):
-        return
-    folder = StudyFolder(Path(plan.config.start_from).expanduser().resolve().parent.parent.parent)
-    if not folder.exists:
-        return
-    shape = plan._given_model.sites
-    table, parts = folder.members().size_table(shape), Parts.of(plan.given_vectors["G"], shape)
-    if parts.sizes_KSJ[:, table.slot(folder.site.name)].any():
-        plan.given_vectors["G"].copy_(table.only(plan.given_vectors["G"], folder.site.name))
 
 
 def _parts_in_a_message(stem: str) -> int:
@@ -437,7 +419,6 @@ def join(
     site = msgspec.structs.replace(site, host=welcome.host, contacts=contacts)
     plan = _prepared(_config(members, site, sources), site, members)
     if plan.config.start_from:
-        _choose_earlier_part(plan)
         replica = folder.replica(members, Signer(raw(pair.secret)), plan, say)
         replica.contribute(_first_contribution(plan, site.name), 0, is_exact=True)
     _create(folder, members, site, plan)

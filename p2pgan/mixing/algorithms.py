@@ -92,7 +92,7 @@ TRAITS: Final[Mapping[Family, Traits]] = {
     "average": Traits((*_PUSH, "exchange.staleness"), keeps=f"{_MEAN} averaged_arrivals", needs=""),
     "swap": Traits(
         (*_NETWORKS, *_DRAW, "exchange.staleness", "swap."), "swap", is_tuned=False,
-        keeps=_SENT, needs=f"{_OF_GANS} member_table"),
+        keeps=_SENT, needs="discriminator member_table"),
     "feedback": Traits(
         (*_PUSH, "exchange.staleness", *_JUDGES, "judges.asked"), is_tuned=False,
         keeps="private_outputs sent_networks individual_updates averaged_arrivals",

@@ -270,7 +270,8 @@ def _derived() -> Iterator[Refusal]:
                     if kind in other or _PARENTS.get(kind) in other
                 }
                 if both and loser is not needy:
-                    expected = "another algorithm" if needy.when == ALWAYS else "`{default}`"
+                    is_algorithm = needy.when.startswith(ALWAYS)
+                    expected = "another algorithm" if is_algorithm else "`{default}`"
                     when, reason = f"{needy.when} & {loser.when}", f"{needy.title} needs {wanted}"
                     yield Refusal(both, when, expected, hint, reason=reason)
 
@@ -381,9 +382,16 @@ _WRITTEN: Final = (
     Refusal(ALL, "train.precision & model=own-*|mixture-* or privacy.noise or privacy.epsilon or "
             "algorithm=md-gan|gossip-feedback", "`float32` because this run does not support it",
             "your own networks can use `torch.autocast` themselves"),
-    Refusal(ALL, "algorithm!=gossip-sites|centralised|standalone & model=parts-*",
-            "`gossip-sites`, `centralised` or `standalone` because other algorithms average what "
-            "only one site may write", "use a `projected-` model", "model={config.model}"),
+    Refusal(ALL, "algorithm!=gossip-sites|gossip-swap|centralised|standalone & model=parts-*",
+            "`gossip-sites`, `gossip-swap`, `centralised` or `standalone` because other algorithms "
+            "average what only one site may write", "use a `projected-` model",
+            "model={config.model}"),
+    Refusal({"swap"}, "swap.kept!=0 & model=parts-*",
+            "0 because a part of the generator travels whole with each discriminator",
+            "set `swap.kept=0`", "model={config.model}"),
+    Refusal({"swap"}, "swap.moments!=stay & model=parts-*",
+            "`stay` because each site keeps its optimizers while the parts travel",
+            "set `swap.moments=stay`", "model={config.model}"),
     Refusal(ALL, f"train.ema or train.tracking or train.proximal or train.augment or "
             f"train.optimizer or exchange.moments or {SPARSE} or codec.feedback or {RULE} or "
             "robust.score_gate or attack.kind or final=agree & model=parts-*",

@@ -70,6 +70,11 @@ GAMMA: Final = 0.1
 _ITERATIONS_PER_PART: Final = 32
 """A message holds all sites' parts, so the period grows with them to keep the traffic level."""
 
+_ROUNDS_PER_PART: Final = 4
+"""In a relay, the swaps take most of the traffic, so all parts are sent more rarely."""
+
+_WHOLE_SWAPS: Final = {"swap.kept": 0.0, "swap.moments": "stay"}
+
 _MANY_NODES: Final = 20
 """With more nodes, pairwise averaging mixes too slowly at the default `exchange_every`."""
 
@@ -111,6 +116,7 @@ class Found(NamedTuple):
 _SITE_MODEL: Final = Found("`projected-SIDE`, with `-gray` if no site has color")
 _PARTS_MODEL: Final = Found(f"`parts-SIDE-xSITES` for up to {_PARTS_MAX} sites, or `-gray-xSITES`")
 _PARTS_PERIOD: Final = Found(f"{_ITERATIONS_PER_PART} for each site")
+_PUSH_PERIOD: Final = Found(f"{_ROUNDS_PER_PART} for each site")
 _SMALL_MODEL: Final = Found("the smallest `res-` model that fits the images, or `mlp-digits`")
 _CLASSES: Final = Found("the names in the data")
 _PENALTY: Final = Found(f"{GAMMA} up to 28 x 28, and in proportion to the pixels above")
@@ -129,6 +135,8 @@ class _Row(NamedTuple):
 
 # fmt: off
 TABLE: Final = (
+    _Row(("own images", "over 16 pixels", "revision 5", "gossip-swap"),
+        {"model": _PARTS_MODEL, **_WHOLE_SWAPS}, unless=("joins", "named model")),
     _Row(("own images", "over 16 pixels", "revision 5"),
         {"model": _PARTS_MODEL, "algorithm": "gossip-sites"}, unless=("joins", "named model")),
     _Row(("own images", "over 16 pixels"), {"model": _SITE_MODEL}),
@@ -139,6 +147,12 @@ TABLE: Final = (
         unless=("period in passes",)),
     _Row(("gossip-sites", "parts"), {"exchange.draw": "push", "exchange.fanout": 1},
         unless=("other draw",)),
+    _Row(("gossip-swap", "parts"), _WHOLE_SWAPS),
+    _Row(("gossip-swap", "parts"), {"codec.format": "int8", "swap.average_every": _PUSH_PERIOD}),
+    _Row(("gossip-swap", "parts"), {"exchange_every": 32}, unless=("period in passes",)),
+    _Row(("gossip-swap", "parts"), {"exchange.draw": "push", "exchange.fanout": 1},
+        unless=("other draw",)),
+    _Row(("gossip-swap", "parts"), {"final": "average"}, unless=("early stopping", "joins")),
     _Row(("gossip-sites", "site model"), {"exchange_every": 32}, unless=("period in passes",)),
     _Row(("gossip-sites",), {"codec.format": "int8"}),
     _Row(("gossip-sites",), {"exchange.draw": "push", "exchange.fanout": 2},
@@ -376,7 +390,7 @@ def _traits(config: RunConfig, sites: list[Survey]) -> set[str]:
         "period in passes": config.exchange_epochs is not None,
         "conditional": config.train.conditional,
         "hinge or nonsaturating": config.train.loss in ("hinge", "nonsaturating"),
-        "other draw": chosen.name == "gossip-sites" and _has_other_draw(config),
+        "other draw": chosen.name in ("gossip-sites", "gossip-swap") and _has_other_draw(config),
         "early stopping": config.score.patience > 0,
     }
     return {name, chosen.name, config.train.loss, *(trait for trait in holds if holds[trait])}
@@ -405,6 +419,8 @@ def _resolved(value: Found, config: RunConfig, sites: list[Survey], data_dir: Pa
         return _fitting_parts(config, sites)
     if value == _PARTS_PERIOD:
         return _ITERATIONS_PER_PART * pair.sites[1]
+    if value == _PUSH_PERIOD:
+        return _ROUNDS_PER_PART * pair.sites[1]
     if value == _SITE_MODEL:
         return fitting_site_model(shapes, config.size)
     if value == _SMALL_MODEL:

@@ -161,9 +161,13 @@ class Experiment(RunPlan):
 
     @cached_property
     def first_vectors(self) -> Mapping[Net, Tensor]:
-        if _has_parts(self.model.name):  # each site takes over its own part when it begins to train
-            return {**self.random_vectors, **self.given_vectors, "G": self.random_vectors["G"]}
-        return {**self.random_vectors, **self.given_vectors}
+        if not (_has_parts(self.model.name) and self.given_vectors):
+            return {**self.random_vectors, **self.given_vectors}
+        # Each site takes over its own part when it begins to train. The discriminator's buffers
+        # describe the sites of the earlier run.
+        judge_P, trained = self.random_vectors["D"].clone(), self.model.discriminator.parameters
+        judge_P[:trained] = self.given_vectors["D"][:trained]
+        return {**self.random_vectors, "D": judge_P}
 
     @cached_property
     def _given_model(self) -> Model:

@@ -51,7 +51,7 @@ def plain() -> Callable[[int], object]:
     frozen = resnet.ResNetFeatures(weights, np.random.default_rng(0)).requires_grad_(False)
     maker, judge = new_parts(1, 64, 0, 1), _LightDiscriminator(1)
     part = {name: one.detach().clone() for name, one in maker.tensors(maker.weights).items()}
-    trained = [one.requires_grad_() for name, one in part.items() if name != "codes"]
+    trained = [one.requires_grad_() for one in part.values()]
     adams = [torch.optim.Adam(each, fused=True) for each in (judge.parameters(), trained)]
 
     def stages(images: Tensor) -> list[Tensor]:

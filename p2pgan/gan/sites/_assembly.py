@@ -6,7 +6,8 @@
 | `whitened` | `projected-`, `pixel-` | 4, 5 | one averaged generator, pairs, whitened features |
 | `basic` | `projected-`, `pixel-` | up to 3 | half the warm-up, and only two losses after it |
 
-Each site whitens by its own images, so a run that exchanges discriminators takes the basic step.
+Each site whitens by its own images, so an older model takes the basic step if discriminators are
+exchanged. A `parts-` model then runs the relay (`_relay.py`), in which only alike sites keep them.
 The first step is in `_step.py`, and the other two are in `task.py`.
 """
 
@@ -26,7 +27,10 @@ from p2pgan.gan.scoring import resnet
 from p2pgan.gan.sites._features import Features
 from p2pgan.gan.sites._generator import PartsGenerator
 from p2pgan.gan.sites._parts import AGE_UNIT, Parts
-from p2pgan.gan.sites._step import WARM_UP, PartsTask
+from p2pgan.gan.sites._pools import divided
+from p2pgan.gan.sites._site import WARM_UP
+from p2pgan.gan.sites._sketches import sketches_of, used_rows
+from p2pgan.gan.sites._step import PartsTask
 from p2pgan.gan.sites.groups import Groups, SizeTable, _narrow_clusters
 from p2pgan.gan.sites.task import SiteTask
 from p2pgan.gan.tasks import Task
@@ -61,18 +65,7 @@ def site_task(
 ) -> Task:
     """Returns the task that trains the nodes of `data`, which exchange the networks `sent`."""
     step, shards, precision = _step_name(config, sent), data.shards, config.train.precision
-    labels, shape = data.labels * bool(model.classes), (table.shape[0], table.shape[2])
-    groups = [
-        Groups.of(
-            data.images,
-            labels,
-            shard,
-            shape,
-            stream(config.seed, node, "clusters"),
-            _clustering=_narrow_clusters if step == "parts" else None,
-        ).to(device)
-        for node, shard in shards.items()
-    ]
+    groups = [own.to(device) for own in _groups(config, model, data)]
     backbone = None if model.name.startswith(PIXEL) else _backbone(model.name, device)
     if step != "parts":
         return SiteTask(
@@ -94,14 +87,39 @@ def site_task(
         groups=groups,
         shards=[*shards.values()],
         images=data.images,
+        labels=data.labels * bool(model.classes),
         generator=cast(PartsGenerator, layer.module),
         table=table,
         given=data.given,
+        is_relay="D" in sent,
         frozen=Features(backbone),
         loss=loss(config.train.loss),
         rate=adam_of(config.train, model, "G").learning_rate,
         precision=precision,
     )
+
+
+def has_alike_sites(config: RunConfig, model: Model, data: Lessons) -> bool:
+    """Returns whether some sites would form a pool, and so gain from passing their parts round."""
+    sketches = [sketches_of(groups) for groups in _groups(config, model, data)]
+    plan = divided({slot: used_rows(own_GE) for slot, own_GE in enumerate(sketches)})
+    return any((parts_G != slot).any() for slot, parts_G in plan.items())
+
+
+def _groups(config: RunConfig, model: Model, data: Lessons) -> list[Groups]:
+    labels, shape = data.labels * bool(model.classes), (model.sites[0], model.sites[2])
+    clustering = _narrow_clusters if _has_parts(config.model) else None
+    return [
+        Groups.of(
+            data.images,
+            labels,
+            shard,
+            shape,
+            stream(config.seed, node, "clusters"),
+            _clustering=clustering,
+        )
+        for node, shard in data.shards.items()
+    ]
 
 
 def skip_warm_up(model: Model, cohort: Cohort) -> None:

@@ -14,7 +14,7 @@ class PartsGenerator(nn.Module):
     """A generator that consists of one small network (part) for each data owner (site).
 
     For each image it picks a group of similar training images, in proportion to the groups' sizes.
-    The part of that group's site then makes the image.
+    The part that has learned that group then makes the image.
     """
 
     # An export holds the source of this class, so it may use nothing but `math` and PyTorch.
@@ -30,12 +30,18 @@ class PartsGenerator(nn.Module):
         self.widths = [96, 96, 48, 24, 16, 8][:doublings]
         rows = max(1, classes)
         clusters = max(2, min(32, 128 // rows))
-        self.shapes = self.layout(channels) | {"codes": (rows * clusters, self.CODE)}
+        self.shapes = self.layout(channels)
         """The names and shapes of a part's tensors, in the order of its values."""
         self.weights = nn.Parameter(torch.zeros(slots * sum(map(math.prod, self.shapes.values()))))
         """The values of all parts, one part after the other."""
         self.ages = nn.Buffer(torch.zeros(slots))
         """How long each part has trained, in units of 65,536 iterations."""
+        self.editions = nn.Buffer(torch.zeros(slots))
+        """How often each site has written its rows of the tables below, in the same units."""
+        self.routes = nn.Buffer(torch.zeros(rows, slots, clusters))
+        """How many slots after its site's slot the part of each group is, `(K, S, J)`."""
+        self.codes = nn.Buffer(torch.zeros(rows, slots, clusters * self.CODE))
+        """The input that tells a part which group to make."""
         self.sizes = nn.Buffer(torch.zeros(rows, slots, clusters))
         """How many images each group has, `(K, S, J)`."""
 
@@ -70,23 +76,23 @@ class PartsGenerator(nn.Module):
         """Generates images from Gaussian latents `(B, Z)`. With classes, the last K values of a
         latent are a one-hot class, or zeros for any class."""
         noise = latents[:, self.CHOOSERS : self.CHOOSERS + self.NOISE]
-        slots, groups = self.groups(latents)
+        slots, codes = self.groups(latents)
         channels = self.shapes["out0"][0] // 4
         images = noise.new_zeros(noise.shape[0], channels, self.side, self.side)
         for slot, part_P in enumerate(self.weights.view(self.slots, -1)):
             part, is_chosen = self.tensors(part_P), slots == slot
             if torch.compiler.is_compiling():  # a graph cannot branch, so all parts run
-                made = self.decode(part, noise, part["codes"][groups])
+                made = self.decode(part, noise, codes)
                 images = torch.where(is_chosen[:, None, None, None], made, images)
             elif is_chosen.any():
-                made = self.decode(part, noise[is_chosen], part["codes"][groups[is_chosen]])
+                made = self.decode(part, noise[is_chosen], codes[is_chosen])
                 images[is_chosen] = made.to(images.dtype)
         return images
 
     def groups(self, latents: Tensor) -> tuple[Tensor, Tensor]:
         """Picks a group for each latent, whose first values serve as the random numbers.
 
-        Returns the slot of each group's site, and the row of its code in that site's part.
+        Returns the slot of each group's part, and the group's code.
         """
         # An angle is uniform, and stays the same when latents are scaled.
         turns = torch.atan2(latents[:, 0:2], latents[:, 2:4]) / (2 * math.pi) + 0.5
@@ -96,7 +102,9 @@ class PartsGenerator(nn.Module):
             asked = latents[:, -self.classes :]
             labels = torch.where(asked.sum(1) > 0, asked.argmax(1), labels)
         picked = self.pick(sizes[labels], turns[:, 1])
-        return picked // clusters, labels * clusters + picked % clusters
+        groups = labels * sizes.shape[1] + picked
+        slots = (picked // clusters + self.routes.flatten()[groups].long()) % self.slots
+        return slots, self.codes.view(-1, self.CODE)[groups]
 
     def pick(self, weights: Tensor, turns: Tensor) -> Tensor:
         """Samples an index in proportion to `weights` for each uniform number in `turns`."""

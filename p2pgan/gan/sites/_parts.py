@@ -1,9 +1,11 @@
 """Finds each site's part in the flat weights of a `PartsGenerator`, and keeps the newest ones.
 
-A part has a single writer, its site. Averaging would only blur it with its older copies, so of two
-copies the one that has trained for longer wins.
+A part has one writer at a time, the site that holds it. Averaging would only blur it with its older
+copies, so of two copies the one that has trained for longer wins. Likewise, only a site itself
+writes its rows of the tables of groups.
 
-Shape letters: V values of the generator, P values of a part, K classes, S slots, J clusters.
+Shape letters: V values of the generator, P values of a part, K classes, S slots, J clusters,
+C values of the codes of J clusters.
 """
 
 import math
@@ -15,6 +17,7 @@ import torch
 from torch import Tensor
 
 from p2pgan.gan.models import Model, _has_parts
+from p2pgan.gan.sites._generator import PartsGenerator
 
 AGE_UNIT: Final = 2**16
 """The number of iterations that counts as an age of 1. Ages are then as small as weights, and
@@ -24,42 +27,75 @@ _AGE_MAX: Final = 1e4
 _ITERATIONS_MIN: Final = 300
 
 
+def iterations_of(ages: Tensor) -> list[int]:
+    """Returns the iterations that some ages stand for."""
+    return [round(age * AGE_UNIT) for age in ages.clamp(0, _AGE_MAX).tolist()]
+
+
 class Parts(NamedTuple):
-    """Views of a generator's flat weights, by slot."""
+    """Views of a generator's flat weights, by slot. `PartsGenerator` describes them."""
 
     weights_SP: Tensor
     ages_S: Tensor
+    editions_S: Tensor
+    routes_KSJ: Tensor
+    codes_KSC: Tensor
     sizes_KSJ: Tensor
 
     @classmethod
     def of(cls, vector_V: Tensor, shape: tuple[int, ...]) -> "Parts":
         """Splits the flat weights of a generator whose table of group sizes has this `shape`."""
-        slots, table = shape[1], math.prod(shape)
-        weights, ages_S, sizes = torch.split(
-            vector_V, [len(vector_V) - slots - table, slots, table]
+        slots, groups = shape[1], math.prod(shape)
+        counts = [slots, slots, groups, groups * PartsGenerator.CODE, groups]
+        weights, ages_S, editions_S, *tables = vector_V.split(
+            [len(vector_V) - sum(counts), *counts]
         )
-        return cls(weights.view(slots, -1), ages_S, sizes.view(shape))
+        views = [table.view(*shape[:2], -1) for table in tables]
+        return cls(weights.view(slots, -1), ages_S, editions_S, *views)
 
     def iterations(self) -> list[int]:
         """Returns for how many iterations each part has trained."""
-        return [round(age * AGE_UNIT) for age in self.ages_S.clamp(0, _AGE_MAX).tolist()]
+        return iterations_of(self.ages_S)
+
+    def makers(self) -> Tensor:
+        """Returns the slot `(K, S, J)` of the part that makes each group."""
+        slots_S = torch.arange(len(self.ages_S), device=self.ages_S.device)
+        return (slots_S[:, None] + self.routes_KSJ.long()) % len(slots_S)
 
     def one(self, slot: int) -> Tensor:
-        """Returns a copy of one part's weights, age and group sizes, as a flat tensor."""
-        sizes_KJ = self.sizes_KSJ[:, slot]
-        return torch.cat([self.weights_SP[slot], self.ages_S[slot, None], sizes_KJ.flatten()])
+        """Returns a copy of everything in one slot, as a flat tensor."""
+        return torch.cat([view.flatten() for view in self._views(slot)])
 
     def put(self, slot: int, one: Tensor) -> None:
         """Writes a tensor that `one` has returned into a slot."""
-        values, sizes_KJ = self.weights_SP.shape[1], self.sizes_KSJ[:, slot]
-        self.weights_SP[slot], self.ages_S[slot] = one[:values], one[values]
-        sizes_KJ.copy_(one[values + 1 :].view(sizes_KJ.shape))
+        views = self._views(slot)
+        for view, values in zip(views, one.split([view.numel() for view in views]), strict=True):
+            view.copy_(values.view(view.shape))
 
-    def take(self, other: "Parts", slots: Tensor) -> None:
-        """Copies the parts that the mask `slots` selects, with their ages and group sizes."""
-        self.weights_SP[slots] = other.weights_SP[slots]
-        self.ages_S[slots] = other.ages_S[slots]
-        self.sizes_KSJ[:, slots] = other.sizes_KSJ[:, slots]
+    def take_newer(self, other: "Parts") -> None:
+        """Copies the parts and the sites' rows of which `other` has a newer copy."""
+        is_newer_S = other.ages_S > self.ages_S
+        self.weights_SP[is_newer_S] = other.weights_SP[is_newer_S]
+        self.ages_S[is_newer_S] = other.ages_S[is_newer_S]
+        is_newer_S = other.editions_S > self.editions_S
+        self.editions_S[is_newer_S] = other.editions_S[is_newer_S]
+        for own, others in zip(self._tables, other._tables, strict=True):
+            own[:, is_newer_S] = others[:, is_newer_S]
+
+    def reorder(self, order: list[int]) -> None:
+        """Moves what is in the slot `order[n]` to the slot `n`, without changing any image."""
+        places_S = torch.tensor(order).argsort()
+        self.routes_KSJ.copy_((places_S[self.makers()] - places_S[:, None]) % len(order))
+        for slot, one in enumerate([self.one(slot) for slot in order]):
+            self.put(slot, one)
+
+    @property
+    def _tables(self) -> tuple[Tensor, ...]:
+        return self.routes_KSJ, self.codes_KSC, self.sizes_KSJ
+
+    def _views(self, slot: int) -> list[Tensor]:
+        rows = [table[:, slot] for table in self._tables]
+        return [self.weights_SP[slot], self.ages_S[slot], self.editions_S[slot], *rows]
 
 
 def shortness(model: Model, vector_V: Tensor, sites: int = 1) -> str:
@@ -70,14 +106,12 @@ def shortness(model: Model, vector_V: Tensor, sites: int = 1) -> str:
     if not _has_parts(model.name):
         return ""
     parts = Parts.of(vector_V, model.sites)
-    pairs = zip(parts.iterations(), parts.sizes_KSJ.sum((0, 2)).tolist(), strict=True)
-    ages = [iterations for iterations, size in pairs if size > 0]
-    if 0 < len(ages) < sites:
+    if 0 < (present := int((parts.sizes_KSJ.sum((0, 2)) > 0).sum())) < sites:
         return (
-            f"this generator makes the images of only {len(ages)} of the {sites} sites, because it "
+            f"this generator makes the images of only {present} of the {sites} sites, because it "
             "was saved before the other parts had arrived; use a finished run's last checkpoint"
         )
-    least = min(ages, default=0)
+    least = min(iterations_of(parts.ages_S[parts.makers()[parts.sizes_KSJ > 0]]), default=0)
     if least >= _ITERATIONS_MIN:
         return ""
     return (
@@ -97,7 +131,6 @@ def keeping_newest(
     newest_V = own_V.clone()
     newest = Parts.of(newest_V, shape)
     for vector_V in arrivals:
-        arrived = Parts.of(vector_V.to(own_V), shape)
-        newest.take(arrived, arrived.ages_S > newest.ages_S)
+        newest.take_newer(Parts.of(vector_V.to(own_V), shape))
     yield
     own_V.copy_(newest_V)

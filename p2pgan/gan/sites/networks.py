@@ -182,10 +182,12 @@ class SiteDiscriminator(nn.Module):
 class _LightDiscriminator(nn.Module):
     """The discriminator of the `parts-` models: heads on two stages of the frozen network."""
 
-    def __init__(self, views: int) -> None:
+    def __init__(self, views: int, parcel: nn.Module | None = None) -> None:
         super().__init__()
         of_view = [[64, _WIDTH, _WIDTH], [128, _WIDTH]]
         self.heads = nn.ModuleList(_Head(widths) for widths in of_view * views)
+        self.parcel = parcel
+        """What travels with the heads when neighbors swap them."""
 
     def forward(self, features: Sequence[Tensor], code: Tensor) -> list[Tensor]:
         """Returns the logits `(B, patches)` of each head."""

@@ -211,11 +211,10 @@ def _without_order(model: Model, vector_P: Tensor) -> Tensor:
     """
     slots, sorted_P = model.sites[1], vector_P.clone()
     if _has_parts(model.name):
-        weights_SP, ages_S, sizes_KSJ = Parts.of(sorted_P, model.sites)
-        order = sorted(range(slots), key=lambda slot: digest_of(weights_SP[slot]))
-        weights_SP.copy_(weights_SP[order])
-        sizes_KSJ.copy_(sizes_KSJ[:, order])
-        ages_S.zero_()
+        parts = Parts.of(sorted_P, model.sites)
+        parts.reorder(sorted(range(slots), key=lambda slot: digest_of(parts.weights_SP[slot])))
+        parts.ages_S.zero_()
+        parts.editions_S.zero_()
         return sorted_P
     rows = optional.mixture.MixtureGenerator.rows_of(model.classes, slots)
     table = sorted_P[model.generator.parameters :].view(slots, rows, -1)

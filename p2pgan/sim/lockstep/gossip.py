@@ -338,8 +338,8 @@ class Lockstep(Simulation):
         model = self.experiment.model
         if not _has_parts(model.name):
             return False
-        ages = {tuple(Parts.of(own, model.sites).iterations()) for own in self.cohort.vectors["G"]}
-        return len(ages) == 1
+        copies = [Parts.of(own, model.sites) for own in self.cohort.vectors["G"]]
+        return len({(*one.iterations(), *one.editions_S.tolist()) for one in copies}) == 1
 
     def _rehearsed(self, rounds: Callable[[Draw, Neighbors, np.random.Generator], int]) -> int:
         neighbors = self.experiment.overlay.neighbor_indices()

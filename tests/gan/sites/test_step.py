@@ -9,7 +9,7 @@ import p2pgan
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import calls_on
-from p2pgan.gan.sites import _step
+from p2pgan.gan.sites import _site, _step
 from p2pgan.gan.sites._parts import Parts
 from p2pgan.run.defaults import best_settings, with_settings
 from p2pgan.run.prepare import prepare
@@ -41,7 +41,7 @@ def warm(sites):
 
 @pytest.fixture
 def no_warm_up(monkeypatch):
-    monkeypatch.setattr(_step, "WARM_UP", 0)
+    monkeypatch.setattr(_site, "WARM_UP", 0)
 
 
 def simulate(sites, **settings):
@@ -126,7 +126,7 @@ def test_the_step_has_its_losses(sites):
     cohort = plan.cohort(plan.nodes[:1], threads=1)
     losses = [cohort.train(1) for _ in range(2)]
     found = [float(loss[0]) for one in losses for loss in (one.d, one.g)]
-    assert found == pytest.approx([4.2567, 338.71, 1.5478, 278.95], rel=2e-3)
+    assert found == pytest.approx([4.0525, 346.06, 1.5382, 268.94], rel=2e-3)
 
 
 @pytest.mark.usefixtures("no_warm_up")
@@ -138,7 +138,7 @@ def test_two_cores_take_the_step_of_one(sites):
 
 
 def test_a_resumed_run_equals_an_uninterrupted_one(sites, tmp_path, monkeypatch):
-    monkeypatch.setattr(_step, "WARM_UP", 3)
+    monkeypatch.setattr(_site, "WARM_UP", 3)
     whole = simulate(sites, iterations=8, exchange_every=2)
     simulate(sites, iterations=6, exchange_every=2, out=tmp_path / "run")
     resumed = p2pgan.simulate(resume=tmp_path / "run", iterations=8, progress=False)
@@ -147,8 +147,8 @@ def test_a_resumed_run_equals_an_uninterrupted_one(sites, tmp_path, monkeypatch)
 
 
 def test_a_run_from_a_checkpoint_goes_on_with_the_fade_of_the_pairs(sites, warm, monkeypatch):
-    monkeypatch.setattr(_step, "WARM_UP", 8)
-    monkeypatch.setattr(_step, "_PAIRED_PASSES", 4)
+    monkeypatch.setattr(_site, "WARM_UP", 8)
+    monkeypatch.setattr(_site, "_PAIRED_PASSES", 4)
     plan = plan_of(sites, start_from=str(Run.open(warm.path).directory.checkpoint("0")))
     cohort = plan.cohort(plan.nodes, threads=1)
     assert [site.paired(3) for site in cohort.task._sites] == [3, 3]

@@ -1,0 +1,206 @@
+"""What one site keeps between the rounds of a `parts-` model: its groups and the part it holds.
+
+Shape letters: G groups of all classes, P values of a part, K classes, S slots, J clusters.
+"""
+
+import math
+from collections.abc import Callable, Sequence
+from concurrent.futures import Future
+from functools import partial
+from typing import Final, Protocol, TypeVar
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from p2pgan.gan.sites._generator import PartsGenerator
+from p2pgan.gan.sites._parts import AGE_UNIT, Parts
+from p2pgan.gan.sites._relay import Handed, Relay
+from p2pgan.gan.sites._shampoo import RmsProp, Shampoo
+from p2pgan.gan.sites._sketches import SKETCH, codes_of, latent_axes, sketches_of
+from p2pgan.gan.sites.groups import _AT_ONCE, _SIZE_UNIT, Groups
+from p2pgan.pixels import to_float
+
+WARM_UP: Final = 64
+"""The number of warm-up iterations."""
+
+_PAIRED_PASSES: Final = 80
+"""The passes over a site's images after which none is paired."""
+
+_MEAN_DECAY, _MEAN_EVERY = 0.995, 4
+"""The decay per iteration of the running mean, and the iterations between its updates."""
+
+_SAME_SKETCH: Final = 0.01
+"""The distance below which two codes are taken for those of the same group."""
+
+_T = TypeVar("_T")
+
+
+class Beside(Protocol):
+    def __call__(self, work: Callable[[], _T], /) -> Future[_T]:
+        """Starts `work` on other cores if there are any, and otherwise does it at once."""
+
+
+class Site:
+    """One site's groups, the weights that it trains, their optimizers and their running mean."""
+
+    STATE = (
+        "held",
+        "makers_G",
+        "iterations",
+        "steps",
+        "weights_P",
+        "mean_P",
+        "optimizers",
+        "relay",
+    )
+
+    def __init__(
+        self,
+        generator: PartsGenerator,
+        slot: int,
+        groups: Groups,
+        shard: np.ndarray,
+        *,
+        is_relay: bool,
+    ) -> None:
+        self.slot, self.groups, self.shard = slot, groups, shard
+        self.codes, self.latent_axes = codes_of(groups), latent_axes(groups)
+        self.relay = Relay(slot, generator.slots, sketches_of(groups)) if is_relay else None
+        self.held, self.iterations = slot, 0
+        """The slot of the part that the site trains now, and the age of that part."""
+        self.makers_G = torch.full_like(self.codes[:, 0], slot, dtype=torch.long)
+        """The slot of the part that makes each of the site's groups."""
+        values = len(generator.weights) // generator.slots
+        self.weights_P, self.mean_P = groups.sizes_KJ.new_zeros(2, values)
+        views = generator.tensors(self.weights_P)
+        self.tensors = {name: one.detach().requires_grad_() for name, one in views.items()}
+        self.optimizers = [
+            RmsProp(tensor) if name.endswith(".bias") else Shampoo(tensor)
+            for name, tensor in self.tensors.items()
+        ]
+        self.steps = 0
+        """The optimizers' steps, which are fewer than `iterations` if the part was taken over."""
+        self.whitening: list[tuple[Tensor, Tensor]] = []
+        self._is_used_G = groups.sizes_KJ.flatten() > 0
+        self._groups_of_shard = np.zeros(0, int)
+
+    def begin(self, parts: Parts, given: Parts | None) -> None:
+        """Chooses the weights that the site goes on with, when its process starts.
+
+        `parts` is the node's generator, and `given` that of the checkpoint which the run starts
+        from. After a crash, the shared copy of a part may have trained for longer than the site's.
+        """
+        age = parts.iterations()[self.held]
+        if age > self.iterations:
+            if not self.steps:
+                self._keep_makers(parts)
+            self._go_on(parts.weights_SP[self.held], age)
+        elif not self.steps and given is not None:
+            self._inherit(parts, given)
+        elif not self.steps:
+            self._go_on(parts.weights_SP[self.slot], 0)
+
+    def _inherit(self, parts: Parts, given: Parts) -> None:
+        """Starts from the part of the earlier run's site that has the most similar groups.
+
+        Unless that part has learned exactly these groups, the warm-up and the pairs begin anew.
+        """
+        gaps = [self._gap(given, slot) for slot in range(len(given.ages_S))]
+        best = min(range(len(gaps)), key=lambda slot: (gaps[slot], slot != self.slot))
+        is_learned = gaps[best] == 0 and not given.routes_KSJ[:, best].any()
+        if best == self.slot and len(gaps) == len(parts.ages_S) and self._keep_makers(given):
+            is_learned = True
+            for slot in self.makers_G.unique().tolist():  # until their holders send newer ones
+                parts.weights_SP[slot] = given.weights_SP[slot]
+        self._go_on(given.weights_SP[best], given.iterations()[best] if is_learned else 0)
+
+    def _gap(self, parts: Parts, slot: int) -> float:
+        """Returns how much the site's groups differ from those in a slot; 0 if they are equal."""
+        sizes_G = parts.sizes_KSJ[:, slot].flatten().to(self.codes)
+        if not (sizes_G > 0).any():
+            return math.inf
+        others = parts.codes_KSC[:, slot].reshape(self.codes.shape).to(self.codes)[sizes_G > 0]
+        offsets = self.codes[self._is_used_G, None, :SKETCH] - others[:, :SKETCH]
+        gap = float(offsets.norm(dim=2).amin(1).mean())
+        miscount = float((sizes_G * _SIZE_UNIT - self.groups.sizes_KJ.flatten()).abs().sum())
+        return 0 if gap < _SAME_SKETCH and miscount < 1 else gap + _SAME_SKETCH
+
+    def _keep_makers(self, parts: Parts) -> bool:
+        """Leaves the groups with the parts that make them in `parts`, if the relay can go on."""
+        if self.relay is None or self._gap(parts, self.slot):
+            return False
+        self.makers_G.copy_(parts.makers()[:, self.slot].flatten())
+        return True
+
+    def _go_on(self, part_P: Tensor, iterations: int) -> None:
+        self.iterations = iterations
+        self.weights_P.copy_(part_P)
+        self.mean_P.copy_(part_P)
+
+    def handed(self) -> Handed:
+        """Returns the part that the site holds."""
+        return Handed(self.held, self.weights_P, self.mean_P, self.iterations)
+
+    def take(self, part: Handed | None) -> None:
+        """Takes over `part` if there is one, and gives the held part the groups meant for it."""
+        assert self.relay is not None
+        if part is not None:
+            self.held, self.iterations = part.slot, part.iterations
+            self.weights_P.copy_(part.weights_P)
+            self.mean_P.copy_(part.mean_P)
+        if (plan_G := self.relay.plan()) is not None:
+            is_stray_G = ~self.relay.pool()[self.makers_G]  # left from a run with other pools
+            self.makers_G[(plan_G == self.held) | is_stray_G] = self.held
+
+    def publish(self, parts: Parts) -> None:
+        """Writes the held part's running mean, and the site's routes and codes, into `parts`."""
+        parts.weights_SP[self.held] = self.mean_P
+        parts.ages_S[self.held] = self.iterations / AGE_UNIT
+        parts.editions_S[self.slot] += 1 / AGE_UNIT
+        routes_G = (self.makers_G - self.slot) % len(parts.ages_S)
+        parts.routes_KSJ[:, self.slot] = routes_G.view(self.groups.sizes_KJ.shape)
+        parts.codes_KSC[:, self.slot] = self.codes.view(len(parts.codes_KSC), -1)
+
+    def images_of_part(self, images: np.ndarray, labels: np.ndarray) -> np.ndarray | None:
+        """Returns the indices of the images that the held part learns, or `None` for all."""
+        is_held_G = self.makers_G == self.held
+        if is_held_G[self._is_used_G].all():
+            return None
+        if not len(self._groups_of_shard):
+            batches = np.split(self.shard, range(_AT_ONCE, len(self.shard), _AT_ONCE))
+            found = [self._groups_of(images[some], labels[some]) for some in batches]
+            self._groups_of_shard = torch.cat(found).cpu().numpy()
+        places: np.ndarray = self.shard[is_held_G.cpu().numpy()[self._groups_of_shard]]
+        return places if len(places) else None
+
+    def _groups_of(self, images: np.ndarray, labels: np.ndarray) -> Tensor:
+        labels_B = torch.from_numpy(labels).to(self.makers_G)
+        real = torch.from_numpy(to_float(images)).to(self.codes)
+        return labels_B * self.groups.sizes_KJ.shape[1] + self.groups.locate(real, labels_B)[0]
+
+    @property
+    def is_warming_up(self) -> bool:
+        return self.iterations < WARM_UP
+
+    def paired(self, batch: int) -> int:
+        """Returns how many images of the next batch the part must reproduce."""
+        passes = max(0, self.iterations - WARM_UP) * batch / len(self.shard)
+        return max(0, math.ceil(batch * (1 - passes / _PAIRED_PASSES)))
+
+    @torch.no_grad()
+    def descend(self, gradients: Sequence[Tensor], rate: float, beside: Beside) -> None:
+        """Takes one optimizer step, and updates the running mean when that is due."""
+        self.iterations, self.steps = self.iterations + 1, self.steps + 1
+        pairs = [*zip(self.optimizers, gradients, strict=True)]
+
+        def step(some: slice) -> None:
+            for optimizer, gradient in pairs[some]:
+                optimizer.step(gradient, rate, self.steps)
+
+        dense = beside(partial(step, slice(0, 4)))  # about half of the arithmetic
+        step(slice(4, None))
+        dense.result()
+        if self.iterations % _MEAN_EVERY == 0:
+            decay = min(_MEAN_DECAY, self.iterations / (self.iterations + 9))
+            self.mean_P.lerp_(self.weights_P, 1 - decay**_MEAN_EVERY)

@@ -1,0 +1,200 @@
+"""In the relay, alike sites pass their parts round, and every part keeps exactly one holder."""
+
+import runpy
+
+import numpy as np
+import pytest
+import torch
+
+import p2pgan
+from p2pgan.gan.sites import _site
+from p2pgan.gan.sites._generator import PartsGenerator
+from p2pgan.gan.sites._parcel import Carried
+from p2pgan.gan.sites._parts import AGE_UNIT, Parts
+from p2pgan.gan.sites._relay import Handed, Relay
+from p2pgan.gan.sites._sketches import SKETCH
+from p2pgan.run.results.saved import Run
+from tests.sites import write_shaded
+
+SLOTS, GROUPS = 5, 6
+ALIKE = (0, 2, 3)
+SMALL = {
+    "size": 8,
+    "batch_size": 2,
+    "progress": False,
+    "engine": {"threads": 1},
+    "score": {"scorer": "random", "samples": 32, "times": 1},
+}
+
+
+class Holder:
+    """A site without networks. Its heads hold its slot, and a part's weights the part's slot."""
+
+    def __init__(self, slot):
+        kinds = torch.arange(GROUPS) % 3 + (0 if slot in ALIKE else 3 * slot)
+        self.relay = Relay(slot, SLOTS, 4 * torch.eye(SKETCH)[kinds])
+        self.part = Handed(slot, torch.full((2,), float(slot)), torch.full((2,), float(slot)), 0)
+        sizes = [1, 4, 1, 3 * SLOTS, SLOTS * GROUPS * SKETCH]
+        self.vector = torch.zeros(sum(sizes))
+        self.carried = Carried.of(self.vector.split(sizes))
+        self.vector[0] = slot
+
+
+def play(holders, parts, swaps, copies=()):
+    """Plays a round. In a pair of `copies`, only the first holder gets the other's vector."""
+    for holder in holders:
+        holder.part = holder.part._replace(iterations=holder.part.iterations + 1)
+        parts.ages_S[holder.part.slot] = holder.part.iterations / AGE_UNIT
+        holder.relay.pack(holder.carried, holder.part)
+    sent = [holder.vector.clone() for holder in holders]
+    for receiver, sender in [*swaps, *(pair[::-1] for pair in swaps), *copies]:
+        holders[receiver].vector.copy_(sent[sender])
+    for holder in holders:
+        if part := holder.relay.unpack(holder.carried, holder.part.slot, parts):
+            holder.part = part._replace(
+                weights_P=part.weights_P.clone(), mean_P=part.mean_P.clone()
+            )
+
+
+def new_parts():
+    tables = SLOTS * GROUPS * (PartsGenerator.CODE + 2)
+    parts = Parts.of(torch.zeros(4 * SLOTS + tables), (1, SLOTS, GROUPS))
+    parts.weights_SP.copy_(torch.arange(SLOTS)[:, None])
+    return parts
+
+
+def random_pairs(rng):
+    return rng.permutation(SLOTS)[: 2 * rng.integers(3)].reshape(-1, 2).tolist()
+
+
+@pytest.fixture
+def acquainted():
+    holders, parts = [*map(Holder, range(SLOTS))], new_parts()
+    for pair in [(0, 1), (1, 2), (2, 3), (3, 4), (3, 2), (2, 1), (1, 0)]:
+        play(holders, parts, [pair])
+    assert all(holder.relay.plan() is not None for holder in holders)
+    return holders, parts
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_parts_visit_all_sites_of_their_pool_and_no_other(seed):
+    rng, holders, parts = np.random.default_rng(seed), [*map(Holder, range(SLOTS))], new_parts()
+    visits = set()
+    for round_ in range(1, 201):
+        play(holders, parts, random_pairs(rng))
+        assert sorted(holder.part.slot for holder in holders) == [*range(SLOTS)]
+        for slot, holder in enumerate(holders):
+            visits.add((slot, holder.part.slot))
+            assert holder.vector[0] == holder.part.weights_P[0] == holder.part.slot
+            assert holder.part.iterations == round_
+    assert visits == {(1, 1), (4, 4), *((site, part) for site in ALIKE for part in ALIKE)}
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_a_part_that_a_broken_swap_has_lost_finds_a_holder_again(acquainted, seed):
+    rng, (holders, parts) = np.random.default_rng(seed), acquainted
+    play(holders, parts, [], copies=[rng.permutation(ALIKE)[:2].tolist()])
+    assert len({holder.part.slot for holder in holders}) == SLOTS - 1
+    for _ in range(100):
+        play(holders, parts, random_pairs(rng))
+    assert sorted(holder.part.slot for holder in holders) == [*range(SLOTS)]
+    assert all(holder.part.weights_P[0] == holder.part.slot for holder in holders)
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_a_forged_parcel_changes_neither_a_known_plan_nor_the_pool(acquainted, seed):
+    (holder, *_), parts = acquainted
+    plan, rng = holder.relay.plan().clone(), torch.Generator().manual_seed(seed)
+    holder.relay.pack(holder.carried, holder.part)
+    holder.vector.normal_(0, 10.0 ** (seed - 5), generator=rng)
+    if seed % 2:
+        holder.carried.pool_S.copy_(holder.relay.pool())
+    part = holder.relay.unpack(holder.carried, holder.part.slot, parts)
+    assert part is None or (part.slot in ALIKE and part.iterations >= 0)
+    assert torch.equal(holder.relay.plan(), plan)
+
+
+@pytest.fixture(scope="module")
+def alike(tmp_path_factory, pretrained):
+    root = tmp_path_factory.mktemp("alike")
+    for site, count in ("a", 24), ("b", 25):
+        for shade in "dark", "light":
+            write_shaded(root / site, shade, count, side=8)
+    return root
+
+
+@pytest.fixture(scope="module")
+def relayed(alike):
+    with pytest.warns(UserWarning, match="too short"):
+        return p2pgan.train(alike / "a", alike / "b", iterations=40, exchange_every=4, **SMALL)
+
+
+def parts_of(run):
+    saved = Run.open(run.path)
+    return [Parts.of(saved.checkpoint(n).generator, saved.model.sites) for n in saved.saved_nodes]
+
+
+def makers_by_class(parts):
+    pairs = zip(parts.makers(), parts.sizes_KSJ, strict=True)
+    return sorted(makers[sizes > 0].unique().tolist() for makers, sizes in pairs)
+
+
+def test_train_gives_each_part_one_kind_of_alike_sites(relayed):
+    assert relayed.settings["algorithm"] == "gossip-swap"
+    for parts in parts_of(relayed):
+        assert makers_by_class(parts) == [[0], [1]]
+        assert parts.iterations() == [40, 40]
+    assert relayed.sample(20, label="dark").mean((1, 2, 3)).max() < -0.3
+    assert relayed.sample(20, label="light").mean((1, 2, 3)).min() > 0.3
+
+
+@pytest.mark.filterwarnings("ignore:the training was too short")
+def test_no_discriminator_leaves_unlike_sites_or_a_chosen_algorithm(alike, tmp_path):
+    unlike = [write_shaded(tmp_path / shade, shade, 48, side=8) for shade in ("dark", "light")]
+    for sites, given in (unlike, {}), ([*alike.iterdir()], {"algorithm": "gossip-sites"}):
+        run = p2pgan.train(*sites, iterations=1, **SMALL, **given)
+        assert run.settings["algorithm"] == "gossip-sites"
+
+
+def test_an_export_keeps_each_group_with_its_part(relayed, tmp_path):
+    path = tmp_path / "generator.safetensors"
+    relayed.export(path)
+    latents, labels = torch.linspace(-9, 9, 40 * 68).sin().view(40, 68), torch.arange(40) % 2
+    made = runpy.run_path(path.with_suffix(".py"))["generator"](latents, labels)
+    assert ((made.mean((1, 2, 3)) > 0) == labels.bool()).all()
+
+
+def relay(sites, **settings):
+    return p2pgan.simulate(dataset=f"sites:{sites}", algorithm="gossip-swap", **SMALL, **settings)
+
+
+def test_a_resumed_relay_equals_an_uninterrupted_one(alike, tmp_path, monkeypatch):
+    monkeypatch.setattr(_site, "WARM_UP", 5)
+    whole = relay(alike, iterations=10, exchange_every=2)
+    relay(alike, iterations=6, exchange_every=2, out=tmp_path / "run")
+    resumed = p2pgan.simulate(resume=tmp_path / "run", iterations=10, progress=False)
+    for one, other in zip(parts_of(whole), parts_of(resumed), strict=True):
+        assert all(map(torch.equal, one, other))
+
+
+def test_a_relay_goes_on_from_a_checkpoint(alike, relayed):
+    checkpoint = str(Run.open(relayed.path).directory.checkpoint("0"))
+    parts, _ = parts_of(relay(alike, iterations=1, start_from=checkpoint))
+    assert parts.iterations() == [41, 41]
+    assert makers_by_class(parts) == [[0], [1]]
+
+
+def test_sites_of_unequal_speed_on_a_ring_end_with_one_generator(tmp_path, pretrained):
+    for site in range(4):
+        for shade in "dark", "light":
+            write_shaded(tmp_path / f"site{site}", shade, 20 + site, side=8)
+    timing = {"clock": "virtual", "virtual": {"speeds": "lognormal:0.5"}}
+    first, *others = parts_of(
+        relay(tmp_path, overlay="ring", iterations=24, exchange_every=2, **timing)
+    )
+    assert sum(first.iterations()) == 4 * 24
+    assert first.routes_KSJ.any()
+    for parts in others:
+        assert parts.iterations() == first.iterations()
+        assert torch.equal(parts.routes_KSJ, first.routes_KSJ)
+        torch.testing.assert_close(parts.weights_SP, first.weights_SP, atol=0.06, rtol=0)
