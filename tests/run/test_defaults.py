@@ -95,7 +95,8 @@ def test_the_model_fits_the_usual_image(tmp_path, size, color, model, site_model
     expected = with_parts if site_model.startswith("projected-") else site_model
     assert best(dataset=f"sites:{tmp_path}")["model"] == expected
     assert best("one node", data=str(scans), algorithm="gossip-sites")["model"] == site_model
-    assert best(dataset=f"sites:{tmp_path}", algorithm="gossip-swap")["model"] == model
+    assert best(dataset=f"sites:{tmp_path}", algorithm="gossip-swap")["model"] == expected
+    assert best(dataset=f"sites:{tmp_path}", algorithm="gossip-swap", revision=4)["model"] == model
     assert "model" not in best(data=str(scans), model="cnn-celeba")
 
 

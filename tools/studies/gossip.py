@@ -5,15 +5,17 @@
 
 The first argument is a folder or a zip file with a folder of images for each class. A fifth of the
 images go to no site, and judge the samples. `unlike:N` deals the classes out to N sites, and
-`alike:N:M` gives each of N sites M images of all classes. Labels are not used for training.
+`alike:N:M` gives each of N sites M images of all classes. Labels are used only with `--labels`.
 
 Each way of training is `p2pgan train` with its defaults, on one core unless `--cores` says more.
-All ways get the same number of iterations or minutes in total. OUT receives the sites, the runs,
-the samples, and a picture for each run with a row of samples for each class.
+All ways get the same number of iterations or minutes in total. With several lengths, each run is
+judged at every one and then continued. OUT receives the sites, the runs, the samples, and a picture
+for each run with a row of samples for each class.
 """
 
 import argparse
 import io
+import itertools
 import json
 import os
 import statistics
@@ -93,19 +95,22 @@ def as_picture(pixels: np.ndarray) -> Image.Image:
     return Image.fromarray(pixels[0] if len(pixels) == 1 else pixels.transpose(1, 2, 0))
 
 
-def write_sites(training: Images, shards: list[np.ndarray], out: Path) -> list[Path]:
+def write_sites(
+    training: Images, shards: list[np.ndarray], out: Path, *, has_labels: bool = False
+) -> list[Path]:
     folders = [out / f"site{number}" for number in range(len(shards))]
     for folder, shard in zip(folders, shards, strict=True):
-        folder.mkdir(parents=True)
         for place in shard:
-            as_picture(training.pixels[place]).save(folder / f"{place}.png")
+            inner = folder / f"class{training.labels[place]}" if has_labels else folder
+            inner.mkdir(parents=True, exist_ok=True)
+            as_picture(training.pixels[place]).save(inner / f"{place}.png")
     return folders
 
 
 def runs_of(
-    way: str, folders: list[Path], out: Path, options: argparse.Namespace, seed: int
+    way: str, folders: list[Path], out: Path, options: argparse.Namespace, seed: int, stage: int
 ) -> Iterator[p2pgan.Run]:
-    """Trains in one of the `WAYS`, and yields each run: one, or one for each site."""
+    """Trains in one of the `WAYS` up to a `stage`, and yields its run, or each site's run."""
     settings = [{"seed": seed, "engine": {"threads": options.cores}}]
     for text in options.set:
         key, _, value = text.partition("=")
@@ -116,9 +121,13 @@ def runs_of(
     groups = [[folder] for folder in folders] if way == "apart" else [folders]
     for number, group in enumerate(groups):
         if options.iterations:
-            length = {"iterations": options.iterations * (len(folders) if way == "together" else 1)}
+            sites = len(folders) if way == "together" else 1
+            length = {"iterations": options.iterations[stage] * sites}
         else:
-            length = {"minutes": options.minutes / len(groups)}
+            length = {"minutes": np.diff([0, *options.minutes])[stage].item() / len(groups)}
+        if stage:
+            yield p2pgan.train(resume=out / str(number), progress=False, **length)
+            continue
         # Sites that train apart would not start from the same weights.
         given = merge(*settings, length, {"seed": seed + 1000 * number})
         yield p2pgan.train(*group, out=out / str(number), progress=False, **given)
@@ -145,10 +154,11 @@ def parsed() -> argparse.Namespace:
     parser.add_argument("out", type=Path)
     parser.add_argument("--sites", default="unlike:3")
     length = parser.add_mutually_exclusive_group()
-    length.add_argument("--iterations", type=int, help="of each site")
-    length.add_argument("--minutes", type=float, default=6.8, help="of all sites together")
+    length.add_argument("--iterations", type=int, nargs="+", help="of each site")
+    length.add_argument("--minutes", type=float, nargs="+", default=[6.8], help="of all sites")
     parser.add_argument("--ways", nargs="+", choices=WAYS, default=WAYS)
     parser.add_argument("--seeds", default="1", help="such as 1,2,3")
+    parser.add_argument("--labels", action="store_true", help="for `p2pgan score --utility`")
     parser.add_argument("--side", type=int, default=64)
     parser.add_argument("--cores", type=int, default=1)
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE")
@@ -165,15 +175,17 @@ def main() -> None:
     )  # the table shows the iterations
     training, judging = read(options.classes, options.side)
     shards = shards_of(training.labels, options.sites)
-    folders, judge = write_sites(training, shards, options.out / "sites"), Judge(*judging)
+    folders = write_sites(training, shards, options.out / "sites", has_labels=options.labels)
+    judge, stages = Judge(*judging), range(len(options.iterations or options.minutes))
     held = training.pixels[np.sort(np.concatenate(shards))]
     print("way       seed  iterations  distance  kinds  copies  seconds  Mbit/s", flush=True)
-    distances = defaultdict(list)
+    distances, spent_s = defaultdict(list), defaultdict(float)
     for seed in map(int, options.seeds.split(",")):
-        for way in options.ways:
+        for way, stage in itertools.product(options.ways, stages):
             start_s, place = processor_seconds(), options.out / f"{way}-{seed}"
-            runs = [*runs_of(way, folders, place, options, seed)]
-            seconds = processor_seconds() - start_s
+            runs = [*runs_of(way, folders, place, options, seed, stage)]
+            spent_s[place] += processor_seconds() - start_s
+            seconds = spent_s[place]
             sizes = [*map(len, shards)] if way == "apart" else [1]
             counts = np.ceil(np.multiply(sizes, IMAGES / sum(sizes))).astype(int).tolist()
             made = torch.cat([run.sample(n) for run, n in zip(runs, counts, strict=True)])
@@ -182,7 +194,8 @@ def main() -> None:
             verdict, summary = judge(samples), runs[0].summary
             np.save(place / "samples.npy", samples)
             draw(samples, verdict.labels, judging, place.with_suffix(".png"))
-            distances[way].append(verdict.distance)
+            if stage == stages[-1]:
+                distances[way].append(verdict.distance)
             # All sites' bytes over all sites' seconds is the rate of a site that has its own core.
             rate = 8e-6 * summary["traffic"]["bytes_total"] / seconds
             copies = closeness(samples, held, judging.pixels)

@@ -4,16 +4,16 @@ Shape letters: G groups of all classes, P values of a part, K classes, S slots, 
 """
 
 import math
-from collections.abc import Callable, Sequence
-from concurrent.futures import Future
+from collections.abc import Sequence
 from functools import partial
-from typing import Final, Protocol, TypeVar
+from typing import Final
 
 import numpy as np
 import torch
 from torch import Tensor
 
 from p2pgan.gan.sites._generator import PartsGenerator
+from p2pgan.gan.sites._lanes import Lanes
 from p2pgan.gan.sites._parts import AGE_UNIT, Parts
 from p2pgan.gan.sites._relay import Handed, Relay
 from p2pgan.gan.sites._shampoo import RmsProp, Shampoo
@@ -32,13 +32,6 @@ _MEAN_DECAY, _MEAN_EVERY = 0.995, 4
 
 _SAME_SKETCH: Final = 0.01
 """The distance below which two codes are taken for those of the same group."""
-
-_T = TypeVar("_T")
-
-
-class Beside(Protocol):
-    def __call__(self, work: Callable[[], _T], /) -> Future[_T]:
-        """Starts `work` on other cores if there are any, and otherwise does it at once."""
 
 
 class Site:
@@ -188,19 +181,19 @@ class Site:
         passes = max(0, self.iterations - WARM_UP) * batch / len(self.shard)
         return max(0, math.ceil(batch * (1 - passes / _PAIRED_PASSES)))
 
-    @torch.no_grad()
-    def descend(self, gradients: Sequence[Tensor], rate: float, beside: Beside) -> None:
-        """Takes one optimizer step, and updates the running mean when that is due."""
-        self.iterations, self.steps = self.iterations + 1, self.steps + 1
-        pairs = [*zip(self.optimizers, gradients, strict=True)]
+    def descend(self, gradients: Sequence[Sequence[Tensor]], rate: float, lanes: Lanes) -> None:
+        """Takes an optimizer step with each of the `gradients`, and updates the running mean."""
 
+        @torch.no_grad()
         def step(some: slice) -> None:
-            for optimizer, gradient in pairs[some]:
-                optimizer.step(gradient, rate, self.steps)
+            for number, of_step in enumerate(gradients, self.steps + 1):
+                for optimizer, gradient in zip(self.optimizers[some], of_step[some], strict=True):
+                    optimizer.step(gradient, rate, number)
 
-        dense = beside(partial(step, slice(0, 4)))  # about half of the arithmetic
-        step(slice(4, None))
-        dense.result()
-        if self.iterations % _MEAN_EVERY == 0:
-            decay = min(_MEAN_DECAY, self.iterations / (self.iterations + 9))
-            self.mean_P.lerp_(self.weights_P, 1 - decay**_MEAN_EVERY)
+        # The dense layers have about half of the arithmetic.
+        lanes.run([partial(step, slice(4)), partial(step, slice(4, None))])
+        for _ in gradients:
+            self.iterations, self.steps = self.iterations + 1, self.steps + 1
+            if self.iterations % _MEAN_EVERY == 0:
+                decay = min(_MEAN_DECAY, self.iterations / (self.iterations + 9))
+                self.mean_P.lerp_(self.weights_P, 1 - decay**_MEAN_EVERY)

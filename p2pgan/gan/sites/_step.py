@@ -10,12 +10,10 @@ The weights that a site trains stay in its `Site`. The shared generator holds th
 Shape letters: B batch, C H W image, A axes of a cluster, Z latent.
 """
 
-from collections.abc import Callable, Iterator, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import contextmanager
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 import numpy as np
 import torch
@@ -29,9 +27,10 @@ from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.sites._distances import energy_distance, relative_errors, roughness_distance, total
 from p2pgan.gan.sites._features import Features, augmented, fitted_whitening
 from p2pgan.gan.sites._generator import PartsGenerator
+from p2pgan.gan.sites._lanes import Lanes, lanes_on
 from p2pgan.gan.sites._parcel import Carried
 from p2pgan.gan.sites._parts import Parts
-from p2pgan.gan.sites._site import Beside, Site
+from p2pgan.gan.sites._site import Site
 from p2pgan.gan.sites.groups import Groups, SizeTable
 from p2pgan.gan.tasks import Losses
 from p2pgan.gan.training_step import Batch, Block, Feed
@@ -51,7 +50,24 @@ _WARM_UP_WEIGHT: Final = 20.0
 _PLACE_SHARE: Final = 0.95
 """The correlation between a latent and the coordinates of its paired image in their cluster."""
 
-_T = TypeVar("_T")
+
+class _Drawn(NamedTuple):
+    """The random inputs of one iteration."""
+
+    real: Tensor
+    labels_B: Tensor
+    noise: Tensor
+    uniforms: list[Tensor]
+    """The zoom and the shifts of up to two views."""
+
+
+class _Gradients(NamedTuple):
+    """The losses of one iteration and their gradients. In the warm-up, the heads have none."""
+
+    loss_d: Tensor
+    of_judge: Sequence[Tensor]
+    loss_g: Tensor
+    of_part: Sequence[Tensor]
 
 
 class _Seen(NamedTuple):
@@ -108,14 +124,16 @@ class PartsTask:
             site.begin(parts, self.given)
         if relay is not None:
             site.take(relay.unpack(carried, site.held, parts))
-        with torch.inference_mode(False), torch.enable_grad(), _helper(ages.device) as beside:
+        with torch.inference_mode(False), torch.enable_grad(), lanes_on(ages.device) as lanes:
             judge = Bound(block.critics.player)
             if not site.whitening:
                 site.whitening = fitted_whitening(
                     self._features, self.images, site.shard, ages.device
                 )
             feed = replace(feed, real=self._batches(site, feed))
-            losses = [self._iterate(site, judge, block, feed, beside) for _ in range(iterations)]
+            losses: list[tuple[Tensor, Tensor]] = []
+            while left := iterations - len(losses):
+                losses += self._iterate(site, judge, feed, lanes, min(left, lanes.width))
         site.publish(parts)
         self.table.write(parts.sizes_KSJ, self.nodes[index], site.groups.sizes_KJ)
         if relay is not None:
@@ -141,55 +159,48 @@ class PartsTask:
             )
 
     def _iterate(
-        self, site: Site, judge: Bound, block: Block, feed: Feed, beside: Beside
-    ) -> tuple[Tensor, Tensor]:
-        """Runs one iteration, and returns the discriminator's and the generator's loss.
+        self, site: Site, judge: Bound, feed: Feed, lanes: Lanes, count: int
+    ) -> list[tuple[Tensor, Tensor]]:
+        """Runs `count` iterations at once, and returns both networks' losses in each.
 
-        Both networks step at once, so that other cores can do the discriminator's share.
+        All their gradients are computed at the same weights, and then applied in turn.
         """
-        batch, latents, _ = next(feed.real), next(feed.latents), next(feed.latents)
-        real, trained = batch.images[0], [*site.tensors.values()]
-        noise = latents.z_NBZ[0, :, : self.generator.NOISE]
-        make, code = self._maker(site, real, batch.labels_NB[0], noise)
+        jobs = [partial(self._gradients, site, judge, _drawn(site, feed)) for _ in range(count)]
+        found = lanes.run(jobs)
+        for gradients in found:
+            if gradients.of_judge:
+                judge._step(gradients.of_judge)
+        site.descend([gradients.of_part for gradients in found], self.rate, lanes)
+        return [(gradients.loss_d, gradients.loss_g) for gradients in found]
+
+    def _gradients(self, site: Site, judge: Bound, drawn: _Drawn) -> _Gradients:
+        real, trained = drawn.real, [*site.tensors.values()]
+        fake, code = self._made(site, drawn)
         if site.is_warming_up:
-            loss_g = _WARM_UP_WEIGHT * relative_errors(real, make()).abs().mean()
-            site.descend(torch.autograd.grad(loss_g, trained), self.rate, beside)
-            return real.new_zeros(()), loss_g.detach()
-        uniforms = feed.host_proportions or feed.proportions
-        draws = [next(uniforms) for _ in range(6)]  # the zoom and the shifts of up to two views
-        seeing = beside(partial(self._seen, site, real, draws))
-        fake = make()
-        of_fake, of_real = self._seen(site, fake, draws), seeing.result()
-        judging = beside(partial(self._judged, judge, of_real, of_fake, code))
+            loss_g = _WARM_UP_WEIGHT * relative_errors(real, fake).abs().mean()
+            of_part = torch.autograd.grad(loss_g, trained)
+            return _Gradients(real.new_zeros(()), (), loss_g.detach(), of_part)
+        of_real, of_fake = (self._seen(site, images, drawn.uniforms) for images in (real, fake))
         with arithmetic(self.precision, real.device):
             losses = {"fooling": total(self.loss.fooling, judge.module(of_fake.whitened, code))}
         losses |= _distances(real, fake, of_real, of_fake, site.paired(len(real)))
         loss_g = torch.stack([WEIGHTS[name] * value for name, value in losses.items()]).sum()
-        gradients = torch.autograd.grad(loss_g, trained)
-        loss_d, of_judge = judging.result()
-        judge._step(of_judge)
-        site.descend(gradients, self.rate, beside)
-        return loss_d, loss_g.detach()
+        of_part = torch.autograd.grad(loss_g, trained)
+        return _Gradients(*self._judged(judge, of_real, of_fake, code), loss_g.detach(), of_part)
 
-    def _maker(
-        self, site: Site, real: Tensor, labels_B: Tensor, noise: Tensor
-    ) -> tuple[Callable[[], Tensor], Tensor]:
-        """Returns a function that generates an image for each real one, and their groups' codes."""
-        labels_B = labels_B * bool(self.generator.classes)
+    def _made(self, site: Site, drawn: _Drawn) -> tuple[Tensor, Tensor]:
+        """Returns a generated image for each real one, and the codes of their groups."""
+        real, labels_B = drawn.real, drawn.labels_B * bool(self.generator.classes)
         clusters_B, places_BA = site.groups.locate(real, labels_B)
         groups_B = labels_B * site.groups.sizes_KJ.shape[1] + clusters_B
         code, paired = site.codes[groups_B], site.paired(len(real))
         # Along its group's axes, the latent of a paired image tells roughly where that image lies.
-        noise, axes_BZA = noise.clone(), site.latent_axes[groups_B[:paired]]
+        noise, axes_BZA = drawn.noise.clone(), site.latent_axes[groups_B[:paired]]
         along_BA = torch.einsum("bz,bza->ba", noise[:paired], axes_BZA)
         wanted_BA = (1 - _PLACE_SHARE**2) ** 0.5 * along_BA + _PLACE_SHARE * places_BA[:paired]
         noise[:paired] += torch.einsum("ba,bza->bz", wanted_BA - along_BA, axes_BZA)
-
-        def make() -> Tensor:
-            with arithmetic(self.precision, real.device):
-                return self.generator.decode(site.tensors, noise, code)
-
-        return make, code
+        with arithmetic(self.precision, real.device):
+            return self.generator.decode(site.tensors, noise, code), code
 
     def _features(self, views: Sequence[Tensor]) -> list[Tensor]:
         with arithmetic(self.precision, views[0].device):
@@ -212,6 +223,15 @@ class PartsTask:
         loss_d = total(self.loss.real, [each[:count] for each in logits])
         loss_d = loss_d + total(self.loss.fake, [each[count:] for each in logits])
         return loss_d.detach(), torch.autograd.grad(loss_d, judge.trained[:-1])  # not the parcel
+
+
+def _drawn(site: Site, feed: Feed) -> _Drawn:
+    """Takes one iteration's inputs from the feed, which may reuse its tensors for the next."""
+    batch, latents, _ = next(feed.real), next(feed.latents), next(feed.latents)
+    noise, uniforms = latents.z_NBZ[0, :, : PartsGenerator.NOISE], []
+    if not site.is_warming_up:
+        uniforms = [next(feed.host_proportions or feed.proportions) for _ in range(6)]
+    return _Drawn(batch.images[0].clone(), batch.labels_NB[0].clone(), noise.clone(), uniforms)
 
 
 def _distances(
@@ -237,28 +257,3 @@ def _distances(
         ]
         losses["paired features"] = torch.stack(errors).sum() * paired / (len(real) * views)
     return losses
-
-
-@contextmanager
-def _helper(device: torch.device) -> Iterator[Beside]:
-    """Gives half of this thread's cores to a second thread, for as long as the context lasts.
-
-    The operations of one small batch are too short to share among many cores, but two independent
-    chains of them keep twice as many busy.
-    """
-    cores = torch.get_num_threads()
-    if cores == 1 or device.type != "cpu":
-        yield _at_once
-        return
-    with ThreadPoolExecutor(1, "p2pgan-step", torch.set_num_threads, (cores // 2,)) as pool:
-        torch.set_num_threads(cores - cores // 2)
-        try:
-            yield pool.submit
-        finally:
-            torch.set_num_threads(cores)
-
-
-def _at_once(work: Callable[[], _T]) -> Future[_T]:
-    done: Future[_T] = Future()
-    done.set_result(work())
-    return done

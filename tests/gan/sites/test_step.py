@@ -1,6 +1,7 @@
 """Each site trains its own part of a `parts-` model, and all nodes end with all parts."""
 
 import runpy
+from contextlib import nullcontext
 
 import pytest
 import torch
@@ -10,6 +11,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import calls_on
 from p2pgan.gan.sites import _site, _step
+from p2pgan.gan.sites._lanes import Lanes
 from p2pgan.gan.sites._parts import Parts
 from p2pgan.run.defaults import best_settings, with_settings
 from p2pgan.run.prepare import prepare
@@ -130,11 +132,14 @@ def test_the_step_has_its_losses(sites):
 
 
 @pytest.mark.usefixtures("no_warm_up")
-def test_two_cores_take_the_step_of_one(sites):
+def test_two_cores_take_two_steps_from_the_same_weights(sites, monkeypatch):
     plan = plan_of(sites)
     with calls_on(1):
-        assert torch.equal(trained(plan, 3, threads=2), trained(plan, 3))
+        side_by_side = trained(plan, 5, threads=2)
         assert torch.get_num_threads() == 1
+    assert not torch.equal(side_by_side, trained(plan, 5))
+    monkeypatch.setattr(_step, "lanes_on", lambda device: nullcontext(Lanes(2, None)))
+    assert torch.equal(side_by_side, trained(plan, 5))
 
 
 def test_a_resumed_run_equals_an_uninterrupted_one(sites, tmp_path, monkeypatch):

@@ -1,0 +1,48 @@
+"""Runs independent pieces of one site's training side by side, each on its own cores.
+
+The operations of one small batch are too short to share among cores, but several batches keep as
+many cores busy.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from typing import Final, NamedTuple, TypeVar
+
+import torch
+
+_LANES_MAX: Final = 2
+"""More lanes would step with gradients that are too old."""
+
+_T = TypeVar("_T")
+
+
+class Lanes(NamedTuple):
+    width: int
+    pool: ThreadPoolExecutor | None
+    """The threads of all lanes but the first, which is the caller's."""
+
+    def run(self, jobs: Sequence[Callable[[], _T]]) -> list[_T]:
+        """Returns the results of the `jobs`, in their order."""
+        if self.pool is None:
+            return [job() for job in jobs]
+        others = [self.pool.submit(job) for job in jobs[1:]]
+        return [jobs[0](), *(other.result() for other in others)]
+
+
+@contextmanager
+def lanes_on(device: torch.device) -> Iterator[Lanes]:
+    """Divides this thread's cores among lanes, for as long as the context lasts."""
+    cores = torch.get_num_threads()
+    width = min(cores, _LANES_MAX) if device.type == "cpu" else 1
+    if width == 1:
+        yield Lanes(1, None)
+        return
+    with ThreadPoolExecutor(
+        width - 1, "p2pgan-lane", torch.set_num_threads, (cores // width,)
+    ) as pool:
+        torch.set_num_threads(cores // width)
+        try:
+            yield Lanes(width, pool)
+        finally:
+            torch.set_num_threads(cores)
