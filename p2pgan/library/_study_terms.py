@@ -103,6 +103,7 @@ def _sent(plan: Experiment, site: SiteFile) -> Iterator[str]:
         yield "noisy statistics of the images, once"
     elif (plan.config.model or "").startswith("parts-"):
         yield "its own part of the generator, which is trained on this site's images alone"
+        yield "a coarse sketch of the mean image of each group of similar images"
     elif len(plan.algorithm.mixed) == 1:
         yield "changes to the generator"
     else:

@@ -329,11 +329,14 @@ def _what_left(run: Run, node: str, names: Mapping[str, str]) -> list[dict[str, 
             what = " and ".join([*(_IN_WORDS[net] for net in sorted(nets)), "progress"])
         sent[peer, what] += size
     keys = _keys(run, node, {peer for peer, _ in sent})
+    parcel = ""
+    if _has_parts(run.model.name):
+        parcel = ", with the part in training and sketches of all groups' mean images"
     return [
         {
             "to": names.get(peer, peer) or "neighbors",
             "key": keys.get(peer),
-            "what": what,
+            "what": what.replace(_IN_WORDS["D"], _IN_WORDS["D"] + parcel),
             "bytes": size,
         }
         for (peer, what), size in sorted(sent.items())

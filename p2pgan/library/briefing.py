@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 from p2pgan import optional
 from p2pgan.config.run import RunConfig
-from p2pgan.gan.models import is_mixture, is_site_model
+from p2pgan.gan.models import _has_parts, is_mixture, is_site_model
 from p2pgan.inspect.progress import left_text
 from p2pgan.library.paths import data_dir
 from p2pgan.run.defaults import is_built_in
@@ -65,6 +65,11 @@ class Forecast(NamedTuple):
             kind = f" for {size} {'gray' if shape[0] == 1 else 'color'} images"
         nodes = count_text(len(experiment.nodes), "node")
         lines = [f"model: {config.model}{kind}, trained by {config.algorithm} on {nodes}"]
+        if _has_parts(config.model) and config.algorithm == "gossip-swap":
+            lines.append(
+                "relay: sites with alike images pass their parts round, and their discriminators "
+                "with them; `--set algorithm=gossip-sites` keeps the discriminators at home"
+            )
         if config.train.conditional and is_site_model(config.model):
             lines.append(
                 f"classes: {len(experiment.class_names)} (exports will include their names); "

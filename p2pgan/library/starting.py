@@ -1,10 +1,15 @@
 """Starts a run of all nodes, for commands and functions alike: its settings and simulator."""
 
 from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
+from p2pgan import optional
 from p2pgan.config.run import RunConfig
+from p2pgan.errors import ConfigError, P2PGanError
+from p2pgan.gan.models import _has_parts
 from p2pgan.library.defaults import fresh
 from p2pgan.library.paths import data_dir
 from p2pgan.library.progress import round_progress, virtual_progress
@@ -13,13 +18,16 @@ from p2pgan.library.tracking import Tracking
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.compatibility import check
 from p2pgan.run.components import Clock
-from p2pgan.run.images import Say
-from p2pgan.run.prepare import with_model
+from p2pgan.run.defaults import with_settings
+from p2pgan.run.images import Say, unheard
+from p2pgan.run.prepare import prepare_all, with_model
 
 if TYPE_CHECKING:
     from p2pgan.sim.lockstep.simulation import Simulation
     from p2pgan.sim.output import Finished
     from p2pgan.sim.parallel.ranks import Ranks
+
+_RELAY: Final = "gossip-swap"
 
 
 def new_config(config: RunConfig, sources: Sources, clock: Clock, say: Say) -> RunConfig:
@@ -32,11 +40,32 @@ def new_config(config: RunConfig, sources: Sources, clock: Clock, say: Say) -> R
     """
     if clock != "daemons":
         check_clock(config, "lockstep" if clock == "torchrun" else clock)
-    config = fresh(config, sources, "all nodes", say)
-    check(with_model(config), clock)
-    if line := sources.unread(config, clock):
+    tuned = fresh(config, sources, "all nodes", say)
+    check(with_model(tuned), clock)
+    is_open = config.algorithm == RunConfig().algorithm and "algorithm" not in sources.given()
+    if is_open and _gains_from_relay(tuned):
+        swapping = replace(sources, options={**sources.options, "algorithm": _RELAY})
+        relay = fresh(with_settings(config, {"algorithm": _RELAY}), swapping, "all nodes", unheard)
+        with suppress(ConfigError):  # one of the user's settings rules swaps out
+            check(with_model(relay), clock)
+            tuned = relay if relay.model == tuned.model else tuned
+    if line := sources.unread(tuned, clock):
         say(line)
-    return config
+    return tuned
+
+
+def _gains_from_relay(config: RunConfig) -> bool:
+    """Returns whether a run has a part for each site, and some of its sites have alike images."""
+    if not (_has_parts(config.model) and config.algorithm == "gossip-sites"):
+        return False
+    try:
+        plan = prepare_all(config, data_dir())
+    except P2PGanError:  # starting the run reports it, with the notes that lead up to it
+        return False
+    if not 1 < len(plan.shards) == plan.model.sites[1]:  # the relay waits for a site in every slot
+        return False
+    lessons = optional.site_steps.Lessons(plan.lessons.images, plan.lessons.labels, plan.shards)
+    return bool(optional.site_steps.has_alike_sites(plan.config, plan.model, lessons))
 
 
 def run_lockstep(

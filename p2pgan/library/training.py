@@ -7,9 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, Unpack
 
-from p2pgan import optional
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import flat
 from p2pgan.config.values import check
 from p2pgan.errors import ConfigError
 from p2pgan.gan.models import _has_parts, is_mixture, is_single
@@ -28,7 +26,6 @@ from p2pgan.library.starting import new_config, run_lockstep
 from p2pgan.library.tracking import Tracking
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import defaults
-from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import Say
 from p2pgan.run.results import saved, sheets
 from p2pgan.run.resume import stored_config
@@ -122,9 +119,6 @@ def train_sites(
             hint="give one, such as `-i 3000`, or set only `privacy.epsilon` for a better model",
         )
     forecast, iterations = survey_run(config, say), None
-    if not resume and (relay := _as_relay(config, sources, forecast.experiment)):
-        say("some sites have alike images, so they pass their parts round (`gossip-swap`)")
-        config, forecast = relay, survey_run(relay, lambda line: None)
     if minutes:
         every = forecast.experiment.exchange_every
         if _has_parts(config.model) and not resume and given.keys().isdisjoint(_PERIODS):
@@ -158,24 +152,6 @@ def _new_config(sources: Sources, say: Say) -> RunConfig:
         hint = "give the folder of each site, such as `p2pgan train ./scans`, or `--resume RUN`"
         raise ConfigError(message="no images to train on were given", at="PATH", hint=hint)
     return new_config(config, sources, "lockstep", say)
-
-
-def _as_relay(config: RunConfig, sources: Sources, plan: Experiment) -> RunConfig | None:
-    """Returns the settings of a relay, if sites gain from one and no algorithm was chosen."""
-    is_open = "algorithm" not in flat(sources.given())
-    if not (is_open and _has_parts(config.model) and config.algorithm == "gossip-sites"):
-        return None
-    if len(plan.nodes) != plan.model.sites[1]:  # the relay waits for a site in every slot
-        return None
-    lessons = optional.site_steps.Lessons(plan.lessons.images, plan.lessons.labels, plan.shards)
-    if not optional.site_steps.has_alike_sites(config, plan.model, lessons):
-        return None
-    sources = replace(sources, options={**sources.options, "algorithm": "gossip-swap"})
-    try:
-        relay = new_config(sources.config(), sources, "lockstep", lambda line: None)
-    except ConfigError:  # one of the user's settings rules swaps out
-        return None
-    return relay if relay.model == config.model else None
 
 
 def _longer(given: Mapping[str, Any], run: Path, minutes: float | None) -> Mapping[str, Any]:

@@ -168,6 +168,12 @@ def _each_gossip(config: RunConfig, rounds: int) -> Communication:
     return Communication(between_workers=size, among_workers=rounds)
 
 
+def _each_swap(config: RunConfig, rounds: int) -> Communication:
+    size = _exchanged_bytes(config, ("G",)) // config.swap.average_every
+    size += _exchanged_bytes(config, ("D",)) // config.swap.every
+    return Communication(between_workers=size, among_workers=rounds)
+
+
 def _each_feedback(config: RunConfig, rounds: int) -> Communication:
     asked = (config.exchange_every or 1) * sum(_asked_bytes(config).values())
     size = _exchanged_bytes(config, ("G",)) + asked
@@ -293,7 +299,7 @@ _FORMULAS: Final[Mapping[Family, _Formulas]] = {
     "alone": _Formulas(),
     "pooled": _Formulas(),
     "average": _Formulas(_each_gossip, (_gossip,)),
-    "swap": _Formulas(_each_gossip, (_gossip, _swaps)),
+    "swap": _Formulas(_each_swap, (_gossip, _swaps)),
     "feedback": _Formulas(_each_feedback, (_gossip, _askings)),
     "images": _Formulas(_each_images, (_images,)),
     "sum-weights": _Formulas(_each_gossip, (_gossip,)),

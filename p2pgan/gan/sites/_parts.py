@@ -47,8 +47,8 @@ class Parts(NamedTuple):
         """Splits the flat weights of a generator whose table of group sizes has this `shape`."""
         slots, groups = shape[1], math.prod(shape)
         counts = [slots, slots, groups, groups * PartsGenerator.CODE, groups]
-        weights, ages_S, editions_S, *tables = vector_V.split(
-            [len(vector_V) - sum(counts), *counts]
+        weights, ages_S, editions_S, *tables = torch.split(
+            vector_V, [len(vector_V) - sum(counts), *counts]
         )
         views = [table.view(*shape[:2], -1) for table in tables]
         return cls(weights.view(slots, -1), ages_S, editions_S, *views)
@@ -69,7 +69,7 @@ class Parts(NamedTuple):
     def put(self, slot: int, one: Tensor) -> None:
         """Writes a tensor that `one` has returned into a slot."""
         views = self._views(slot)
-        for view, values in zip(views, one.split([view.numel() for view in views]), strict=True):
+        for view, values in zip(views, torch.split(one, [*map(torch.numel, views)]), strict=True):
             view.copy_(values.view(view.shape))
 
     def take_newer(self, other: "Parts") -> None:

@@ -89,7 +89,8 @@ class Relay:
         self._sketches_SGE[is_unknown_S] = told_SGE[is_unknown_S]
         is_of_pool = pool_S[sender] and pool_S[offered] and pool_S.equal(carried.pool_S > 0.5)
         if is_of_pool and offered != held:
-            return Handed(offered, *carried.weights_2P, iterations_of(carried.age)[0])
+            weights_P, mean_P = carried.weights_2P
+            return Handed(offered, weights_P, mean_P, iterations_of(carried.age)[0])
         for tensor, own in zip(carried.heads, self._heads, strict=True):
             tensor.copy_(own)
         if is_of_pool and sender < self._slot:

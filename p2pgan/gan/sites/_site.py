@@ -104,7 +104,7 @@ class Site:
         is_learned = gaps[best] == 0 and not given.routes_KSJ[:, best].any()
         if best == self.slot and len(gaps) == len(parts.ages_S) and self._keep_makers(given):
             is_learned = True
-            for slot in self.makers_G.unique().tolist():  # until their holders send newer ones
+            for slot in {*self.makers_G.tolist()}:  # until their holders send newer ones
                 parts.weights_SP[slot] = given.weights_SP[slot]
         self._go_on(given.weights_SP[best], given.iterations()[best] if is_learned else 0)
 

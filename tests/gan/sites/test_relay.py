@@ -13,6 +13,7 @@ from p2pgan.gan.sites._parcel import Carried
 from p2pgan.gan.sites._parts import AGE_UNIT, Parts
 from p2pgan.gan.sites._relay import Handed, Relay
 from p2pgan.gan.sites._sketches import SKETCH
+from p2pgan.library.audit import audit
 from p2pgan.run.results.saved import Run
 from tests.sites import write_shaded
 
@@ -164,8 +165,14 @@ def test_an_export_keeps_each_group_with_its_part(relayed, tmp_path):
     assert ((made.mean((1, 2, 3)) > 0) == labels.bool()).all()
 
 
+def test_the_audit_says_what_a_relay_has_sent(relayed, tmp_path):
+    document = audit(relayed._evaluation(64, None, None, everybody=False), tmp_path / "audit.html")
+    assert any("the part in training" in row["what"] for row in document["left"])
+    assert document["outcome"] != "no leak found"
+
+
 def relay(sites, **settings):
-    return p2pgan.simulate(dataset=f"sites:{sites}", algorithm="gossip-swap", **SMALL, **settings)
+    return p2pgan.simulate(dataset=f"sites:{sites}", **SMALL, **settings)
 
 
 def test_a_resumed_relay_equals_an_uninterrupted_one(alike, tmp_path, monkeypatch):
