@@ -200,6 +200,22 @@ class Continued(Averaged):
         return self.critic(torch.ones(1))
 
 
+class Tempered(Base):
+    def __init__(self, temperature, steps):
+        super().__init__()
+        self.temperature, self.steps = temperature, steps
+
+    def factor(self, batch):
+        self.steps += 1
+        return 1
+
+
+def test_a_setting_follows_the_code_unless_the_training_has_changed_it():
+    run = trained(Tempered(1.0, steps=0))
+    task = p2pgan.open(run.path, model=Tempered(0.5, steps=100)).task("0")
+    assert (task.temperature, task.steps) == (0.5, 4)
+
+
 def test_a_coordinator_is_refused_if_samples_need_the_state_of_workers():
     with pytest.raises(ConfigError, match="needs `average`, "):
         trained(Averaged, algorithm="fl-gan", clock="virtual")
@@ -251,10 +267,11 @@ def test_class_names_are_told_to_peers_only_if_the_task_reads_labels(tmp_path, t
     assert (len(plan.config.classes), bool(plan.classes_told)) == (classes, bool(classes))
 
 
-def test_data_sets_that_number_their_classes_differently_are_refused():
+@pytest.mark.parametrize("names", ["dog, fox", "dog, cat", "cat, dog, fox"])
+def test_data_sets_that_number_their_classes_differently_are_refused(names):
     sites = [TensorDataset(IMAGES, torch.arange(230) % 2) for _ in "ab"]
-    sites[0].classes, sites[1].classes = ["cat", "dog"], ["dog", "fox"]
-    with pytest.raises(DataError, match="dog, fox"):
+    sites[0].classes, sites[1].classes = ["cat", "dog"], names.split(", ")
+    with pytest.raises(DataError, match=names):
         trained(Labelled, sites)
     assert trained(Base, sites).nodes == ["0", "1"]
 

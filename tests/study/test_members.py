@@ -126,6 +126,19 @@ def test_changes_that_are_refused(by, name, new, reason):
         members.change(signer(by), name, new)
 
 
+def test_a_steward_that_skips_its_own_checks_gains_none_of_the_founder_s_rights():
+    members = founded("ab")
+    for name in "st":
+        members.change(signer("a"), name, member(name, is_steward=True))
+    appointment = Entry(number=9, name="u", **member("u", is_steward=True)._asdict())
+    removals = [Entry(number=10, name=name) for name in "abt"]
+    members.merge([signer("s").sign(one, members.study) for one in (appointment, *removals)], "s")
+    assert members.current == ["a", "s", "t", "u"]
+    assert [name for name, one in members.admitted.items() if one.is_steward] == ["a", "s", "t"]
+    with pytest.raises(RemoteProtocolError, match="without the right"):
+        members.merge([admission("u", "v", members)], "u")
+
+
 def test_a_ticket_survives_being_quoted_in_a_reply():
     text = str(TICKET)
     lines = [text[start : start + 60] for start in range(0, len(text), 60)]

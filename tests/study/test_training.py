@@ -1,4 +1,4 @@
-"""In a study with the default model, each site contributes its own part and nothing else."""
+"""What each site contributes to a study's generator."""
 
 import socket
 from pathlib import Path
@@ -9,11 +9,15 @@ import torch
 
 import p2pgan
 from p2pgan.compression.codec import Codec
+from p2pgan.config.toml import config_from
+from p2pgan.gan.exports import plain_generator
 from p2pgan.gan.models import model
 from p2pgan.gan.sites._parts import Parts
+from p2pgan.node.saving import NodePlace
+from p2pgan.run.prepare import prepare
 from p2pgan.run.results.saved import Run
 from p2pgan.study.replica import Replica
-from p2pgan.study.training import Means
+from p2pgan.study.training import Means, SiteTrainer
 from tests.daemon.forked import Forked
 from tests.docs.terminal import done, wait_until
 from tests.sites import write_shaded
@@ -70,3 +74,45 @@ def test_two_private_sites_that_were_given_one_slot_both_reach_the_result():
     means.follow(replicas[0])
     slots = table.view(means.generator(replicas[0]))[0]
     assert [slots[table.slot(name)].unique().tolist() for name in "abc"] == [[1], [2], [3]]
+
+
+@pytest.fixture
+def averaged(tmp_path):
+    """A run whose generator all sites average, and a function that trains its first round."""
+    write_shaded(tmp_path / "images", "dark", 40, side=16)
+    settings = {"data": str(tmp_path / "images"), "model": "pixel-16-gray", "batch_size": 4}
+    plan = prepare(
+        config_from(settings | {"nodes": 1, "algorithm": "gossip-sites"}, at="test"), tmp_path
+    )
+    place = NodePlace(node="0", run="run", checkpoint=tmp_path / "saved", boot="", resumption=None)
+
+    def change(teachers, sites):
+        return SiteTrainer(plan, place).train(plan.first_vectors["G"], 4, teachers, sites, 1)[0]
+
+    return plan, change
+
+
+def test_the_sites_average_their_changes_but_not_their_image_counts(averaged):
+    plan, change = averaged
+    alone, among_four = change([], 1), change([], 4)
+    trained = plan.model.generator.parameters
+    assert alone[:trained].any()
+    assert alone[trained:].any()
+    assert torch.equal(4 * among_four[:trained], alone[:trained])
+    assert torch.equal(among_four[trained:], alone[trained:])
+
+
+def test_a_site_keeps_making_the_images_of_one_that_is_away(averaged):
+    plan, change = averaged
+    teacher = plan.first_vectors["G"].clone()
+    plan.size_table.write(plan.size_table.view(teacher), "away", torch.ones(1, 16))
+    latents = torch.randn(16, plan.model.latent)
+
+    def images(vector):
+        own = plan.size_table.only(vector, "away")
+        return plain_generator(plan.model, own, conditional=False).native(latents)
+
+    def forgotten(teachers):
+        return (images(teacher + change(teachers, 1)) - images(teacher)).abs().mean()
+
+    assert forgotten([teacher]) < forgotten([]) / 2

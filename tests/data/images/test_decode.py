@@ -4,7 +4,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-from PIL import Image
+from PIL import Image, TiffImagePlugin
 
 from p2pgan.data.images.decode import evened, read_image
 from p2pgan.data.images.fitting import fitted
@@ -90,6 +90,17 @@ def test_every_page_of_a_tiff_file_is_an_image(tmp_path: Path) -> None:
     slices[0].save(tmp_path / "volume.tif", save_all=True, append_images=slices[1:])
     pages = read_image(tmp_path / "volume.tif", GREY).pages
     assert [page.pixels[0, 0, 0] for page in pages] == [10, 20, 30]
+
+
+@pytest.mark.parametrize(("subfile", "grays"), [(1, [10, 30]), (2, [10, 20, 30]), (4, [10, 30])])
+def test_a_thumbnail_or_a_mask_in_a_tiff_file_is_no_page(tmp_path, subfile, grays):
+    with TiffImagePlugin.AppendingTiffWriter(tmp_path / "slide.tif", new=True) as file:
+        for gray, kind in ((10, 0), (20, subfile), (30, 0)):
+            Image.new("L", (16, 8), gray).save(file, "TIFF", tiffinfo={254: kind})
+            file.newFrame()
+    assert [
+        page.pixels[0, 0, 0] for page in read_image(tmp_path / "slide.tif", GREY).pages
+    ] == grays
 
 
 @pytest.mark.parametrize("suffix", ["gif", "webp", "png"])

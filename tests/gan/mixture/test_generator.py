@@ -3,6 +3,7 @@
 import json
 import math
 import runpy
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -18,6 +19,7 @@ from p2pgan.data.batches import PoissonSampler
 from p2pgan.errors import ConfigError
 from p2pgan.gan.mixture import release
 from p2pgan.gan.mixture.generator import MixtureGenerator
+from p2pgan.gan.mixture.task import MixtureTask
 from p2pgan.gan.privacy import Spending, epsilon
 from p2pgan.pixels import to_float
 from p2pgan.run.prepare import prepare
@@ -87,10 +89,34 @@ def test_samples_have_the_mean_and_the_greys_of_their_class(sigma):
         )
 
 
-def test_averaging_with_empty_tables_changes_no_image():
+def test_the_fine_detail_of_a_mean_image_is_not_the_noise_of_its_release(monkeypatch):
+    brightness = np.random.default_rng(0).uniform(0, 100, (200, 1, 1, 1))
+    images = (brightness + np.linspace(0, 150, 32) * np.ones((32, 1))).astype(np.uint8)
+
+    def roughness():
+        generator = generator_of(images, np.zeros(200, np.int64), 1.0)
+        return generator(latents(50, 0)).mean(0).diff(dim=1).square().mean()
+
+    filtered = roughness()
+    monkeypatch.setattr(release, "_filtered", lambda values, bands, noise: values)
+    assert filtered < roughness() / 4
+
+
+def test_a_node_writes_its_release_once_and_only_into_its_own_slot():
+    """After a resume the noise is new, and a second release would spend the budget again."""
+    table = torch.zeros(1, 1, 3, 2)
+    block = SimpleNamespace(generator=SimpleNamespace(tensors=[table]))
+    MixtureTask([2, 1], [torch.ones(2), torch.tensor([1.0, 5.0])]).train(block, None, [1], 1)
+    table /= 2
+    MixtureTask([2, 1], [torch.ones(2), torch.tensor([1.0, 7.0])]).train(block, None, [1], 1)
+    assert table[0, 0].tolist() == [[0, 0], [0.5, 2.5], [0, 0]]
+
+
+@pytest.mark.parametrize("weight", [1 / 37, 1e-9], ids=["near", "many hops away"])
+def test_averaging_with_empty_tables_changes_no_image(weight):
     generator = generator_of(digits().images, digits().labels, 0.3)
     before = generator(latents(20, 4))
-    generator.table.mul_(1 / 37)
+    generator.table.mul_(weight)
     torch.testing.assert_close(generator(latents(20, 4)), before, atol=1e-3, rtol=0)
 
 
