@@ -81,7 +81,7 @@ A command exits with one of these statuses:
 
 - 0: It succeeded, or `node start` saved and left after SIGTERM or Ctrl-C.
 - 1: A value was bad or the command failed, and stderr says why. This includes a generator that has
-  diverged, and in `train` one that has collapsed.
+  diverged, and in `train` or a study one that has collapsed.
 - 2: A command, option or argument is unknown or missing.
 - 3: `node start` finished without ever meeting a neighbor. A node with its own images also exits
   with 3 if one of its neighbors never came or left early, and `audit --fail-on` on that verdict.

@@ -344,6 +344,10 @@ def _run(
         _say(f"stopped; continue with: p2pgan study run {word}{_code_options(sources, CODE_KEYS)}")
         leave_process(EXIT_INTERRUPTED)
     _print_status(study.status(path))
+    summary = folder.directory.read_summary()
+    if summary["unusable"]:
+        for line in summary["warnings"]:
+            _say(f"warning: {line}")
     if plan.model.objective is None:
         word += _code_options(sources, ["model"])
         typer.echo(f"\nnext:\n  p2pgan sample {word} --count 1000 --out samples")
@@ -351,7 +355,7 @@ def _run(
     else:
         typer.echo(f"\nnext:\n  p2pgan logs summary {word}")
     sys.stdout.flush()
-    leave_process(1 if folder.directory.read_summary()["unusable"] else 0)
+    leave_process(1 if summary["unusable"] else 0)
 
 
 def _say(line: str) -> None:

@@ -3,6 +3,7 @@
 import json
 import shutil
 import socket
+import sys
 import threading
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -37,6 +38,14 @@ def found(tmp_path, monkeypatch):
 
 def start(command):
     return Forked("-m", "p2pgan", "study", *command.split())
+
+
+def finish(*sites):
+    """Waits for results. The sites' timing decides the weights, so a short GAN may collapse."""
+    for site in sites:
+        code = site.wait()
+        assert "p2pgan sample" in site.output, site.output
+        assert code == int("warning: collapsed" in site.output), site.output
 
 
 def joining(name, ticket):
@@ -103,9 +112,9 @@ def test_a_killed_site_continues_and_one_that_comes_after_the_end_gets_the_resul
         with start(joining("b", invited("b"))) as b:
             wait_until(lambda: "iterations of" in b.output, a, b)
         with start("run b") as b:
-            assert (a.wait(), b.wait()) == (0, 0), (a.output, b.output)
+            finish(a, b)
     with start("run a") as a, start(joining("c", invited("c"))) as c:
-        assert c.wait() == 0, c.output
+        finish(c)
     assert len({status(name)["digest"] for name in "abc"} - {None}) == 1
     made = [one["iterations"] for one in status("c")["members"]]
     assert min(made[:2]) >= 400  # each site trains on until it hears that the other is done
@@ -166,7 +175,7 @@ def test_the_log_counts_what_the_sockets_carry_and_a_renamed_study_goes_on(found
         study.join(Path("b"), ticket, Sources({}), site, bool, str)
         done(f"study address b a 127.0.0.1:{proxy}")
         with start("run b") as b:
-            assert (a.wait(), b.wait()) == (0, 0), (a.output, b.output)
+            finish(a, b)
     edges = json.loads(p2pgan("logs exchanges b --json").stdout)["edges"]
     records = list(records_of(RunDirectory(Path("b"))))
     counts = [one.body for one in records if one.kind == "traffic"]
@@ -192,7 +201,7 @@ def test_the_log_counts_what_the_sockets_carry_and_a_renamed_study_goes_on(found
         wait_until(lambda: "listens at" in a.output, a)
         with start("run b") as b:
             wait_until(lambda: "the study goes on to" in b.output, a, b)
-            assert (a.wait(), b.wait()) == (0, 0), (a.output, b.output)
+            finish(a, b)
     assert first != status("moved")["digest"] == status("b")["digest"]
     assert min(one["iterations"] for one in status("b")["members"]) >= 50
     assert Path("b/nodes/b/result-1.safetensors").is_file()
@@ -201,13 +210,26 @@ def test_the_log_counts_what_the_sockets_carry_and_a_renamed_study_goes_on(found
     with start("run moved") as a:
         wait_until(lambda: "asking the other sites" in a.output, a)
         with start("run backup") as b:
-            assert b.wait() == 0, b.output
+            finish(b)
     assert status("backup")["digest"] == status("b")["digest"]
     for name in ("b", "backup"):
         done(f"sample {name} --count 4 --out {name}.npy")
     assert Path("b.npy").read_bytes() == Path("backup.npy").read_bytes()
     kept = [Path(name, "nodes/b/result-1.safetensors").read_bytes() for name in ("b", "backup")]
     assert kept[0] == kept[1]
+
+
+def test_a_site_says_why_it_fails_if_the_result_has_collapsed(found, monkeypatch):
+    found("a", "-i 10")
+    warnings = ["collapsed, making nearly one image only: `a`"]
+    StudyFolder(Path("a")).directory.write_summary(
+        {"unusable": {"a": "collapsed"}, "warnings": warnings}
+    )
+    report = {"state": "finished", "digest": "0" * 64}
+    monkeypatch.setattr("p2pgan.study.site.run_site", lambda *_: report)
+    monkeypatch.setattr("p2pgan.daemon.process.leave_process", sys.exit)
+    result = p2pgan("study run a")
+    assert (result.exit_code, "warning: collapsed" in result.stderr) == (1, True), result.output
 
 
 def test_a_request_to_end_does_not_outlast_its_command(found):
