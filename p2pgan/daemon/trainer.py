@@ -50,6 +50,7 @@ class Trainer:
         make_work: builds the networks. It is called in the training thread, which owns them.
         wake: called in the training thread when a job has finished.
         stalled_s: the time without a heartbeat after which training counts as stalled.
+        _together: the number of iterations that the networks compute at once.
     """
 
     def __init__(
@@ -57,7 +58,9 @@ class Trainer:
         make_work: Callable[[], NodeWork],
         wake: Callable[[], None],
         stalled_s: float = math.inf,
+        _together: int = 1,
     ) -> None:
+        self._together = _together
         self._make_work, self._wake, self._stalled_s = make_work, wake, stalled_s
         self._sign: Heartbeat | None = None
         """The latest heartbeat, replaced atomically; `None` while idle."""
@@ -160,7 +163,8 @@ class Trainer:
         The number at most doubles, so that one fast measurement cannot cause a long wait.
         """
         fitting = int(count * SLICE_S / max(took_s, 1e-6))
-        self._slice = max(1, min(fitting, 2 * max(count, self._slice)))
+        wanted = min(fitting, 2 * max(count, self._slice))
+        self._slice = max(1, wanted // self._together) * self._together
 
 
 def _in_a_line(error: BaseException) -> str:

@@ -102,7 +102,7 @@ def _sent(plan: Experiment, site: SiteFile) -> Iterator[str]:
     elif plan.config.privacy.is_on and plan.price.is_once:
         yield "noisy statistics of the images, once"
     elif (plan.config.model or "").startswith("parts-"):
-        yield "its own part of the generator, which is trained on this site's images alone"
+        yield "its own part of the generator, which this study trains on this site's images alone"
         yield "a coarse sketch of the mean image of each group of similar images"
     elif len(plan.algorithm.mixed) == 1:
         yield "changes to the generator"

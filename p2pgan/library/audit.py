@@ -329,18 +329,24 @@ def _what_left(run: Run, node: str, names: Mapping[str, str]) -> list[dict[str, 
             what = " and ".join([*(_IN_WORDS[net] for net in sorted(nets)), "progress"])
         sent[peer, what] += size
     keys = _keys(run, node, {peer for peer, _ in sent})
-    parcel = ""
     if _has_parts(run.model.name):
-        parcel = ", with the part in training and sketches of all groups' mean images"
+        sent = Counter({(peer, _with_parcels(what)): size for (peer, what), size in sent.items()})
     return [
         {
             "to": names.get(peer, peer) or "neighbors",
             "key": keys.get(peer),
-            "what": what.replace(_IN_WORDS["D"], _IN_WORDS["D"] + parcel),
+            "what": what,
             "bytes": size,
         }
         for (peer, what), size in sorted(sent.items())
     ]
+
+
+def _with_parcels(what: str) -> str:
+    """Adds what the networks of a `parts-` model carry to a description of a message."""
+    if _IN_WORDS["D"] in what:
+        return f"{what}, with the part in training and sketches of the groups' mean images"
+    return f"{what}, with sketches of the groups' mean images" if _IN_WORDS["G"] in what else what
 
 
 def _groups(run: Run) -> tuple[tuple[str, ...], ...]:

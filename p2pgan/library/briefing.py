@@ -70,6 +70,12 @@ class Forecast(NamedTuple):
                 "relay: sites with alike images pass their parts round, and their discriminators "
                 "with them; `--set algorithm=gossip-sites` keeps the discriminators at home"
             )
+        if _has_parts(config.model) and config.start_from:
+            lines.append(
+                "start: a site with the same images goes on with its part, and any other starts "
+                "anew from a copy of one; after a relay, only a relay of the same sites in the "
+                "same order goes on"
+            )
         if config.train.conditional and is_site_model(config.model):
             lines.append(
                 f"classes: {len(experiment.class_names)} (exports will include their names); "

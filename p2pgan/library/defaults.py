@@ -17,7 +17,7 @@ from p2pgan.library.paths import data_dir
 from p2pgan.library.remarks import warn
 from p2pgan.library.sources import Sources
 from p2pgan.mixing.algorithms import algorithm
-from p2pgan.run.defaults import KEYS, Shell, best_settings, with_settings
+from p2pgan.run.defaults import _WHOLE_SWAPS, KEYS, Shell, best_settings, with_settings
 from p2pgan.run.images import Say
 from p2pgan.run.prepare import with_model
 from p2pgan.text.escaping import shell_word
@@ -165,6 +165,8 @@ def fresh_base(
     common = {
         key: value for key, value in first.items() if all(o.get(key) == value for o in others)
     }
+    if _has_parts(common.get("model")):  # a run that swaps needs these, and the others ignore them
+        common |= {key: value for key, value in _WHOLE_SWAPS.items() if key not in given}
     if any(("classes" in best) != ("classes" in common) for best in (first, *others)):
         common.pop("train.conditional", None)
         common.pop("train.projection", None)

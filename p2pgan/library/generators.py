@@ -75,7 +75,8 @@ def choose(run: Run, node: str | None, *, everybody: bool) -> Choice:
 def _warn_if_unfinished(run: Run, node: str, say: Say) -> None:
     """Warns if a node's generator lacks the part of a site, or has trained too briefly."""
     if _has_parts(run.model.name):
-        sites = len(run.overlay.nodes) if algorithm(run.config.algorithm).groups else 1
+        is_shared = algorithm(run.config.algorithm).groups and run.kept != "personal"
+        sites = len(run.overlay.nodes) if is_shared else 1
         if short := shortness(run.model, run.checkpoint(node).generator, sites):
             say(f"warning: {short}")
 

@@ -113,6 +113,13 @@ def prepare(
     if (is_mixture(pair.name) or _has_parts(pair.name)) and not chosen.is_pooled:
         most, nodes = pair.sites[1], len(overlay.nodes)
         check(nodes <= most, "--nodes", f"at most {most} nodes for the model `{pair.name}`", nodes)
+        if chosen.swapped and nodes < most:
+            raise ConfigError(
+                message=f"the relay waits for a site for each of the {most} parts of "
+                f"`{pair.name}`, but there are only {nodes}",
+                at="model",
+                hint=f"use the model `{pair.name.rpartition('-x')[0]}-x{nodes}`",
+            )
     if config.privacy.is_on:
         resolved = _with_privacy(resolved, pair, images.dataset, shards)
     if has_secrets(config) and config.uses_labels and not _with_classes(asked).classes:

@@ -28,6 +28,7 @@ from p2pgan.gan.sites._features import Features
 from p2pgan.gan.sites._generator import PartsGenerator
 from p2pgan.gan.sites._parts import AGE_UNIT, Parts
 from p2pgan.gan.sites._pools import divided
+from p2pgan.gan.sites._relay import Handed
 from p2pgan.gan.sites._site import WARM_UP
 from p2pgan.gan.sites._sketches import sketches_of, used_rows
 from p2pgan.gan.sites._step import PartsTask
@@ -120,6 +121,24 @@ def _groups(config: RunConfig, model: Model, data: Lessons) -> list[Groups]:
         )
         for node, shard in data.shards.items()
     ]
+
+
+def tune_parts(cohort: Cohort, iterations: int) -> None:
+    """Trains the only node of a cohort that starts from a checkpoint, without any exchange.
+
+    After a relay, several parts make the site's images, and they share the iterations.
+    """
+    task = cast(PartsTask, cohort.task)
+    assert task.given is not None
+    cohort.train(1)
+    (site,), weights_SP, ages = task.sites, task.given.weights_SP, task.given.iterations()
+    site.relay = None
+    slots = sorted({site.held, *site.makers_G.tolist()}, key=lambda slot: slot != site.held)
+    for slot, share in zip(slots, np.array_split(range(1, iterations), len(slots)), strict=True):
+        if len(share) and slot != site.held:
+            site.hold(Handed(slot, weights_SP[slot], weights_SP[slot], ages[slot]))
+        if len(share):
+            cohort.train(len(share))
 
 
 def skip_warm_up(model: Model, cohort: Cohort) -> None:

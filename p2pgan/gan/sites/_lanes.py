@@ -31,10 +31,10 @@ class Lanes(NamedTuple):
 
 
 @contextmanager
-def lanes_on(device: torch.device) -> Iterator[Lanes]:
-    """Divides this thread's cores among lanes, for as long as the context lasts."""
+def lanes_on(device: torch.device, jobs: int) -> Iterator[Lanes]:
+    """Divides this thread's cores among lanes for some `jobs`, for as long as the context lasts."""
     cores = torch.get_num_threads()
-    width = min(cores, _LANES_MAX) if device.type == "cpu" else 1
+    width = min(cores, jobs, _LANES_MAX) if device.type == "cpu" else 1
     if width == 1:
         yield Lanes(1, None)
         return

@@ -74,28 +74,30 @@ class Relay:
         carried.pool_S.copy_(self.pool())
         carried.sketches_SGE.copy_(self._sketches_SGE)
 
-    def unpack(self, carried: Carried, held: int, parts: Parts) -> Handed | None:
+    def unpack(self, carried: Carried, held: Handed, parts: Parts) -> Handed | None:
         """Reads what a swap has brought, and returns the part that replaces the one `held`, if any.
 
         Both partners compare the pools that they have sent, and so decide alike. `parts` is the
         node's copy of the generator.
         """
         sender, offered = int(carried.sender_S.argmax()), int(carried.part_S.argmax())
-        if not self._heads or sender == self._slot:
+        if not self._heads or (sender, offered) == (self._slot, held.slot):  # there was no swap
             return None
         pool_S = self.pool()
         is_unknown_S = ~self._sketches_SGE.flatten(1).any(1)
         told_SGE = carried.sketches_SGE.clamp(-_SKETCH_MAX, _SKETCH_MAX)
         self._sketches_SGE[is_unknown_S] = told_SGE[is_unknown_S]
         is_of_pool = pool_S[sender] and pool_S[offered] and pool_S.equal(carried.pool_S > 0.5)
-        if is_of_pool and offered != held:
+        (age,) = iterations_of(carried.age)
+        if is_of_pool and offered != held.slot:
             weights_P, mean_P = carried.weights_2P
-            return Handed(offered, weights_P, mean_P, iterations_of(carried.age)[0])
+            return Handed(offered, weights_P, mean_P, age)
         for tensor, own in zip(carried.heads, self._heads, strict=True):
             tensor.copy_(own)
-        if is_of_pool and sender < self._slot:
-            # Two sites hold one part after a crash or a broken swap, so another has no holder.
-            others, ages = {*pool_S.nonzero()[:, 0].tolist()} - {held}, parts.iterations()
+        if is_of_pool and (age, -sender) > (held.iterations, -self._slot):
+            # Two sites hold one part after a crash or a broken swap. The younger copy gives way to
+            # the part that seems to have no holder. A wrong guess is mended at a later meeting.
+            others, ages = {*pool_S.nonzero()[:, 0].tolist()} - {held.slot}, parts.iterations()
             idle = min(others, key=lambda slot: (ages[slot], slot))
             return Handed(idle, parts.weights_SP[idle], parts.weights_SP[idle], ages[idle])
         return None

@@ -104,8 +104,8 @@ class Site:
         is_learned = gaps[best] == 0 and not given.routes_KSJ[:, best].any()
         if best == self.slot and len(gaps) == len(parts.ages_S) and self._keep_makers(given):
             is_learned = True
-            for slot in {*self.makers_G.tolist()}:  # until their holders send newer ones
-                parts.weights_SP[slot] = given.weights_SP[slot]
+            is_awaited_S = parts.ages_S == 0  # until their holders send newer ones
+            parts.weights_SP[is_awaited_S] = given.weights_SP.to(self.codes)[is_awaited_S]
         self._go_on(given.weights_SP[best], given.iterations()[best] if is_learned else 0)
 
     def _gap(self, parts: Parts, slot: int) -> float:
@@ -135,13 +135,17 @@ class Site:
         """Returns the part that the site holds."""
         return Handed(self.held, self.weights_P, self.mean_P, self.iterations)
 
+    def hold(self, part: Handed) -> None:
+        """Goes on with another part."""
+        self.held, self.iterations = part.slot, part.iterations
+        self.weights_P.copy_(part.weights_P)
+        self.mean_P.copy_(part.mean_P)
+
     def take(self, part: Handed | None) -> None:
         """Takes over `part` if there is one, and gives the held part the groups meant for it."""
         assert self.relay is not None
         if part is not None:
-            self.held, self.iterations = part.slot, part.iterations
-            self.weights_P.copy_(part.weights_P)
-            self.mean_P.copy_(part.mean_P)
+            self.hold(part)
         if (plan_G := self.relay.plan()) is not None:
             is_stray_G = ~self.relay.pool()[self.makers_G]  # left from a run with other pools
             self.makers_G[(plan_G == self.held) | is_stray_G] = self.held

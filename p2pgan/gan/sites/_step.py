@@ -100,31 +100,35 @@ class PartsTask:
     precision: str
 
     def __post_init__(self) -> None:
-        self._sites = [
+        self.sites = [
             Site(self.generator, self.table.slot(node), groups, shard, is_relay=self.is_relay)
             for node, groups, shard in zip(self.nodes, self.groups, self.shards, strict=True)
         ]
 
     def remember(self, node: int) -> bytes:
         """Returns the weights that a node trains, and the state of their optimizers."""
-        return packed(self._sites[node])
+        return packed(self.sites[node])
 
     def recall(self, node: int, state: bytes) -> None:
         """Restores a node from the result of `remember`."""
         if state:
-            restored(self._sites[node], unpacked(state, self._sites[node].mean_P.device))
+            restored(self.sites[node], unpacked(state, self.sites[node].mean_P.device))
 
     def train(self, block: Block, feed: Feed, nodes: Sequence[int], iterations: int) -> Losses:
         (index,) = nodes
-        site, relay = self._sites[index], self._sites[index].relay
+        site, relay = self.sites[index], self.sites[index].relay
         weights, ages, *tables = (tensor[0] for tensor in block.generator.tensors)
         parts = Parts(weights.view(len(ages), -1), ages, *tables)
         carried = Carried.of([tensor[0] for tensor in block.critics.player.tensors])
         if not site.whitening:  # the first round since the process has started
             site.begin(parts, self.given)
         if relay is not None:
-            site.take(relay.unpack(carried, site.held, parts))
-        with torch.inference_mode(False), torch.enable_grad(), lanes_on(ages.device) as lanes:
+            site.take(relay.unpack(carried, site.handed(), parts))
+        with (
+            torch.inference_mode(False),
+            torch.enable_grad(),
+            lanes_on(ages.device, iterations) as lanes,
+        ):
             judge = Bound(block.critics.player)
             if not site.whitening:
                 site.whitening = fitted_whitening(

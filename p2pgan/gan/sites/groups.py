@@ -42,7 +42,7 @@ def _thumbnails(images_MCHW: Tensor) -> Tensor:
 class Groups:
     """The k-means clusters of one data owner's (site's) images, computed separately per class.
 
-    Only the cluster sizes are shared with other sites.
+    Other sites learn only the clusters' sizes and, in a `parts-` model, their sketches.
     """
 
     centres_KJD: Tensor

@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 import numpy as np
 
+from p2pgan import optional
 from p2pgan.config.scorers import worded
 from p2pgan.config.training import ReplayConfig
 from p2pgan.config.values import check
@@ -17,6 +18,7 @@ from p2pgan.data.datasets import OWN
 from p2pgan.data.types import Indices
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.gan.checkpoint import Checkpoint, save
+from p2pgan.gan.models import _has_parts
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.record.rundir import to_json, write_text_atomic
@@ -59,7 +61,10 @@ def personalise(
         )
         tuning = replace(whole, config=config, local_states={})
         cohort = tuning.cohort([node])
-        cohort.train(iterations)
+        if _has_parts(run.model.name):
+            optional.site_steps.tune_parts(cohort, iterations)
+        else:
+            cohort.train(iterations)
         for rows_1P in (cohort.vectors["G"], cohort.scored):
             rows_1P[0] = whole.for_site(rows_1P[0], node)
         personal[node] = Checkpoint(

@@ -1,12 +1,14 @@
 """In the relay, alike sites pass their parts round, and every part keeps exactly one holder."""
 
 import runpy
+from dataclasses import replace
 
 import numpy as np
 import pytest
 import torch
 
 import p2pgan
+from p2pgan.errors import ConfigError
 from p2pgan.gan.sites import _site
 from p2pgan.gan.sites._generator import PartsGenerator
 from p2pgan.gan.sites._parcel import Carried
@@ -15,6 +17,7 @@ from p2pgan.gan.sites._relay import Handed, Relay
 from p2pgan.gan.sites._sketches import SKETCH
 from p2pgan.library.audit import audit
 from p2pgan.run.results.saved import Run
+from tests.docs.terminal import done
 from tests.sites import write_shaded
 
 SLOTS, GROUPS = 5, 6
@@ -51,7 +54,7 @@ def play(holders, parts, swaps, copies=()):
     for receiver, sender in [*swaps, *(pair[::-1] for pair in swaps), *copies]:
         holders[receiver].vector.copy_(sent[sender])
     for holder in holders:
-        if part := holder.relay.unpack(holder.carried, holder.part.slot, parts):
+        if part := holder.relay.unpack(holder.carried, holder.part, parts):
             holder.part = part._replace(
                 weights_P=part.weights_P.clone(), mean_P=part.mean_P.clone()
             )
@@ -102,6 +105,28 @@ def test_a_part_that_a_broken_swap_has_lost_finds_a_holder_again(acquainted, see
     assert all(holder.part.weights_P[0] == holder.part.slot for holder in holders)
 
 
+@pytest.mark.parametrize("older", [0, 2])
+def test_of_two_copies_of_a_part_the_older_goes_on(acquainted, older):
+    holders, parts = acquainted
+    part = holders[0].part
+    for slot in 0, 2:
+        holders[slot].part = part._replace(iterations=5000 if slot == older else 10)
+    play(holders, parts, [(0, 2)])
+    assert (holders[older].part.slot, holders[older].part.iterations) == (part.slot, 5001)
+    assert holders[2 - older].part.slot != part.slot
+
+
+def test_a_site_takes_its_part_back_when_a_swap_is_undone(acquainted):
+    holders, parts = acquainted
+    holder, own = holders[0], holders[0].part.slot
+    holder.relay.pack(holder.carried, holder.part)
+    sent = holder.vector.clone()
+    play(holders, parts, [(0, 2)])
+    holder.relay.pack(holder.carried, holder.part)
+    holder.vector.copy_(sent)
+    assert holder.relay.unpack(holder.carried, holder.part, parts).slot == own
+
+
 @pytest.mark.parametrize("seed", range(20))
 def test_a_forged_parcel_changes_neither_a_known_plan_nor_the_pool(acquainted, seed):
     (holder, *_), parts = acquainted
@@ -110,7 +135,7 @@ def test_a_forged_parcel_changes_neither_a_known_plan_nor_the_pool(acquainted, s
     holder.vector.normal_(0, 10.0 ** (seed - 5), generator=rng)
     if seed % 2:
         holder.carried.pool_S.copy_(holder.relay.pool())
-    part = holder.relay.unpack(holder.carried, holder.part.slot, parts)
+    part = holder.relay.unpack(holder.carried, holder.part, parts)
     assert part is None or (part.slot in ALIKE and part.iterations >= 0)
     assert torch.equal(holder.relay.plan(), plan)
 
@@ -169,6 +194,26 @@ def test_the_audit_says_what_a_relay_has_sent(relayed, tmp_path):
     document = audit(relayed._evaluation(64, None, None, everybody=False), tmp_path / "audit.html")
     assert any("the part in training" in row["what"] for row in document["left"])
     assert document["outcome"] != "no leak found"
+
+
+def test_personalising_a_relay_tunes_every_part_that_makes_the_images_of_a_site(relayed, tmp_path):
+    run = relayed.save(tmp_path / "run")
+    run.personalise(iterations=9)
+    saved = replace(Run.open(run.path), kept="personal")
+    tuned = Parts.of(saved.checkpoint("0").generator, saved.model.sites)
+    assert tuned.iterations() == [45, 44]
+    assert (tuned.weights_SP != parts_of(relayed)[0].weights_SP).any(1).all()
+
+
+def test_a_relay_with_a_spare_part_is_refused(alike):
+    with pytest.raises(ConfigError, match="parts-8-gray-x2"):
+        relay(alike, algorithm="gossip-swap", model="parts-8-gray-x3")
+
+
+def test_a_comparison_of_both_algorithms_runs(alike, tmp_path):
+    options = f"--dataset sites:{alike} --nodes 2 -i 2 --set size=8 --set score.scorer=random"
+    printed = done(f"compare --algorithms gossip-sites,gossip-swap {options} --out {tmp_path}/both")
+    assert "gossip-swap" in printed
 
 
 def relay(sites, **settings):

@@ -69,7 +69,7 @@ def trained(plan, iterations, threads=1):
     """Returns the weights that the first site trains, after some iterations."""
     cohort = plan.cohort(plan.nodes[:1], threads=threads)
     cohort.train(iterations)
-    return cohort.task._sites[0].weights_P
+    return cohort.task.sites[0].weights_P
 
 
 def test_one_generator_makes_both_sites_in_their_shares(warm):
@@ -116,7 +116,7 @@ def test_every_loss_moves_the_generator(sites, monkeypatch):
             if name:
                 patch.setitem(_step.WEIGHTS, name, 0.0)
             cohort.train(2)
-        moved.append(cohort.task._sites[0].weights_P.clone())
+        moved.append(cohort.task.sites[0].weights_P.clone())
     assert torch.equal(moved[0], moved[1])
     assert not any(torch.equal(moved[0], without) for without in moved[2:])
 
@@ -138,7 +138,7 @@ def test_two_cores_take_two_steps_from_the_same_weights(sites, monkeypatch):
         side_by_side = trained(plan, 5, threads=2)
         assert torch.get_num_threads() == 1
     assert not torch.equal(side_by_side, trained(plan, 5))
-    monkeypatch.setattr(_step, "lanes_on", lambda device: nullcontext(Lanes(2, None)))
+    monkeypatch.setattr(_step, "lanes_on", lambda *_: nullcontext(Lanes(2, None)))
     assert torch.equal(side_by_side, trained(plan, 5))
 
 
@@ -156,10 +156,10 @@ def test_a_run_from_a_checkpoint_goes_on_with_the_fade_of_the_pairs(sites, warm,
     monkeypatch.setattr(_site, "_PAIRED_PASSES", 4)
     plan = plan_of(sites, start_from=str(Run.open(warm.path).directory.checkpoint("0")))
     cohort = plan.cohort(plan.nodes, threads=1)
-    assert [site.paired(3) for site in cohort.task._sites] == [3, 3]
+    assert [site.paired(3) for site in cohort.task.sites] == [3, 3]
     cohort.train(1)
-    assert [site.iterations for site in cohort.task._sites] == [49, 49]
-    assert [site.paired(3) for site in cohort.task._sites] == [2, 0]
+    assert [site.iterations for site in cohort.task.sites] == [49, 49]
+    assert [site.paired(3) for site in cohort.task.sites] == [2, 0]
 
 
 @pytest.mark.usefixtures("no_warm_up")
@@ -228,7 +228,7 @@ def test_a_part_from_the_network_does_not_replace_what_a_site_has_trained(sites)
     cohort.train(2)
     cohort.vectors["G"].fill_(1e30)
     cohort.train(2)
-    assert torch.equal(cohort.task._sites[0].weights_P, trained(plan, 4))
+    assert torch.equal(cohort.task.sites[0].weights_P, trained(plan, 4))
 
 
 def test_a_run_from_a_checkpoint_finds_each_sites_part_and_drops_the_others(sites, warm, tmp_path):
@@ -241,4 +241,4 @@ def test_a_run_from_a_checkpoint_finds_each_sites_part_and_drops_the_others(site
     assert plan.config.model == "parts-17-gray-x3"
     assert torch.equal(cohort.vectors["G"][0], plan.random_vectors["G"])
     cohort.train(1)
-    assert [site.iterations for site in cohort.task._sites] == [1, 1, 49]
+    assert [site.iterations for site in cohort.task.sites] == [1, 1, 49]
