@@ -200,6 +200,31 @@ class Continued(Averaged):
         return self.critic(torch.ones(1))
 
 
+class OwnNoise(Base):
+    def build(self):
+        self.source = torch.Generator().manual_seed(1)
+
+    def sample(self, count):
+        return torch.rand(count, 1, 8, 8, generator=self.source)
+
+
+def test_the_seed_of_a_sample_reaches_the_random_generators_of_the_task():
+    run = trained(OwnNoise, score={"times": 1, "samples": 16})
+    first, again, other = (run.sample(4, seed=seed) for seed in (1, 1, 2))
+    assert first.equal(again)
+    assert not first.equal(other)
+
+
+@pytest.mark.parametrize("shape", [(16, 1, 8, 8), (1, 8, 8), ()])
+def test_a_sample_of_another_size_than_was_asked_for_is_refused(shape):
+    class Fixed(Base):
+        def sample(self, count):
+            return torch.rand(shape)
+
+    with pytest.raises(ConfigError, match="`count` examples"):
+        trained(Fixed)
+
+
 class Tempered(Base):
     def __init__(self, temperature, steps):
         super().__init__()

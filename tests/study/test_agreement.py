@@ -1,4 +1,4 @@
-"""The vote on one decision, without signatures or letters."""
+"""The vote on one decision, and its proof."""
 
 import itertools
 import random
@@ -7,7 +7,10 @@ from functools import partial
 
 import pytest
 
+from p2pgan.study._decisions import Decisions, list_digest
 from p2pgan.study.agreement import Vote, is_quorum, next_vote
+from p2pgan.study.replica import Status
+from tests.study.world import founded, signer
 
 PROPOSALS = [f"{number:064x}" for number in range(200)]
 
@@ -37,3 +40,21 @@ def test_majorities_never_accept_two_different_proposals(sites):
     counts = [len(chosen_values(sites, random.Random(seed))) for seed in range(200)]
     assert max(counts) == 1
     assert sum(counts) > 150
+
+
+@pytest.mark.parametrize(
+    ("backers", "is_proved"),
+    [("abc", True), ("bcd", True), ("ab", False), ("aab", False), ("abe", False)],
+)
+def test_a_proof_needs_more_than_half_of_the_voters(backers, is_proved):
+    members = founded("abcde")
+    decisions, voters = Decisions(members), tuple(signer(name).key for name in "abcd")
+
+    def take(names, **proposal):
+        status = Status(vote=Vote(accepted=(1, "a"), scope=decisions.digest, **proposal))
+        decisions.take([signer(name).sign(status, members.study) for name in names])
+
+    take("a", value=list_digest(voters), voters=voters)
+    assert decisions.voters == voters
+    take(backers, value=PROPOSALS[1])
+    assert decisions.result == (PROPOSALS[1] if is_proved else "")

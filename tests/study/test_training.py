@@ -76,6 +76,26 @@ def test_two_private_sites_that_were_given_one_slot_both_reach_the_result():
     assert [slots[table.slot(name)].unique().tolist() for name in "abc"] == [[1], [2], [3]]
 
 
+@pytest.mark.parametrize("name", ["parts-8-gray-x3", "mixture-4-gray-x3", "pixel-16-gray"])
+def test_the_result_makes_no_images_of_a_removed_site(name):
+    pair, members = model(name), founded("abc")
+    table, has_parts = members.size_table(pair.sites), name.startswith("parts")
+    size = pair.generator.size // 3 if has_parts else pair.generator.size
+    codec = Codec.of("int8", size, size)
+    replicas = [Replica(members, signer(site), codec, lambda: None, print) for site in "abc"]
+    for replica in replicas:
+        own = torch.ones(size) if has_parts else table.only(torch.ones(size), replica.name)
+        replica.contribute(own, 1, is_exact=True)
+        replicas[0].take_parcel(replica.contributions[replica.name].parcel())
+    members.change(signer("a"), "b", None)
+    means = Means(SimpleNamespace(model=pair), {})
+    means.follow(replicas[0])
+    result = means.generator(replicas[0])
+    assert [bool(table.view(result)[:, table.slot(site)].any()) for site in "abc"] == [1, 0, 1]
+    if has_parts:
+        assert not Parts.of(result, pair.sites).one(table.slot("b")).any()
+
+
 @pytest.fixture
 def averaged(tmp_path):
     """A run whose generator all sites average, and a function that trains its first round."""

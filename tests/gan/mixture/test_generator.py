@@ -89,6 +89,18 @@ def test_samples_have_the_mean_and_the_greys_of_their_class(sigma):
         )
 
 
+def test_each_kind_of_image_and_each_class_keeps_its_look_and_its_share():
+    """The first class is large enough for clusters, and the second gets one Gaussian."""
+    kinds = np.kron(np.eye(4).reshape(4, 1, 2, 2), np.ones((4, 4))) * 150 + 50
+    which = np.repeat(range(4), [450, 300, 150, 100])
+    images = kinds[which] + np.random.default_rng(0).normal(0, 5, (1000, 1, 8, 8))
+    generator = generator_of(images.astype(np.uint8), (which == 3).astype(np.int64), 0.15)
+    made = generator(latents(1000, 0) * (torch.arange(42) < 32)).numpy()  # of any class
+    errors = np.abs(made[:, None] - to_float(kinds.astype(np.uint8))).mean((2, 3, 4))
+    assert np.median(errors.min(1)) < 0.1
+    assert np.bincount(errors.argmin(1)) == pytest.approx(np.bincount(which), abs=40)
+
+
 def test_the_fine_detail_of_a_mean_image_is_not_the_noise_of_its_release(monkeypatch):
     brightness = np.random.default_rng(0).uniform(0, 100, (200, 1, 1, 1))
     images = (brightness + np.linspace(0, 150, 32) * np.ones((32, 1))).astype(np.uint8)
