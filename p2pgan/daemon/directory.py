@@ -70,16 +70,15 @@ def node_lock(directory: RunDirectory, node: str) -> Iterator[None]:
 
 def _is_locked(directory: RunDirectory, node: str) -> bool:
     """Returns whether a process holds `node_lock`. Asking does not keep any from taking it."""
-    if fcntl is None:
-        return False
-    try:
-        folder = os.open(directory.node_events(node).parent, os.O_RDONLY)
+    if fcntl is not None:
         try:
-            fcntl.flock(folder, fcntl.LOCK_SH | fcntl.LOCK_NB)
-        finally:
-            os.close(folder)
-    except OSError as error:
-        return isinstance(error, BlockingIOError)
+            folder = os.open(directory.node_events(node).parent, os.O_RDONLY)
+            try:
+                fcntl.flock(folder, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            finally:
+                os.close(folder)
+        except OSError as error:
+            return isinstance(error, BlockingIOError)
     return False
 
 
