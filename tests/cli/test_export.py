@@ -1,8 +1,6 @@
 """`p2pgan export`: files that are used by the lines that it prints, and what is said of them."""
 
 import json
-import subprocess
-import sys
 from pathlib import Path
 
 import msgspec
@@ -17,6 +15,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.errors import CheckpointError, ConfigError, P2PGanError, RecordError
 from p2pgan.gan.exports import KINDS
 from p2pgan.types import COORDINATOR, Net
+from tests.daemon.forked import Forked
 
 from .saved_runs import CLASSES, Networks, initial, save_run
 
@@ -54,15 +53,13 @@ def complaint(kind: type[P2PGanError], *arguments: object) -> str:
     return str(error)
 
 
-def shapes_by(*pasted: str) -> str:
+def shapes_by(*pasted: str) -> list[str]:
     """What each block of lines makes on its own, where p2pgan cannot be imported."""
     blocks = (f"exec({lines + 'print(*images.shape)'!r}, {{}})" for lines in pasted)
-    program = "\n".join(["import sys; sys.modules['p2pgan'] = None", *blocks])
-    ran = subprocess.run(
-        [sys.executable, "-c", program], capture_output=True, text=True, check=False
-    )
-    assert ran.returncode == 0, ran.stderr
-    return ran.stdout
+    blocked = "import sys; sys.modules.update({m: None for m in sys.modules if 'p2pgan' in m})"
+    with Forked("-c", "\n".join([blocked, *blocks])) as process:
+        assert process.wait() == 0, process.output
+        return [line for line in process.output.splitlines() if line.startswith("16 ")]
 
 
 @pytest.mark.parametrize("ending", KINDS)
@@ -82,7 +79,7 @@ def test_stdout_is_three_lines_that_work(ending: str) -> None:
     if ending != ".safetensors":  # from where the file lies
         moved = f"__import__('os').rename('new/made{ending}', 'made{ending}')"
         pasted.append("\n".join([moved, *about["usage"], ""]))
-    assert shapes_by(*pasted) == "16 1 28 28\n" * len(pasted)
+    assert shapes_by(*pasted) == ["16 1 28 28"] * len(pasted)
 
 
 def test_the_running_mean_is_taken_if_there_is_one() -> None:

@@ -19,6 +19,7 @@ from p2pgan.errors import P2PGanError
 from p2pgan.inspect.summary import unaccounted
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import NodeStarted, NodeStopped
+from tests.daemon.forked import Forked
 
 SMALL = ["--device", "cpu", "--set", "score.samples=20", "--set", "score.every=0"]
 DEADLINE_S = 90.0
@@ -70,8 +71,22 @@ def test_one_json_document_and_nothing_else_on_stdout(tmp_path: Path) -> None:
     assert {tuple(r.body.nets) for r in sent} == {("G",), ("D",)}  # type: ignore[union-attr]
 
 
-@pytest.mark.parametrize("to_group", [False, True], ids=["kill -INT", "Ctrl-C in a terminal"])
-def test_ctrl_c_stops_all_saves_all_and_leaves_nobody(tmp_path: Path, to_group: bool) -> None:
+def endless(out: Path, nodes: int) -> Forked:
+    words = "-n", nodes, "--iterations", 10**8, "--out", out, "--no-pictures"
+    return Forked("-m", "p2pgan", "up", *SMALL, *words)
+
+
+def test_an_interrupt_of_the_supervisor_alone_stops_all_in_good_order(tmp_path: Path) -> None:
+    with endless(tmp_path / "run", 2) as process:
+        wait_until(lambda: is_training(tmp_path / "run", 2))
+        os.kill(process.pid, signal.SIGINT)
+        assert process.wait() == 130, process.output
+    assert "Traceback" not in process.output
+    check_interrupted(tmp_path / "run", 2)
+
+
+def test_ctrl_c_stops_all_saves_all_and_leaves_nobody(tmp_path: Path) -> None:
+    """A terminal interrupts the whole group. This is a real interpreter, with its shutdown."""
     out = tmp_path / "run"
     process = subprocess.Popen(
         command("-n", "3", "--iterations", "100000000", "--out", str(out), "--no-pictures"),
@@ -82,10 +97,7 @@ def test_ctrl_c_stops_all_saves_all_and_leaves_nobody(tmp_path: Path, to_group: 
     )
     try:
         wait_until(lambda: is_training(out, 3))
-        if to_group:
-            os.killpg(process.pid, signal.SIGINT)
-        else:
-            process.send_signal(signal.SIGINT)
+        os.killpg(process.pid, signal.SIGINT)
         _, stderr = process.communicate(timeout=DEADLINE_S)
     finally:
         if process.poll() is None:
@@ -93,29 +105,24 @@ def test_ctrl_c_stops_all_saves_all_and_leaves_nobody(tmp_path: Path, to_group: 
             process.wait()
     assert process.returncode == 130, stderr
     assert "Traceback" not in stderr
+    check_interrupted(out, 3)
+
+
+def check_interrupted(out: Path, nodes: int) -> None:
     directory = RunDirectory(out)
     assert unaccounted(directory) == []
     started = [r.body.pid for r in records_of(directory) if isinstance(r.body, NodeStarted)]
     stopped = [r for r in records_of(directory) if isinstance(r.body, NodeStopped)]
-    assert len(started) == len(stopped) == 3
+    assert len(started) == len(stopped) == nodes
     assert not any(is_running(pid) for pid in started if pid is not None)
-    assert all(directory.checkpoint(str(node)).is_file() for node in range(3))
+    assert all(directory.checkpoint(str(node)).is_file() for node in range(nodes))
     assert directory.read_summary()["interrupted"] is True
 
 
 def test_nodes_do_not_outlive_a_supervisor_that_was_killed(tmp_path: Path) -> None:
     out = tmp_path / "run"
-    process = subprocess.Popen(
-        command("-n", "2", "--iterations", "100000000", "--out", str(out)),
-        stdout=subprocess.DEVNULL,
-        stderr=subprocess.DEVNULL,
-        start_new_session=True,
-    )
-    try:
+    with endless(out, 2):  # which kills the supervisor at its end
         wait_until(lambda: is_training(out, 2))
-    finally:
-        process.kill()
-        process.wait()
     directory = RunDirectory(out)
     pids = [r.body.pid for r in records_of(directory) if isinstance(r.body, NodeStarted)]
     wait_until(lambda: not any(is_running(pid) for pid in pids if pid is not None))
