@@ -57,7 +57,10 @@ PARTITION_HELP = "iid, by-class, by-class:K, dirichlet:ALPHA or quantity:ALPHA."
 
 RUN_OPTIONS: dict[str, Any] = {
     "algorithm": _named(
-        "algorithm", "{}, or your own as FILE.py:NAME. Your own images get gossip-sites.", "gossip"
+        "algorithm",
+        "{}, or your own as FILE.py:NAME. "
+        "Your own images get gossip-sites, or gossip-swap if sites are alike.",
+        "gossip",
     ),
     "nodes": _option(int, "Number of nodes.", "--nodes", "-n", default="by the overlay, or 10"),
     "overlay": _named("overlay", OVERLAY_HELP, "complete"),

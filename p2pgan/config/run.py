@@ -41,7 +41,8 @@ class RunConfig(Table, frozen=True, kw_only=True):
 
     algorithm: str = "gossip"
     """The algorithm by which nodes train together. On the command line it may also be your own,
-    `FILE.py:NAME`. New runs of a site model default to `gossip-sites`."""
+    `FILE.py:NAME`. New runs of a site model default to `gossip-sites`, or to `gossip-swap` if
+    sites have alike images."""
     nodes: Annotated[int | None, SOME] = None
     """Number of nodes; `None`: as many as the overlay file has, or else 10."""
     overlay: Annotated[str, LOCAL] = "complete"
@@ -93,7 +94,7 @@ class RunConfig(Table, frozen=True, kw_only=True):
     final: Literal["none", "agree", "average"] = "none"
     """An optional phase after gossip training: the nodes `agree` on the best node's networks, or
     `average` theirs until all are nearly equal. New `gossip-sites` runs default to `average`,
-    except under `node start`."""
+    except under `node start`, and so does `gossip-swap` with a `parts-` model."""
     seed: int = 0
     """The seed of all random numbers in the run."""
     device: Annotated[str, _DEVICE, LOCAL] = "auto"

@@ -103,6 +103,8 @@ def _sent(plan: Experiment, site: SiteFile) -> Iterator[str]:
         yield "noisy statistics of the images, once"
     elif (plan.config.model or "").startswith("parts-"):
         yield "its own part of the generator, which this study trains on this site's images alone"
+        if plan.config.start_from:
+            yield "what that part has learned before `--from`, perhaps from other sites' images"
         yield "a coarse sketch of the mean image of each group of similar images"
     elif len(plan.algorithm.mixed) == 1:
         yield "changes to the generator"

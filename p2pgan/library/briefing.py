@@ -65,10 +65,10 @@ class Forecast(NamedTuple):
             kind = f" for {size} {'gray' if shape[0] == 1 else 'color'} images"
         nodes = count_text(len(experiment.nodes), "node")
         lines = [f"model: {config.model}{kind}, trained by {config.algorithm} on {nodes}"]
-        if _has_parts(config.model) and config.algorithm == "gossip-swap":
+        if _has_parts(config.model) and experiment.algorithm.swapped and experiment.nodes[1:]:
             lines.append(
-                "relay: sites with alike images pass their parts round, and their discriminators "
-                "with them; `--set algorithm=gossip-sites` keeps the discriminators at home"
+                "relay: all sites send their discriminators, and those with alike images train "
+                "each other's parts; `--set algorithm=gossip-sites` sends only the generator"
             )
         if _has_parts(config.model) and config.start_from:
             lines.append(
@@ -89,6 +89,9 @@ class Forecast(NamedTuple):
             sent = sent * iterations // config.iterations
             rate = f"{8e-6 * sent / total_s:,.1f} Mbit/s"
             expected += f"; each node sends about {bytes_text(sent)} ({rate})"
+            if _has_parts(config.model) and config.final == "average":
+                whole = bytes_text(experiment.codecs["G"].bytes)
+                expected += f", and at the end all parts ({whole}) until every node has them"
         return [*lines, expected, *notice(experiment)]
 
 

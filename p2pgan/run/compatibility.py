@@ -416,7 +416,7 @@ _WRITTEN: Final = (
             "set `--final average`",
             "nodes={config.nodes}"),
     Refusal(ALL, "algorithm!=gossip|gossip-sites & clock=study",
-            "`gossip-sites` or `gossip` because a study supports no other algorithm"),
+            "`gossip-sites` or `gossip` because a study supports only these two"),
     Refusal(ALL, "final or attack.kind or replay.share or train.proximal or codec.feedback or "
             f"{SPARSE} or exchange.draw or exchange.fanout or exchange.probability or "
             "exchange.threshold or exchange.moments or exchange.weighting or score.discriminators "

@@ -109,13 +109,14 @@ def shortness(model: Model, vector_V: Tensor, sites: int = 1) -> str:
     if 0 < (present := int((parts.sizes_KSJ.sum((0, 2)) > 0).sum())) < sites:
         return (
             f"this generator makes the images of only {present} of the {sites} sites, because it "
-            "was saved before the other parts had arrived; use a finished run's last checkpoint"
+            "was saved before the other parts had arrived; use the last checkpoint of a run that "
+            "has finished with `final=average`"
         )
     least = min(iterations_of(parts.ages_S[parts.makers()[parts.sizes_KSJ > 0]]), default=0)
     if least >= _ITERATIONS_MIN:
         return ""
     return (
-        f"the training was too short: a site has made only {least:,} iterations, and images need "
+        f"the training was too short: a part has had only {least:,} iterations, and images need "
         f"about {_ITERATIONS_MIN} to become recognizable; train for longer"
     )
 
