@@ -67,14 +67,14 @@ class Forecast(NamedTuple):
         lines = [f"model: {config.model}{kind}, trained by {config.algorithm} on {nodes}"]
         if _has_parts(config.model) and experiment.algorithm.swapped and experiment.nodes[1:]:
             lines.append(
-                "relay: all sites send their discriminators, and those with alike images train "
-                "each other's parts; `--set algorithm=gossip-sites` sends only the generator"
+                "rotation: all sites send their discriminators, and those with alike images "
+                "train each other's parts; `--set algorithm=gossip-sites` sends no discriminator"
             )
         if _has_parts(config.model) and config.start_from:
             lines.append(
                 "start: a site with the same images goes on with its part, and any other starts "
-                "anew from a copy of one; after a relay, only a relay of the same sites in the "
-                "same order goes on"
+                "anew from a copy of one; after a rotation, only a rotation of the same sites in "
+                "the same order goes on"
             )
         if config.train.conditional and is_site_model(config.model):
             lines.append(

@@ -731,7 +731,7 @@ class Settings(TypedDict, total=False):
     final: Literal["none", "agree", "average"]
     """An optional phase after gossip training: the nodes `agree` on the best node's networks, or
     `average` theirs until all are nearly equal. New `gossip-sites` runs default to `average`,
-    except under `node start`."""
+    except under `node start`, and so does `gossip-swap` with a `parts-` model."""
     seed: int
     """The seed of all random numbers in the run."""
     device: str

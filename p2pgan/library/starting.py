@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from p2pgan.sim.output import Finished
     from p2pgan.sim.parallel.ranks import Ranks
 
-_RELAY: Final = "gossip-swap"
+_ROTATION: Final = "gossip-swap"
 
 
 def new_config(config: RunConfig, sources: Sources, clock: Clock, say: Say) -> RunConfig:
@@ -43,18 +43,20 @@ def new_config(config: RunConfig, sources: Sources, clock: Clock, say: Say) -> R
     tuned = fresh(config, sources, "all nodes", say)
     check(with_model(tuned), clock)
     is_open = config.algorithm == RunConfig().algorithm and "algorithm" not in sources.given()
-    if is_open and _gains_from_relay(tuned):
-        swapping = replace(sources, options={**sources.options, "algorithm": _RELAY})
-        relay = fresh(with_settings(config, {"algorithm": _RELAY}), swapping, "all nodes", unheard)
+    if is_open and _gains_from_rotation(tuned):
+        swapping = replace(sources, options={**sources.options, "algorithm": _ROTATION})
+        rotation = fresh(
+            with_settings(config, {"algorithm": _ROTATION}), swapping, "all nodes", unheard
+        )
         with suppress(ConfigError):  # one of the user's settings rules swaps out
-            check(with_model(relay), clock)
-            tuned = relay if relay.model == tuned.model else tuned
+            check(with_model(rotation), clock)
+            tuned = rotation if rotation.model == tuned.model else tuned
     if line := sources.unread(tuned, clock):
         say(line)
     return tuned
 
 
-def _gains_from_relay(config: RunConfig) -> bool:
+def _gains_from_rotation(config: RunConfig) -> bool:
     """Returns whether a run has a part for each site, and some of its sites have alike images."""
     if not (_has_parts(config.model) and config.algorithm == "gossip-sites"):
         return False
@@ -62,7 +64,9 @@ def _gains_from_relay(config: RunConfig) -> bool:
         plan = prepare_all(config, data_dir())
     except P2PGanError:  # starting the run reports it, with the notes that lead up to it
         return False
-    if not 1 < len(plan.shards) == plan.model.sites[1]:  # the relay waits for a site in every slot
+    if (
+        not 1 < len(plan.shards) == plan.model.sites[1]
+    ):  # the rotation waits for a site in every slot
         return False
     lessons = optional.site_steps.Lessons(plan.lessons.images, plan.lessons.labels, plan.shards)
     return bool(optional.site_steps.has_alike_sites(plan.config, plan.model, lessons))

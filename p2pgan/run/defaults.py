@@ -71,7 +71,7 @@ _ITERATIONS_PER_PART: Final = 32
 """A message holds all sites' parts, so the period grows with them to keep the traffic level."""
 
 _ROUNDS_PER_PART: Final = 4
-"""In a relay, the swaps take most of the traffic, so all parts are sent more rarely."""
+"""In a rotation, the swaps take most of the traffic, so all parts are sent more rarely."""
 
 _WHOLE_SWAPS: Final = {"swap.kept": 0.0, "swap.moments": "stay"}
 

@@ -115,7 +115,7 @@ def prepare(
         check(nodes <= most, "--nodes", f"at most {most} nodes for the model `{pair.name}`", nodes)
         if chosen.swapped and nodes < most:
             raise ConfigError(
-                message=f"the relay waits for a site for each of the {most} parts of "
+                message=f"the rotation waits for a site for each of the {most} parts of "
                 f"`{pair.name}`, but there are only {nodes}",
                 at="model",
                 hint=f"use the model `{pair.name.rpartition('-x')[0]}-x{nodes}`",

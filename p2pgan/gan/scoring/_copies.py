@@ -192,11 +192,12 @@ def chance_of_preference(places_K: Tensor, patients_M: Tensor, training: int) ->
     repetitive its samples are. A patient counts once, because one lucky mode of a generator puts
     any number of samples there.
     """
-    hits = len(patients_M[places_K[places_K < training]].unique())
-    count = len(patients_M[places_K].unique())
+    hits = len({*patients_M[places_K[places_K < training]].tolist()})
+    count = len({*patients_M[places_K].tolist()})
     share = torch.tensor(training / len(patients_M), dtype=torch.float64)
     as_many = torch.arange(hits, count + 1, dtype=torch.float64)
-    return float(torch.distributions.Binomial(count, share).log_prob(as_many).exp().sum())
+    chance = torch.distributions.Binomial(count, share)
+    return float(chance.log_prob(as_many).exp().sum())  # type: ignore[no-untyped-call]
 
 
 def _exact_threshold(sorted_N: Tensor, share: float) -> float:

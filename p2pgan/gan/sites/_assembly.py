@@ -7,8 +7,8 @@
 | `basic` | `projected-`, `pixel-` | up to 3 | half the warm-up, and only two losses after it |
 
 Each site whitens by its own images, so an older model takes the basic step if discriminators are
-exchanged. A `parts-` model then runs the relay (`_relay.py`), in which only alike sites keep them.
-The first step is in `_step.py`, and the other two are in `task.py`.
+exchanged. A `parts-` model then runs the rotation (`_rotation.py`), in which only alike sites keep
+them. The first step is in `_step.py`, and the other two are in `task.py`.
 """
 
 from collections.abc import Collection, Mapping
@@ -28,7 +28,7 @@ from p2pgan.gan.sites._features import Features
 from p2pgan.gan.sites._generator import PartsGenerator
 from p2pgan.gan.sites._parts import AGE_UNIT, Parts
 from p2pgan.gan.sites._pools import divided
-from p2pgan.gan.sites._relay import Handed
+from p2pgan.gan.sites._rotation import Handed
 from p2pgan.gan.sites._site import WARM_UP
 from p2pgan.gan.sites._sketches import sketches_of, used_rows
 from p2pgan.gan.sites._step import PartsTask
@@ -92,7 +92,7 @@ def site_task(
         generator=cast(PartsGenerator, layer.module),
         table=table,
         given=data.given,
-        is_relay="D" in sent,
+        is_rotation="D" in sent,
         frozen=Features(backbone),
         loss=loss(config.train.loss),
         rate=adam_of(config.train, model, "G").learning_rate,
@@ -126,13 +126,13 @@ def _groups(config: RunConfig, model: Model, data: Lessons) -> list[Groups]:
 def tune_parts(cohort: Cohort, iterations: int) -> None:
     """Trains the only node of a cohort that starts from a checkpoint, without any exchange.
 
-    After a relay, several parts make the site's images, and they share the iterations.
+    After a rotation, several parts make the site's images, and they share the iterations.
     """
     task = cast(PartsTask, cohort.task)
     assert task.given is not None
     cohort.train(1)
     (site,), weights_SP, ages = task.sites, task.given.weights_SP, task.given.iterations()
-    site.relay = None
+    site.rotation = None
     slots = sorted({site.held, *site.makers_G.tolist()}, key=lambda slot: slot != site.held)
     for slot, share in zip(slots, np.array_split(range(1, iterations), len(slots)), strict=True):
         if len(share) and slot != site.held:

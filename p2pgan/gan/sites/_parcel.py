@@ -1,4 +1,4 @@
-"""What travels with the discriminator of a `parts-` model in the relay (`_relay.py`).
+"""What travels with the discriminator of a `parts-` model in the rotation (`_rotation.py`).
 
 Shape letters: S slots, G groups of one site, E values of a sketch, P values of a part.
 """

@@ -15,7 +15,7 @@ from torch import Tensor
 from p2pgan.gan.sites._generator import PartsGenerator
 from p2pgan.gan.sites._lanes import Lanes
 from p2pgan.gan.sites._parts import AGE_UNIT, Parts
-from p2pgan.gan.sites._relay import Handed, Relay
+from p2pgan.gan.sites._rotation import Handed, Rotation
 from p2pgan.gan.sites._shampoo import RmsProp, Shampoo
 from p2pgan.gan.sites._sketches import SKETCH, codes_of, latent_axes, sketches_of
 from p2pgan.gan.sites.groups import _AT_ONCE, _SIZE_UNIT, Groups
@@ -45,7 +45,7 @@ class Site:
         "weights_P",
         "mean_P",
         "optimizers",
-        "relay",
+        "rotation",
     )
 
     def __init__(
@@ -55,11 +55,13 @@ class Site:
         groups: Groups,
         shard: np.ndarray,
         *,
-        is_relay: bool,
+        is_rotation: bool,
     ) -> None:
         self.slot, self.groups, self.shard = slot, groups, shard
         self.codes, self.latent_axes = codes_of(groups), latent_axes(groups)
-        self.relay = Relay(slot, generator.slots, sketches_of(groups)) if is_relay else None
+        self.rotation = (
+            Rotation(slot, generator.slots, sketches_of(groups)) if is_rotation else None
+        )
         self.held, self.iterations = slot, 0
         """The slot of the part that the site trains now, and the age of that part."""
         self.makers_G = torch.full_like(self.codes[:, 0], slot, dtype=torch.long)
@@ -120,8 +122,8 @@ class Site:
         return 0 if gap < _SAME_SKETCH and miscount < 1 else gap + _SAME_SKETCH
 
     def _keep_makers(self, parts: Parts) -> bool:
-        """Leaves the groups with the parts that make them in `parts`, if the relay can go on."""
-        if self.relay is None or self._gap(parts, self.slot):
+        """Leaves the groups with the parts that make them in `parts`, if the rotation can go on."""
+        if self.rotation is None or self._gap(parts, self.slot):
             return False
         self.makers_G.copy_(parts.makers()[:, self.slot].flatten())
         return True
@@ -143,11 +145,11 @@ class Site:
 
     def take(self, part: Handed | None) -> None:
         """Takes over `part` if there is one, and gives the held part the groups meant for it."""
-        assert self.relay is not None
+        assert self.rotation is not None
         if part is not None:
             self.hold(part)
-        if (plan_G := self.relay.plan()) is not None:
-            is_stray_G = ~self.relay.pool()[self.makers_G]  # left from a run with other pools
+        if (plan_G := self.rotation.plan()) is not None:
+            is_stray_G = ~self.rotation.pool()[self.makers_G]  # left from a run with other pools
             self.makers_G[(plan_G == self.held) | is_stray_G] = self.held
 
     def publish(self, parts: Parts) -> None:

@@ -92,7 +92,7 @@ class PartsTask:
     table: SizeTable
     given: Parts | None
     """The parts of the checkpoint that the run starts from."""
-    is_relay: bool
+    is_rotation: bool
     """Whether neighbors swap their discriminators, and with them their parts."""
     frozen: Features
     loss: Loss
@@ -101,7 +101,7 @@ class PartsTask:
 
     def __post_init__(self) -> None:
         self.sites = [
-            Site(self.generator, self.table.slot(node), groups, shard, is_relay=self.is_relay)
+            Site(self.generator, self.table.slot(node), groups, shard, is_rotation=self.is_rotation)
             for node, groups, shard in zip(self.nodes, self.groups, self.shards, strict=True)
         ]
 
@@ -116,14 +116,14 @@ class PartsTask:
 
     def train(self, block: Block, feed: Feed, nodes: Sequence[int], iterations: int) -> Losses:
         (index,) = nodes
-        site, relay = self.sites[index], self.sites[index].relay
+        site, rotation = self.sites[index], self.sites[index].rotation
         weights, ages, *tables = (tensor[0] for tensor in block.generator.tensors)
         parts = Parts(weights.view(len(ages), -1), ages, *tables)
         carried = Carried.of([tensor[0] for tensor in block.critics.player.tensors])
         if not site.whitening:  # the first round since the process has started
             site.begin(parts, self.given)
-        if relay is not None:
-            site.take(relay.unpack(carried, site.handed(), parts))
+        if rotation is not None:
+            site.take(rotation.unpack(carried, site.handed(), parts))
         with (
             torch.inference_mode(False),
             torch.enable_grad(),
@@ -140,8 +140,8 @@ class PartsTask:
                 losses += self._iterate(site, judge, feed, lanes, min(left, lanes.width))
         site.publish(parts)
         self.table.write(parts.sizes_KSJ, self.nodes[index], site.groups.sizes_KJ)
-        if relay is not None:
-            relay.pack(carried, site.handed())
+        if rotation is not None:
+            rotation.pack(carried, site.handed())
         return Losses.mean_of(losses)
 
     def _batches(self, site: Site, feed: Feed) -> Iterator[Batch]:

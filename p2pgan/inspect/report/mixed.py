@@ -65,7 +65,9 @@ def mixed(log: Log, config: Mapping[str, Any], pace: Pace | None = None) -> list
         groups = mixing_of(log) if known.nodes and logged == (known.algorithm, known.nodes) else []
     except P2PGanError:
         return []
-    names = NETWORKS if "d" in networks_of(scorer_of(config)) else {"G": "networks"}
+    names = {"G": "networks"}
+    if "d" in networks_of(scorer_of(config)):
+        names = {str(net): name for net, name in NETWORKS.items()}
     return [
         MixingSection(
             title=" and ".join(names[net] for net in group.nets if net in names),

@@ -17,7 +17,7 @@ def test_a_site_publishes_the_running_mean_of_its_weights_and_only_into_its_slot
     images, shard = rng.integers(0, 256, (20, 1, 8, 8), np.uint8), np.arange(20)
     shape = tuple(generator.sizes.shape)
     groups = Groups.of(images, np.zeros(20, int), shard, (shape[0], shape[2]), rng)
-    site = Site(generator, 1, groups, shard, is_relay=False)
+    site = Site(generator, 1, groups, shard, is_rotation=False)
     mean = site.weights_P.double()
     for done in range(at_once, 13, at_once):
         gradients = [[*map(torch.randn_like, site.tensors.values())]] * at_once

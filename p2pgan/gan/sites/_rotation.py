@@ -1,4 +1,4 @@
-"""The relay, in which sites with alike images pass their parts round (`gossip-swap`).
+"""The rotation, in which sites with alike images pass their parts round (`gossip-swap`).
 
 Neighbors swap their discriminators after each round. A discriminator here has a `Parcel`, which
 holds the part that it has been judging and the sketches of all groups that its sender knows of.
@@ -35,7 +35,7 @@ class Handed(NamedTuple):
     iterations: int
 
 
-class Relay:
+class Rotation:
     """What one site knows of the others, and which parts it takes from them."""
 
     STATE = ("_sketches_SGE", "_heads")

@@ -1,4 +1,4 @@
-"""In the relay, alike sites pass their parts round, and every part keeps exactly one holder."""
+"""In the rotation, alike sites pass their parts round, and every part keeps exactly one holder."""
 
 import runpy
 from dataclasses import replace
@@ -13,7 +13,7 @@ from p2pgan.gan.sites import _site
 from p2pgan.gan.sites._generator import PartsGenerator
 from p2pgan.gan.sites._parcel import Carried
 from p2pgan.gan.sites._parts import AGE_UNIT, Parts
-from p2pgan.gan.sites._relay import Handed, Relay
+from p2pgan.gan.sites._rotation import Handed, Rotation
 from p2pgan.gan.sites._sketches import SKETCH
 from p2pgan.library.audit import audit
 from p2pgan.run.results.saved import Run
@@ -36,7 +36,7 @@ class Holder:
 
     def __init__(self, slot):
         kinds = torch.arange(GROUPS) % 3 + (0 if slot in ALIKE else 3 * slot)
-        self.relay = Relay(slot, SLOTS, 4 * torch.eye(SKETCH)[kinds])
+        self.rotation = Rotation(slot, SLOTS, 4 * torch.eye(SKETCH)[kinds])
         self.part = Handed(slot, torch.full((2,), float(slot)), torch.full((2,), float(slot)), 0)
         sizes = [1, 4, 1, 3 * SLOTS, SLOTS * GROUPS * SKETCH]
         self.vector = torch.zeros(sum(sizes))
@@ -49,12 +49,12 @@ def play(holders, parts, swaps, copies=()):
     for holder in holders:
         holder.part = holder.part._replace(iterations=holder.part.iterations + 1)
         parts.ages_S[holder.part.slot] = holder.part.iterations / AGE_UNIT
-        holder.relay.pack(holder.carried, holder.part)
+        holder.rotation.pack(holder.carried, holder.part)
     sent = [holder.vector.clone() for holder in holders]
     for receiver, sender in [*swaps, *(pair[::-1] for pair in swaps), *copies]:
         holders[receiver].vector.copy_(sent[sender])
     for holder in holders:
-        if part := holder.relay.unpack(holder.carried, holder.part, parts):
+        if part := holder.rotation.unpack(holder.carried, holder.part, parts):
             holder.part = part._replace(
                 weights_P=part.weights_P.clone(), mean_P=part.mean_P.clone()
             )
@@ -76,7 +76,7 @@ def acquainted():
     holders, parts = [*map(Holder, range(SLOTS))], new_parts()
     for pair in [(0, 1), (1, 2), (2, 3), (3, 4), (3, 2), (2, 1), (1, 0)]:
         play(holders, parts, [pair])
-    assert all(holder.relay.plan() is not None for holder in holders)
+    assert all(holder.rotation.plan() is not None for holder in holders)
     return holders, parts
 
 
@@ -119,25 +119,25 @@ def test_of_two_copies_of_a_part_the_older_goes_on(acquainted, older):
 def test_a_site_takes_its_part_back_when_a_swap_is_undone(acquainted):
     holders, parts = acquainted
     holder, own = holders[0], holders[0].part.slot
-    holder.relay.pack(holder.carried, holder.part)
+    holder.rotation.pack(holder.carried, holder.part)
     sent = holder.vector.clone()
     play(holders, parts, [(0, 2)])
-    holder.relay.pack(holder.carried, holder.part)
+    holder.rotation.pack(holder.carried, holder.part)
     holder.vector.copy_(sent)
-    assert holder.relay.unpack(holder.carried, holder.part, parts).slot == own
+    assert holder.rotation.unpack(holder.carried, holder.part, parts).slot == own
 
 
 @pytest.mark.parametrize("seed", range(20))
 def test_a_forged_parcel_changes_neither_a_known_plan_nor_the_pool(acquainted, seed):
     (holder, *_), parts = acquainted
-    plan, rng = holder.relay.plan().clone(), torch.Generator().manual_seed(seed)
-    holder.relay.pack(holder.carried, holder.part)
+    plan, rng = holder.rotation.plan().clone(), torch.Generator().manual_seed(seed)
+    holder.rotation.pack(holder.carried, holder.part)
     holder.vector.normal_(0, 10.0 ** (seed - 5), generator=rng)
     if seed % 2:
-        holder.carried.pool_S.copy_(holder.relay.pool())
-    part = holder.relay.unpack(holder.carried, holder.part, parts)
+        holder.carried.pool_S.copy_(holder.rotation.pool())
+    part = holder.rotation.unpack(holder.carried, holder.part, parts)
     assert part is None or (part.slot in ALIKE and part.iterations >= 0)
-    assert torch.equal(holder.relay.plan(), plan)
+    assert torch.equal(holder.rotation.plan(), plan)
 
 
 @pytest.fixture(scope="module")
@@ -150,7 +150,7 @@ def alike(tmp_path_factory, pretrained):
 
 
 @pytest.fixture(scope="module")
-def relayed(alike):
+def rotated(alike):
     with pytest.warns(UserWarning, match="too short"):
         return p2pgan.train(alike / "a", alike / "b", iterations=40, exchange_every=4, **SMALL)
 
@@ -165,13 +165,13 @@ def makers_by_class(parts):
     return sorted(makers[sizes > 0].unique().tolist() for makers, sizes in pairs)
 
 
-def test_train_gives_each_part_one_kind_of_alike_sites(relayed):
-    assert relayed.settings["algorithm"] == "gossip-swap"
-    for parts in parts_of(relayed):
+def test_train_gives_each_part_one_kind_of_alike_sites(rotated):
+    assert rotated.settings["algorithm"] == "gossip-swap"
+    for parts in parts_of(rotated):
         assert makers_by_class(parts) == [[0], [1]]
         assert parts.iterations() == [40, 40]
-    assert relayed.sample(20, label="dark").mean((1, 2, 3)).max() < -0.3
-    assert relayed.sample(20, label="light").mean((1, 2, 3)).min() > 0.3
+    assert rotated.sample(20, label="dark").mean((1, 2, 3)).max() < -0.3
+    assert rotated.sample(20, label="light").mean((1, 2, 3)).min() > 0.3
 
 
 @pytest.mark.filterwarnings("ignore:the training was too short")
@@ -182,32 +182,34 @@ def test_no_discriminator_leaves_unlike_sites_or_a_chosen_algorithm(alike, tmp_p
         assert run.settings["algorithm"] == "gossip-sites"
 
 
-def test_an_export_keeps_each_group_with_its_part(relayed, tmp_path):
+def test_an_export_keeps_each_group_with_its_part(rotated, tmp_path):
     path = tmp_path / "generator.safetensors"
-    relayed.export(path)
+    rotated.export(path)
     latents, labels = torch.linspace(-9, 9, 40 * 68).sin().view(40, 68), torch.arange(40) % 2
     made = runpy.run_path(path.with_suffix(".py"))["generator"](latents, labels)
     assert ((made.mean((1, 2, 3)) > 0) == labels.bool()).all()
 
 
-def test_the_audit_says_what_a_relay_has_sent(relayed, tmp_path):
-    document = audit(relayed._evaluation(64, None, None, everybody=False), tmp_path / "audit.html")
+def test_the_audit_says_what_a_rotation_has_sent(rotated, tmp_path):
+    document = audit(rotated._evaluation(64, None, None, everybody=False), tmp_path / "audit.html")
     assert any("the part in training" in row["what"] for row in document["left"])
     assert document["outcome"] != "no leak found"
 
 
-def test_personalising_a_relay_tunes_every_part_that_makes_the_images_of_a_site(relayed, tmp_path):
-    run = relayed.save(tmp_path / "run")
+def test_personalising_a_rotation_tunes_every_part_that_makes_the_images_of_a_site(
+    rotated, tmp_path
+):
+    run = rotated.save(tmp_path / "run")
     run.personalise(iterations=9)
     saved = replace(Run.open(run.path), kept="personal")
     tuned = Parts.of(saved.checkpoint("0").generator, saved.model.sites)
     assert tuned.iterations() == [45, 44]
-    assert (tuned.weights_SP != parts_of(relayed)[0].weights_SP).any(1).all()
+    assert (tuned.weights_SP != parts_of(rotated)[0].weights_SP).any(1).all()
 
 
-def test_a_relay_with_a_spare_part_is_refused(alike):
+def test_a_rotation_with_a_spare_part_is_refused(alike):
     with pytest.raises(ConfigError, match="parts-8-gray-x2"):
-        relay(alike, algorithm="gossip-swap", model="parts-8-gray-x3")
+        rotation(alike, algorithm="gossip-swap", model="parts-8-gray-x3")
 
 
 def test_a_comparison_of_both_algorithms_runs(alike, tmp_path):
@@ -216,22 +218,22 @@ def test_a_comparison_of_both_algorithms_runs(alike, tmp_path):
     assert "gossip-swap" in printed
 
 
-def relay(sites, **settings):
+def rotation(sites, **settings):
     return p2pgan.simulate(dataset=f"sites:{sites}", **SMALL, **settings)
 
 
-def test_a_resumed_relay_equals_an_uninterrupted_one(alike, tmp_path, monkeypatch):
+def test_a_resumed_rotation_equals_an_uninterrupted_one(alike, tmp_path, monkeypatch):
     monkeypatch.setattr(_site, "WARM_UP", 5)
-    whole = relay(alike, iterations=10, exchange_every=2)
-    relay(alike, iterations=6, exchange_every=2, out=tmp_path / "run")
+    whole = rotation(alike, iterations=10, exchange_every=2)
+    rotation(alike, iterations=6, exchange_every=2, out=tmp_path / "run")
     resumed = p2pgan.simulate(resume=tmp_path / "run", iterations=10, progress=False)
     for one, other in zip(parts_of(whole), parts_of(resumed), strict=True):
         assert all(map(torch.equal, one, other))
 
 
-def test_a_relay_goes_on_from_a_checkpoint(alike, relayed):
-    checkpoint = str(Run.open(relayed.path).directory.checkpoint("0"))
-    parts, _ = parts_of(relay(alike, iterations=1, start_from=checkpoint))
+def test_a_rotation_goes_on_from_a_checkpoint(alike, rotated):
+    checkpoint = str(Run.open(rotated.path).directory.checkpoint("0"))
+    parts, _ = parts_of(rotation(alike, iterations=1, start_from=checkpoint))
     assert parts.iterations() == [41, 41]
     assert makers_by_class(parts) == [[0], [1]]
 
@@ -242,7 +244,7 @@ def test_sites_of_unequal_speed_on_a_ring_end_with_one_generator(tmp_path, pretr
             write_shaded(tmp_path / f"site{site}", shade, 20 + site, side=8)
     timing = {"clock": "virtual", "virtual": {"speeds": "lognormal:0.5"}}
     first, *others = parts_of(
-        relay(tmp_path, overlay="ring", iterations=24, exchange_every=2, **timing)
+        rotation(tmp_path, overlay="ring", iterations=24, exchange_every=2, **timing)
     )
     assert sum(first.iterations()) == 4 * 24
     assert first.routes_KSJ.any()
