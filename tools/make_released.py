@@ -5,8 +5,9 @@ Run once for every release, with the package of that release on the path:
     PYTHONPATH=CHECKOUT .venv/bin/python tools/make_released.py VERSION
 
 `VERSION.json` holds names, parameters, options and handshakes. `VERSION.tar.xz` holds small runs,
-and what the views showed of one of them. Later versions keep all of it, which the tests in
-`tests/released/` check.
+and what the views showed of one of them. `VERSION-sites.tar.xz` holds a run and a study of the
+default model for own images. Later versions keep all of it, which the tests in `tests/released/`
+check.
 """
 
 import asyncio
@@ -16,11 +17,13 @@ import functools
 import importlib
 import inspect
 import io
+import itertools
 import json
 import lzma
 import os
 import re
 import shutil
+import socket
 import subprocess
 import sys
 import tarfile
@@ -98,7 +101,7 @@ def modules() -> Iterator[ModuleType]:
     root = Path(p2pgan.__file__).parent
     for path in sorted(root.rglob("*.py")):
         parts = path.relative_to(root.parent).with_suffix("").parts
-        if parts[-1] not in ("__init__", "__main__"):
+        if not any(part.startswith("_") for part in parts):
             yield importlib.import_module(".".join(parts))
 
 
@@ -406,6 +409,9 @@ MINE = 'algorithm = "gossip"\nnodes = 3\niterations = 40\n[train]\nloss = "hinge
 
 STORED = ("daemons", "lockstep", "virtual", "mine.toml")
 
+SHADES = {"dark": 40, "light": 215}
+"""The classes of the stored sites' images, and their brightness."""
+
 RESUMED_ITERATIONS = 44
 """The stored simulations end at 40. A few more steps do not yet amplify a processor's rounding."""
 
@@ -469,12 +475,55 @@ def archive() -> bytes:
     with chdir("copy"):
         expected = {"views": views("lockstep"), "resumed": resumed(Path("lockstep"))}
     Path("expected.json").write_text(compact(expected), encoding="utf-8")
-    data = _packed((*STORED, "expected.json"))
+    return _compressed(_packed((*STORED, "expected.json")))
+
+
+def site_archive() -> bytes:
+    """Returns the contents of `VERSION-sites.tar.xz`. It writes into the working directory.
+
+    The rates are so low that all copies of a network stay nearly equal, and compress well.
+    """
+    rng = np.random.default_rng(0)
+    for site, (shade, gray), number in itertools.product("ab", SHADES.items(), range(24)):
+        path = Path("images", site, shade, f"{number}.png")
+        path.parent.mkdir(parents=True, exist_ok=True)
+        Image.fromarray((gray + rng.integers(-30, 30, (8, 8))).astype(np.uint8)).save(path)
+    settings = ["exchange_every=2", "score.scorer=random", "score.samples=32", "score.times=1"]
+    settings += ["train.learning_rate_g=1e-12", "model=parts-8-gray-x2", "device=cpu"]
+    small = ["--iterations", "8", *(word for one in settings for word in ("--set", one))]
+    sites = ("--data", "images/a", "--data", "images/b")
+    invoke("simulate", *sites, *small, "--no-pictures", "--out", "rotation")
+    _write_study(small)
+    for folder in ("rotation", "study"):
+        invoke("sample", folder, "--count", "4", "--out", f"{folder}.npy")
+        for pattern in ("run.toml", "summary.json", "site.json", "events.jsonl"):
+            for path in Path(folder).rglob(pattern):
+                path.write_bytes(path.read_bytes().replace(os.fsencode(Path.cwd()), b"/stored"))
+        for path in Path(folder).rglob("best.safetensors"):
+            path.unlink()
+    return _compressed(_packed(("images", "rotation", "rotation.npy", "study", "study.npy")))
+
+
+def _write_study(options: list[str]) -> None:
+    """Runs a study of two sites to its end. The folder `study` is that of the second site."""
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        address = f"127.0.0.1:{probe.getsockname()[1]}"
+    invoke("study", "new", "a", "--data", "images/a", "--name", "a", "--address", address, *options)
+    ticket = invoke("study", "invite", "a", "b").strip()
+    environment = {**os.environ, "PYTHONPATH": str(Path(p2pgan.__file__).parents[1])}
+    command = [sys.executable, "-m", "p2pgan", "study"]
+    joining = ["join", "study", ticket, "--data", "images/b", "--address", "none", "--yes"]
+    with subprocess.Popen([*command, "run", "a"], env=environment):
+        subprocess.run([*command, *joining], env=environment, check=False)
+
+
+def _compressed(data: bytes) -> bytes:
     for place in (Path.cwd(), Path(p2pgan.__file__).parents[1], Path(sys.prefix)):
         if os.fsencode(place) in data:
             raise RuntimeError(f"the stored runs contain the local path {place}")
     # These options suit arrays of four-byte numbers.
-    return lzma.compress(data, filters=[{"id": lzma.FILTER_LZMA2, "lc": 0, "lp": 2, "pb": 2}])
+    options = {"id": lzma.FILTER_LZMA2, "lc": 0, "lp": 2, "pb": 2, "dict_size": 2**26}
+    return lzma.compress(data, filters=[options])
 
 
 def _packed(names: tuple[str, ...]) -> bytes:
@@ -505,9 +554,10 @@ def main(version: str) -> None:
     with tempfile.TemporaryDirectory() as scratch, chdir(scratch):
         # Planning a node takes note of its images, which must not reach the user's own cache.
         os.environ["XDG_CACHE_HOME"] = os.environ["XDG_STATE_HOME"] = str(Path(scratch, "cache"))
-        text, data = compact(released()) + "\n", archive()
+        text, data, sites = compact(released()) + "\n", archive(), site_archive()
     (folder / f"{version}.json").write_text(text, encoding="utf-8")
     (folder / f"{version}.tar.xz").write_bytes(data)
+    (folder / f"{version}-sites.tar.xz").write_bytes(sites)
 
 
 if __name__ == "__main__":
