@@ -1,0 +1,164 @@
+"""The ratios by which an audit tells a copy, and the thresholds that real images set for them."""
+
+import itertools
+
+import numpy as np
+import pytest
+import torch
+from scipy import stats
+
+from p2pgan.gan.scoring import _copies
+from p2pgan.gan.scoring._copies import (
+    FoundCopies,
+    Search,
+    are_blank,
+    are_duplicates,
+    chance_of_preference,
+    feature_ratios,
+)
+from p2pgan.gan.scoring.leaks import thumbnails
+from tools.studies.audit import patterns
+
+
+def images(count, seed=0):
+    return thumbnails(patterns(np.random.default_rng(seed).standard_normal((count, 25))))
+
+
+@pytest.mark.parametrize("sign", [1, -1], ids=["bright", "dark"])
+@pytest.mark.parametrize(
+    ("pixels", "levels", "is_blank"), [(2, 100, True), (4, 9, False), (40, 7, True)]
+)
+def test_an_image_is_blank_if_few_pixels_clearly_differ_from_its_background(
+    sign, pixels, levels, is_blank
+):
+    image = torch.full((1, 100), 0.2)
+    image[0, :pixels] += sign * levels * 2 / 255
+    assert are_blank(image).item() == is_blank
+
+
+def test_a_ratio_of_features_divides_by_the_fourth_nearest_other_patient():
+    rng = np.random.default_rng(0)
+    training, queries = rng.standard_normal((30, 4)), rng.standard_normal((10, 4))
+    patients, expected = np.arange(30) // 3, []
+    for own, query in enumerate(queries):
+        distances = np.linalg.norm(training - query, axis=1)
+        nearest = sorted(distances[patients == one].min() for one in range(10) if one != own)
+        expected.append(nearest[0] / nearest[3])
+    found = feature_ratios(*map(torch.from_numpy, (queries, training, patients, np.arange(10))))
+    assert found.tolist() == pytest.approx(expected, abs=1e-3)
+
+
+def test_features_prove_no_copy_among_too_few_patients_or_among_equal_ones():
+    distinct, equal = torch.eye(4), torch.ones(4, 4)
+    assert feature_ratios(distinct, distinct, torch.tensor([0, 1, 2, 2])).tolist() == [1] * 4
+    assert feature_ratios(equal, equal, torch.arange(4)).tolist() == [1] * 4
+
+
+def test_a_ratio_of_pixels_divides_by_the_fourth_nearest_patient_or_by_the_contrast():
+    training, patients = images(16), torch.arange(16) // 2
+    training[0] *= 0.3  # a uniform image is nearer to this one than the fourth patient is
+    queries = training[:6] + 0.1 * images(6, seed=1)
+    found = Search(training, patients).matches(queries)
+    centers, limits = training[..., 2:14, 2:14], set()
+    moves = [*itertools.product([(), (1,), (2,), (1, 2)], range(5), range(5))]
+    for place, query in enumerate(queries):
+        moved = [query.flip(axes)[:, y : y + 12, x : x + 12] for axes, y, x in moves]
+        distances = torch.cdist(centers.flatten(1), torch.stack(moved).flatten(1)).amin(1)
+        nearest = distances.view(8, 2).amin(1).sort().values
+        contrast = (centers[place] - centers[place].mean()).norm()
+        limits.add(bool(contrast < nearest[3]))
+        expected = nearest[0] / min(nearest[3], contrast)
+        assert float(found.ratios_K[place]) == pytest.approx(float(expected), rel=0.01)
+    assert (found.places_K.tolist(), limits) == ([*range(6)], {False, True})
+
+
+def test_neither_a_blank_copy_nor_a_uniform_sample_counts_as_a_copy():
+    training = images(12)
+    training[0] = -1
+    training[0, 0, 8, 8] = 1
+    search = Search(training, torch.arange(12))
+    blank, real = search.matches(training[:2]).ratios_K.tolist()
+    assert (blank, real < 0.01) == (1, True)
+    uniform = torch.linspace(-1, 1, 5).view(5, 1, 1, 1).expand(5, 1, 16, 16)
+    assert Search(training[1:], torch.arange(11)).matches(uniform).ratios_K.tolist() == [1] * 5
+
+
+def test_an_image_is_not_matched_with_its_own_patient_even_among_few_patients():
+    training, patients = images(10), torch.arange(10) // 2
+    found = Search(training, patients).matches(training, patients)
+    assert (patients[found.places_K] != patients).all()
+    alone = Search(training, torch.zeros(10).long()).matches(training, torch.zeros(10).long())
+    assert alone.distances_K.isinf().all()
+
+
+def test_a_patient_counts_once_however_few_patients_there_are():
+    training = images(6)
+    found = Search(training, torch.arange(6) // 3).matches(training + 0.1 * images(6, seed=1))
+    assert found.ratios_K.max() < 0.3
+
+
+@pytest.mark.parametrize("pairs_max", [10**9, 0], ids=["all shifts", "every other shift"])
+def test_every_flip_and_shift_of_a_copy_is_found_in_small_and_large_sites(monkeypatch, pairs_max):
+    monkeypatch.setattr(_copies, "_PAIRS_MAX", pairs_max)
+    training = torch.nn.functional.interpolate(images(40), 32, mode="bilinear")
+    moves = itertools.product([(), (1,), (2,), (1, 2)], [(3, -3), (-3, 0), (0, 1), (-2, 3)])
+    copies = [training[n].roll(by, (1, 2)).flip(axes) for n, (axes, by) in enumerate(moves)]
+    found = Search(training, torch.arange(40)).matches(torch.stack(copies))
+    assert found.places_K.tolist() == [*range(16)]
+    assert found.distances_K.max() < 1e-3
+
+
+def test_a_duplicate_has_a_ratio_that_chance_gives_to_one_site_in_a_hundred():
+    """The share of ratios below `r` is `r ** 2`, so that the bound is `(0.01 / 1000) ** 0.5`."""
+    ratios = torch.linspace(0.001, 1, 1000).double().sqrt()
+    ratios[:2] = torch.tensor([0.9, 1.1]) * (0.01 / 1000) ** 0.5
+    assert are_duplicates(ratios).nonzero().tolist() == [[0]]
+    assert are_duplicates(ratios[:0]).tolist() == []
+
+
+def test_an_image_that_is_only_similar_is_no_duplicate_however_unlike_the_others_are():
+    ratios = torch.cat([torch.tensor([0.2, 0.3]), torch.linspace(0.95, 1, 98)])
+    assert are_duplicates(ratios).nonzero().tolist() == [[0]]
+
+
+@pytest.mark.parametrize(("known", "rank"), [(30, 1), (999, 1), (1500, 3)])
+def test_the_limit_is_the_most_near_samples_that_chance_explains(known, rank):
+    real = torch.linspace(1, 0.5, known).double()
+    threshold = float(real[-rank])
+    samples = torch.tensor([threshold - 1e-6] * 7 + [threshold] * 993, dtype=torch.float64)
+    found = FoundCopies.among(samples, real, 77, 0.002, has_exact=False)
+    assert (found.threshold, found.near) == (threshold, 7)
+    assert (found.images, found.training, found.tests) == (1000, 77, known)
+    chance = stats.betabinom(1000, rank, known + 1 - rank)
+    assert chance.sf(found.limit) <= 0.002 < chance.sf(found.limit - 1)
+
+
+def test_without_real_images_only_a_near_exact_copy_in_pixels_is_a_leak():
+    def found(ratio, has_exact):
+        samples = torch.full((50,), ratio)
+        return FoundCopies.among(samples, torch.zeros(0), 9, 0.002, has_exact=has_exact).are_many
+
+    assert [found(0.005, True), found(0.02, True), found(0.005, False)] == [True, False, False]
+
+
+@pytest.mark.parametrize("known", [40, 400])
+def test_chance_puts_a_sample_below_the_exact_threshold_at_the_rate_of_false_alarms(known):
+    """The ratios follow a power law, under which a share `r ** 6` of them is below `r`."""
+    rng, chances = np.random.default_rng(0), []
+    for _ in range(400):
+        real = torch.from_numpy(rng.random(known) ** (1 / 6))
+        found = FoundCopies.among(torch.ones(10), real, known, 0.002, has_exact=True)
+        chances.append(10 * found.exact_threshold**6)
+    assert np.mean(chances) == pytest.approx(0.002, rel=0.35)
+
+
+@pytest.mark.parametrize(("least", "ratio", "exact"), [(0.99, 0.6, 0), (0.001, 0.005, 1)])
+def test_a_far_sample_is_never_exact_and_a_true_copy_always_is(least, ratio, exact):
+    real = torch.linspace(least, 1, 200)
+    found = FoundCopies.among(torch.tensor([ratio, 1]), real, 200, 0.002, has_exact=True)
+    assert found.exact == exact
+
+
+def test_the_first_held_out_image_does_not_count_as_a_training_image():
+    assert chance_of_preference(torch.tensor([10]), torch.arange(40), 10) == pytest.approx(1)
+    assert chance_of_preference(torch.tensor([9]), torch.arange(40), 10) == pytest.approx(0.25)
