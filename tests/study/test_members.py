@@ -152,3 +152,95 @@ def test_a_stored_study_with_more_sites_than_its_model_holds_goes_on_without_the
     members.merge([admission("a", "d", members)], "test")
     assert members.current == ["a", "b", "c"]
     assert sorted(members.size_table((1, 3, 1)).slots.values()) == [0, 1, 2]
+
+
+@pytest.fixture
+def stewarded():
+    """A study of `a` and `b`, with the stewards `s` and `t`."""
+    members = founded("ab")
+    for name in "st":
+        members.change(signer("a"), name, member(name, is_steward=True))
+    return members
+
+
+def test_only_a_current_steward_gives_orders_and_only_the_founder_removes_one(stewarded):
+    with pytest.raises(ConfigError, match="only the founder"):
+        stewarded.change(signer("s"), "t", None)
+    stewarded.change(signer("a"), "t", None)
+    for name in "btx":
+        with pytest.raises(ConfigError, match="only a steward"):
+            stewarded.order(signer(name), "end")
+    assert stewarded.orders == {}
+
+
+def test_a_removed_site_is_not_removed_again_and_keeps_its_name_and_its_place():
+    members = founded("abc", settings='model = "parts-8-gray-x3"')
+    members.change(signer("a"), "b", None)
+    refusals = [("b", None, "already"), ("b", member("x"), "named"), ("d", member("d"), "room")]
+    for name, new, reason in refusals:
+        with pytest.raises(ConfigError, match=reason):
+            members.change(signer("a"), name, new)
+
+
+@pytest.mark.parametrize("taken", ["key", "curve"])
+def test_one_key_never_gets_two_names(taken):
+    members = founded("ab")
+    members.change(signer("a"), "c", member("c")._replace(**{taken: getattr(member("b"), taken)}))
+    assert members.current == ["a", "b"]
+    assert {members.name_of(key) for key in member("b")[:2]} == {"b"}
+
+
+def test_a_name_that_two_stewards_give_away_at_once_goes_to_the_same_site_everywhere(stewarded):
+    ours, theirs = copy_of(stewarded), copy_of(stewarded)
+    ours.change(signer("s"), "new", member("x"))
+    theirs.change(signer("t"), "new", member("y"))
+    ours.merge(theirs.entries.values(), "t")
+    theirs.merge(ours.entries.values(), "s")
+    assert (ours.admitted, ours.digest) == (theirs.admitted, theirs.digest)
+    assert ours.digest != stewarded.digest
+    assert sorted(ours.may_lose_vote(signer(name).key) for name in "xy") == [False, True]
+    assert not any(ours.may_lose_vote(signer(name).key) for name in "abz")
+
+
+def test_a_dismissed_steward_s_late_removal_is_void_and_its_late_guest_takes_no_name(stewarded):
+    unaware = copy_of(stewarded)
+    unaware.change(signer("s"), "new", member("x"))
+    unaware.change(signer("s"), "b", None)
+    stewarded.change(signer("a"), "s", None)
+    stewarded.change(signer("a"), "new", member("y"))
+    stewarded.merge(unaware.entries.values(), "s")
+    assert stewarded.current == ["a", "b", "t", "new"]
+    assert stewarded.admitted["new"] == member("y")
+    assert stewarded.may_lose_vote(signer("b").key)
+
+
+def test_a_list_that_grows_too_long_is_refused_unchanged(monkeypatch):
+    monkeypatch.setattr("p2pgan.study.members._ENTRIES_MAX", 2)
+    members = founded("abc")
+    with pytest.raises(RemoteProtocolError, match="more than 2 entries"):
+        members.merge([admission("a", "d", members)], "a")
+    assert members.number == 3
+
+
+def test_the_latest_extension_counts_and_of_simultaneous_ones_the_longest():
+    members = founded("ab", settings="iterations = 4", limit_s=7)
+    assert (members.iterations, members._goal("b", 4), members.limit_s) == (0, 4, 7)
+    assert members.iteration_s == 1 / 4
+    for iterations in (20, 30, 10):
+        more = {"iterations": iterations, "earlier": {"a": 4, "b": 2}, "limit_s": iterations}
+        members.order(signer("a"), "extend", 1, **more)
+    assert (members.iterations, members._goal("b", 4), members.limit_s) == (34, 32, 30)
+    members.order(signer("a"), "extend", 2, iterations=1, earlier={"a": 9})
+    members.order(signer("a"), "end", 3)
+    assert (members.iterations, members.limit_s) == (10, 0)
+    assert [members.ordered("end", stage) for stage in (2, 3, 4)] == [False, True, False]
+
+
+def test_a_signature_of_another_key_is_no_statement_of_the_founder():
+    members = founded("ab")
+    forged = msgspec.structs.replace(admission("b", "d", members), key=signer("a").key)
+    assert forged.id != admission("b", "d", members).id
+    with pytest.raises(RemoteProtocolError, match="signature"):
+        members.merge([forged], "b")
+    with pytest.raises(RemoteProtocolError, match="signature"):
+        type(members)(msgspec.structs.replace(members.founding, key=signer("b").key))
