@@ -428,3 +428,23 @@ def test_a_parameter_group_that_a_step_adds_is_resumed_and_an_average_is_not_idl
     assert task.adam.state[task.late]["step"] == 5
     with pytest.raises(ConfigError, match="directory"):
         p2pgan.simulate(resume=True, **again)
+
+
+class Aliased(Base):
+    local = ("critic",)
+
+    def build(self):
+        self.both = nn.Sequential(nn.Tanh(), nn.Linear(1, 1))
+        self.critic = self.both[1]
+
+    def factor(self, batch):
+        return self.critic(batch[0].mean()[None])
+
+
+def test_a_local_module_with_a_second_name_is_neither_exchanged_nor_exported(tmp_path, capsys):
+    run = trained(Aliased)
+    assert run._saved.model.generator.size == 64 * 64 + 64
+    assert not run.task("0").critic.weight.equal(run.task("1").critic.weight)
+    exported = safetensors.torch.load_file(run.export(tmp_path / "task.safetensors", node="0"))
+    assert not any(one.equal(run.task("0").critic.bias) for one in exported.values())
+    assert "warning" not in capsys.readouterr().err

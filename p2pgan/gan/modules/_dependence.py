@@ -8,7 +8,7 @@ from torch import Tensor
 
 from p2pgan.errors import ConfigError
 from p2pgan.gan.models import Model
-from p2pgan.gan.modules._shared import is_below
+from p2pgan.gan.modules._shared import is_below, with_aliases
 from p2pgan.gan.modules.attributes import _selected, saved
 from p2pgan.gan.modules.state import CPU
 from p2pgan.gan.modules.task import Task, has
@@ -48,7 +48,7 @@ def attribute_names(layer: TaskLayer) -> list[str]:
 
 def without(layer: TaskLayer, names: Collection[str]) -> TaskLayer:
     """Returns a layer whose attributes `names` are in their initial state."""
-    state = unpacked(layer.state, CPU)
+    state, names = unpacked(layer.state, CPU), with_aliases(layer.task, names)
     states = _selected(state["modules"], lambda name: not is_below(name, names))
     return replace(layer, state=packed(state | {"modules": states}))
 
@@ -104,12 +104,12 @@ def _changed_local_buffers(layer: TaskLayer, tensors: Mapping[str, object]) -> l
     Such a buffer began empty, infinite or as `None`, and may now hold real examples.
     """
     shared = {name for entry in layer.entries for name in entry.names}
-    initial = layer.task.state_dict()
+    initial, local = layer.task.state_dict(), with_aliases(layer.task, layer.task.local)
     return [
         name
         for name, tensor in tensors.items()
         if name not in shared
-        and not is_below(name, layer.task.local)
+        and not is_below(name, local)
         and not name.endswith("num_batches_tracked")
         and packed(saved(tensor)) != packed(saved(initial.get(name)))
     ]

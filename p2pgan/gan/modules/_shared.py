@@ -5,7 +5,7 @@ names it. Everything else stays at the node, and is saved by `attributes`.
 """
 
 from collections import deque
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from operator import attrgetter
@@ -27,9 +27,22 @@ def is_below(name: str, prefixes: Iterable[str]) -> bool:
     return any(f"{name}.".startswith(f"{prefix}.") for prefix in prefixes)
 
 
+def with_aliases(task: Task, names: Collection[str]) -> set[str]:
+    """Returns `names`, and every name of the parameters and buffers that lie within them.
+
+    A module has several names if the task keeps it in several places.
+    """
+    listings = task.named_parameters, task.named_buffers
+    named = [pair for listing in listings for pair in listing(remove_duplicate=False)]
+    within = {id(tensor) for name, tensor in named if is_below(name, names)}
+    return {*names, *(name for name, tensor in named if id(tensor) in within)}
+
+
 def shared_entries(task: Task) -> tuple[Entry, ...]:
     """Returns the task's tensors that are exchanged, trainable ones first."""
     entries = _without_local(task, [*entries_of(task), *_unregistered(task)])
+    local = with_aliases(task, task.local)
+    entries = [entry for entry in entries if entry.names[0] not in local]
     if all(entry.slot.is_buffer for entry in entries):  # `step` may thaw them, as in StyleGAN2
         optimized = {id(tensor) for _, tensor in _optimized(task)}
         entries = [
