@@ -111,15 +111,7 @@ def prepare(
     compatibility.check(resolved, clock, chosen)
     check_buffer(resolved, chosen)
     if (is_mixture(pair.name) or _has_parts(pair.name)) and not chosen.is_pooled:
-        most, nodes = pair.sites[1], len(overlay.nodes)
-        check(nodes <= most, "--nodes", f"at most {most} nodes for the model `{pair.name}`", nodes)
-        if chosen.swapped and nodes < most:
-            raise ConfigError(
-                message=f"the rotation waits for a site for each of the {most} parts of "
-                f"`{pair.name}`, but there are only {nodes}",
-                at="model",
-                hint=f"use the model `{pair.name.rpartition('-x')[0]}-x{nodes}`",
-            )
+        _check_room(pair, len(overlay.nodes), chosen)
     if config.privacy.is_on:
         resolved = _with_privacy(resolved, pair, images.dataset, shards)
     if has_secrets(config) and config.uses_labels and not _with_classes(asked).classes:
@@ -199,6 +191,19 @@ def _with_privacy(
     if given.budget is not None and cost > given.budget and is_planned:
         raise over_budget(cost, config)
     return config
+
+
+def _check_room(pair: Model, nodes: int, chosen: Algorithm) -> None:
+    """Raises `ConfigError` unless a model with a slot for each site fits the number of nodes."""
+    most = pair.sites[1]
+    check(nodes <= most, "--nodes", f"at most {most} nodes for the model `{pair.name}`", nodes)
+    if chosen.swapped and nodes < most:
+        raise ConfigError(
+            message=f"the rotation waits for a site for each of the {most} parts of "
+            f"`{pair.name}`, but there are only {nodes}",
+            at="model",
+            hint=f"use the model `{pair.name.rpartition('-x')[0]}-x{nodes}`",
+        )
 
 
 def prepare_all(
