@@ -9,7 +9,7 @@ import torch
 
 import p2pgan
 from p2pgan.errors import ConfigError
-from p2pgan.gan.sites import _site
+from p2pgan.gan.sites import _site, _step
 from p2pgan.gan.sites._generator import PartsGenerator
 from p2pgan.gan.sites._parcel import Carried
 from p2pgan.gan.sites._parts import AGE_UNIT, Parts
@@ -252,3 +252,17 @@ def test_sites_of_unequal_speed_on_a_ring_end_with_one_generator(tmp_path, pretr
         assert parts.iterations() == first.iterations()
         assert torch.equal(parts.routes_KSJ, first.routes_KSJ)
         torch.testing.assert_close(parts.weights_SP, first.weights_SP, atol=0.06, rtol=0)
+
+
+def test_a_part_trains_only_on_the_groups_that_it_makes(alike, monkeypatch):
+    made, seen = _step.PartsTask._made, []
+
+    def watched(task, site, drawn):
+        makers_KJ = site.makers_G.view(site.groups.sizes_KJ.shape)  # a class is one group here
+        seen.append((site.slot, site.held, {*makers_KJ[drawn.labels_B, 0].tolist()}))
+        return made(task, site, drawn)
+
+    monkeypatch.setattr(_step.PartsTask, "_made", watched)
+    rotation(alike, iterations=10, exchange_every=2)
+    assert all(makers == {held} for _, held, makers in seen)
+    assert len({(slot, held) for slot, held, _ in seen}) == 4
