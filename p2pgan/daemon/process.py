@@ -35,6 +35,7 @@ from p2pgan.daemon.watchers import watchers
 from p2pgan.errors import P2PGanError, RemoteProtocolError, TransportError
 from p2pgan.files import Reached, unwatched
 from p2pgan.gan.models import _has_parts
+from p2pgan.gan.sites._lanes import LANES_MAX
 from p2pgan.node.host import Ended
 from p2pgan.node.roles import assemble
 from p2pgan.overlay import files as overlay_files
@@ -122,7 +123,7 @@ def _run_locked(
     parts = assemble(experiment, overlay, place, known, tape.settings)
     transport = open_transport(plan, overlay, parts.neighbors, keys, say)
     settings = plan.config.daemon
-    together = min(2, settings.threads) if _has_parts(plan.config.model) else 1
+    together = min(LANES_MAX, settings.threads) if _has_parts(plan.config.model) else 1
     trainer = Trainer(parts.make_work, transport.wake, settings.stalled_s, together)
     start_s = time.monotonic()
     ended: Ended | None = None

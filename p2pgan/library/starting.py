@@ -64,9 +64,8 @@ def _gains_from_rotation(config: RunConfig) -> bool:
         plan = prepare_all(config, data_dir())
     except P2PGanError:  # starting the run reports it, with the notes that lead up to it
         return False
-    if (
-        not 1 < len(plan.shards) == plan.model.sites[1]
-    ):  # the rotation waits for a site in every slot
+    # The rotation waits for a site in every slot.
+    if len(plan.shards) == 1 or len(plan.shards) != plan.model.sites[1]:
         return False
     lessons = optional.site_steps.Lessons(plan.lessons.images, plan.lessons.labels, plan.shards)
     return bool(optional.site_steps.has_alike_sites(plan.config, plan.model, lessons))

@@ -135,10 +135,11 @@ def tune_parts(cohort: Cohort, iterations: int) -> None:
     site.rotation = None
     slots = sorted({site.held, *site.makers_G.tolist()}, key=lambda slot: slot != site.held)
     for slot, share in zip(slots, np.array_split(range(1, iterations), len(slots)), strict=True):
-        if len(share) and slot != site.held:
+        if not len(share):
+            break
+        if slot != site.held:
             site.hold(Handed(slot, weights_SP[slot], weights_SP[slot], ages[slot]))
-        if len(share):
-            cohort.train(len(share))
+        cohort.train(len(share))
 
 
 def skip_warm_up(model: Model, cohort: Cohort) -> None:

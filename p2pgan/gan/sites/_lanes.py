@@ -11,8 +11,8 @@ from typing import Final, NamedTuple, TypeVar
 
 import torch
 
-_LANES_MAX: Final = 2
-"""More lanes would step with gradients that are too old."""
+LANES_MAX: Final = 2
+"""With each further lane, a step would use older gradients."""
 
 _T = TypeVar("_T")
 
@@ -34,7 +34,7 @@ class Lanes(NamedTuple):
 def lanes_on(device: torch.device, jobs: int) -> Iterator[Lanes]:
     """Divides this thread's cores among lanes for some `jobs`, for as long as the context lasts."""
     cores = torch.get_num_threads()
-    width = min(cores, jobs, _LANES_MAX) if device.type == "cpu" else 1
+    width = min(cores, jobs, LANES_MAX) if device.type == "cpu" else 1
     if width == 1:
         yield Lanes(1, None)
         return
