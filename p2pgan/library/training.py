@@ -177,7 +177,8 @@ class _Watch:
 
     def after_round(self, simulation: Simulation) -> None:
         now_s = time.monotonic()
-        if now_s >= self._previewed_s + _PREVIEW_EVERY_S:
+        is_last = simulation.round >= simulation.experiment.rounds
+        if is_last or now_s >= self._previewed_s + _PREVIEW_EVERY_S:
             path = sheets.draw_preview(
                 simulation.experiment, simulation.directory, simulation.generator
             )

@@ -146,7 +146,14 @@ class Lockstep(Simulation):
 
     @property
     def generator(self) -> Tensor:
-        return self.cohort.scored[0]
+        first_V, model = self.cohort.scored[0], self.experiment.model
+        if not _has_parts(model.name):
+            return first_V
+        # The first node may not have heard of the other parts yet.
+        newest_V = first_V.clone()
+        for own_V in self.cohort.scored:
+            Parts.of(newest_V, model.sites).take_newer(Parts.of(own_V, model.sites))
+        return newest_V
 
     def _honest_generators(self) -> Iterable[Tensor]:
         nodes, hostile = self.experiment.nodes, self.experiment.attackers

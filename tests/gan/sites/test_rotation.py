@@ -16,6 +16,7 @@ from p2pgan.gan.sites._parts import AGE_UNIT, Parts
 from p2pgan.gan.sites._rotation import Handed, Rotation
 from p2pgan.gan.sites._sketches import SKETCH
 from p2pgan.library.audit import audit
+from p2pgan.run.results import sheets
 from p2pgan.run.results.saved import Run
 from tests.docs.terminal import done
 from tests.sites import write_shaded
@@ -172,6 +173,14 @@ def test_train_gives_each_part_one_kind_of_alike_sites(rotated):
         assert parts.iterations() == [40, 40]
     assert rotated.sample(20, label="dark").mean((1, 2, 3)).max() < -0.3
     assert rotated.sample(20, label="light").mean((1, 2, 3)).min() > 0.3
+
+
+@pytest.mark.filterwarnings("ignore:the training was too short")
+def test_the_preview_shows_every_site_before_any_generator_has_traveled(alike, monkeypatch):
+    shown = []
+    monkeypatch.setattr(sheets, "image_rows", lambda rows, path: shown.append([*rows]))
+    p2pgan.train(alike / "a", alike / "b", iterations=8, exchange_every=4, **SMALL)
+    assert shown[:2] == [["a", "b"]] * 2
 
 
 @pytest.mark.filterwarnings("ignore:the training was too short")
