@@ -11,7 +11,7 @@ from p2pgan.run.images import _reading_terms
 from p2pgan.run.privacy_notice import notice
 from p2pgan.study.folder import SiteFile
 from p2pgan.study.members import SITES_MAX, Members
-from p2pgan.study.training import codec_of
+from p2pgan.study.training import _codec_under
 from p2pgan.text.wording import bytes_text, names_text
 from p2pgan.user_code import is_own
 
@@ -21,6 +21,11 @@ _PROGRESS_BYTES_S: Final = 8000
 ENDED: Final = (
     "this study has ended: a site that joins now gets the result, and nothing is learned from its "
     "images unless a steward runs `p2pgan study extend`"
+)
+
+_ROTATION: Final = (
+    "rotation: sites with alike images train each other's parts, and then also send their "
+    "discriminators; a study founded with `--set algorithm=gossip-sites` does neither"
 )
 
 
@@ -45,13 +50,15 @@ def described(members: Members, plan: Experiment, site: SiteFile) -> list[str]:
     privacy = notice(plan, site.name) or [
         "differential privacy: none, so weights may reveal images"
     ]
+    sent = _sent(plan, site, rotates=terms.rotates)
     return [
         f"study {members.fingerprint} (compare this fingerprint with the other sites)",
         f"founder: `{terms.founder}`; members: {names}; it begins with {terms.sites} sites",
         *room,
         *_model_lines(plan, _iterations(members, plan, site)),
         f"time: about {time_} on the founder's machine; {pace}",
-        f"leaves this machine, encrypted and to members only: {'; '.join(_sent(plan, site))}",
+        f"leaves this machine, encrypted and to members only: {'; '.join(sent)}",
+        *([_ROTATION] if terms.rotates else []),
         _traffic_line(members, plan, site),
         f"stays here: {kept}",
         *privacy,
@@ -94,7 +101,7 @@ def _model_lines(plan: Experiment, iterations: int) -> Iterator[str]:
         )
 
 
-def _sent(plan: Experiment, site: SiteFile) -> Iterator[str]:
+def _sent(plan: Experiment, site: SiteFile, *, rotates: bool) -> Iterator[str]:
     if plan.model.step == "own":
         yield "changes to the task's shared parameters and buffers"
     elif plan.model.objective is not None:
@@ -102,7 +109,8 @@ def _sent(plan: Experiment, site: SiteFile) -> Iterator[str]:
     elif plan.config.privacy.is_on and plan.price.is_once:
         yield "noisy statistics of the images, once"
     elif (plan.config.model or "").startswith("parts-"):
-        yield "its own part of the generator, which this study trains on this site's images alone"
+        trains = "trains at first" if rotates else "trains"
+        yield f"its own part of the generator, which the study {trains} on this site's images alone"
         if plan.config.start_from:
             yield "what that part has learned before `--from`, perhaps from other sites' images"
         yield "a coarse sketch of the mean image of each group of similar images"
@@ -126,7 +134,8 @@ def _traffic_line(members: Members, plan: Experiment, site: SiteFile) -> str:
     begins with the initial weights, and the founder usually proposes the result. A site that joins
     an extended study fetches the earlier result too.
     """
-    sites, codec = max(members.terms.sites, len({*members.current, site.name})), codec_of(plan)
+    sites = max(members.terms.sites, len({*members.current, site.name}))
+    codec = _codec_under(members.terms, plan)
     rounds = -(-_iterations(members, plan, site) // plan.exchange_every)
     member = 4 * codec.values + (rounds - 1) * codec.bytes
     founder = member + codec.bytes + 4 * plan.model.generator.size

@@ -68,6 +68,7 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import _COMMON_READING, Say, _common_reading
 from p2pgan.run.prepare import prepare
 from p2pgan.run.start import versions
+from p2pgan.study._turns import is_long_enough, turn_iterations
 from p2pgan.study.folder import Invitation, SiteFile, StudyFolder
 from p2pgan.study.links import OTHER_VERSION, WORDS_BYTES, Application, Welcome
 from p2pgan.study.members import PROTOCOL, SITES_MAX, Members, Terms
@@ -120,21 +121,17 @@ def found(
     plan = _prepared(config, site, None, say)
     room = (plan.model.sites or (1, SITES_MAX))[1]
     check(sites <= room, "--sites", f"at most the {room} sites that the model has room for", sites)
-    iteration_s, every = Forecast.of(plan, is_one_node=True).iteration_s, plan.exchange_every
-    iterations, limit_s = config.iterations, 0.0
-    if "iterations" not in given and not is_mixture(config.model):
-        limit_s = 60 * (minutes or _MINUTES)
-        iterations = every * max(2, round(limit_s / iteration_s / every))
+    iteration_s = Forecast.of(plan, is_one_node=True).iteration_s
+    has_limit = "iterations" not in given and not is_mixture(config.model)
+    limit_s = 60 * (minutes or _MINUTES) if has_limit else 0.0
+    iterations, every, rotates = _rounds(plan, given, sites, limit_s / iteration_s)
+    lengths = {"iterations": iterations, "exchange_every": every, "exchange_epochs": None}
     resolved = {key: flat(to_tables(plan.config))[key] for key in ("model", "batch_size")}
-    resolved |= {
-        "iterations": iterations,
-        "exchange_every": every,
-        "score.scorer": plan.config.scorer,
-    }
+    resolved |= lengths | {"score.scorer": plan.config.scorer}
     if plan.config.classes:
         resolved["classes"] = plan.config.classes
-    plan = replace(plan, config=with_settings(plan.config, {"iterations": iterations}))
-    tables = to_tables(with_settings(config, resolved | {"exchange_epochs": None}))
+    plan = replace(plan, config=with_settings(plan.config, lengths))
+    tables = to_tables(with_settings(config, resolved))
     tables = {key: tables[key] for key in tables if key not in _NOT_CARRIED}
     reading = _common_reading(plan.config).items()
     tables = merge(tables, *(nested(key, value) for key, value in reading if value is not None))
@@ -149,11 +146,12 @@ def found(
         limit_s=limit_s,
         guarantee=_guarantee.promised(plan, site.name),
         continues=bool(config.start_from) and _has_parts(config.model),
+        rotates=rotates,
     )
     signer, folder = Signer(raw(pair.secret)), StudyFolder(path)
     members = Members(signer.sign(terms, ""))
     replica = folder.replica(members, signer, plan, say)
-    replica.contribute(_first_contribution(plan, site.name), 0, is_exact=True)
+    replica.contribute(_first_contribution(terms, plan, site.name), 0, is_exact=True)
     if terms.continues:
         say(
             "warning: `--from` carries over this site's part; each other site brings its own with "
@@ -161,6 +159,21 @@ def found(
         )
     _create(folder, members, site, plan)
     return described(members, plan, site)
+
+
+def _rounds(
+    plan: Experiment, given: Mapping[str, Any], sites: int, fitting: float
+) -> tuple[int, int, bool]:
+    """Returns a new study's iterations, those of a round, and whether alike sites rotate.
+
+    `fitting` is the number of iterations that fit into the study's minutes; 0 if it has none.
+    """
+    wanted, every = round(fitting) or plan.config.iterations, plan.exchange_every
+    rotates = _has_parts(plan.model.name) and "algorithm" not in given
+    if rotates and given.keys().isdisjoint(("exchange_every", "exchange_epochs")):
+        every = turn_iterations(wanted, sites)
+    iterations = every * max(2, round(fitting / every)) if fitting else wanted
+    return iterations, every, rotates and is_long_enough(iterations, sites, every)
 
 
 def _with_result(sources: Sources) -> Sources:
@@ -420,7 +433,7 @@ def join(
     plan = _prepared(_config(members, site, sources), site, members)
     if plan.config.start_from:
         replica = folder.replica(members, Signer(raw(pair.secret)), plan, say)
-        replica.contribute(_first_contribution(plan, site.name), 0, is_exact=True)
+        replica.contribute(_first_contribution(members.terms, plan, site.name), 0, is_exact=True)
     _create(folder, members, site, plan)
     return True
 

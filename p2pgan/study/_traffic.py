@@ -7,6 +7,7 @@ import msgspec
 from msgspec.structs import replace
 
 from p2pgan.record import schema
+from p2pgan.study._turns import has_heads
 from p2pgan.study.replica import Letter, Replica
 from p2pgan.types import Net
 
@@ -67,15 +68,22 @@ class TrafficLog:
             self._record(schema.Traffic(round=round_, sent=self._sent, received=self._received))
             self._sent, self._received = {}, {}
 
+    def _nets_of(self, site: str) -> list[Net]:
+        """Returns the networks in a site's contribution."""
+        held = self._replica.contributions.get(site)
+        is_shared = self._replica.members.terms.rotates and held and has_heads(held.sum_P)
+        return ["G", "D"] if is_shared else self._nets
+
     def _vectors(self, sender: str, peer: str, letter: Letter) -> Iterator[dict[str, Any]]:
         """Yields the fields of a record for each transfer of weights in a message."""
         common = {"peer": peer, "round": max(1, letter.rounds.get(sender, 0))}
         if (parcel := letter.parcel) is not None:
+            origin = self._replica.members.name_of(parcel.share.key)
             yield common | {
-                "nets": self._nets,
+                "nets": self._nets_of(origin or ""),
                 "exchange": letter.exchange,
                 "purpose": None,
-                "origin": self._replica.members.name_of(parcel.share.key),
+                "origin": origin,
                 "bytes": len(parcel.whole) + sum(map(len, parcel.changes)),
             }
         if letter.result:

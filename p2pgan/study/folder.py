@@ -38,7 +38,7 @@ from p2pgan.study.contributions import Parcel
 from p2pgan.study.members import Members
 from p2pgan.study.replica import Replica, Status
 from p2pgan.study.signing import Signed, Signer
-from p2pgan.study.training import codec_of
+from p2pgan.study.training import _codec_under
 
 Content = TypeVar("Content")
 
@@ -209,7 +209,7 @@ class StudyFolder:
         replica: Replica = Replica(
             members,
             signer,
-            codec_of(plan),
+            _codec_under(members.terms, plan),
             lambda: self.save_own(replica),
             say,
             plan.model.generator.size,

@@ -53,6 +53,8 @@ class Terms(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """The differential privacy that every site must give at least."""
     continues: bool = False
     """Whether the founder began from an earlier generator with a part for each site."""
+    rotates: bool = False
+    """Whether sites with alike images train each other's parts (`_turns.py`)."""
 
 
 class _Stamp(msgspec.Struct):
@@ -153,6 +155,17 @@ class Members:
         """The signing keys of the sites that take the study's first decision."""
         count = self.terms.sites if self.protocol == 1 and not self.ordered("start", 0) else 1
         return tuple(one.key for one in self.admitted.values())[:count]
+
+    @property
+    def _beginners(self) -> list[str]:
+        """The names of the sites that the study begins with, even if they are removed later."""
+        first = [*self.admitted][: self.terms.sites]
+        starts = [order.number for order in self.orders.values() if order.kind == "start"]
+        if not starts:
+            return first
+        founder, *others = first
+        numbers = {name: self.applicants[self.admitted[name].key].number for name in others}
+        return [founder, *(name for name in others if numbers[name] < min(starts))]
 
     @property
     def iterations(self) -> int:

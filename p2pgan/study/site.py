@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any, Final
 
 import msgspec
@@ -31,6 +32,7 @@ from p2pgan.run.start import first_record
 from p2pgan.sim.output import with_relative_path
 from p2pgan.study._advice import Adviser, done_state
 from p2pgan.study._traffic import TrafficLog
+from p2pgan.study._turns import Turn
 from p2pgan.study.folder import Others, StudyFolder
 from p2pgan.study.links import Links
 from p2pgan.study.replica import PRESENT_S, Result
@@ -116,6 +118,9 @@ class _Site:
         self._fids: dict[tuple[str, int], float] = {}
         """The FIDs that sites have shared, by site and scoring number."""
         self._saved_s = self._told_s = -float("inf")
+        self._idle_s: float | None = None
+        """When this site began to wait for the part of its next turn."""
+        self._partners: list[str] = []
         self._finished = folder.read("finished.json", int, 1)
         """Which of the study's results the checkpoint holds, if the folder has a summary."""
 
@@ -407,12 +412,16 @@ class _Site:
             waiting = done_state(replica, now_s) if replica.status.is_done else obstacle
             if not (self._plan.model.sites or obstacle):
                 waiting = self._in_step(now_s, waiting)
+            elif not obstacle and self._has_busy_partner(now_s):
+                waiting = ""
         self._enter(waiting or "training")
         if self._state != "training":
             self._advise()
         if not obstacle and due > self._scored and "" in self._means.at_last:
             self._candidate = due, *self._score(due, self._generator())
         elif not waiting:
+            if self._awaits_part():
+                return False
             self._train(min(max(0, left) or config.iterations, self._plan.exchange_every))
         return not waiting
 
@@ -428,6 +437,35 @@ class _Site:
         if not busy or (waiting and self._plan.config.privacy.is_on):  # the budget is spent
             return waiting
         return "training" if busy - self._trainer.active(replica, present) else ""
+
+    def _has_busy_partner(self, now_s: float) -> bool:
+        """Returns whether another site of this one's pool still trains.
+
+        A site that is done then goes on too, or the parts would forget its groups.
+        """
+        replica = self._replica
+        if not replica.members.terms.rotates:
+            return False
+        online = {*self._means._turns.partners(replica)} & {*replica.present(now_s)}
+        return not all(replica.statuses[site].is_done for site in online)
+
+    def _awaits_part(self) -> bool:
+        """Returns whether the part for this site's next turn is about to arrive."""
+        replica, now_s = self._replica, time.monotonic()
+        if not replica.members.terms.rotates:
+            return False
+        with self._lock:
+            self._means.follow(replica)
+            turns = self._means._turns
+            if (partners := turns.partners(replica)) != self._partners and partners:
+                self._say(f"{names_text(partners)} and this site train each other's parts")
+            self._partners, self._idle_s = partners, self._idle_s or now_s
+            is_due = turns.is_on_its_way(replica, turns.next(replica), replica.present(now_s))
+        return is_due and now_s < self._idle_s + PRESENT_S
+
+    def _is_turn_over(self, turn: Turn) -> bool:
+        with self._lock:
+            return self._means._turns.latest(self._replica) >= turn.number
 
     @property
     def _times(self) -> int:
@@ -448,11 +486,20 @@ class _Site:
             active = self._trainer.active(replica, replica.present(start_s))
             networks_P, teachers = means._start(replica, active)
             round_ = replica.round_of(self._name) + 1
-        change_P, losses = self._trainer.train(
-            networks_P, iterations, teachers, len(active), round_
-        )
+            turn = means._turns.next(replica) if replica.members.terms.rotates else None
+        if turn is None:
+            change_P, losses = self._trainer.train(
+                networks_P, iterations, teachers, len(active), round_
+            )
+        else:
+            change_P, losses, iterations = self._trainer._take_turn(
+                networks_P, turn, iterations, partial(self._is_turn_over, turn)
+            )
+        # The wait for a part counts as training, so that a study keeps to its minutes.
+        waited_s, self._idle_s = min(PRESENT_S, start_s - (self._idle_s or start_s)), None
         with self._lock:
-            replica.contribute(change_P, iterations, spent_s=time.monotonic() - start_s)
+            spent_s = waited_s + time.monotonic() - start_s
+            replica.contribute(change_P, iterations, spent_s=spent_s)
             means.follow(replica)
         contributed, now_s = self._made, time.monotonic()
         self._record(

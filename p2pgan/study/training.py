@@ -1,7 +1,9 @@
 """Trains a study's shared networks at one site, and keeps their running mean."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
+from typing import Final, cast
 
+import numpy as np
 import torch
 from torch import Tensor
 
@@ -10,13 +12,19 @@ from p2pgan.compression.formats import numbers, words
 from p2pgan.gan.exports import plain_generator
 from p2pgan.gan.models import _has_parts, is_mixture
 from p2pgan.gan.sites._parts import Parts
+from p2pgan.gan.sites._step import PartsTask
 from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.gan.sites.task import SiteTask
 from p2pgan.node.saving import NodePlace
 from p2pgan.node.work.gossip import CohortWork, own_cohort
 from p2pgan.run.experiment import Experiment
 from p2pgan.seeds import stream
+from p2pgan.study._turns import Offer, Turn, Turns, further_runs, has_heads
+from p2pgan.study.members import Terms
 from p2pgan.study.replica import Replica
+
+_AT_ONCE: Final = 8
+"""The iterations after which a site looks whether another has ended the turn."""
 
 
 def codec_of(plan: Experiment) -> Codec:
@@ -30,7 +38,13 @@ def codec_of(plan: Experiment) -> Codec:
     return Codec(tuple(part for net in plan.algorithm.mixed for part in plan.codecs[net].parts))
 
 
-def _first_contribution(plan: Experiment, node: str) -> Tensor:
+def _codec_under(terms: Terms, plan: Experiment) -> Codec:
+    """Returns the codec of a contribution to a study with these terms."""
+    codec = codec_of(plan)
+    return Codec((*codec.parts, *further_runs(plan))) if terms.rotates else codec
+
+
+def _first_contribution(terms: Terms, plan: Experiment, node: str) -> Tensor:
     """Returns the initial weights that the founder, or a site with an earlier part, contributes."""
     if not _has_parts(plan.model.name):
         return torch.cat([plan.first_vectors[net] for net in plan.algorithm.mixed])
@@ -38,7 +52,8 @@ def _first_contribution(plan: Experiment, node: str) -> Tensor:
     if plan.config.start_from:
         cohort.train(1)  # this takes over the site's part from the checkpoint
     assert plan.size_table is not None
-    return Parts.of(cohort.vectors["G"][0].cpu(), plan.model.sites).one(plan.size_table.slot(node))
+    one = Parts.of(cohort.vectors["G"][0].cpu(), plan.model.sites).one(plan.size_table.slot(node))
+    return torch.cat([one, torch.zeros(_codec_under(terms, plan).values - len(one))])
 
 
 class Means:
@@ -52,6 +67,7 @@ class Means:
         self._plan = plan
         self.at_last = {site: (made, numbers(data)) for site, (made, data) in saved.items()}
         """Each site's iterations and the mean after them. The key `""` holds the latest mean."""
+        self._turns = Turns(plan.model, self.at_last)
 
     def saved(self) -> dict[str, tuple[int, bytes]]:
         """Returns the moving averages as bytes, in the form of the
@@ -61,15 +77,16 @@ class Means:
     def follow(self, replica: Replica) -> None:
         """Updates the generator's moving average for the training that sites did since the last
         call."""
+        if replica.members.terms.rotates:
+            self._turns.follow(replica)
         contributed, generator = replica.iterations(), self._plan.model.generator
         steps = {site: contributed[site] - self.at_last.get(site, (0,))[0] for site in contributed}
         steps = {site: count for site, count in steps.items() if count > 0}
         if "" in self.at_last and not steps:
             return
-        mean_P = replica.networks()[: generator.size]
-        if _has_parts(self._plan.model.name):  # each site publishes its own running mean
-            mean_P = torch.zeros(1)
-        elif "" in self.at_last:
+        has_parts = _has_parts(self._plan.model.name)  # each site publishes its own running mean
+        mean_P = torch.zeros(1) if has_parts else replica.networks()[: generator.size]
+        if "" in self.at_last and not has_parts:
             # As in `Player.follow`, a site's first iterations are soon forgotten.
             sites, kept = max(1, sum(not one.is_done for one in replica.statuses.values())), 1.0
             for site, count in steps.items():
@@ -90,9 +107,12 @@ class Means:
         mean_P, table = self.at_last[""][1].clone(), self.table(replica)
         if table is not None and _has_parts(self._plan.model.name):
             mean_P = torch.zeros(self._plan.model.generator.size)
+            parts, values = Parts.of(mean_P, table.shape), len(mean_P) // table.shape[1]
             for site in (replica.contributions.keys() & table.slots) - replica.members.removed:
-                one = replica.contributions[site].sum_P
-                Parts.of(mean_P, table.shape).put(table.slot(site), one)
+                parts.put(table.slot(site), replica.contributions[site].sum_P[:values])
+            if replica.members.terms.rotates:
+                self._turns.follow(replica)
+                self._turns.complete(parts, replica)
             return mean_P
         if table is not None and is_mixture(self._plan.model.name):
             # A release moves to its site's present slot, which may not be the one it was made in.
@@ -191,3 +211,39 @@ class SiteTrainer:
             parts.put(slot, shared)
         losses = self.work.train(iterations)
         return parts.one(slot).cpu() - shared, losses
+
+    def _take_turn(
+        self, shared: Tensor, turn: Turn, iterations: int, is_over: Callable[[], bool]
+    ) -> tuple[Tensor, tuple[float, float], int]:
+        """Trains the part of a `turn` for `iterations`, or until the turn `is_over`.
+
+        Returns the change from this site's contribution `shared`, the losses, and the iterations.
+        """
+        model, cohort = self._plan.model, self.work.row.cohort
+        (site,), heads_D = cast(PartsTask, cohort.task).sites, cohort.vectors["D"][0].detach()
+        parts, slots = Parts.of(cohort.vectors["G"][0].detach(), model.sites), model.sites[1]
+        before, newest = Offer.of(shared, model), turn.newest
+        if shared.any() and not before.offset:
+            parts.put(site.slot, before.one)
+        site.makers_G.copy_((site.slot + before.own.routes_KSJ.flatten().long()) % slots)
+        if newest is not None and (turn.slot != site.held or newest.age > site.iterations):
+            site.hold(newest.handed(turn.slot))
+            if has_heads(newest.marks):
+                heads_D.copy_(newest.heads_D)
+        site.follow(turn.plan_G.to(site.makers_G))
+        losses, counts = [], list[int]()
+        while (left := iterations - sum(counts)) and not (counts and is_over()):
+            most = _AT_ONCE if turn.is_shared else left
+            counts.append(min(most, left, self._plan.exchange_every - self.work._played))
+            losses.append(self.work.train(counts[-1]))
+        contribution = torch.zeros_like(shared)
+        after = Offer.of(contribution, model)
+        after.one.copy_(parts.one(site.slot))
+        after.own.weights_SP[0] = parts.weights_SP[site.held]
+        after.own.ages_S[0] = parts.ages_S[site.held]
+        after.mark((site.held - site.slot) % slots, turn.number, with_heads=turn.is_shared)
+        if turn.is_shared:
+            after.weights_P.copy_(site.weights_P)
+            after.heads_D.copy_(heads_D)
+        loss_g, loss_d = np.average(losses, 0, counts).tolist()
+        return contribution - shared, (loss_g, loss_d), sum(counts)

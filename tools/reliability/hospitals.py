@@ -8,7 +8,7 @@ iproute2 are needed.
 
     python -m tools.reliability.hospitals mednist.zip OUT --case leaver
 
-deals the classes of a folder or zip file out to three sites, as `tools.studies.gossip` does, and
+deals the images of a folder or zip file out to `--sites`, as `tools.studies.gossip` does, and
 runs a study with the third site behind a closed port. It prints each site's digest, and the
 result's distance and kinds. The run directories `OUT/a/study` and so on, and a picture are kept.
 """
@@ -21,6 +21,7 @@ import queue
 import shutil
 import signal
 import stat
+import string
 import struct
 import subprocess
 import sys
@@ -185,21 +186,22 @@ def _made(home: Path) -> int:
 
 
 def study(machines: Machines, folders: Sequence[Path], options: argparse.Namespace) -> float:
-    """Runs a study of three `folders`, and returns the seconds from its first round to its end."""
+    """Runs a study of the `folders`, and returns the seconds from its first round to its end."""
     root, case, total = machines.root, options.case, options.iterations
-    for name, images in zip("abc", folders, strict=True):
+    for name, images in zip(machines.names, folders, strict=True):
         (root / name / "scans").symlink_to(images)
         machines.run(name, "ip rule add to 10.0.0.5 ipproto tcp dport 5550 blackhole")
     if case == "slow-link":
         machines.slow_down("10mbit", 0.05)
-    terms = f"--name a --address 10.0.0.3:5550 --sites 3 -i {total} --seed {options.seed}"
+    terms = f"--name a --address 10.0.0.3:5550 --sites {len(folders)} -i {total}"
+    terms += f" --seed {options.seed}"
     machines.run("a", f"p2pgan study new study --data scans {terms} {options.more}")
     resume = "p2pgan study run study >> log 2>&1"
     sites, joins = {"a": machines.start("a", resume)}, {}
-    for name in "bc":
+    for name in machines.names[1:]:
         ticket = machines.run("a", f"p2pgan study invite study {name}").split("p2pgan1")[1].split()
         joins[name] = f"p2pgan study join study p2pgan1{ticket[0]} --data scans --yes >> log 2>&1"
-    sites["b"] = machines.start("b", joins["b"])
+    sites |= {name: machines.start(name, join) for name, join in joins.items() if name != "c"}
     time.sleep(options.late_s if case == "disturbed" else 0)
     sites["c"] = machines.start("c", joins["c"])
     times: dict[str, float] = {}
@@ -235,6 +237,7 @@ def main() -> None:
     parser.add_argument("out", type=Path)
     cases = "; ".join(f"{name}: {text}" for name, text in CASES.items()).replace("%", "%%")
     parser.add_argument("--case", choices=CASES, default="calm", help=cases)
+    parser.add_argument("--sites", default="unlike:3", help="three or more, as in alike:6:160")
     parser.add_argument("--iterations", type=int, default=1152, help="of each site")
     parser.add_argument("--side", type=int, default=64)
     parser.add_argument("--seed", type=int, default=0)
@@ -244,9 +247,11 @@ def main() -> None:
     if (out := options.out.resolve()).exists():
         raise SystemExit(f"{out} exists already; name a new folder")
     training, judging = gossip.read(options.classes, options.side)
-    shards = gossip.shards_of(training.labels, "unlike:3")
+    shards = gossip.shards_of(training.labels, options.sites)
+    if len(shards) < 3:
+        raise SystemExit("--sites must name three or more sites")
     folders = gossip.write_sites(training, shards, out / "sites")
-    with Machines("abc", out) as machines:
+    with Machines(string.ascii_lowercase[: len(folders)], out) as machines:
         seconds = study(machines, folders, options)
     made = p2pgan.open(out / "a/study").sample(judge.IMAGES)
     samples = (made * 127.5 + 127.5).round().byte().numpy()

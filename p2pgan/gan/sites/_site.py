@@ -91,9 +91,11 @@ class Site:
             if not self.steps:
                 self._keep_makers(parts)
             self._go_on(parts.weights_SP[self.held], age)
-        elif not self.steps and given is not None:
+        elif self.steps or self.iterations:
+            return
+        elif given is not None:
             self._inherit(parts, given)
-        elif not self.steps:
+        else:
             self._go_on(parts.weights_SP[self.slot], 0)
 
     def _inherit(self, parts: Parts, given: Parts) -> None:
@@ -149,8 +151,12 @@ class Site:
         if part is not None:
             self.hold(part)
         if (plan_G := self.rotation.plan()) is not None:
-            is_stray_G = ~self.rotation.pool()[self.makers_G]  # left from a run with other pools
-            self.makers_G[(plan_G == self.held) | is_stray_G] = self.held
+            self.follow(plan_G)
+
+    def follow(self, plan_G: Tensor) -> None:
+        """Gives the held part the groups that `plan_G`, a slot for each group, means for it."""
+        is_stray_G = ~torch.isin(self.makers_G, plan_G)  # left from a run with other pools
+        self.makers_G[(plan_G == self.held) | is_stray_G] = self.held
 
     def publish(self, parts: Parts) -> None:
         """Writes the held part's running mean, and the site's routes and codes, into `parts`."""

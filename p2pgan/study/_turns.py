@@ -1,0 +1,243 @@
+"""The rotation in a study, where sites with alike images train each other's parts in turns.
+
+A study has no swaps, so a part travels in the contribution of the site that has trained it last,
+with the discriminator's heads. In turn t, the k-th site of a pool of n trains the part of the
+(k + t) mod n-th, from the newest copy that it has seen. A part thus goes on when a site leaves.
+The first site to finish a turn ends it for its pool, so no site keeps the pace of a slower one.
+
+Shape letters: P values of a part, D values of the heads, G groups of one site, S slots.
+"""
+
+from collections.abc import Collection, MutableMapping
+from typing import Final, NamedTuple
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from p2pgan.compression.codec import Part
+from p2pgan.compression.formats import Exact
+from p2pgan.gan.models import Model
+from p2pgan.gan.sites._parts import AGE_UNIT, Parts, iterations_of
+from p2pgan.gan.sites._pools import divided
+from p2pgan.gan.sites._rotation import Handed
+from p2pgan.gan.sites._sketches import SKETCH
+from p2pgan.run.experiment import Experiment
+from p2pgan.study.replica import Replica
+
+_MARKS: Final = 3
+
+_PERIOD_MIN, _PERIOD_USUAL, _PERIOD_PER_SITE = 64, 128, 32
+"""The iterations of a turn. Every site receives every turn of the others, so many need longer."""
+
+_CYCLES_MIN: Final = 3
+"""How often a part must visit each site. In the first cycle, the groups only find their parts."""
+
+
+def turn_iterations(iterations: int, sites: int) -> int:
+    """Returns the length of a turn in a study of this many iterations."""
+    longest = max(_PERIOD_USUAL, _PERIOD_PER_SITE * sites)
+    return max(_PERIOD_MIN, min(longest, iterations // (_CYCLES_MIN * sites) // 32 * 32))
+
+
+def is_long_enough(iterations: int, sites: int, period: int) -> bool:
+    """Returns whether a study has enough turns of `period` iterations to gain from a rotation."""
+    return iterations >= _CYCLES_MIN * sites * period
+
+
+def further_runs(plan: Experiment) -> list[Part]:
+    """Returns the number formats of what a contribution holds beyond a site's slot."""
+    trained, _ = plan.codecs["G"].parts
+    values = trained.values // plan.model.sites[1] + plan.model.discriminator.size
+    return [Part(values, trained.format), Part(_MARKS, Exact())]
+
+
+def has_heads(contribution: Tensor) -> bool:
+    """Returns whether a contribution to a study with a rotation holds a discriminator."""
+    return bool(contribution[-1])
+
+
+class Offer(NamedTuple):
+    """Views of a contribution to a study with a rotation."""
+
+    one: Tensor
+    """The site's rows of the tables, with the mean and age of the part that it has trained."""
+    own: Parts
+    """The same values, as a generator with one slot."""
+    weights_P: Tensor
+    heads_D: Tensor
+    """The weights in training and the heads are zero, unless the site has a pool."""
+    marks: Tensor
+    """How many slots after the site's slot the part is, the turn, and whether there are heads."""
+
+    @classmethod
+    def of(cls, contribution: Tensor, model: Model) -> "Offer":
+        classes, slots, clusters = model.sites
+        one, *others = torch.split(
+            contribution,
+            [
+                model.generator.size // slots,
+                model.generator.parameters // slots,
+                model.discriminator.size,
+                _MARKS,
+            ],
+        )
+        return cls(one, Parts.of(one, (classes, 1, clusters)), *others)
+
+    @property
+    def offset(self) -> int:
+        return int(self.marks[0])
+
+    @property
+    def turn(self) -> int:
+        return iterations_of(self.marks[1:2])[0]
+
+    @property
+    def age(self) -> int:
+        return self.own.iterations()[0]
+
+    def mark(self, offset: int, turn: int, *, with_heads: bool) -> None:
+        self.marks.copy_(torch.tensor([offset, turn / AGE_UNIT, with_heads]))
+
+    def handed(self, slot: int) -> Handed:
+        """Returns the part, which belongs in `slot`, for a site to go on with."""
+        (mean_P,) = self.own.weights_SP
+        return Handed(slot, self.weights_P if has_heads(self.marks) else mean_P, mean_P, self.age)
+
+
+class Turn(NamedTuple):
+    """What a site trains next."""
+
+    number: int
+    slot: int
+    newest: Offer | None
+    """The newest known copy of the part in `slot`, if the part has ever been in a pool."""
+    plan_G: Tensor
+    """The slot of the part that should learn each of the site's groups."""
+    is_shared: bool
+    """Whether the site has a pool."""
+
+
+class Turns:
+    """Finds the pools of a study, keeps the newest copy of their parts, and plans a site's turns.
+
+    `kept` receives the age and the contribution of each copy, under keys that are no site's name.
+    """
+
+    def __init__(self, model: Model, kept: MutableMapping[str, tuple[int, Tensor]]) -> None:
+        self._model, self._kept = model, kept
+        self._sketched: list[tuple[int, bytes]] = []
+        self._plans: dict[int, np.ndarray] = {}
+
+    def follow(self, replica: Replica) -> None:
+        """Keeps the parts in the latest contributions, before the next ones replace them."""
+        offers = self._offers(replica)
+        self._divide(replica, offers)
+        for site in offers.keys() - replica.members.removed:
+            slot, offer = self._slot(replica, site), offers[site]
+            held, pool = (slot + offer.offset) % self._model.sites[1], self._pool(slot)
+            if pool == [held]:
+                self._kept.pop(_key(held), None)
+            elif held in pool and offer.age > self._kept.get(_key(held), (0,))[0]:
+                self._kept[_key(held)] = offer.age, replica.contributions[site].sum_P
+
+    def complete(self, parts: Parts, replica: Replica) -> None:
+        """Writes the pools' parts into a generator that has each site's `Offer.one` in its slot.
+
+        The groups of a part that this site has never seen go to the part in their site's offer.
+        """
+        offers, slots = self._offers(replica), self._model.sites[1]
+        offsets = {
+            self._slot(replica, site): offers[site].offset
+            for site in offers.keys() - replica.members.removed
+        }
+        is_known_S = torch.tensor([offsets.get(slot) == 0 for slot in range(slots)])
+        for slot in range(slots):
+            if (newest := self._newest(slot)) is not None:
+                parts.weights_SP[slot], parts.ages_S[slot] = (
+                    newest.own.weights_SP,
+                    newest.own.ages_S,
+                )
+                is_known_S[slot] = True
+        is_lost_KSJ = ~is_known_S[parts.makers()]
+        for slot, offset in offsets.items():
+            parts.routes_KSJ[:, slot].masked_fill_(is_lost_KSJ[:, slot], offset)
+
+    def partners(self, replica: Replica) -> list[str]:
+        """Returns the other members of this site's pool."""
+        pool, members = self._pool(self._slot(replica, replica.name)), replica.members
+        others = (site for site in members._beginners if site != replica.name)
+        return [s for s in others if s in members.current and self._slot(replica, s) in pool]
+
+    def next(self, replica: Replica) -> Turn:
+        """Returns this site's next turn. A site that has been away skips to that of its pool."""
+        own, offers = self._slot(replica, replica.name), self._offers(replica)
+        number = max(self._finished(replica, [replica.name]) + 1, self.latest(replica))
+        pool, (classes, _, clusters) = self._pool(own), self._model.sites
+        slot = pool[(pool.index(own) + number) % len(pool)]
+        plan_G = torch.full((classes * clusters,), own)
+        if len(pool) > 1:
+            plan_G[offers[replica.name].own.sizes_KSJ.flatten() > 0] = torch.tensor(
+                self._plans[own]
+            )
+        return Turn(number, slot, self._newest(slot), plan_G, len(pool) > 1)
+
+    def latest(self, replica: Replica) -> int:
+        """Returns the last turn that another site of the pool has finished."""
+        return self._finished(replica, self.partners(replica))
+
+    def is_on_its_way(self, replica: Replica, turn: Turn, present: Collection[str]) -> bool:
+        """Returns whether a site that is online is about to pass on the part for `turn`."""
+        own = self._slot(replica, replica.name)
+        pool = self._pool(own)
+        giver = pool[(pool.index(own) + 1) % len(pool)]
+        return any(
+            self._slot(replica, site) == giver
+            and self._finished(replica, [site]) == turn.number - 2
+            for site in self.partners(replica)
+            if site in present
+        )
+
+    def _finished(self, replica: Replica, sites: Collection[str]) -> int:
+        offers = self._offers(replica)
+        return max((offers[site].turn for site in sites if site in offers), default=0)
+
+    def _divide(self, replica: Replica, offers: dict[str, Offer]) -> None:
+        """Computes the pools, once every site that has begun the study has sent its sketches.
+
+        A removed site stays in them, and a later one stays out, because new pools would give the
+        parts other kinds of images to learn.
+        """
+        members, sketches = replica.members, dict[int, np.ndarray]()
+        if len(members.admitted) < members.terms.sites and not members.ordered("start", 0):
+            return
+        for site in members._beginners:
+            own = offers[site].own if site in offers else None
+            if own is not None and (is_used_G := own.sizes_KSJ.flatten() > 0).any():
+                codes = own.codes_KSC.view(len(is_used_G), -1)[is_used_G]
+                sketches[self._slot(replica, site)] = codes[:, :SKETCH].double().numpy()
+            elif site not in members.removed:
+                sketches = {}
+                break
+        sketched = [(slot, rows.tobytes()) for slot, rows in sketches.items()]
+        if sketched != self._sketched:
+            self._sketched, self._plans = sketched, divided(sketches)
+
+    def _pool(self, slot: int) -> list[int]:
+        return sorted({*self._plans[slot].tolist()}) if slot in self._plans else [slot]
+
+    def _newest(self, slot: int) -> Offer | None:
+        kept = self._kept.get(_key(slot))
+        return None if kept is None else Offer.of(kept[1], self._model)
+
+    def _offers(self, replica: Replica) -> dict[str, Offer]:
+        placed = replica.members.size_table(self._model.sites).slots
+        held = replica.contributions.items()
+        return {site: Offer.of(one.sum_P, self._model) for site, one in held if site in placed}
+
+    def _slot(self, replica: Replica, site: str) -> int:
+        return replica.members.size_table(self._model.sites).slot(site)
+
+
+def _key(slot: int) -> str:
+    return f"#{slot}"

@@ -1,0 +1,253 @@
+"""In a study, sites with alike images train each other's parts in turns."""
+
+import itertools
+from pathlib import Path
+from types import SimpleNamespace
+
+import msgspec
+import numpy as np
+import pytest
+import torch
+
+import p2pgan
+from p2pgan.compression.codec import Codec
+from p2pgan.gan.models import model
+from p2pgan.gan.sites._parts import AGE_UNIT, Parts
+from p2pgan.library.audit import audit
+from p2pgan.study._turns import Offer, is_long_enough, turn_iterations
+from p2pgan.study.members import Members
+from p2pgan.study.replica import Replica
+from p2pgan.study.training import Means
+from tests.daemon.test_doctor import free_address
+from tests.docs.terminal import done
+from tests.sites import write_shaded
+from tests.study.test_training import run_both
+from tests.study.world import copy_of, founded, member, signer
+
+SLOTS, GROUPS, POOL = 6, 6, "acd"
+TINY = SimpleNamespace(
+    name=model(f"parts-8-gray-x{SLOTS}").name,
+    sites=(1, SLOTS, GROUPS),
+    generator=SimpleNamespace(parameters=SLOTS * SLOTS, size=SLOTS * (SLOTS + 2 + 66 * GROUPS)),
+    discriminator=SimpleNamespace(size=1),
+)
+"""A model whose part counts how often the site in each slot has trained it."""
+VALUES = TINY.generator.size // SLOTS + SLOTS + 1 + 3
+
+
+def rotating(names, sites=None):
+    terms = msgspec.structs.replace(founded(names, sites=sites).terms, rotates=True)
+    members = Members(signer(names[0]).sign(terms, ""))
+    for name in names[1:]:
+        members.change(signer(names[0]), name, member(name))
+    return members
+
+
+class Player:
+    """A site without networks. All but `b` have the same three kinds of images."""
+
+    def __init__(self, name, members):
+        codec = Codec.of("float32", VALUES, VALUES)
+        self.replica = Replica(copy_of(members), signer(name), codec, lambda: None, print)
+        self.means = Means(SimpleNamespace(model=TINY), {})
+        self.name, self.slot = name, members.size_table(TINY.sites).slot(name)
+        self.part, self.makers = torch.zeros(SLOTS), torch.full((GROUPS,), self.slot)
+        self.held = self.slot
+
+    @property
+    def turns(self):
+        self.means.follow(self.replica)
+        return self.means._turns
+
+    def waits(self, present):
+        return self.turns.is_on_its_way(self.replica, self.turns.next(self.replica), present)
+
+    def play(self):
+        turn = self.turns.next(self.replica)
+        if turn.newest is not None:
+            self.held, self.part = turn.slot, turn.newest.handed(turn.slot).weights_P.clone()
+        self.part[self.slot] += 1
+        self.makers[turn.plan_G == self.held] = self.held
+        contribution = torch.zeros(VALUES)
+        offer = Offer.of(contribution, TINY)
+        offer.own.weights_SP[0], offer.own.ages_S[0] = self.part, self.part.sum() / AGE_UNIT
+        offer.own.routes_KSJ[0, 0] = (self.makers - self.slot) % SLOTS
+        offer.own.sizes_KSJ.fill_(1)
+        kinds = torch.arange(GROUPS) % 3 + 3 * (self.name == "b")
+        offer.own.codes_KSC[0, 0] = 4 * torch.eye(64)[kinds].flatten()
+        offer.weights_P.copy_(self.part * turn.is_shared)
+        offer.mark((self.held - self.slot) % SLOTS, turn.number, with_heads=turn.is_shared)
+        self.replica.contribute(contribution, 1, is_exact=True)
+        return turn
+
+    def hear(self, other):
+        if other.name in other.replica.contributions:
+            self.replica.take_parcel(other.replica.contributions[other.name].parcel())
+            self.means.follow(self.replica)
+
+    def result(self):
+        return Parts.of(self.means.generator(self.replica), TINY.sites)
+
+
+def tell_all(players):
+    for one, other in itertools.permutations(players, 2):
+        one.hear(other)
+
+
+def begun(names="abcd", sites=None):
+    members = rotating(names, sites)
+    players = [Player(name, members) for name in names]
+    for player in players:
+        player.play()
+    tell_all(players)
+    return players
+
+
+def play_on(players, rng, turns):
+    """Lets the sites play in a random order, each as soon as it need not wait."""
+    present, played = [player.name for player in players], []
+    while len(played) < turns:
+        ready = [player for player in players if not player.waits(present)]
+        player = ready[rng.integers(len(ready))]
+        played.append((player, player.play()))
+        tell_all(players)
+    return played
+
+
+def assert_learned(parts):
+    """Checks that every group is made by a part that its site has trained."""
+    for slot in parts.sizes_KSJ[0].any(1).nonzero()[:, 0]:
+        assert (parts.weights_SP[parts.makers()[0, slot], slot] > 0).all()
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_parts_visit_all_sites_of_their_pool_and_no_two_train_one_part_in_a_turn(seed):
+    players = begun()
+    played = play_on(players, np.random.default_rng(seed), 60)
+    places = [(turn.number, turn.slot) for _, turn in played]
+    assert len({*places}) == len(places)
+    assert all(turn.is_shared == (player.name in POOL) for player, turn in played)
+    first, *others = (player.result() for player in players)
+    assert all(all(map(torch.equal, first, other)) for other in others)
+    assert_learned(first)
+    pool = [player.slot for player in players if player.name in POOL]
+    assert (first.weights_SP[pool][:, pool] > 0).all()
+    assert first.weights_SP.count_nonzero() == 3 * 3 + 1
+    assert (first.makers()[0, pool] == first.makers()[0, pool[0]]).all()
+
+
+def test_no_training_is_lost_while_the_sites_keep_in_step():
+    players = begun()
+    for _ in range(7):
+        for player in players:
+            assert not player.waits([*"abcd"])
+            player.play()
+        tell_all(players)
+    assert sorted(players[1].result().iterations()) == [0, 0, 8, 8, 8, 8]
+
+
+def test_a_site_waits_only_for_an_online_site_that_is_about_to_pass_on_its_part():
+    players = [player for player in begun() if player.name in POOL]
+    one, giver, third = sorted(players, key=lambda player: player.slot)
+    one.play()
+    tell_all(players)
+    assert third.turns.latest(third.replica) == 2
+    assert one.waits([*POOL])
+    assert not one.waits([one.name, third.name])
+    one.play()  # it has given up waiting
+    assert not one.waits([*POOL])
+    giver.hear(one)
+    assert giver.play().number == 3
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_all_parts_go_on_after_a_site_has_left(is_removed):
+    *others, leaver = players = begun()
+    rng = np.random.default_rng(0)
+    play_on(players, rng, 30)
+    for player in others if is_removed else ():
+        player.replica.members.change(signer("a"), "d", None)
+    before = others[0].result()
+    play_on(others, rng, 30)
+    after = others[0].result()
+    assert (after.ages_S > before.ages_S).sum() == 4
+    assert bool(after.sizes_KSJ[:, leaver.slot].any()) != is_removed
+    assert_learned(after)
+
+
+def test_the_copies_of_the_parts_survive_a_restart():
+    players = begun()
+    play_on(players, np.random.default_rng(0), 30)
+    before, player = players[0].result(), players[0]
+    player.means = Means(SimpleNamespace(model=TINY), player.means.saved())
+    assert all(map(torch.equal, before, player.result()))
+
+
+def test_a_site_that_has_never_seen_a_part_leaves_no_group_with_it():
+    a, b, c, d = players = begun()
+    for _ in range(4):
+        for player in players:
+            player.play()
+        tell_all(players)
+    for _ in range(3):  # until two sites' latest contributions hold the same part
+        if a.held not in (c.held, d.held):
+            a.play()
+    newcomer = Player("b", a.replica.members)
+    for player in players:
+        newcomer.hear(player)
+    assert_learned(newcomer.result())
+    assert b.result().makers().ne(newcomer.result().makers()).any()
+
+
+def test_a_site_cannot_replace_a_part_outside_its_pool():
+    a, b, *_ = begun()
+    b.held, b.part = a.slot, torch.full((SLOTS,), 9.0)
+    b.play()
+    a.hear(b)
+    assert a.result().weights_SP[a.slot].sum() == 1
+
+
+def test_a_site_that_joins_later_trains_apart():
+    players = begun("abcde", sites=4)
+    assert [player.play().is_shared for player in players] == [True, False, True, True, False]
+
+
+def test_a_study_that_was_started_early_begins_with_the_sites_of_that_time():
+    members = rotating("ab", sites=4)
+    members.order(signer("a"), "start")
+    members.change(signer("a"), "c", member("c"))
+    assert members._beginners == ["a", "b"]
+
+
+@pytest.mark.parametrize(
+    ("iterations", "sites", "period", "rotates"),
+    [(500, 3, 64, False), (576, 3, 64, True), (9000, 3, 128, True), (9000, 6, 192, True)],
+)
+def test_turns_are_as_long_as_a_study_allows(iterations, sites, period, rotates):
+    assert turn_iterations(iterations, sites) == period
+    assert is_long_enough(iterations, sites, period) == rotates
+
+
+@pytest.mark.usefixtures("pretrained")
+@pytest.mark.parametrize("is_alike", [True, False])
+def test_a_default_study_rotates_and_sends_discriminators_only_among_alike_sites(
+    tmp_path, monkeypatch, is_alike
+):
+    monkeypatch.chdir(tmp_path)
+    for number, (site, shade) in enumerate([("a", "dark"), ("b", "light")]):
+        for own in ("dark", "light") if is_alike else (shade,):
+            write_shaded(Path("images", site), own, 20 + number, side=17)
+    small = "-i 48 --set exchange_every=8 --set score.scorer=random --set score.samples=32"
+    founding = f"study new a --data images/a --name a --address {free_address()} {small}"
+    terms = done(f"{founding} --set score.times=1 --set classes=dark,light --set batch_size=2")
+    assert "rotation: sites with alike images" in terms
+    ticket = done("study invite a b").strip()
+    parts = run_both("run a", f"join b {ticket} --data images/b --address none --yes")
+    assert bool(parts.routes_KSJ.any()) == is_alike
+    run = p2pgan.open("b")
+    assert run.sample(20, label="dark").mean((1, 2, 3)).max() < -0.3
+    assert run.sample(20, label="light").mean((1, 2, 3)).min() > 0.3
+    document = audit(run._evaluation(64, None, None, everybody=False), tmp_path / "audit.html")
+    assert bool(document["discriminator"]) == is_alike
+    assert any("discriminator" in row["what"] for row in document["left"]) == is_alike
+    assert "a" in done("logs summary b")
