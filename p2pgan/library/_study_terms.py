@@ -24,8 +24,8 @@ ENDED: Final = (
 )
 
 _ROTATION: Final = (
-    "rotation: sites with alike images train each other's parts, and then also send their "
-    "discriminators; a study founded with `--set algorithm=gossip-sites` does neither"
+    "rotation: sites with alike images train each other's parts until all of them are done; their "
+    "audits are then inconclusive at best. `study new --set algorithm=gossip-sites` rules that out"
 )
 
 
@@ -111,6 +111,8 @@ def _sent(plan: Experiment, site: SiteFile, *, rotates: bool) -> Iterator[str]:
     elif (plan.config.model or "").startswith("parts-"):
         trains = "trains at first" if rotates else "trains"
         yield f"its own part of the generator, which the study {trains} on this site's images alone"
+        if rotates:
+            yield "in a rotation, its discriminator and the other parts that it has trained"
         if plan.config.start_from:
             yield "what that part has learned before `--from`, perhaps from other sites' images"
         yield "a coarse sketch of the mean image of each group of similar images"

@@ -57,6 +57,7 @@ _IN_WORDS: Final = {
     "sums": "masked statistics of held-out images",
     "images": "generated images",
     "masked": "masked weights",
+    "relayed": "other sites' contributions, passed on",
     "progress": "name, address, progress and votes",
 }
 
@@ -314,8 +315,8 @@ def _what_left(run: Run, node: str, names: Mapping[str, str]) -> list[dict[str, 
         body = record.body
         if record.node in senders and isinstance(body, schema.VectorSent):
             kinds: list[str] = [*body.nets] or [body.purpose or ""]
-            if _has_parts(run.model.name) and body.origin not in (None, record.node) and run.study:
-                kinds = ["G"]  # a discriminator that it passes on is for its author's audit
+            if run.study and _has_parts(run.model.name) and body.origin not in (None, record.node):
+                kinds = ["relayed"]
             sent[body.peer, " and ".join(_IN_WORDS.get(kind, f"`{kind}`") for kind in kinds)] += (
                 body.bytes
             )

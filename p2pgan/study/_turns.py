@@ -25,7 +25,13 @@ from p2pgan.gan.sites._sketches import SKETCH
 from p2pgan.run.experiment import Experiment
 from p2pgan.study.replica import Replica
 
-_MARKS: Final = 3
+_MARKS: Final = 4
+
+_COUNT_MAX: Final = 2**24
+"""The highest age or turn that is believed. One near the limit of values would stop its taker."""
+
+_LATE_TURNS, _AWAITED_TURNS = 3, 6
+"""The turns after which a site that begins joins no pool, and after which pools form without it."""
 
 _PERIOD_MIN, _PERIOD_USUAL, _PERIOD_PER_SITE = 64, 128, 32
 """The iterations of a turn. Every site receives every turn of the others, so many need longer."""
@@ -45,11 +51,18 @@ def is_long_enough(iterations: int, sites: int, period: int) -> bool:
     return iterations >= _CYCLES_MIN * sites * period
 
 
-def further_runs(plan: Experiment) -> list[Part]:
+def extra_formats(plan: Experiment) -> list[Part]:
     """Returns the number formats of what a contribution holds beyond a site's slot."""
-    trained, _ = plan.codecs["G"].parts
-    values = trained.values // plan.model.sites[1] + plan.model.discriminator.size
-    return [Part(values, trained.format), Part(_MARKS, Exact())]
+    _, *trained, marks = _sizes(plan.model)
+    return [Part(sum(trained), plan.codecs["G"].parts[0].format), Part(marks, Exact())]
+
+
+def _sizes(model: Model) -> list[int]:
+    """Returns the number of values in a slot, a part, the heads, and the marks."""
+    slots = model.sites[1]
+    part = model.generator.parameters // slots
+    # The other parameters of the discriminator are its parcel, which only swaps use.
+    return [model.generator.size // slots, part, model.discriminator.parameters - 2 * part, _MARKS]
 
 
 def has_heads(contribution: Tensor) -> bool:
@@ -60,29 +73,22 @@ def has_heads(contribution: Tensor) -> bool:
 class Offer(NamedTuple):
     """Views of a contribution to a study with a rotation."""
 
-    one: Tensor
+    values: Tensor
     """The site's rows of the tables, with the mean and age of the part that it has trained."""
-    own: Parts
+    slot: Parts
     """The same values, as a generator with one slot."""
     weights_P: Tensor
     heads_D: Tensor
     """The weights in training and the heads are zero, unless the site has a pool."""
     marks: Tensor
-    """How many slots after the site's slot the part is, the turn, and whether there are heads."""
+    """How many slots after the site's slot the part is, the turn, whether the site began
+    late, and whether there are heads."""
 
     @classmethod
     def of(cls, contribution: Tensor, model: Model) -> "Offer":
-        classes, slots, clusters = model.sites
-        one, *others = torch.split(
-            contribution,
-            [
-                model.generator.size // slots,
-                model.generator.parameters // slots,
-                model.discriminator.size,
-                _MARKS,
-            ],
-        )
-        return cls(one, Parts.of(one, (classes, 1, clusters)), *others)
+        classes, _, clusters = model.sites
+        values, *others = torch.split(contribution, _sizes(model))
+        return cls(values, Parts.of(values, (classes, 1, clusters)), *others)
 
     @property
     def offset(self) -> int:
@@ -90,19 +96,35 @@ class Offer(NamedTuple):
 
     @property
     def turn(self) -> int:
-        return iterations_of(self.marks[1:2])[0]
+        return min(_COUNT_MAX, *iterations_of(self.marks[1:2]))
 
     @property
     def age(self) -> int:
-        return self.own.iterations()[0]
+        return min(_COUNT_MAX, *self.slot.iterations())
 
-    def mark(self, offset: int, turn: int, *, with_heads: bool) -> None:
-        self.marks.copy_(torch.tensor([offset, turn / AGE_UNIT, with_heads]))
+    @property
+    def is_late(self) -> bool:
+        return bool(self.marks[2])
+
+    @property
+    def is_shared(self) -> bool:
+        """Whether the offer has the weights in training and the heads."""
+        return has_heads(self.marks)
+
+    def mark(self, offset: int, turn: "Turn") -> None:
+        self.marks.copy_(
+            torch.tensor([offset, turn.number / AGE_UNIT, turn.is_late, turn.is_shared])
+        )
+
+    def sketches(self) -> np.ndarray:
+        """Returns the sketches of the site's groups that have images."""
+        is_used_G = self.slot.sizes_KSJ.flatten() > 0
+        return self.slot.codes_KSC.view(len(is_used_G), -1)[is_used_G, :SKETCH].double().numpy()
 
     def handed(self, slot: int) -> Handed:
         """Returns the part, which belongs in `slot`, for a site to go on with."""
-        (mean_P,) = self.own.weights_SP
-        return Handed(slot, self.weights_P if has_heads(self.marks) else mean_P, mean_P, self.age)
+        (mean_P,) = self.slot.weights_SP
+        return Handed(slot, self.weights_P if self.is_shared else mean_P, mean_P, self.age)
 
 
 class Turn(NamedTuple):
@@ -116,6 +138,8 @@ class Turn(NamedTuple):
     """The slot of the part that should learn each of the site's groups."""
     is_shared: bool
     """Whether the site has a pool."""
+    is_late: bool
+    """Whether the site began too late to join one."""
 
 
 class Turns:
@@ -126,7 +150,7 @@ class Turns:
 
     def __init__(self, model: Model, kept: MutableMapping[str, tuple[int, Tensor]]) -> None:
         self._model, self._kept = model, kept
-        self._sketched: list[tuple[int, bytes]] = []
+        self._sketched: dict[int, bytes] = {}
         self._plans: dict[int, np.ndarray] = {}
 
     def follow(self, replica: Replica) -> None:
@@ -142,7 +166,7 @@ class Turns:
                 self._kept[_key(held)] = offer.age, replica.contributions[site].sum_P
 
     def complete(self, parts: Parts, replica: Replica) -> None:
-        """Writes the pools' parts into a generator that has each site's `Offer.one` in its slot.
+        """Writes the pools' parts into a generator that has each site's `Offer.values` in its slot.
 
         The groups of a part that this site has never seen go to the part in their site's offer.
         """
@@ -155,19 +179,25 @@ class Turns:
         for slot in range(slots):
             if (newest := self._newest(slot)) is not None:
                 parts.weights_SP[slot], parts.ages_S[slot] = (
-                    newest.own.weights_SP,
-                    newest.own.ages_S,
+                    newest.slot.weights_SP,
+                    newest.slot.ages_S,
                 )
                 is_known_S[slot] = True
         is_lost_KSJ = ~is_known_S[parts.makers()]
         for slot, offset in offsets.items():
             parts.routes_KSJ[:, slot].masked_fill_(is_lost_KSJ[:, slot], offset)
 
+    def lost_iterations(self, parts: Parts) -> int:
+        """Returns the most iterations by which a part in `parts` is behind its newest copy."""
+        ages, slots = parts.iterations(), range(self._model.sites[1])
+        gaps = [newest.age - ages[slot] for slot in slots if (newest := self._newest(slot))]
+        return max(gaps, default=0)
+
     def partners(self, replica: Replica) -> list[str]:
         """Returns the other members of this site's pool."""
-        pool, members = self._pool(self._slot(replica, replica.name)), replica.members
-        others = (site for site in members._beginners if site != replica.name)
-        return [s for s in others if s in members.current and self._slot(replica, s) in pool]
+        pool = self._pool(self._slot(replica, replica.name))
+        others = (site for site in replica.members.current if site != replica.name)
+        return [site for site in others if self._slot(replica, site) in pool]
 
     def next(self, replica: Replica) -> Turn:
         """Returns this site's next turn. A site that has been away skips to that of its pool."""
@@ -177,23 +207,25 @@ class Turns:
         slot = pool[(pool.index(own) + number) % len(pool)]
         plan_G = torch.full((classes * clusters,), own)
         if len(pool) > 1:
-            plan_G[offers[replica.name].own.sizes_KSJ.flatten() > 0] = torch.tensor(
+            plan_G[offers[replica.name].slot.sizes_KSJ.flatten() > 0] = torch.tensor(
                 self._plans[own]
             )
-        return Turn(number, slot, self._newest(slot), plan_G, len(pool) > 1)
+        is_late = self._finished(replica, offers) >= _LATE_TURNS
+        if self._finished(replica, [replica.name]):
+            is_late = offers[replica.name].is_late
+        return Turn(number, slot, self._newest(slot), plan_G, len(pool) > 1, is_late)
 
     def latest(self, replica: Replica) -> int:
         """Returns the last turn that another site of the pool has finished."""
         return self._finished(replica, self.partners(replica))
 
     def is_on_its_way(self, replica: Replica, turn: Turn, present: Collection[str]) -> bool:
-        """Returns whether a site that is online is about to pass on the part for `turn`."""
+        """Returns whether a site that is online has yet to pass on the part for `turn`."""
         own = self._slot(replica, replica.name)
         pool = self._pool(own)
         giver = pool[(pool.index(own) + 1) % len(pool)]
         return any(
-            self._slot(replica, site) == giver
-            and self._finished(replica, [site]) == turn.number - 2
+            self._slot(replica, site) == giver and self._finished(replica, [site]) < turn.number - 1
             for site in self.partners(replica)
             if site in present
         )
@@ -203,23 +235,18 @@ class Turns:
         return max((offers[site].turn for site in sites if site in offers), default=0)
 
     def _divide(self, replica: Replica, offers: dict[str, Offer]) -> None:
-        """Computes the pools, once every site that has begun the study has sent its sketches.
+        """Computes the pools, once all members have sent their sketches or are overdue.
 
-        A removed site stays in them, and a later one stays out, because new pools would give the
+        A removed site stays in them, and a late one stays out, because new pools would give the
         parts other kinds of images to learn.
         """
-        members, sketches = replica.members, dict[int, np.ndarray]()
-        if len(members.admitted) < members.terms.sites and not members.ordered("start", 0):
-            return
-        for site in members._beginners:
-            own = offers[site].own if site in offers else None
-            if own is not None and (is_used_G := own.sizes_KSJ.flatten() > 0).any():
-                codes = own.codes_KSC.view(len(is_used_G), -1)[is_used_G]
-                sketches[self._slot(replica, site)] = codes[:, :SKETCH].double().numpy()
-            elif site not in members.removed:
-                sketches = {}
-                break
-        sketched = [(slot, rows.tobytes()) for slot, rows in sketches.items()]
+        begun = {site: one for site, one in offers.items() if one.slot.sizes_KSJ.gt(0).any()}
+        is_overdue = any(one.turn >= _AWAITED_TURNS for one in begun.values())
+        sketches = {}
+        if is_overdue or begun.keys() >= {*replica.members.current}:
+            timely = (site for site, one in begun.items() if not one.is_late)
+            sketches = {self._slot(replica, site): begun[site].sketches() for site in timely}
+        sketched = {slot: rows.tobytes() for slot, rows in sketches.items()}
         if sketched != self._sketched:
             self._sketched, self._plans = sketched, divided(sketches)
 

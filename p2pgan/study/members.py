@@ -157,17 +157,6 @@ class Members:
         return tuple(one.key for one in self.admitted.values())[:count]
 
     @property
-    def _beginners(self) -> list[str]:
-        """The names of the sites that the study begins with, even if they are removed later."""
-        first = [*self.admitted][: self.terms.sites]
-        starts = [order.number for order in self.orders.values() if order.kind == "start"]
-        if not starts:
-            return first
-        founder, *others = first
-        numbers = {name: self.applicants[self.admitted[name].key].number for name in others}
-        return [founder, *(name for name in others if numbers[name] < min(starts))]
-
-    @property
     def iterations(self) -> int:
         """The most iterations that a site has after the study's extension; 0 if it has none."""
         return self._extension.total if self._extension else 0

@@ -18,6 +18,7 @@ from p2pgan.daemon.directory import node_lock
 from p2pgan.daemon.process import with_secret
 from p2pgan.errors import ConfigError, RecordError, RemoteProtocolError
 from p2pgan.gan.checkpoint import Checkpoint
+from p2pgan.gan.sites._parts import Parts
 from p2pgan.node.results import sum_up
 from p2pgan.node.saving import NodePlace, Resumption, SealedState
 from p2pgan.protocol.early_stopping import Patience
@@ -48,8 +49,13 @@ _LINGER_S: Final = 3.0
 _ADVICE_S: Final = 5.0
 """How long a wait lasts before the site explains it."""
 
+_PART_WAIT_S: Final = 60.0
+"""How long a site waits for the part of its next turn from a site that is online."""
+
 _PROGRESS_S: Final = 30.0
 _WARNINGS_MAX: Final = 1000
+
+_HELPING: Final = "done, but taking turns until the sites with alike images are done too"
 
 
 def run_site(
@@ -118,7 +124,7 @@ class _Site:
         self._fids: dict[tuple[str, int], float] = {}
         """The FIDs that sites have shared, by site and scoring number."""
         self._saved_s = self._told_s = -float("inf")
-        self._idle_s: float | None = None
+        self._idle_since_s: float | None = None
         """When this site began to wait for the part of its next turn."""
         self._partners: list[str] = []
         self._finished = folder.read("finished.json", int, 1)
@@ -412,10 +418,11 @@ class _Site:
             waiting = done_state(replica, now_s) if replica.status.is_done else obstacle
             if not (self._plan.model.sites or obstacle):
                 waiting = self._in_step(now_s, waiting)
-            elif not obstacle and self._has_busy_partner(now_s):
-                waiting = ""
-        self._enter(waiting or "training")
-        if self._state != "training":
+            is_helping = waiting and not obstacle and self._has_busy_partner(now_s)
+        self._enter(_HELPING if is_helping else waiting or "training")
+        if is_helping:
+            waiting = ""
+        elif self._state != "training":
             self._advise()
         if not obstacle and due > self._scored and "" in self._means.at_last:
             self._candidate = due, *self._score(due, self._generator())
@@ -459,9 +466,9 @@ class _Site:
             turns = self._means._turns
             if (partners := turns.partners(replica)) != self._partners and partners:
                 self._say(f"{names_text(partners)} and this site train each other's parts")
-            self._partners, self._idle_s = partners, self._idle_s or now_s
+            self._partners, self._idle_since_s = partners, self._idle_since_s or now_s
             is_due = turns.is_on_its_way(replica, turns.next(replica), replica.present(now_s))
-        return is_due and now_s < self._idle_s + PRESENT_S
+        return is_due and now_s < self._idle_since_s + _PART_WAIT_S
 
     def _is_turn_over(self, turn: Turn) -> bool:
         with self._lock:
@@ -496,7 +503,10 @@ class _Site:
                 networks_P, turn, iterations, partial(self._is_turn_over, turn)
             )
         # The wait for a part counts as training, so that a study keeps to its minutes.
-        waited_s, self._idle_s = min(PRESENT_S, start_s - (self._idle_s or start_s)), None
+        waited_s, self._idle_since_s = (
+            min(_PART_WAIT_S, start_s - (self._idle_since_s or start_s)),
+            None,
+        )
         with self._lock:
             spent_s = waited_s + time.monotonic() - start_s
             replica.contribute(change_P, iterations, spent_s=spent_s)
@@ -504,7 +514,7 @@ class _Site:
         contributed, now_s = self._made, time.monotonic()
         self._record(
             schema.RoundFinished(
-                round=-(-contributed // self._plan.exchange_every),
+                round=turn.number if turn else -(-contributed // self._plan.exchange_every),
                 iterations=contributed,
                 loss_g=losses[0],
                 loss_d=losses[1],
@@ -610,6 +620,7 @@ class _Site:
         with self._lock:
             self._publish()
             warnings = [*_result_warnings(self._report), *self._shortfalls(result)]
+            warnings += self._outdated_parts(generator_P)
         for line in warnings:
             self._say(f"warning: {line}")
         self._stopped("finished", warnings or None)
@@ -629,6 +640,17 @@ class _Site:
             if (count := result.iterations.get(site, 0)) < self._goal(site)
             if site not in stopped_early
         ]
+
+    def _outdated_parts(self, generator_P: Tensor) -> list[str]:
+        """Returns a line if the site that proposed the result had missed many turns of a part."""
+        if not self._replica.members.terms.rotates:
+            return []
+        lost = self._means._turns.lost_iterations(Parts.of(generator_P, self._plan.model.sites))
+        if lost <= 2 * self._plan.exchange_every:
+            return []
+        cause = "the site that proposed it had been offline"
+        remedy = "a short `p2pgan study extend` brings them in"
+        return [f"a part of the result lacks {lost:,} iterations, because {cause}; {remedy}"]
 
     def _sum_up(self, wall_s: float) -> None:
         directory = self._folder.directory

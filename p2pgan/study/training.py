@@ -19,7 +19,7 @@ from p2pgan.node.saving import NodePlace
 from p2pgan.node.work.gossip import CohortWork, own_cohort
 from p2pgan.run.experiment import Experiment
 from p2pgan.seeds import stream
-from p2pgan.study._turns import Offer, Turn, Turns, further_runs, has_heads
+from p2pgan.study._turns import Offer, Turn, Turns, extra_formats
 from p2pgan.study.members import Terms
 from p2pgan.study.replica import Replica
 
@@ -41,7 +41,7 @@ def codec_of(plan: Experiment) -> Codec:
 def _codec_under(terms: Terms, plan: Experiment) -> Codec:
     """Returns the codec of a contribution to a study with these terms."""
     codec = codec_of(plan)
-    return Codec((*codec.parts, *further_runs(plan))) if terms.rotates else codec
+    return Codec((*codec.parts, *extra_formats(plan))) if terms.rotates else codec
 
 
 def _first_contribution(terms: Terms, plan: Experiment, node: str) -> Tensor:
@@ -66,7 +66,8 @@ class Means:
     def __init__(self, plan: Experiment, saved: Mapping[str, tuple[int, bytes]]) -> None:
         self._plan = plan
         self.at_last = {site: (made, numbers(data)) for site, (made, data) in saved.items()}
-        """Each site's iterations and the mean after them. The key `""` holds the latest mean."""
+        """Each site's iterations and the mean after them. The key `""` holds the latest mean, and
+        `Turns` keeps its copies of parts here too."""
         self._turns = Turns(plan.model, self.at_last)
 
     def saved(self) -> dict[str, tuple[int, bytes]]:
@@ -220,15 +221,18 @@ class SiteTrainer:
         Returns the change from this site's contribution `shared`, the losses, and the iterations.
         """
         model, cohort = self._plan.model, self.work.row.cohort
-        (site,), heads_D = cast(PartsTask, cohort.task).sites, cohort.vectors["D"][0].detach()
+        (site,) = cast(PartsTask, cohort.task).sites
         parts, slots = Parts.of(cohort.vectors["G"][0].detach(), model.sites), model.sites[1]
         before, newest = Offer.of(shared, model), turn.newest
+        heads_D = cohort.vectors["D"][0, : len(before.heads_D)].detach()
+        if newest is None and not turn.is_shared:  # the site's slot may have moved
+            site.held = turn.slot
         if shared.any() and not before.offset:
-            parts.put(site.slot, before.one)
-        site.makers_G.copy_((site.slot + before.own.routes_KSJ.flatten().long()) % slots)
+            parts.put(site.slot, before.values)
+        site.makers_G.copy_((site.slot + before.slot.routes_KSJ.flatten().long()) % slots)
         if newest is not None and (turn.slot != site.held or newest.age > site.iterations):
             site.hold(newest.handed(turn.slot))
-            if has_heads(newest.marks):
+            if newest.is_shared:
                 heads_D.copy_(newest.heads_D)
         site.follow(turn.plan_G.to(site.makers_G))
         losses, counts = [], list[int]()
@@ -238,10 +242,10 @@ class SiteTrainer:
             losses.append(self.work.train(counts[-1]))
         contribution = torch.zeros_like(shared)
         after = Offer.of(contribution, model)
-        after.one.copy_(parts.one(site.slot))
-        after.own.weights_SP[0] = parts.weights_SP[site.held]
-        after.own.ages_S[0] = parts.ages_S[site.held]
-        after.mark((site.held - site.slot) % slots, turn.number, with_heads=turn.is_shared)
+        after.values.copy_(parts.one(site.slot))
+        after.slot.weights_SP[0] = parts.weights_SP[site.held]
+        after.slot.ages_S[0] = parts.ages_S[site.held]
+        after.mark((site.held - site.slot) % slots, turn)
         if turn.is_shared:
             after.weights_P.copy_(site.weights_P)
             after.heads_D.copy_(heads_D)

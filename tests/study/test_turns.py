@@ -15,6 +15,7 @@ from p2pgan.gan.models import model
 from p2pgan.gan.sites._parts import AGE_UNIT, Parts
 from p2pgan.library.audit import audit
 from p2pgan.study._turns import Offer, is_long_enough, turn_iterations
+from p2pgan.study.contributions import WEIGHT_MAX
 from p2pgan.study.members import Members
 from p2pgan.study.replica import Replica
 from p2pgan.study.training import Means
@@ -29,14 +30,14 @@ TINY = SimpleNamespace(
     name=model(f"parts-8-gray-x{SLOTS}").name,
     sites=(1, SLOTS, GROUPS),
     generator=SimpleNamespace(parameters=SLOTS * SLOTS, size=SLOTS * (SLOTS + 2 + 66 * GROUPS)),
-    discriminator=SimpleNamespace(size=1),
+    discriminator=SimpleNamespace(parameters=2 * SLOTS + 1),
 )
 """A model whose part counts how often the site in each slot has trained it."""
-VALUES = TINY.generator.size // SLOTS + SLOTS + 1 + 3
+VALUES = TINY.generator.size // SLOTS + SLOTS + 1 + 4
 
 
-def rotating(names, sites=None):
-    terms = msgspec.structs.replace(founded(names, sites=sites).terms, rotates=True)
+def rotating(names):
+    terms = msgspec.structs.replace(founded(names).terms, rotates=True)
     members = Members(signer(names[0]).sign(terms, ""))
     for name in names[1:]:
         members.change(signer(names[0]), name, member(name))
@@ -70,13 +71,13 @@ class Player:
         self.makers[turn.plan_G == self.held] = self.held
         contribution = torch.zeros(VALUES)
         offer = Offer.of(contribution, TINY)
-        offer.own.weights_SP[0], offer.own.ages_S[0] = self.part, self.part.sum() / AGE_UNIT
-        offer.own.routes_KSJ[0, 0] = (self.makers - self.slot) % SLOTS
-        offer.own.sizes_KSJ.fill_(1)
+        offer.slot.weights_SP[0], offer.slot.ages_S[0] = self.part, self.part.sum() / AGE_UNIT
+        offer.slot.routes_KSJ[0, 0] = (self.makers - self.slot) % SLOTS
+        offer.slot.sizes_KSJ.fill_(1)
         kinds = torch.arange(GROUPS) % 3 + 3 * (self.name == "b")
-        offer.own.codes_KSC[0, 0] = 4 * torch.eye(64)[kinds].flatten()
+        offer.slot.codes_KSC[0, 0] = 4 * torch.eye(64)[kinds].flatten()
         offer.weights_P.copy_(self.part * turn.is_shared)
-        offer.mark((self.held - self.slot) % SLOTS, turn.number, with_heads=turn.is_shared)
+        offer.mark((self.held - self.slot) % SLOTS, turn)
         self.replica.contribute(contribution, 1, is_exact=True)
         return turn
 
@@ -94,8 +95,8 @@ def tell_all(players):
         one.hear(other)
 
 
-def begun(names="abcd", sites=None):
-    members = rotating(names, sites)
+def begun(names="abcd"):
+    members = rotating(names)
     players = [Player(name, members) for name in names]
     for player in players:
         player.play()
@@ -146,7 +147,7 @@ def test_no_training_is_lost_while_the_sites_keep_in_step():
     assert sorted(players[1].result().iterations()) == [0, 0, 8, 8, 8, 8]
 
 
-def test_a_site_waits_only_for_an_online_site_that_is_about_to_pass_on_its_part():
+def test_a_site_waits_only_for_an_online_site_that_has_yet_to_pass_on_its_part():
     players = [player for player in begun() if player.name in POOL]
     one, giver, third = sorted(players, key=lambda player: player.slot)
     one.play()
@@ -155,7 +156,6 @@ def test_a_site_waits_only_for_an_online_site_that_is_about_to_pass_on_its_part(
     assert one.waits([*POOL])
     assert not one.waits([one.name, third.name])
     one.play()  # it has given up waiting
-    assert not one.waits([*POOL])
     giver.hear(one)
     assert giver.play().number == 3
 
@@ -207,16 +207,48 @@ def test_a_site_cannot_replace_a_part_outside_its_pool():
     assert a.result().weights_SP[a.slot].sum() == 1
 
 
-def test_a_site_that_joins_later_trains_apart():
-    players = begun("abcde", sites=4)
-    assert [player.play().is_shared for player in players] == [True, False, True, True, False]
+def test_pools_form_without_a_site_that_stays_away_and_it_trains_apart_later():
+    members = rotating("acd")
+    a, c, late = players = [Player(name, members) for name in "acd"]
+    shared = []
+    for _ in range(8):
+        shared.append([player.play().is_shared for player in (a, c)])
+        tell_all(players)
+    assert shared == [[False, False]] * 6 + [[True, True]] * 2
+    for _ in range(3):
+        assert [player.play().is_shared for player in players] == [True, True, False]
+        tell_all(players)
+    assert late.turns.partners(late.replica) == []
 
 
-def test_a_study_that_was_started_early_begins_with_the_sites_of_that_time():
-    members = rotating("ab", sites=4)
-    members.order(signer("a"), "start")
-    members.change(signer("a"), "c", member("c"))
-    assert members._beginners == ["a", "b"]
+@pytest.mark.parametrize("delay", [1, 3, 9])
+def test_the_training_of_a_site_behind_a_slow_link_is_kept(delay):
+    players = begun("ac")
+    mail = []
+    for tick in range(40 * delay):
+        for player, other in (players, players[::-1]):
+            if not player.waits("ac") and (player.name == "a" or tick % 2):
+                player.play()
+                mail.append((tick + delay, other, player.replica.contributions[player.name]))
+        for _, receiver, contribution in (one for one in mail if one[0] == tick):
+            receiver.replica.take_parcel(contribution.parcel())
+    tell_all(players)
+    for player in players:
+        kept = players[0].result().weights_SP[:, player.slot].sum()
+        assert kept >= 0.9 * player.replica.iterations()[player.name]
+
+
+def test_the_others_notice_that_a_site_which_was_away_has_an_old_copy():
+    away, *others = begun("acd")
+    play_on(others, np.random.default_rng(0), 40)
+    tell_all([away, *others])
+    assert others[0].turns.lost_iterations(others[1].result()) == 0
+    assert others[0].turns.lost_iterations(away.result()) > 5
+
+
+def test_a_false_age_or_turn_stays_far_below_the_limit_of_values():
+    offer = Offer.of(torch.full((VALUES,), WEIGHT_MAX - 1), TINY)
+    assert max(offer.age, offer.turn) < WEIGHT_MAX * AGE_UNIT / 10
 
 
 @pytest.mark.parametrize(
