@@ -1,5 +1,6 @@
 """The briefing before a run on a user's own images: images, model, time and traffic."""
 
+import math
 import time
 from collections import Counter
 from typing import Final, NamedTuple
@@ -21,6 +22,9 @@ _TRIAL_S: Final = 0.4
 """CPU seconds for which a node trains to measure its speed."""
 
 _LISTED_CLASSES: Final = 10
+
+_TWIN_COST: Final = 1.5
+"""How much longer an iteration of a `parts-` model takes with twins than with pairs."""
 
 
 class Forecast(NamedTuple):
@@ -50,6 +54,21 @@ class Forecast(NamedTuple):
             nodes, threads = 1, experiment.config.daemon.threads
         return cls(experiment, spent_s / count * nodes / min(nodes, threads))
 
+    def _seconds(self, iterations: int) -> float:
+        """Returns how long a run of so many iterations takes."""
+        return self.iteration_s * (iterations + (_TWIN_COST - 1) * max(0, iterations - self._cheap))
+
+    def _fitting(self, seconds: float) -> float:
+        """Returns the iterations of a run that takes so long."""
+        cheap = seconds / self.iteration_s
+        return min(cheap, self._cheap) + max(0, cheap - self._cheap) / _TWIN_COST
+
+    @property
+    def _cheap(self) -> float:
+        """The iterations that take `iteration_s`. A `parts-` model doubles its batch after them."""
+        plan = self.experiment
+        return optional.site_steps.cheap_iterations(plan.config) if plan.model.sites else math.inf
+
     def lines(self, iterations: int | None = None) -> list[str]:
         """Returns lines for the user on the model and the expected time and traffic.
 
@@ -57,7 +76,7 @@ class Forecast(NamedTuple):
         """
         experiment, config = self.experiment, self.experiment.config
         iterations = iterations or config.iterations
-        total_s, shape = iterations * self.iteration_s, experiment.model.image_shape
+        total_s, shape = self._seconds(iterations), experiment.model.image_shape
         size = " x ".join(map(str, shape[1:]))
         is_supervised = experiment.model.step == "own" and experiment.model.objective is not None
         kind = ""

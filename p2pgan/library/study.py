@@ -121,10 +121,10 @@ def found(
     plan = _prepared(config, site, None, say)
     room = (plan.model.sites or (1, SITES_MAX))[1]
     check(sites <= room, "--sites", f"at most the {room} sites that the model has room for", sites)
-    iteration_s = Forecast.of(plan, is_one_node=True).iteration_s
+    forecast = Forecast.of(plan, is_one_node=True)
     has_limit = "iterations" not in given and not is_mixture(config.model)
     limit_s = 60 * (minutes or _MINUTES) if has_limit else 0.0
-    iterations, every, rotates = _rounds(plan, given, sites, limit_s / iteration_s)
+    iterations, every, rotates = _rounds(plan, given, sites, forecast._fitting(limit_s))
     lengths = {"iterations": iterations, "exchange_every": every, "exchange_epochs": None}
     resolved = {key: flat(to_tables(plan.config))[key] for key in ("model", "batch_size")}
     resolved |= lengths | {"score.scorer": plan.config.scorer}
@@ -141,8 +141,8 @@ def found(
         curve=raw(pair.public),
         settings=tomli_w.dumps(tables),
         sites=sites,
-        wait_s=60 * wait if wait else max(_WAIT_MIN_S, iterations * iteration_s / 5),
-        training_s=iterations * iteration_s,
+        wait_s=60 * wait if wait else max(_WAIT_MIN_S, forecast._seconds(iterations) / 5),
+        training_s=forecast._seconds(iterations),
         limit_s=limit_s,
         guarantee=_guarantee.promised(plan, site.name),
         continues=bool(config.start_from) and _has_parts(config.model),

@@ -128,7 +128,7 @@ def train_sites(
             config = defaults.with_settings(config, {"exchange_every": every})
             resolved = defaults.with_settings(forecast.experiment.config, {"exchange_every": every})
             forecast = forecast._replace(experiment=replace(forecast.experiment, config=resolved))
-        rounds = max(2, round(60 * minutes / forecast.iteration_s / every))
+        rounds = max(2, round(forecast._fitting(60 * minutes) / every))
         iterations = rounds * every
         if not resume:
             scored = config.score.every or max(1, round(rounds / config.score.times))

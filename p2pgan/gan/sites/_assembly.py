@@ -2,7 +2,7 @@
 
 | step | models | revisions | what sets it apart |
 | --- | --- | --- | --- |
-| `parts` | `parts-` | 5 | a part for each site, narrow groups, Shampoo, a light frozen network |
+| `parts` | `parts-` | 5 | a part for each site, narrow groups, pairs and then twins, Shampoo |
 | `whitened` | `projected-`, `pixel-` | 4, 5 | one averaged generator, pairs, whitened features |
 | `basic` | `projected-`, `pixel-` | up to 3 | half the warm-up, and only two losses after it |
 
@@ -11,6 +11,7 @@ exchanged. A `parts-` model then runs the rotation (`_rotation.py`), in which on
 them. The first step is in `_step.py`, and the other two are in `task.py`.
 """
 
+import math
 from collections.abc import Collection, Mapping
 from typing import Literal, NamedTuple, cast
 
@@ -29,7 +30,7 @@ from p2pgan.gan.sites._generator import PartsGenerator
 from p2pgan.gan.sites._parts import AGE_UNIT, Parts
 from p2pgan.gan.sites._pools import divided
 from p2pgan.gan.sites._rotation import Handed
-from p2pgan.gan.sites._site import WARM_UP
+from p2pgan.gan.sites._site import PAIRED_MAX, WARM_UP
 from p2pgan.gan.sites._sketches import sketches_of, used_rows
 from p2pgan.gan.sites._step import PartsTask
 from p2pgan.gan.sites.groups import Groups, SizeTable, _narrow_clusters
@@ -140,6 +141,11 @@ def tune_parts(cohort: Cohort, iterations: int) -> None:
         if slot != site.held:
             site.hold(Handed(slot, weights_SP[slot], weights_SP[slot], ages[slot]))
         cohort.train(len(share))
+
+
+def cheap_iterations(config: RunConfig) -> float:
+    """Returns for how long the step of a new site model stays as cheap as after its warm-up."""
+    return PAIRED_MAX if _has_parts(config.model) and not config.start_from else math.inf
 
 
 def skip_warm_up(model: Model, cohort: Cohort) -> None:

@@ -30,6 +30,21 @@ def energy_distance(real: Tensor, fake: Tensor, side: int) -> Tensor:
     return (2 * distances[:count, count:].mean() - among_fake / pairs) / (among_real / pairs + 1e-3)
 
 
+def twin_distance(real: Tensor, fake: Tensor, side: int) -> Tensor:
+    """Returns the energy distance within groups, for batches whose halves have the same groups.
+
+    Over a whole batch, it would only push the samples of different groups apart, and each group
+    would shrink to a single image.
+    """
+    x, y = (
+        torch.unflatten(_pooled(one.float(), side).flatten(1), 0, (2, -1)) for one in (real, fake)
+    )
+    between = (x[:, None] - y).norm(dim=-1).mean()
+    among_real, among_fake = ((twins[0] - twins[1]).norm(dim=-1).mean() for twins in (x, y))
+    distance: Tensor = (2 * between - among_fake) / (among_real + 1e-3)
+    return distance
+
+
 def _pooled(maps: Tensor, side: int) -> Tensor:
     if maps.shape[-1] % side:
         return functional.adaptive_avg_pool2d(maps, side)

@@ -3,6 +3,7 @@
 Shape letters: G groups of all classes, P values of a part, K classes, S slots, J clusters.
 """
 
+import itertools
 import math
 from collections.abc import Sequence
 from functools import partial
@@ -24,11 +25,14 @@ from p2pgan.pixels import to_float
 WARM_UP: Final = 64
 """The number of warm-up iterations."""
 
-_PAIRED_PASSES: Final = 80
-"""The passes over a site's images after which none is paired."""
+PAIRED_MAX: Final = 1536
+"""The iterations after which no image is paired."""
 
-_MEAN_DECAY, _MEAN_EVERY = 0.995, 4
-"""The decay per iteration of the running mean, and the iterations between its updates."""
+_PAIRED_PASSES: Final = 80
+"""The passes over a site's images in which the share of paired images falls to 0."""
+
+_MEAN_DECAY, _MEAN_EVERY = 0.9995, 4
+"""The highest decay per iteration of the running mean, and the iterations between updates."""
 
 _SAME_SKETCH: Final = 0.01
 """The distance below which two codes are taken for those of the same group."""
@@ -78,7 +82,7 @@ class Site:
         """The optimizers' steps, which are fewer than `iterations` if the part was taken over."""
         self.whitening: list[tuple[Tensor, Tensor]] = []
         self._is_used_G = groups.sizes_KJ.flatten() > 0
-        self._groups_of_shard = np.zeros(0, int)
+        self._members: list[np.ndarray] = []
 
     def begin(self, parts: Parts, given: Parts | None) -> None:
         """Chooses the weights that the site goes on with, when its process starts.
@@ -172,16 +176,23 @@ class Site:
         is_held_G = self.makers_G == self.held
         if is_held_G[self._is_used_G].all():
             return None
-        if not len(self._groups_of_shard):
-            batches = np.split(self.shard, range(_AT_ONCE, len(self.shard), _AT_ONCE))
-            found = [self._groups_of(images[some], labels[some]) for some in batches]
-            self._groups_of_shard = torch.cat(found).cpu().numpy()
-        places: np.ndarray = self.shard[is_held_G.cpu().numpy()[self._groups_of_shard]]
+        members = itertools.compress(self.members(images, labels), is_held_G.tolist())
+        places: np.ndarray = self.shard[np.isin(self.shard, np.concatenate([[], *members]))]
         return places if len(places) else None
 
-    def _groups_of(self, images: np.ndarray, labels: np.ndarray) -> Tensor:
-        labels_B = torch.from_numpy(labels).to(self.makers_G)
-        real = torch.from_numpy(to_float(images)).to(self.codes)
+    def members(self, images: np.ndarray, labels: np.ndarray) -> list[np.ndarray]:
+        """Returns the indices of the site's images in each of its groups."""
+        if not self._members:
+            found = []
+            for some in np.split(self.shard, range(_AT_ONCE, len(self.shard), _AT_ONCE)):
+                real = torch.from_numpy(to_float(images[some])).to(self.codes)
+                found.append(self.groups_of(real, torch.from_numpy(labels[some]).to(self.makers_G)))
+            groups = torch.cat(found).cpu().numpy()
+            self._members = [self.shard[groups == group] for group in range(len(self.codes))]
+        return self._members
+
+    def groups_of(self, real: Tensor, labels_B: Tensor) -> Tensor:
+        """Returns the group of each image."""
         return labels_B * self.groups.sizes_KJ.shape[1] + self.groups.locate(real, labels_B)[0]
 
     @property
@@ -190,6 +201,8 @@ class Site:
 
     def paired(self, batch: int) -> int:
         """Returns how many images of the next batch the part must reproduce."""
+        if self.iterations >= PAIRED_MAX:
+            return 0
         passes = max(0, self.iterations - WARM_UP) * batch / len(self.shard)
         return max(0, math.ceil(batch * (1 - passes / _PAIRED_PASSES)))
 

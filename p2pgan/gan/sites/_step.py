@@ -2,8 +2,9 @@
 
 A site begins with a short warm-up, in which its part learns the rough look of each group by
 regression on pixels: each real image is *paired* with a latent that describes it. After that, the
-part minimizes the sum of the losses in `WEIGHTS`. Pairing goes on for a shrinking share of each
-batch, because in the long run it would teach the part its images by heart.
+part minimizes the sum of the losses in `WEIGHTS`, and pairing goes on for a shrinking share of each
+batch. In the long run it would teach the part its images by heart, so *twins* then take its place:
+every image of a batch gets a second one of its group, and the losses are those in `TWIN_WEIGHTS`.
 
 The weights that a site trains stay in its `Site`. The shared generator holds their running mean.
 
@@ -24,7 +25,13 @@ from p2pgan.gan.hardware import arithmetic
 from p2pgan.gan.losses import Loss
 from p2pgan.gan.modules.game import Bound
 from p2pgan.gan.serialisation import packed, restored, unpacked
-from p2pgan.gan.sites._distances import energy_distance, relative_errors, roughness_distance, total
+from p2pgan.gan.sites._distances import (
+    energy_distance,
+    relative_errors,
+    roughness_distance,
+    total,
+    twin_distance,
+)
 from p2pgan.gan.sites._features import Features, augmented, fitted_whitening
 from p2pgan.gan.sites._generator import PartsGenerator
 from p2pgan.gan.sites._lanes import Lanes, lanes_on
@@ -44,7 +51,13 @@ WEIGHTS: Final = {
     "paired pixels": 40.0,  # a paired image has the pixels of its real one
     "paired features": 10.0,  # and its whitened features
 }
-"""The weight of each of the generator's losses."""
+"""The weight of each of the generator's losses while images are paired."""
+
+TWIN_WEIGHTS: Final = {"fooling": 1.0, "pixel energy": 1.5, "feature energy": 1.5, "roughness": 3.0}
+"""The weights after that, when the energies compare the spread within each group."""
+
+_TWIN_RATE: Final = 0.5
+"""The share of its learning rate that a part keeps when the pairs have ended."""
 
 _WARM_UP_WEIGHT: Final = 20.0
 _PLACE_SHARE: Final = 0.95
@@ -59,6 +72,8 @@ class _Drawn(NamedTuple):
     noise: Tensor
     uniforms: list[Tensor]
     """The zoom and the shifts of up to two views."""
+    paired: int
+    """How many images are paired. If none is, the second half of the batch holds the twins."""
 
 
 class _Gradients(NamedTuple):
@@ -150,8 +165,7 @@ class PartsTask:
         if places is None:
             yield from feed.real
             return
-        uniform = float(next(feed.host_proportions or feed.proportions)[0, 0])
-        rng, order = np.random.default_rng(int(uniform * 2**24)), places[:0]
+        rng, order = _rng_from(feed), places[:0]
         for batch in feed.real:
             count = batch.images.shape[1]
             while len(order) < count:
@@ -169,13 +183,31 @@ class PartsTask:
 
         All their gradients are computed at the same weights, and then applied in turn.
         """
-        jobs = [partial(self._gradients, site, judge, _drawn(site, feed)) for _ in range(count)]
-        found = lanes.run(jobs)
+        draws = [self._drawn(site, feed) for _ in range(count)]
+        found = lanes.run([partial(self._gradients, site, judge, drawn) for drawn in draws])
         for gradients in found:
             if gradients.of_judge:
                 judge._step(gradients.of_judge)
-        site.descend([gradients.of_part for gradients in found], self.rate, lanes)
+        rate = self.rate if draws[0].paired else _TWIN_RATE * self.rate
+        site.descend([gradients.of_part for gradients in found], rate, lanes)
         return [(gradients.loss_d, gradients.loss_g) for gradients in found]
+
+    def _drawn(self, site: Site, feed: Feed) -> _Drawn:
+        """Takes one iteration's inputs from the feed, which may reuse its tensors for the next."""
+        batch, uniforms = next(feed.real), []
+        real, labels_B = batch.images[0].clone(), batch.labels_NB[0] * bool(self.generator.classes)
+        noises = [next(feed.latents).z_NBZ[0, :, : PartsGenerator.NOISE].clone() for _ in range(2)]
+        if not site.is_warming_up:
+            uniforms = [next(feed.host_proportions or feed.proportions) for _ in range(6)]
+        if paired := site.paired(len(real)):
+            return _Drawn(real, labels_B, noises[0], uniforms, paired)
+        members, rng = site.members(self.images, self.labels), _rng_from(feed)
+        groups = site.groups_of(real, labels_B).tolist()
+        # An image that lies exactly between two groups may find its own one empty.
+        twins = [rng.choice(members[one] if len(members[one]) else site.shard) for one in groups]
+        real = torch.cat([real, torch.from_numpy(to_float(self.images[twins])).to(real)])
+        labels_B = torch.cat([labels_B, torch.from_numpy(self.labels[twins]).to(labels_B)])
+        return _Drawn(real, labels_B, torch.cat(noises), uniforms, 0)
 
     def _gradients(self, site: Site, judge: Bound, drawn: _Drawn) -> _Gradients:
         real, trained = drawn.real, [*site.tensors.values()]
@@ -187,17 +219,18 @@ class PartsTask:
         of_real, of_fake = (self._seen(site, images, drawn.uniforms) for images in (real, fake))
         with arithmetic(self.precision, real.device):
             losses = {"fooling": total(self.loss.fooling, judge.module(of_fake.whitened, code))}
-        losses |= _distances(real, fake, of_real, of_fake, site.paired(len(real)))
-        loss_g = torch.stack([WEIGHTS[name] * value for name, value in losses.items()]).sum()
+        losses |= _distances(real, fake, of_real, of_fake, drawn.paired)
+        weights = WEIGHTS if drawn.paired else TWIN_WEIGHTS
+        loss_g = torch.stack([weights[name] * value for name, value in losses.items()]).sum()
         of_part = torch.autograd.grad(loss_g, trained)
         return _Gradients(*self._judged(judge, of_real, of_fake, code), loss_g.detach(), of_part)
 
     def _made(self, site: Site, drawn: _Drawn) -> tuple[Tensor, Tensor]:
         """Returns a generated image for each real one, and the codes of their groups."""
-        real, labels_B = drawn.real, drawn.labels_B * bool(self.generator.classes)
+        real, labels_B = drawn.real, drawn.labels_B
         clusters_B, places_BA = site.groups.locate(real, labels_B)
         groups_B = labels_B * site.groups.sizes_KJ.shape[1] + clusters_B
-        code, paired = site.codes[groups_B], site.paired(len(real))
+        code, paired = site.codes[groups_B], drawn.paired
         # Along its group's axes, the latent of a paired image tells roughly where that image lies.
         noise, axes_BZA = drawn.noise.clone(), site.latent_axes[groups_B[:paired]]
         along_BA = torch.einsum("bz,bza->ba", noise[:paired], axes_BZA)
@@ -229,13 +262,10 @@ class PartsTask:
         return loss_d.detach(), torch.autograd.grad(loss_d, judge.trained[:-1])  # not the parcel
 
 
-def _drawn(site: Site, feed: Feed) -> _Drawn:
-    """Takes one iteration's inputs from the feed, which may reuse its tensors for the next."""
-    batch, latents, _ = next(feed.real), next(feed.latents), next(feed.latents)
-    noise, uniforms = latents.z_NBZ[0, :, : PartsGenerator.NOISE], []
-    if not site.is_warming_up:
-        uniforms = [next(feed.host_proportions or feed.proportions) for _ in range(6)]
-    return _Drawn(batch.images[0].clone(), batch.labels_NB[0].clone(), noise.clone(), uniforms)
+def _rng_from(feed: Feed) -> np.random.Generator:
+    """Returns a random generator that is seeded by the feed's next number."""
+    uniform = float(next(feed.host_proportions or feed.proportions)[0, 0])
+    return np.random.default_rng(int(uniform * 2**24))
 
 
 def _distances(
@@ -245,10 +275,10 @@ def _distances(
 
     The first `paired` generated images are meant to reproduce the real ones.
     """
-    views = len(of_real.maps) // 2
-    energies = [energy_distance(*pair, 4) for pair in zip(of_real.maps, of_fake.maps, strict=True)]
+    views, energy = len(of_real.maps) // 2, energy_distance if paired else twin_distance
+    energies = [energy(*pair, 4) for pair in zip(of_real.maps, of_fake.maps, strict=True)]
     losses = {
-        "pixel energy": energy_distance(real, fake, 16),
+        "pixel energy": energy(real, fake, 16),
         "feature energy": torch.stack(energies).sum() / views,
         "roughness": roughness_distance(real, fake),
     }

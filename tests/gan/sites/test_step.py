@@ -10,9 +10,10 @@ import p2pgan
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import calls_on
-from p2pgan.gan.sites import _site, _step
+from p2pgan.gan.sites import _assembly, _site, _step
 from p2pgan.gan.sites._lanes import Lanes
 from p2pgan.gan.sites._parts import Parts
+from p2pgan.library.briefing import Forecast
 from p2pgan.run.defaults import best_settings, with_settings
 from p2pgan.run.prepare import prepare
 from p2pgan.run.results.saved import Run
@@ -105,16 +106,19 @@ def test_all_nodes_of_a_ring_end_with_the_last_copy_of_every_part(tmp_path, sett
 
 
 @pytest.mark.usefixtures("no_warm_up")
-def test_every_loss_moves_the_generator(sites, monkeypatch):
+@pytest.mark.parametrize("has_twins", [False, True])
+def test_every_loss_moves_the_generator(sites, monkeypatch, has_twins):
+    monkeypatch.setattr(_site, "PAIRED_MAX", 0 if has_twins else 100)
+    weights = _step.TWIN_WEIGHTS if has_twins else _step.WEIGHTS
     plan = plan_of(sites)
     cohort, moved = plan.cohort(plan.nodes[:1], threads=1), []
     cohort.train(1)
     start = cohort.state(0)
-    for name in (None, None, *_step.WEIGHTS):
+    for name in (None, None, *weights):
         cohort.restore(0, start)
         with monkeypatch.context() as patch:
             if name:
-                patch.setitem(_step.WEIGHTS, name, 0.0)
+                patch.setitem(weights, name, 0.0)
             cohort.train(2)
         moved.append(cohort.task.sites[0].weights_P.clone())
     assert torch.equal(moved[0], moved[1])
@@ -132,6 +136,31 @@ def test_the_step_has_its_losses(sites):
 
 
 @pytest.mark.usefixtures("no_warm_up")
+def test_after_the_pairs_images_get_twins_and_the_rate_halves(sites, monkeypatch):
+    monkeypatch.setattr(_site, "PAIRED_MAX", 2)
+    made, descend, seen, rates = _step.PartsTask._made, _site.Site.descend, [], []
+
+    def watched(task, site, drawn):
+        seen.append((drawn, site.groups_of(drawn.real, drawn.labels_B)))
+        return made(task, site, drawn)
+
+    def descended(site, gradients, rate, lanes):
+        rates.append(rate)
+        descend(site, gradients, rate, lanes)
+
+    monkeypatch.setattr(_step.PartsTask, "_made", watched)
+    monkeypatch.setattr(_site.Site, "descend", descended)
+    trained(plan_of(sites), 8)
+    assert [len(drawn.real) for drawn, _ in seen] == [3] * 2 + [6] * 6
+    assert rates == [2e-3] * 2 + [1e-3] * 6
+    assert len(torch.cat([groups for _, groups in seen]).unique()) > 1
+    for drawn, groups in seen[2:]:
+        assert torch.equal(*groups.chunk(2))
+        assert not torch.equal(*drawn.real.chunk(2))
+        assert not torch.equal(*drawn.noise.chunk(2))
+
+
+@pytest.mark.usefixtures("no_warm_up")
 def test_two_cores_take_two_steps_from_the_same_weights(sites, monkeypatch):
     plan = plan_of(sites)
     with calls_on(1):
@@ -144,11 +173,20 @@ def test_two_cores_take_two_steps_from_the_same_weights(sites, monkeypatch):
 
 def test_a_resumed_run_equals_an_uninterrupted_one(sites, tmp_path, monkeypatch):
     monkeypatch.setattr(_site, "WARM_UP", 3)
+    monkeypatch.setattr(_site, "PAIRED_MAX", 5)
     whole = simulate(sites, iterations=8, exchange_every=2)
     simulate(sites, iterations=6, exchange_every=2, out=tmp_path / "run")
     resumed = p2pgan.simulate(resume=tmp_path / "run", iterations=8, progress=False)
     for one, other in zip(parts_of(whole), parts_of(resumed), strict=True):
         assert all(map(torch.equal, one, other))
+
+
+def test_the_forecast_counts_the_larger_batches_of_a_long_run(sites):
+    assert _assembly.PAIRED_MAX == 1536
+    forecast = Forecast(plan_of(sites), 0.1)
+    assert [forecast._seconds(n) for n in (1000, 2536)] == pytest.approx([100, 153.6 + 150])
+    assert [forecast._fitting(s) for s in (100, 303.6)] == pytest.approx([1000, 2536])
+    assert Forecast(plan_of(sites, revision=4), 0.1)._seconds(2536) == pytest.approx(253.6)
 
 
 def test_a_run_from_a_checkpoint_goes_on_with_the_fade_of_the_pairs(sites, warm, monkeypatch):
