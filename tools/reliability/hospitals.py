@@ -83,8 +83,8 @@ class Machines:
             _ip("netns", "add", space)
             _ip("-n", space, "link", "set", "lo", "up")
             pair = ("type", "veth", "peer", "name", "eth0", "netns", space)
-            _ip("-n", switch, "link", "add", f"v{name}", *pair)
-            _ip("-n", switch, "link", "set", f"v{name}", "master", "br0", "up")
+            _ip("-n", switch, "link", "add", f"port-{name}", *pair)
+            _ip("-n", switch, "link", "set", f"port-{name}", "master", "br0", "up")
             _ip("-n", space, "addr", "add", f"10.0.0.{number}/24", "dev", "eth0")
             _ip("-n", space, "link", "set", "eth0", "up")
         return self
