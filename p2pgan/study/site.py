@@ -465,7 +465,7 @@ class _Site:
             self._means.follow(replica)
             turns = self._means._turns
             if (partners := turns.partners(replica)) != self._partners and partners:
-                self._say(f"{names_text(partners)} and this site train each other's parts")
+                self._say(f"rotation: this site takes turns with {names_text(partners)}")
             self._partners, self._idle_since_s = partners, self._idle_since_s or now_s
             is_due = turns.is_on_its_way(replica, turns.next(replica), replica.present(now_s))
         return is_due and now_s < self._idle_since_s + _PART_WAIT_S
