@@ -13,7 +13,7 @@ from p2pgan.text.wording import count_text, natural, printable
 
 NO_MIXING: Final = (
     "a study has no spectral gap and no mixing matrix, because its sites do not average: each "
-    "holds the sum of all sites' changes, whichever way they reach it"
+    "holds all sites' latest contributions, whichever way they reach it"
 )
 
 

@@ -24,8 +24,9 @@ ENDED: Final = (
 )
 
 _ROTATION: Final = (
-    "rotation: sites with alike images train each other's parts until all of them are done; their "
-    "audits are then inconclusive at best. `study new --set algorithm=gossip-sites` rules that out"
+    "rotation: sites with alike images that begin together train each other's parts until all of "
+    "them are done; their audits are then inconclusive at best. "
+    "`study new --set algorithm=gossip-sites` rules that out"
 )
 
 

@@ -155,7 +155,8 @@ def found(
     if terms.continues:
         say(
             "warning: `--from` carries over this site's part; each other site brings its own with "
-            "`p2pgan study join --from`, and the part of a site that does not join is left out"
+            "`p2pgan study join --from`, and the part of a site that does not join is left out. "
+            "After a rotation, a part must learn its site's other kinds of images anew"
         )
     _create(folder, members, site, plan)
     return described(members, plan, site)

@@ -529,7 +529,7 @@ class _Site:
             counts = ", ".join(
                 f"`{site}` {each.get(site, 0):,}" for site in replica.members.current
             )
-            self._say(f"iterations of {self._plan.config.iterations:,}: {counts}")
+            self._say(f"iterations: {counts}; this site's goal is {self._goal(self._name):,}")
 
     def _networks(self, generator_P: Tensor) -> Checkpoint:
         own = self._trainer.work.checkpoint(SealedState(machine=b"", draws=()).encode())
@@ -675,7 +675,7 @@ class _Site:
                 rows, invited = self._report["members"], self._folder.invited(replica.members)
                 may_miss_extension = self._may_miss_extension(wait_s)
             missing = [one["name"] for one in rows if not (one["confirmed"] or one["is_removed"])]
-            missing += invited
+            missing = [site for site in missing if site != self._name] + invited
             if self._report["is_forced"]:  # the others are taken to be gone
                 missing = [site for site in missing if site in self._present]
             if missing:

@@ -272,7 +272,7 @@ def test_a_default_study_rotates_and_sends_discriminators_only_among_alike_sites
     small = "-i 48 --set exchange_every=8 --set score.scorer=random --set score.samples=32"
     founding = f"study new a --data images/a --name a --address {free_address()} {small}"
     terms = done(f"{founding} --set score.times=1 --set classes=dark,light --set batch_size=2")
-    assert "rotation: sites with alike images" in terms
+    assert "rotation: sites with alike images that" in terms
     ticket = done("study invite a b").strip()
     parts = run_both("run a", f"join b {ticket} --data images/b --address none --yes")
     assert bool(parts.routes_KSJ.any()) == is_alike

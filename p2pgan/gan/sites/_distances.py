@@ -10,7 +10,7 @@ from torch.nn import functional
 from p2pgan.gan.losses import Curve
 
 _USUAL_CONTRAST, _CONTRAST_FLOOR = 0.3, 0.03
-_ROUGHNESS_FLOOR: Final = 0.02
+_ROUGHNESS_FLOOR, _SPREAD_FLOOR = 0.02, 0.1
 _PATCHES: Final = 4
 """The number of patches along each side in which roughness is compared."""
 
@@ -41,7 +41,8 @@ def twin_distance(real: Tensor, fake: Tensor, side: int) -> Tensor:
     )
     between = (x[:, None] - y).norm(dim=-1).mean()
     among_real, among_fake = ((twins[0] - twins[1]).norm(dim=-1).mean() for twins in (x, y))
-    distance: Tensor = (2 * between - among_fake) / (among_real + 1e-3)
+    scale = among_real.maximum(_SPREAD_FLOOR * between.detach())  # a group may be one image
+    distance: Tensor = (2 * between - among_fake) / (scale + 1e-3)
     return distance
 
 

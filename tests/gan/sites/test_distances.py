@@ -46,6 +46,11 @@ def test_the_twin_distance_is_least_when_a_group_varies_as_much_as_its_real_imag
     assert torch.stack(losses).argmin() == 2
 
 
+def test_groups_of_a_single_image_keep_the_twin_distance_small():
+    real, fake = images(4)
+    assert twin_distance(real[:2].repeat(2, 1, 1, 1), fake[:4], 4) < 20
+
+
 @pytest.mark.parametrize("side", [8, 25, 64])
 def test_roughness_sees_a_checkerboard_but_not_brightness(side):
     real, signs = torch.zeros(2, 3, side, side), (-1.0) ** torch.arange(side)
