@@ -73,7 +73,7 @@ def test_a_finished_study_is_extended():
 
 
 def test_a_run_samples_as_before_and_resumes_with_its_own_step(monkeypatch):
-    """The stored losses come from a processor without bfloat16."""
+    """The stored losses come from a processor without bfloat16 and AVX-512."""
     for module in ("sites.task", "hardware"):
         monkeypatch.setattr(f"p2pgan.gan.{module}.has_bfloat16", lambda device: False)
     np.testing.assert_allclose(samples("run"), np.load("run.npy"), atol=1e-4)
@@ -81,4 +81,6 @@ def test_a_run_samples_as_before_and_resumes_with_its_own_step(monkeypatch):
     assert "80 iterations in 10 rounds" in resumed.output, resumed.output
     rounds = [one for one in records_of(RunDirectory(Path("run"))) if one.kind == "round_finished"]
     losses = {one.node: one.body.loss_g for one in rounds if one.body.iterations == 80}
-    assert losses == pytest.approx(json.loads(Path("losses.json").read_text()), rel=0.01)
+    stored = json.loads(Path("losses.json").read_text())
+    with_avx512 = {"0": 5.0807, "1": 4.9067}  # what `bf7adb4f` logs on such a processor
+    assert any(losses == pytest.approx(one, rel=0.01) for one in (stored, with_avx512)), losses

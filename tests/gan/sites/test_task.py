@@ -125,8 +125,9 @@ def test_a_run_of_revision_4_keeps_its_step(sites):
     run = simulate(sites, model="projected-24-gray", algorithm="centralised", **settings)
     records = records_of(RunDirectory(run.path))
     losses = [(r.body.loss_d, r.body.loss_g) for r in records if isinstance(r.body, RoundFinished)]
-    expected = [0, 22.645, 8.3170, 260.89, 2.5418, 171.53]
-    assert [loss for pair in losses for loss in pair] == pytest.approx(expected, rel=1e-3)
+    assert [*losses[0], *losses[1]] == pytest.approx([0, 22.645, 8.3170, 260.89], rel=1e-3)
+    # By the last round, processors with and without AVX-512 differ by 0.4 %.
+    assert losses[2:] == [pytest.approx((2.5418, 171.53), rel=1e-2)]
 
 
 @pytest.mark.parametrize("ending", [".pt2", ".safetensors", ".onnx"])
