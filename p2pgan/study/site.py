@@ -529,7 +529,7 @@ class _Site:
             counts = ", ".join(
                 f"`{site}` {each.get(site, 0):,}" for site in replica.members.current
             )
-            self._say(f"iterations: {counts}; this site's goal is {self._goal(self._name):,}")
+            self._say(f"iterations of {self._goal(self._name):,}: {counts}")
 
     def _networks(self, generator_P: Tensor) -> Checkpoint:
         own = self._trainer.work.checkpoint(SealedState(machine=b"", draws=()).encode())

@@ -1,6 +1,5 @@
 """What each site contributes to a study's generator."""
 
-import socket
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -15,24 +14,12 @@ from p2pgan.gan.models import model
 from p2pgan.gan.sites._parts import Parts
 from p2pgan.node.saving import NodePlace
 from p2pgan.run.prepare import prepare
-from p2pgan.run.results.saved import Run
 from p2pgan.study.replica import Replica
 from p2pgan.study.training import Means, SiteTrainer
-from tests.daemon.forked import Forked
-from tests.docs.terminal import done, wait_until
+from tests.docs.terminal import done
 from tests.sites import write_shaded
+from tests.study.processes import free_address, run_both
 from tests.study.world import founded, signer
-
-
-def run_both(founder, other):
-    with Forked("-m", "p2pgan", "study", *founder.split()) as a:
-        wait_until(lambda: "listens at" in a.output, a)  # a site with a result waits only briefly
-        with Forked("-m", "p2pgan", "study", *other.split()) as b:
-            assert (a.wait(), b.wait()) == (0, 0), (a.output, b.output)
-    saved = [Run.open(Path(command.split()[1])) for command in (founder, other)]
-    one, other = (run.checkpoint(run.saved_nodes[0]).generator for run in saved)
-    assert torch.equal(one, other)
-    return Parts.of(one, saved[0].model.sites)
 
 
 @pytest.mark.usefixtures("pretrained")
@@ -40,8 +27,7 @@ def test_a_default_study_of_64_pixels_ends_with_both_parts_and_goes_on(tmp_path,
     monkeypatch.chdir(tmp_path)
     write_shaded(Path("images/a"), "dark", 40, side=64)
     write_shaded(Path("images/b"), "light", 40, side=64)
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        address = f"127.0.0.1:{probe.getsockname()[1]}"
+    address = free_address()
     small = "-i 24 --set exchange_every=8 --set score.scorer=random --set score.samples=32"
     done(f"study new a --data images/a --name a --address {address} {small} --set score.times=1")
     ticket = done("study invite a b").strip()

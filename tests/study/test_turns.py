@@ -19,10 +19,9 @@ from p2pgan.study.contributions import WEIGHT_MAX
 from p2pgan.study.members import Members
 from p2pgan.study.replica import Replica
 from p2pgan.study.training import Means
-from tests.daemon.test_doctor import free_address
 from tests.docs.terminal import done
 from tests.sites import write_shaded
-from tests.study.test_training import run_both
+from tests.study.processes import free_address, run_both
 from tests.study.world import copy_of, founded, member, signer
 
 SLOTS, GROUPS, POOL = 6, 6, "acd"
