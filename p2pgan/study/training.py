@@ -1,7 +1,7 @@
 """Trains a study's shared networks at one site, and keeps their running mean."""
 
 from collections.abc import Callable, Collection, Mapping
-from typing import Final, cast
+from typing import Final
 
 import numpy as np
 import torch
@@ -221,7 +221,9 @@ class SiteTrainer:
         Returns the change from this site's contribution `shared`, the losses, and the iterations.
         """
         model, cohort = self._plan.model, self.work.row.cohort
-        (site,) = cast(PartsTask, cohort.task).sites
+        task = getattr(cohort, "task", None)
+        assert isinstance(task, PartsTask)
+        (site,) = task.sites
         parts, slots = Parts.of(cohort.vectors["G"][0].detach(), model.sites), model.sites[1]
         before, newest = Offer.of(shared, model), turn.newest
         heads_D = cohort.vectors["D"][0, : len(before.heads_D)].detach()

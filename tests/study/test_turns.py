@@ -11,14 +11,18 @@ import torch
 
 import p2pgan
 from p2pgan.compression.codec import Codec
+from p2pgan.config.toml import config_from
 from p2pgan.gan.models import model
 from p2pgan.gan.sites._parts import AGE_UNIT, Parts
 from p2pgan.library.audit import audit
-from p2pgan.study._turns import Offer, is_long_enough, turn_iterations
+from p2pgan.node.saving import NodePlace
+from p2pgan.run.prepare import prepare
+from p2pgan.study._turns import Offer, Turn, is_long_enough, turn_iterations
 from p2pgan.study.contributions import WEIGHT_MAX
 from p2pgan.study.members import Members
 from p2pgan.study.replica import Replica
-from p2pgan.study.training import Means
+from p2pgan.study.site import _Site
+from p2pgan.study.training import Means, SiteTrainer, _codec_under
 from tests.docs.terminal import done
 from tests.sites import write_shaded
 from tests.study.processes import free_address, run_both
@@ -257,6 +261,48 @@ def test_a_false_age_or_turn_stays_far_below_the_limit_of_values():
 def test_turns_are_as_long_as_a_study_allows(iterations, sites, period, rotates):
     assert turn_iterations(iterations, sites) == period
     assert is_long_enough(iterations, sites, period) == rotates
+
+
+def test_a_site_that_is_done_goes_on_only_for_an_online_site_of_its_pool():
+    a, b, c, d = begun()
+    site = object.__new__(_Site)
+    site._replica, site._means = a.replica, a.means
+    d.replica.declare(is_done=True)
+    for other in (b, d):
+        a.replica.take_status(other.replica.signed[other.name], 0)
+    assert not site._has_busy_partner(0)
+    a.replica.take_status(c.replica.signed["c"], 0)
+    assert (site._has_busy_partner(0), site._has_busy_partner(1000)) == (True, False)
+
+
+@pytest.mark.usefixtures("pretrained")
+def test_a_turn_goes_on_from_the_offered_part_and_heads_until_another_site_ends_it(tmp_path):
+    write_shaded(tmp_path / "images", "dark", 40, side=8)
+    settings = {"data": str(tmp_path / "images"), "model": "parts-8-gray-x2", "nodes": 1}
+    settings |= {"algorithm": "gossip-sites", "batch_size": 2, "exchange_every": 32}
+    plan = prepare(config_from(settings, at="test"), tmp_path)
+    place = NodePlace(node="0", run="run", checkpoint=tmp_path / "saved", boot="", resumption=None)
+    trainer, own = SiteTrainer(plan, place), plan.size_table.slot("0")
+    shared = torch.zeros(_codec_under(rotating("ab").terms, plan).values)
+
+    alone = Turn(1, own, None, torch.full((32,), own), is_shared=False, is_late=False)
+    change, _, made = trainer._take_turn(shared, alone, 2, lambda: False)
+    first = Offer.of(change, plan.model)
+    assert (made, first.age, first.offset, first.turn) == (2, 2, 0, 1)
+    assert not (first.heads_D.any() or first.weights_P.any() or first.is_shared)
+
+    offered = Offer.of(change.clone(), plan.model)
+    turn = alone._replace(number=2, slot=1 - own, plan_G=1 - alone.plan_G, is_shared=True)
+    offered.mark(0, turn)
+    offered.slot.ages_S.fill_(40 / AGE_UNIT)
+    offered.weights_P.fill_(0.5)
+    offered.heads_D.fill_(0.25)
+    more, _, made = trainer._take_turn(change, turn._replace(newest=offered), 30, lambda: True)
+    second = Offer.of(change + more, plan.model)
+    assert (made, second.age, second.offset, second.turn) == (8, 48, 1, 2)
+    assert second.slot.routes_KSJ.eq(1).all()
+    assert second.heads_D.eq(0.25).all()  # the warm-up leaves them as they are
+    assert 0 < (second.weights_P - 0.5).abs().mean() < 0.05
 
 
 @pytest.mark.usefixtures("pretrained")
