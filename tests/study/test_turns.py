@@ -289,7 +289,7 @@ def test_a_turn_goes_on_from_the_offered_part_and_heads_until_another_site_ends_
     change, _, made = trainer._take_turn(shared, alone, 2, lambda: False)
     first = Offer.of(change, plan.model)
     assert (made, first.age, first.offset, first.turn) == (2, 2, 0, 1)
-    assert not (first.heads_D.any() or first.weights_P.any() or first.is_shared)
+    assert not any([first.heads_D.any(), first.weights_P.any(), first.is_shared])
 
     offered = Offer.of(change.clone(), plan.model)
     turn = alone._replace(number=2, slot=1 - own, plan_G=1 - alone.plan_G, is_shared=True)
