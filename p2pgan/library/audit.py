@@ -315,7 +315,7 @@ def _what_left(run: Run, node: str, names: Mapping[str, str]) -> list[dict[str, 
         body = record.body
         if record.node in senders and isinstance(body, schema.VectorSent):
             kinds: list[str] = [*body.nets] or [body.purpose or ""]
-            if run.study and _has_parts(run.model.name) and body.origin not in (None, record.node):
+            if body.origin not in (None, record.node) and _has_parts(run.model.name) and run.study:
                 kinds = ["relayed"]
             sent[body.peer, " and ".join(_IN_WORDS.get(kind, f"`{kind}`") for kind in kinds)] += (
                 body.bytes
