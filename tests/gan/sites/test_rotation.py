@@ -272,6 +272,8 @@ def test_a_part_trains_only_on_the_groups_that_it_makes(alike, monkeypatch):
         return made(task, site, drawn)
 
     monkeypatch.setattr(_step.PartsTask, "_made", watched)
+    monkeypatch.setattr(_site, "WARM_UP", 7)
+    monkeypatch.setattr(_site, "PAIRED_MAX", 7)  # twins must be of those groups too
     rotation(alike, iterations=10, exchange_every=2)
     assert all(makers == {held} for _, held, makers in seen)
     assert len({(slot, held) for slot, held, _ in seen}) == 4
