@@ -129,7 +129,7 @@ def main(
         # The thesis's 0.0004 is 0.5 crashes in a worker's 1,250 iterations; so is ours.
         crash, images = {"crash": min(0.5, 0.5 * workers / updates)}, len(p2pgan.dataset(data)[0])
         speeds = {"speeds": CLASSES, "iteration_s": 100}  # latency stays small for the fastest
-        fifth, tenth = {"images": images // 5}, {"images": images // 10, "nodes": workers // 2}
+        fifth, tenth = {"images": images // 5}, {"images": images // 10, "nodes": -(-workers // 2)}
         cases |= {
             "crashes": ("AdaComp", 1, crash, {}),
             "1/5 of the images": ("AdaComp", 1, {}, fifth),
@@ -163,7 +163,9 @@ if __name__ == "__main__":
     parser.add_argument("--updates", type=int, default=4000, help="the thesis has 250,000")
     parser.add_argument("--seeds", type=int, default=3, help="of the methods; faults have one")
     parser.add_argument("--share", type=float, default=0.01, help="c: of the values, sent")
-    parser.add_argument("--rate", type=float, help="for all methods; unset: 0.1")
+    parser.add_argument(
+        "--rate", type=float, help="for all methods; unset: 0.05 for AdaComp, or 0.1"
+    )
     parser.add_argument("--only", choices=("methods", "faults", *METHODS, *FAULTS))
     parser.add_argument("--lockstep", action="store_true", help="for rows without faults; faster")
     parser.add_argument("--search", action="store_true", help="only try rates, in lockstep")
@@ -172,6 +174,8 @@ if __name__ == "__main__":
     for key in ("workers", "updates", "seeds", "rate"):
         if (value := getattr(options, key)) is not None and not value > 0:
             parser.error(f"expected --{key} above 0, got {value}")
+    if options.cnn and options.data != "mnist":
+        parser.error("--cnn needs --data mnist")
     try:
         main(**vars(options))
     except p2pgan.P2PGanError as error:
