@@ -503,10 +503,8 @@ class _Site:
                 networks_P, turn, iterations, partial(self._is_turn_over, turn)
             )
         # The wait for a part counts as training, so that a study keeps to its minutes.
-        waited_s, self._idle_since_s = (
-            min(_PART_WAIT_S, start_s - (self._idle_since_s or start_s)),
-            None,
-        )
+        waited_s = min(_PART_WAIT_S, start_s - (self._idle_since_s or start_s))
+        self._idle_since_s = None
         with self._lock:
             spent_s = waited_s + time.monotonic() - start_s
             replica.contribute(change_P, iterations, spent_s=spent_s)
