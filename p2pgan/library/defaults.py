@@ -17,10 +17,18 @@ from p2pgan.library.paths import data_dir
 from p2pgan.library.remarks import warn
 from p2pgan.library.sources import Sources
 from p2pgan.mixing.algorithms import algorithm
-from p2pgan.run.defaults import _WHOLE_SWAPS, KEYS, Shell, best_settings, with_settings
+from p2pgan.run.defaults import (
+    _WHOLE_SWAPS,
+    KEYS,
+    Shell,
+    _against_parts,
+    best_settings,
+    with_settings,
+)
 from p2pgan.run.images import Say
 from p2pgan.run.prepare import with_model
 from p2pgan.text.escaping import shell_word
+from p2pgan.text.wording import names_text
 
 if TYPE_CHECKING:
     from p2pgan.comparison.directory import ComparisonDirectory
@@ -53,6 +61,11 @@ def open_settings(
         }
         changed = with_settings(config, fallback)
         best = fallback | best_settings(changed, given, shell, data_dir())
+    if shell == "all nodes" and (keys := _against_parts(config, tuned, data_dir())):
+        say(
+            f"warning: with this value of {names_text(keys)}, the run cannot train a `parts-` "
+            f"model, which makes the best images; it trains `{best.get('model')}`"
+        )
     if (config.model or "").startswith((_PARTS, PROJECTED)):
         fetched(resnet.WEIGHTS, config.model or "")
     if shell == "one node" and config.defaults == "best" and "daemon.threads" not in given:

@@ -244,6 +244,24 @@ def best_settings(
     return best
 
 
+def _against_parts(config: RunConfig, best: Mapping[str, Any], data_dir: Path) -> list[str]:
+    """Returns the keys whose values have kept a `parts-` model out of a run's defaults `best`."""
+    if config.model is not None or _has_parts(best.get("model")) or config.start_from:
+        return []
+    if config.defaults == "plain" or _is_untuned(config) or is_built_in(config):
+        return []
+    sites = _surveys(config, data_dir)
+    if not (sites and _traits(config, sites) >= {"over 16 pixels", "revision 5"}):
+        return []
+    wanted = {"model": _fitting_parts(config, sites)}
+    if config.algorithm == RunConfig().algorithm:
+        wanted["algorithm"] = best.get("algorithm", "gossip-sites")
+    if wanted["model"] is None:
+        return []
+    keys = {key for _, key in _conflicts(with_settings(config, wanted)) - _conflicts(config)}
+    return [] if "algorithm" in keys else sorted(keys)  # another algorithm is a choice of model
+
+
 def _for_privacy(
     config: RunConfig, given: Collection[str], shell: Shell, data_dir: Path
 ) -> dict[str, Any]:

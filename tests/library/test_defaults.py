@@ -3,6 +3,8 @@
 import json
 import shlex
 
+import pytest
+
 from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.comparison.grid import Grid
 from p2pgan.comparison.recipes import names, recipe
@@ -79,3 +81,27 @@ def test_a_node_names_the_options_that_it_holds_back(tmp_path):
     followed = Sources({"algorithm": "md-gan"}, assignments=assignments).config()
     simulated = fresh(RunConfig(algorithm="md-gan"), NOTHING, "all nodes")
     assert (followed.train, followed.classes) == (simulated.train, simulated.classes)
+
+
+@pytest.mark.parametrize(
+    ("options", "key"),
+    [
+        ({"batch_size": 1}, "batch_size"),
+        ({"train": {"ema": 0.9}}, "train.ema"),
+        ({"train": {"optimizer": "sgd"}}, "train.optimizer"),
+        ({"batch_size": 4}, None),
+        ({"algorithm": "fl-gan"}, None),
+        ({"algorithm": "gossip-swap"}, None),
+        ({"model": "projected-24-gray", "train": {"ema": 0.9}}, None),
+        ({"revision": 4, "train": {"ema": 0.9}}, None),
+    ],
+)
+def test_a_setting_that_rules_out_the_best_model_is_named(tmp_path, pretrained, options, key):
+    for shade in ("dark", "light"):
+        write_shaded(tmp_path / shade, shade)
+    sources, said = Sources({"dataset": f"sites:{tmp_path}", **options}), []
+    config = fresh(sources.config(), sources, "all nodes", said.append)
+    assert len(said) == bool(key)
+    if key:
+        assert f"`{key}`" in said[0]
+        assert f"it trains `{config.model}`" in said[0]
