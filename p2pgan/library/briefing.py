@@ -54,29 +54,32 @@ class Forecast(NamedTuple):
             nodes, threads = 1, experiment.config.daemon.threads
         return cls(experiment, spent_s / count * nodes / min(nodes, threads))
 
-    def _seconds(self, iterations: int) -> float:
-        """Returns how long a run of so many iterations takes."""
-        return self.iteration_s * (iterations + (_TWIN_COST - 1) * max(0, iterations - self._cheap))
+    def _seconds(self, iterations: int, done: int = 0) -> float:
+        """Returns how long so many iterations take, in a run that has `done` some already."""
+        costly = max(0, iterations - self._cheap(done))
+        return self.iteration_s * (iterations + (_TWIN_COST - 1) * costly)
 
-    def _fitting(self, seconds: float) -> float:
-        """Returns the iterations of a run that takes so long."""
-        cheap = seconds / self.iteration_s
-        return min(cheap, self._cheap) + max(0, cheap - self._cheap) / _TWIN_COST
+    def _fitting(self, seconds: float, done: int = 0) -> float:
+        """Returns the iterations that take so long, in a run that has `done` some already."""
+        fitting, cheap = seconds / self.iteration_s, self._cheap(done)
+        return min(fitting, cheap) + max(0, fitting - cheap) / _TWIN_COST
 
-    @property
-    def _cheap(self) -> float:
-        """The iterations that take `iteration_s`. A `parts-` model doubles its batch after them."""
+    def _cheap(self, done: int) -> float:
+        """Returns how many more iterations take `iteration_s`, before twins double the batch."""
         plan = self.experiment
-        return optional.site_steps.cheap_iterations(plan.config) if plan.model.sites else math.inf
+        if not plan.model.sites:
+            return math.inf
+        cheap: float = optional.site_steps.cheap_iterations(plan.config, plan.shards.values())
+        return max(0, cheap - done)
 
-    def lines(self, iterations: int | None = None) -> list[str]:
+    def lines(self, iterations: int | None = None, *, _done: int = 0) -> list[str]:
         """Returns lines for the user on the model and the expected time and traffic.
 
         The estimates are for `iterations` iterations, by default those of the whole run.
         """
         experiment, config = self.experiment, self.experiment.config
         iterations = iterations or config.iterations
-        total_s, shape = self._seconds(iterations), experiment.model.image_shape
+        total_s, shape = self._seconds(iterations, _done), experiment.model.image_shape
         size = " x ".join(map(str, shape[1:]))
         is_supervised = experiment.model.step == "own" and experiment.model.objective is not None
         kind = ""

@@ -119,6 +119,7 @@ def train_sites(
             hint="give one, such as `-i 3000`, or set only `privacy.epsilon` for a better model",
         )
     forecast, iterations = survey_run(config, say), None
+    done = config.iterations if resume else 0
     if minutes:
         every = forecast.experiment.exchange_every
         if _has_parts(config.model) and not resume and given.keys().isdisjoint(_PERIODS):
@@ -128,14 +129,14 @@ def train_sites(
             config = defaults.with_settings(config, {"exchange_every": every})
             resolved = defaults.with_settings(forecast.experiment.config, {"exchange_every": every})
             forecast = forecast._replace(experiment=replace(forecast.experiment, config=resolved))
-        rounds = max(2, round(forecast._fitting(60 * minutes) / every))
+        rounds = max(2, round(forecast._fitting(60 * minutes, done) / every))
         iterations = rounds * every
         if not resume:
             scored = config.score.every or max(1, round(rounds / config.score.times))
             planned = {"iterations": iterations, "score.every": scored}
             config = defaults.with_settings(config, planned)
     if minutes or not resume:
-        for line in forecast.lines(iterations):
+        for line in forecast.lines(iterations, _done=done):
             say(line)
     watch = _Watch(start_s, minutes, say)
     finished = run_lockstep(config, place, tracking, is_shown, watch=watch.after_round)

@@ -12,6 +12,7 @@ them. The first step is in `_step.py`, and the other two are in `task.py`.
 """
 
 import math
+import statistics
 from collections.abc import Collection, Mapping
 from typing import Literal, NamedTuple, cast
 
@@ -30,7 +31,7 @@ from p2pgan.gan.sites._generator import PartsGenerator
 from p2pgan.gan.sites._parts import AGE_UNIT, Parts
 from p2pgan.gan.sites._pools import divided
 from p2pgan.gan.sites._rotation import Handed
-from p2pgan.gan.sites._site import PAIRED_MAX, WARM_UP
+from p2pgan.gan.sites._site import WARM_UP, paired_iterations
 from p2pgan.gan.sites._sketches import sketches_of, used_rows
 from p2pgan.gan.sites._step import PartsTask
 from p2pgan.gan.sites.groups import Groups, SizeTable, _narrow_clusters
@@ -143,9 +144,12 @@ def tune_parts(cohort: Cohort, iterations: int) -> None:
         cohort.train(len(share))
 
 
-def cheap_iterations(config: RunConfig) -> float:
+def cheap_iterations(config: RunConfig, shards: Collection[np.ndarray]) -> float:
     """Returns for how long the step of a new site model stays as cheap as after its warm-up."""
-    return PAIRED_MAX if _has_parts(config.model) and not config.start_from else math.inf
+    if not _has_parts(config.model) or config.start_from:
+        return math.inf
+    assert config.batch_size is not None
+    return statistics.fmean(paired_iterations(len(shard), config.batch_size) for shard in shards)
 
 
 def skip_warm_up(model: Model, cohort: Cohort) -> None:

@@ -38,6 +38,11 @@ _SAME_SKETCH: Final = 0.01
 """The distance below which two codes are taken for those of the same group."""
 
 
+def paired_iterations(images: int, batch: int) -> int:
+    """Returns after how many iterations a site with so many images changes from pairs to twins."""
+    return min(PAIRED_MAX, WARM_UP + math.ceil(_PAIRED_PASSES * images / batch))
+
+
 class Site:
     """One site's groups, the weights that it trains, their optimizers and their running mean."""
 
@@ -201,10 +206,10 @@ class Site:
 
     def paired(self, batch: int) -> int:
         """Returns how many images of the next batch the part must reproduce."""
-        if self.iterations >= PAIRED_MAX:
+        if self.iterations >= paired_iterations(len(self.shard), batch):
             return 0
         passes = max(0, self.iterations - WARM_UP) * batch / len(self.shard)
-        return max(0, math.ceil(batch * (1 - passes / _PAIRED_PASSES)))
+        return math.ceil(batch * (1 - passes / _PAIRED_PASSES))
 
     def descend(self, gradients: Sequence[Sequence[Tensor]], rate: float, lanes: Lanes) -> None:
         """Takes an optimizer step with each of the `gradients`, and updates the running mean."""

@@ -10,7 +10,7 @@ import p2pgan
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import calls_on
-from p2pgan.gan.sites import _assembly, _site, _step
+from p2pgan.gan.sites import _site, _step
 from p2pgan.gan.sites._lanes import Lanes
 from p2pgan.gan.sites._parts import Parts
 from p2pgan.library.briefing import Forecast
@@ -182,10 +182,18 @@ def test_a_resumed_run_equals_an_uninterrupted_one(sites, tmp_path, monkeypatch)
 
 
 def test_the_forecast_counts_the_larger_batches_of_a_long_run(sites):
-    assert _assembly.PAIRED_MAX == 1536
-    forecast = Forecast(plan_of(sites), 0.1)
-    assert [forecast._seconds(n) for n in (1000, 2536)] == pytest.approx([100, 153.6 + 150])
-    assert [forecast._fitting(s) for s in (100, 303.6)] == pytest.approx([1000, 2536])
+    plan = plan_of(sites)
+    ends = [_site.paired_iterations(len(shard), 3) for shard in plan.shards.values()]
+    assert ends == [1536, _site.WARM_UP + 587]  # 80 passes over 22 images
+    forecast, cheap = Forecast(plan, 0.1), sum(ends) // 2
+    for iterations, done, seconds in [
+        (500, 0, 50),
+        (cheap + 1000, 0, cheap / 10 + 150),
+        (1000, cheap - 500, 50 + 75),
+        (1000, 5000, 150),
+    ]:
+        assert forecast._seconds(iterations, done) == pytest.approx(seconds)
+        assert forecast._fitting(seconds, done) == pytest.approx(iterations)
     assert Forecast(plan_of(sites, revision=4), 0.1)._seconds(2536) == pytest.approx(253.6)
 
 
