@@ -26,7 +26,6 @@ from p2pgan.config.scorers import (
     samples_of,
     titles_of,
 )
-from p2pgan.gan.models import is_site_model
 from p2pgan.inspect.summary import QUALITY_FIGURES
 from p2pgan.inspect.terminal.tables import least_share_text, quality_head
 from p2pgan.library.generators import COPIES_WARNING
@@ -215,7 +214,7 @@ def _apart_lines(summary: Mapping[str, Any]) -> list[str]:
         return []
     if summary["algorithm"] == "gossip-sites" or summary.get("verdict", {}).get("remedy"):
         return []
-    names = " or ".join(f"`--algorithm {name}`" for name in FOR_UNEVEN)
+    names = " or ".join(f"`--set algorithm={name}`" for name in FOR_UNEVEN)
     return [f"nodes have learned little from each other; for shards that differ, try {names}"]
 
 
@@ -314,8 +313,8 @@ def _final_lines(summary: Mapping[str, Any]) -> list[str]:
 
 
 def _is_of_sites(summary: Mapping[str, Any]) -> bool:
-    """Whether a run trains a site model on users' own images, and so is no experiment on mixing."""
-    return is_site_model(summary.get("model")) and summary["dataset"].startswith("sites:")
+    """Whether a run trains on the folders of sites, and so is no experiment on mixing."""
+    return str(summary["dataset"]).startswith("sites:")
 
 
 def _cost_lines(summary: Mapping[str, Any]) -> list[str]:

@@ -65,6 +65,7 @@ def train(
     from p2pgan.library.tracking import Tracking
     from p2pgan.library.training import train_sites
     from p2pgan.run.results.sheets import COMPARISON
+    from p2pgan.run.resume import stored_config
     from p2pgan.user_code import is_own
 
     options = {**sources.options, "size": size, "iterations": iterations}
@@ -73,7 +74,6 @@ def train(
         directory = train_sites(sources, minutes, out, resume, tracking)
     summary, run = directory.read_summary(), shell_word(directory.path)
     print_results(directory, summary, as_json=json, with_pictures=False)
-    more = "" if summary["interrupted"] else " --minutes 20"
     if is_own(summary["model"]):
         run += f" --model {shell_word(sources.options.get('model') or 'FILE.py:NAME')}"
     lines = [
@@ -84,8 +84,10 @@ def train(
         f"  p2pgan audit {run}",
         f"  p2pgan export {run} --out generator.pt2",
     ]
-    if not summary["model"].startswith("mixture-"):
-        lines.append(f"  p2pgan train --resume {run}{more}")
+    if summary["interrupted"]:
+        lines.append(f"  p2pgan train --resume {run}")
+    elif not stored_config(directory).privacy.is_on:  # a private run has spent its budget
+        lines.append(f"  p2pgan train --resume {run} --minutes 20")
     if not json:
         typer.echo("\n".join(map(printable, lines)))
     if summary["interrupted"] or summary.get("unusable"):

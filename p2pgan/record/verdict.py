@@ -67,7 +67,7 @@ UNEVEN_SHARE: Final = 0.1
 UNEVEN_SIZE: Final = 2
 """Shards are also uneven above this ratio of the largest to the smallest."""
 
-SWAP_HINT: Final = "the shards are uneven: try `--algorithm gossip-swap`"
+SWAP_HINT: Final = "the shards are uneven: try `--set algorithm=gossip-swap`"
 _FOR_UNEVEN: Final = ("gossip-swap", "gossip-samples", "gossip-sites", "md-gan", "centralised")
 
 

@@ -116,7 +116,15 @@ def test_who_averages_in_vain_is_told_of_better(
 ) -> None:
     summary |= {"together": {"fid": 0.4, "ms": 6.0}} | changes
     text = printed(summary, tmp_path, capsys)
-    assert ("try `--algorithm gossip-swap` or `--algorithm gossip-samples`" in text) == is_told
+    advice = "try `--set algorithm=gossip-swap` or `--set algorithm=gossip-samples`"
+    assert (advice in text) == is_told
+
+
+@pytest.mark.parametrize("model", ["parts-64-gray-x3", "mixture-28-gray-x3", "res-32"])
+def test_a_run_on_sites_ends_without_the_terms_of_mixing(summary, model, tmp_path, capsys):
+    text = printed(summary | {"dataset": "sites:scans", "model": model}, tmp_path, capsys)
+    assert "the run took" in text
+    assert not any(term in text for term in ("consensus", "vector", "node-iterations"))
 
 
 def test_what_was_not_measured(

@@ -57,7 +57,7 @@ def check_size(experiment: Experiment) -> None:
     count = len(experiment.nodes)
     if experiment.algorithm.asks and count > ASKING_NODES_MAX:
         expected = f"at most {ASKING_NODES_MAX:,} nodes with `gossip-feedback`"
-        hint = "use fewer nodes or `--algorithm gossip`, since this one's cost grows quadratically"
+        hint = "use fewer nodes or `algorithm=gossip`, since this one's cost grows quadratically"
         raise ConfigError(expected=expected, got=f"{count:,}", at="nodes", hint=hint)
 
 

@@ -154,7 +154,7 @@ def test_a_plateau_far_from_real_images_says_what_to_try(run, algorithm, classes
         train(run, "a", round_, round_, fid)
     seen = look(run)
     assert (seen.trend, seen.verdict) == ("far", "Stalled, far from real images")
-    assert any("--algorithm gossip-swap" in line for line in seen.warnings) == has_hint
+    assert any("algorithm=gossip-swap" in line for line in seen.warnings) == has_hint
 
 
 def test_a_finished_site_of_a_study_is_complete_and_knows_nothing_of_the_others(run):
