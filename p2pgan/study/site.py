@@ -170,7 +170,7 @@ class _Site:
             links.close()
             self._record_traffic()
             if reason != "finished" and not was_over:
-                self._stopped(reason)
+                self._stopped("removed" if self._state == "removed" else reason)
         if reason == "finished" and not was_over:  # the best and the traffic have changed meanwhile
             self._sum_up(wall_s)
         self._save_others()

@@ -81,6 +81,7 @@ ENDS: Final[Mapping[str, str]] = {
     "terminated": "stopped {}, on a signal",
     "aborted": "stopped {}, without saving",
     "refused": "gave up {}, refused by peers",
+    "removed": "stopped {}, removed from the study",
     "alone": "gave up {}, left alone",
     "coordinator gone": "gave up {}, without a coordinator",
 }
