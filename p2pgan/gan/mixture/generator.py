@@ -55,7 +55,7 @@ class MixtureGenerator(nn.Module):
         sizes_NK = (table[:, 1 : 1 + self.parts[0]] / presence).clamp(min=0)
         wanted_BK = torch.ones_like(latents[:, :1])
         if self.classes:
-            asked_BK = latents[:, -self.classes :]
+            asked_BK = latents[:, -self.classes :].clamp(min=0)
             wanted_BK = torch.where(asked_BK.sum(1, keepdim=True) > 0, asked_BK, wanted_BK)
         # An angle is uniform, and stays the same when latents are scaled.
         turns = torch.atan2(latents[:, :1], latents[:, 2:3]) / (2 * math.pi) + 0.5

@@ -89,6 +89,14 @@ def test_samples_have_the_mean_and_the_greys_of_their_class(sigma):
         )
 
 
+def test_a_negative_class_value_counts_as_zero():
+    data = digits()
+    generator, asked = generator_of(data.images, data.labels, 0.05), latents(50, 3)
+    noisy = asked.clone()
+    noisy[:, -4:] = -0.2
+    assert torch.equal(generator(noisy), generator(asked))
+
+
 def test_each_kind_of_image_and_each_class_keeps_its_look_and_its_share():
     """The first class is large enough for clusters, and the second gets one Gaussian."""
     kinds = np.kron(np.eye(4).reshape(4, 1, 2, 2), np.ones((4, 4))) * 150 + 50
