@@ -320,6 +320,7 @@ class Remembers(Base):
         self.register_buffer("memory", torch.empty(0))
         self.register_buffer("mask", torch.tensor(-torch.inf))
         self.norm = nn.BatchNorm1d(64, affine=False)
+        self.second_name = self.norm
 
     def factor(self, batch):
         self.memory = batch[0].clone()

@@ -103,7 +103,7 @@ def _changed_local_buffers(layer: TaskLayer, tensors: Mapping[str, object]) -> l
 
     Such a buffer began empty, infinite or as `None`, and may now hold real examples.
     """
-    shared = {name for entry in layer.entries for name in entry.names}
+    shared = with_aliases(layer.task, [name for entry in layer.entries for name in entry.names])
     initial, local = layer.task.state_dict(), with_aliases(layer.task, layer.task.local)
     return [
         name
