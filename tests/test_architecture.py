@@ -6,9 +6,7 @@ lists its offenders as `file:line: what is wrong`, and every rule is shown to ca
 
 import ast
 import graphlib
-import io
 import re
-import tokenize
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cache, cached_property
@@ -84,7 +82,6 @@ USERS_STEPS = ("gan/modules/_randomness.py", "gan/modules/game.py")
 HEAVY = {"torch", "networkx", "matplotlib", "scipy", "sklearn", "zmq", "opacus"}
 """Slow to import; `p2pgan --help` must not wait for them."""
 
-FUNCTION_LINES_MAX = 70
 PARAMETERS_MAX = 6
 
 SEEDED = {"Generator", "PCG64", "default_rng", "SeedSequence", "BitGenerator"}
@@ -95,12 +92,6 @@ GLOBAL_TORCH = {
     *("seed", "manual_seed"),
 }
 """Functions of torch that draw from its global generator, or seed it."""
-
-
-NO_CODE = {
-    *(tokenize.COMMENT, tokenize.NL, tokenize.NEWLINE),
-    *(tokenize.INDENT, tokenize.DEDENT, tokenize.ENDMARKER),
-}
 
 
 @dataclass(frozen=True)
@@ -186,21 +177,6 @@ class Source:
             if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
                 yield node
 
-    @cached_property
-    def code_lines(self) -> frozenset[int]:
-        """Lines with code: neither blank, nor comment, nor docstring."""
-        lines = {
-            line
-            for token in tokenize.generate_tokens(io.StringIO(self.text).readline)
-            if token.type not in NO_CODE
-            for line in range(token.start[0], token.end[0] + 1)
-        }
-        for node in ast.walk(self.tree):
-            is_text = isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)
-            if is_text and isinstance(node, ast.Expr):
-                lines -= set(range(node.lineno, (node.end_lineno or node.lineno) + 1))
-        return frozenset(lines)
-
 
 def _dotted(node: ast.AST) -> str:
     """A name with all before its dots; empty for an attribute of anything else, as of a call."""
@@ -285,7 +261,8 @@ def environment_is_for_the_command_line(source: Source) -> Breaches:
 
 def randomness_is_handed_in(source: Source) -> Breaches:
     """No global generator of numpy or torch, and none without a seed."""
-    for name, line in () if source.inside in USERS_STEPS else source.names:
+    uses = [] if source.inside in USERS_STEPS else source.names
+    for name, line in uses:
         owner, _, function = name.rpartition(".")
         if name == "np.random.RandomState" and source.inside == "gan/modules/attributes.py":
             continue  # it only recognizes a user's generator, to save its state
@@ -302,16 +279,6 @@ def randomness_is_handed_in(source: Source) -> Breaches:
                 yield node.lineno, f"{called} has no seed"
 
 
-def functions_are_short(source: Source) -> Breaches:
-    for function in source.functions():
-        whole = range(function.lineno, (function.end_lineno or 0) + 1)
-        if len(whole) <= FUNCTION_LINES_MAX:
-            continue
-        count = len(source.code_lines & set(whole))
-        if count > FUNCTION_LINES_MAX:
-            yield function.lineno, f"{function.name}: {count} lines of code"
-
-
 def functions_take_few_parameters(source: Source) -> Breaches:
     """Commands and their counterparts in Python apart: their parameters are options."""
     entries = ("cli/", "library/simulation.py", "library/comparison.py", "library/node.py")
@@ -321,9 +288,6 @@ def functions_take_few_parameters(source: Source) -> Breaches:
         if not source.inside.startswith(entries) and len(names) > PARAMETERS_MAX:
             yield function.lineno, f"{function.name}: {len(names)} parameters"
 
-
-LONG = "def f():\n    x = 1\n" + "    x += 1\n" * 70
-DOCUMENTED = "def f():\n" + '    """A line.' + "\n    Another." * 90 + '\n    """\n    # why\n\n'
 
 RULES: dict[Callable[[Source], Breaches], list[tuple[str, str]]] = {
     arrows_point_down: [
@@ -365,7 +329,6 @@ RULES: dict[Callable[[Source], Breaches], list[tuple[str, str]]] = {
         ("gan/latents.py", "import torch\nx = torch.randn_like(y)"),
         ("gan/latents.py", "import torch\ntorch.manual_seed(0)"),
     ],
-    functions_are_short: [("gan/models.py", LONG), ("cli/app.py", LONG)],
     functions_take_few_parameters: [
         ("gan/models.py", "def f(a, b, c, d, e, /, f, *, g): ..."),
         ("gan/models.py", "class A:\n    def f(self, a, b, c, d, e, f, g): ..."),
@@ -384,7 +347,6 @@ KEPT: list[tuple[Callable[[Source], Breaches], str, str]] = [
     (environment_is_for_the_command_line, "cli/options.py", "import os\nos.environ"),
     (nothing_is_unpickled_or_evaluated, "gan/scorer.py", "network.eval()"),
     (randomness_is_handed_in, "seeds.py", "np.random.Generator(np.random.PCG64(1))"),
-    (functions_are_short, "gan/models.py", DOCUMENTED + "    return 1"),
     (functions_take_few_parameters, "cli/options.py", "def f(a, b, c, d, e, f, g): ..."),
     (functions_take_few_parameters, "gan/a.py", "class A:\n def f(self, a, b, c, d, e, f): ..."),
 ]

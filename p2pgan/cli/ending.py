@@ -22,8 +22,10 @@ def second_interrupt_exits(command: str) -> Iterator[None]:
 
     def leave(*_: object) -> None:
         line = f"\nStopped at once. `p2pgan {command} --resume RUN` continues from the last save.\n"
-        with suppress(OSError):  # the escape shows the cursor, which the bar has hidden
-            os.write(2, ("\x1b[?25h" * sys.stderr.isatty() + line).encode())
+        with suppress(OSError):
+            if sys.stderr.isatty():
+                os.write(2, b"\x1b[?25h")  # shows the cursor, which the bar has hidden
+            os.write(2, line.encode())
         os._exit(EXIT_INTERRUPTED)
 
     def arm() -> None:

@@ -128,7 +128,7 @@ class Model:
         if classes >= self.latent:
             raise ConfigError(
                 message=f"the model supports fewer than {self.latent} classes, not {classes}, "
-                f"because the one-hot class must fit in its latent vector of size {self.latent}",
+                f"because each class takes one of its {self.latent} latent values",
                 at=f"classes, with `{self.name}`",
             )
         *layers, last = self.discriminator.layers
@@ -431,8 +431,9 @@ def _classifier(name: str, side: int, widths: tuple[int, ...], filters: int = 0)
     would weigh as much as the ink, and fill the largest values that a sparse update keeps.
     """
     layers: list[Layer] = [_UnitRange()]
-    for channels in (1, filters) if filters else ():
-        layers += [Conv(channels, filters, 3, 1, 1), relu(), MaxPool()]
+    if filters:
+        for channels in (1, filters):
+            layers += [Conv(channels, filters, 3, 1, 1), relu(), MaxPool()]
     layers.append(Reshape(widths[:1]))
     for inputs, outputs in itertools.pairwise(widths):
         layers += [Linear(inputs, outputs), relu()]
@@ -691,10 +692,11 @@ def as_stored(name: str, stored: str | None) -> str:
     frozen weights. This picks the variant that matches `stored`, the model name in the saved run,
     or returns `name` if none does.
     """
-    others = OWN_MODELS[name].others if name in OWN_MODELS and stored else ()
-    for other in others if identity(name) != identity(stored or "") else ():
+    if name not in OWN_MODELS or not stored or identity(name) == identity(stored):
+        return name
+    for other in OWN_MODELS[name].others:
         with suppress(ConfigError):
-            if identity(candidate := other()) == identity(stored or ""):
+            if identity(candidate := other()) == identity(stored):
                 return candidate
     return name
 

@@ -121,9 +121,9 @@ class Means:
             for site in replica.contributions.keys() & table.slots:
                 (rows_SV,) = table.view(replica.contributions[site].sum_P)
                 table.view(mean_P)[0, table.slot(site)] = rows_SV[rows_SV[:, 0].argmax()]
-        for site in replica.members.removed & table.slots.keys() if table else ():
-            assert table is not None
-            table.view(mean_P)[:, table.slot(site)] = 0
+        if table is not None:
+            for site in replica.members.removed & table.slots.keys():
+                table.view(mean_P)[:, table.slot(site)] = 0
         return mean_P
 
     def _start(self, replica: Replica, active: Collection[str]) -> tuple[Tensor, list[Tensor]]:

@@ -300,7 +300,7 @@ def test_volumes_are_slices_that_stay_together(scans):
         image = nibabel.Nifti1Image(volume, np.eye(4))
         if number % 2:
             image = image.as_reoriented([[2, -1], [0, -1], [1, 1]])
-        image.to_filename(scans / f"{number}.nii{'.gz' * (number < 3)}")
+        image.to_filename(scans / (f"{number}.nii.gz" if number < 3 else f"{number}.nii"))
     nibabel.Nifti1Image((volume > 400).astype(np.uint8), np.eye(4)).to_filename(
         scans / "5_seg.nii.gz"
     )

@@ -23,7 +23,9 @@ def test_an_example_runs_as_a_script(path, capfd):
 def test_the_notebook_runs_and_shows_two_figures():
     names, shown = {}, []
     for cell in json.loads((ROOT / "docs/tour.ipynb").read_text("utf-8"))["cells"]:
-        for statement in ast.parse("".join(cell["source"])).body if "outputs" in cell else ():
+        if cell["cell_type"] != "code":
+            continue
+        for statement in ast.parse("".join(cell["source"])).body:
             run = eval if isinstance(statement, ast.Expr) else exec
             shown.append(run(ast.unparse(statement), names))
     figures = [value._repr_png_() for value in shown if hasattr(value, "_repr_png_")]

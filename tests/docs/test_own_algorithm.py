@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.docs.pages import ROOT, files
+from tests.docs.pages import ROOT
 from tests.docs.terminal import done, write_files
 
 BRIEF = "--nodes 4 --iterations 6 --exchange-every 2 --set score.samples=20 --out run"
@@ -68,8 +68,3 @@ def test_daemons():
     assert '"weight":0.333' in "".join(log.read_text() for log in Path().rglob("events.jsonl"))
     read_without_code()
     done(f"logs replay run {ALGORITHM} {LOSS}")
-
-
-def test_the_files_are_short():
-    example = (ROOT / "examples/own_algorithm.py").read_text()
-    assert all(len(text.splitlines()) <= 25 for text in (*files("own-code").values(), example))

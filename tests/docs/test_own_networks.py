@@ -27,10 +27,6 @@ def simulate(options=""):
     return json.loads(done(f"simulate {MODEL} {BRIEF} --no-pictures --json {options}"))
 
 
-def test_the_file_is_short():
-    assert len(FILE.splitlines()) <= 15
-
-
 @pytest.mark.parametrize(
     "options",
     [

@@ -158,10 +158,11 @@ class Textbook:
             loss = loss + functional.cross_entropy(fake[:, 1:], latents.labels_NB[0])
         if self.config.loss == "wgan-gp":
             loss = loss + self.config.gradient_penalty * self._penalty(images, fakes)
-        for batch in (images, fakes) if self.config.loss == "relativistic" else ():
-            leaf = batch.clone().requires_grad_()
-            (slopes,) = torch.autograd.grad(self.d(leaf)[:, 0].sum(), leaf, create_graph=True)
-            loss = loss + self.config.gradient_penalty / 2 * slopes.square().sum() / len(leaf)
+        if self.config.loss == "relativistic":
+            for batch in (images, fakes):
+                leaf = batch.clone().requires_grad_()
+                (slopes,) = torch.autograd.grad(self.d(leaf)[:, 0].sum(), leaf, create_graph=True)
+                loss = loss + self.config.gradient_penalty / 2 * slopes.square().sum() / len(leaf)
         self.adam_d.zero_grad()
         torch.autograd.backward(loss)
         self.adam_d.step()

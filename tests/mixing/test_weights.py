@@ -67,7 +67,7 @@ def test_the_mean_by_images_stays_where_it_is() -> None:
     weights_N = [BySamples(samples=count) for count in samples_N.tolist()]
     mean_NN = np.zeros((3, 3))
     for drawn in permutations(range(3)):
-        arrivals = [[source] * (source != node) for node, source in enumerate(drawn)]
+        arrivals = [[] if source == node else [source] for node, source in enumerate(drawn)]
         _, rows = weighted_rows(arrivals, weights_N)
         mean_NN += rows.w_MN.toarray()[rows.row_of_N] / 6
     assert samples_N @ mean_NN == pytest.approx(samples_N)

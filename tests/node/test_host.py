@@ -124,7 +124,8 @@ def test_what_stands_beside_scores_is_written_without_them_too(wire: Wire, jobs:
     saved = SamplesSaved(path="20.png", iterations=20, count=8, columns=8)
     for samples in (0, 10):
         fields = {"round": 1, "iterations": 20, "samples": samples}
-        script.instructions = [do.Record(kind="scores", fields=fields, clock=7)] * bool(samples)
+        scores = do.Record(kind="scores", fields=fields, clock=7)
+        script.instructions = [scores] if samples else []
         host.take(JobDone(event=ev.ScoringDone(samples=samples), beside=(saved,)))
         host.feed()
     assert [record.kind for record in written] == ["samples_saved", "scores", "samples_saved"]

@@ -28,7 +28,8 @@ def verdict_of(tmp_path, write):
             for step, fid in enumerate(course, 1):
                 lines.append((node, Scores(round=step, iterations=10 * step, fid=fid, samples=50)))
             stop = NodeStopped(reason="finished", iterations=10 * len(course), rounds=len(course))
-            lines += [(node, stop)] * is_over
+            if is_over:
+                lines.append((node, stop))
         write(tmp_path / "log", lines)
         return RunHistory.of(tmp_path / "log").verdict(is_live=not is_over)
 

@@ -168,8 +168,9 @@ def test_all_parts_go_on_after_a_site_has_left(is_removed):
     *others, leaver = players = begun()
     rng = np.random.default_rng(0)
     play_on(players, rng, 30)
-    for player in others if is_removed else ():
-        player.replica.members.change(signer("a"), "d", None)
+    if is_removed:
+        for player in others:
+            player.replica.members.change(signer("a"), "d", None)
     before = others[0].result()
     play_on(others, rng, 30)
     after = others[0].result()

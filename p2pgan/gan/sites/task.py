@@ -219,8 +219,9 @@ class SiteTask:
         with arithmetic(self.precision, code.device):
             loss_g = total(self.loss.fooling, judge.module(seen_fake, code))
         loss_g = loss_g + _ENERGY_WEIGHT * energy_distance(*images, 16)
-        for pair in zip(real, fake, strict=True) if self.backbone else ():
-            loss_g = loss_g + _ENERGY_WEIGHT * energy_distance(*pair, 4) / len(views)
+        if self.backbone is not None:
+            for pair in zip(real, fake, strict=True):
+                loss_g = loss_g + _ENERGY_WEIGHT * energy_distance(*pair, 4) / len(views)
         return loss_d, loss_g
 
     def _features(self, views: Sequence[Tensor]) -> list[Tensor]:

@@ -37,8 +37,9 @@ class Masses(Party):
         own: dict[str, dict[str, Any]] = {
             node: {"weighting": SumWeights(conserves=True)} for node in "ABCD"
         }
-        for tail, head in edges if directed else ():
-            own[tail]["draw"] = lambda ready, head=head: [head] if head in ready else []
+        if directed:
+            for tail, head in edges:
+                own[tail]["draw"] = lambda ready, head=head: [head] if head in ready else []
         super().__init__(
             edges,
             overrides=own,
