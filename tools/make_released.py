@@ -493,19 +493,21 @@ def site_archive() -> bytes:
     small = ["--iterations", "8", *(word for one in settings for word in ("--set", one))]
     sites = ("--data", "images/a", "--data", "images/b")
     invoke("simulate", *sites, *small, "--no-pictures", "--out", "rotation")
-    _write_study(small)
+    # With fewer turns, or with one group at each site, the study would not rotate.
+    _write_study(["--iterations", "12", *small[2:], "--set", f"classes={','.join(SHADES)}"])
     for folder in ("rotation", "study"):
         invoke("sample", folder, "--count", "4", "--out", f"{folder}.npy")
+    for folder in ("rotation", "study", "a"):
         for pattern in ("run.toml", "summary.json", "site.json", "events.jsonl"):
             for path in Path(folder).rglob(pattern):
                 path.write_bytes(path.read_bytes().replace(os.fsencode(Path.cwd()), b"/stored"))
         for path in Path(folder).rglob("best.safetensors"):
             path.unlink()
-    return _compressed(_packed(("images", "rotation", "rotation.npy", "study", "study.npy")))
+    return _compressed(_packed(("images", "rotation", "rotation.npy", "study", "study.npy", "a")))
 
 
 def _write_study(options: list[str]) -> None:
-    """Runs a study of two sites to its end. The folder `study` is that of the second site."""
+    """Runs a study of two sites to its end. Their folders are `a` and `study`."""
     with socket.create_server(("127.0.0.1", 0)) as probe:
         address = f"127.0.0.1:{probe.getsockname()[1]}"
     invoke("study", "new", "a", "--data", "images/a", "--name", "a", "--address", address, *options)

@@ -349,7 +349,9 @@ def _with_parcels(what: str) -> str:
     """Adds what the networks of a `parts-` model carry to a description of a message."""
     if _IN_WORDS["D"] in what:
         return f"{what}, with the part in training and sketches of the groups' mean images"
-    return f"{what}, with sketches of the groups' mean images" if _IN_WORDS["G"] in what else what
+    if _IN_WORDS["G"] in what:
+        return f"{what}, with sketches of the groups' mean images and their background colors"
+    return what
 
 
 def _groups(run: Run) -> tuple[tuple[str, ...], ...]:

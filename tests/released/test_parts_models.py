@@ -1,6 +1,5 @@
 """A rotation and a study of a `parts-` model that version 0.3.0 wrote open, sample and train on."""
 
-import json
 import tarfile
 from pathlib import Path
 
@@ -8,8 +7,10 @@ import numpy as np
 import pytest
 
 from p2pgan.gan.sites._parts import Parts
+from p2pgan.library import study
 from p2pgan.run.results.saved import Run
 from tests.docs.terminal import done, p2pgan
+from tests.study.processes import run_stored, status
 
 
 @pytest.fixture(autouse=True)
@@ -17,6 +18,11 @@ def _stored(tmp_path, monkeypatch):
     with tarfile.open(Path(__file__).with_name("0.3.0-sites.tar.xz")) as archive:
         archive.extractall(tmp_path, filter="data")
     monkeypatch.chdir(tmp_path)
+
+
+def parts_in(folder, node):
+    run = Run.open(Path(folder))
+    return Parts.of(run.checkpoint(node).generator, run.model.sites)
 
 
 @pytest.mark.parametrize("folder", ["rotation", "study"])
@@ -27,15 +33,24 @@ def test_the_samples_are_the_same(folder):
 
 
 def test_the_study_knows_its_members():
-    status = json.loads(done("study status study --json"))
-    assert [(row["name"], row["iterations"]) for row in status["members"]] == [("a", 8), ("b", 8)]
+    assert [row["name"] for row in status("study")["members"]] == ["a", "b"]
+
+
+@pytest.mark.usefixtures("pretrained")
+def test_the_study_goes_on_with_the_parts_that_its_sites_have_passed_round():
+    before = parts_in("study", "b")
+    assert before.routes_KSJ.any()
+    assert study.extend(Path("a"), iterations=4) == 16
+    assert min(run_stored("a", "study")) >= 16
+    after = parts_in("study", "b")
+    assert (after.ages_S > before.ages_S).all()
+    assert after.routes_KSJ.equal(before.routes_KSJ)
 
 
 @pytest.mark.usefixtures("pretrained")
 def test_the_rotation_resumes():
     resumed = p2pgan("train images/a images/b --resume rotation -i 12")
     assert "12 iterations in 6 rounds" in resumed.output, resumed.output
-    run = Run.open(Path("rotation"))
-    parts = Parts.of(run.checkpoint("0").generator, run.model.sites)
+    parts = parts_in("rotation", "0")
     assert parts.iterations() == [12, 12]
     assert parts.routes_KSJ.any()

@@ -8,7 +8,6 @@ Such a generator counts as collapsed, for which a command that trains it ends wi
 """
 
 import json
-import socket
 import tarfile
 from pathlib import Path
 
@@ -17,8 +16,8 @@ import pytest
 
 from p2pgan.library import study
 from p2pgan.record.rundir import RunDirectory, records_of
-from tests.daemon.forked import Forked
-from tests.docs.terminal import done, p2pgan, wait_until
+from tests.docs.terminal import done, p2pgan
+from tests.study.processes import run_stored, status
 
 
 @pytest.fixture(autouse=True)
@@ -34,26 +33,6 @@ def samples(folder):
     return np.load(out).astype(float)
 
 
-def status(folder):
-    return json.loads(done(f"study status {folder} --json"))
-
-
-def run_sites(founder, other):
-    """Runs both sites to the end, with their images and the founder's port in new places."""
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        address = f"127.0.0.1:{probe.getsockname()[1]}"
-    done(f"study address {other} a {address}")
-    run = "-m", "p2pgan", "study", "run"
-    with Forked(*run, founder, "--data", "images/a", "--address", address) as a:
-        wait_until(lambda: "listens at" in a.output, a)  # a site with a result waits only briefly
-        with Forked(*run, other, "--data", "images/b") as b:
-            for site in (a, b):
-                site.wait()
-                assert "p2pgan sample" in site.output, site.output
-    assert status(founder)["digest"] == status(other)["digest"] is not None
-    return [row["iterations"] for row in status(other)["members"]]
-
-
 def test_a_finished_study_samples_as_before_even_from_its_locked_folder():
     for folder in ("finished/b", "finished/renamed"):
         np.testing.assert_allclose(samples(folder), np.load("study.npy"), atol=1e-4)
@@ -61,14 +40,14 @@ def test_a_finished_study_samples_as_before_even_from_its_locked_folder():
 
 
 def test_a_begun_study_finishes():
-    assert run_sites("begun/a", "begun/b") == [8, 8]
+    assert run_stored("begun/a", "begun/b") == [8, 8]
     np.testing.assert_array_equal(samples("begun/a"), samples("begun/b"))
 
 
 def test_a_finished_study_is_extended():
     before = status("finished/b")["digest"]
     assert study.extend(Path("finished/renamed"), iterations=4) == 12
-    assert run_sites("finished/renamed", "finished/b") == [12, 12]
+    assert run_stored("finished/renamed", "finished/b") == [12, 12]
     assert status("finished/b")["digest"] != before
 
 

@@ -1,5 +1,6 @@
 """Two sites of a study as real processes."""
 
+import json
 import socket
 from pathlib import Path
 
@@ -8,7 +9,7 @@ import torch
 from p2pgan.gan.sites._parts import Parts
 from p2pgan.run.results.saved import Run
 from tests.daemon.forked import Forked
-from tests.docs.terminal import wait_until
+from tests.docs.terminal import done, wait_until
 
 
 def free_address():
@@ -25,3 +26,22 @@ def run_both(founder, other):
     one, other = (run.checkpoint(run.saved_nodes[0]).generator for run in saved)
     assert torch.equal(one, other)
     return Parts.of(one, saved[0].model.sites)
+
+
+def status(folder):
+    return json.loads(done(f"study status {folder} --json"))
+
+
+def run_stored(founder, other):
+    """Runs two stored sites to the end, with their images and the founder's port in new places."""
+    address = free_address()
+    done(f"study address {other} a {address}")
+    run = "-m", "p2pgan", "study", "run"
+    with Forked(*run, founder, "--data", "images/a", "--address", address) as a:
+        wait_until(lambda: "listens at" in a.output, a)  # a site with a result waits only briefly
+        with Forked(*run, other, "--data", "images/b") as b:
+            for site in (a, b):
+                site.wait()
+                assert "p2pgan sample" in site.output, site.output
+    assert status(founder)["digest"] == status(other)["digest"] is not None
+    return [row["iterations"] for row in status(other)["members"]]

@@ -13,6 +13,7 @@ import p2pgan
 from p2pgan.compression.codec import Codec
 from p2pgan.config.toml import config_from
 from p2pgan.gan.models import model
+from p2pgan.gan.sites._generator import PartsGenerator
 from p2pgan.gan.sites._parts import AGE_UNIT, Parts
 from p2pgan.library.audit import audit
 from p2pgan.node.saving import NodePlace
@@ -78,7 +79,7 @@ class Player:
         offer.slot.routes_KSJ[0, 0] = (self.makers - self.slot) % SLOTS
         offer.slot.sizes_KSJ.fill_(1)
         kinds = torch.arange(GROUPS) % 3 + 3 * (self.name == "b")
-        offer.slot.codes_KSC[0, 0] = 4 * torch.eye(64)[kinds].flatten()
+        offer.slot.codes_KSC[0, 0] = 4 * torch.eye(PartsGenerator.ROW)[kinds].flatten()
         offer.weights_P.copy_(self.part * turn.is_shared)
         offer.mark((self.held - self.slot) % SLOTS, turn)
         self.replica.contribute(contribution, 1, is_exact=True)

@@ -21,6 +21,10 @@ class PartsGenerator(nn.Module):
     CHOOSERS, NOISE, CODE, STYLE = 4, 64, 64, 128
     """The latent values that choose the group, those that vary the image, the size of a group's
     code, and the size of the hidden layer that all stages read."""
+    BACKGROUND, MARGIN_MAX = 4, 4
+    """The values that describe a group's flat background, which are its color and a margin, and
+    the widest margin in gray levels."""
+    ROW = CODE + BACKGROUND
 
     def __init__(self, channels: int, side: int, classes: int, slots: int) -> None:
         super().__init__()
@@ -40,8 +44,8 @@ class PartsGenerator(nn.Module):
         """How often each site has written its rows of the tables below, in the same units."""
         self.routes = nn.Buffer(torch.zeros(rows, slots, clusters))
         """How many slots after its site's slot the part of each group is, `(K, S, J)`."""
-        self.codes = nn.Buffer(torch.zeros(rows, slots, clusters * self.CODE))
-        """The input that tells a part which group to make."""
+        self.codes = nn.Buffer(torch.zeros(rows, slots, clusters * self.ROW))
+        """For each group, the input that tells a part to make it, and then its background."""
         self.sizes = nn.Buffer(torch.zeros(rows, slots, clusters))
         """How many images each group has, `(K, S, J)`."""
 
@@ -76,7 +80,8 @@ class PartsGenerator(nn.Module):
         """Generates images from Gaussian latents `(B, Z)`. With classes, the last K values of a
         latent are a one-hot class, or zeros for any class."""
         noise = latents[:, self.CHOOSERS : self.CHOOSERS + self.NOISE]
-        slots, codes = self.groups(latents)
+        slots, rows = self.groups(latents)
+        codes, backgrounds = rows[:, : self.CODE], rows[:, self.CODE :]
         channels = self.shapes["out0"][0] // 4
         images = noise.new_zeros(noise.shape[0], channels, self.side, self.side)
         for slot, part_P in enumerate(self.weights.view(self.slots, -1)):
@@ -87,12 +92,23 @@ class PartsGenerator(nn.Module):
             elif is_chosen.any():
                 made = self.decode(part, noise[is_chosen], codes[is_chosen])
                 images[is_chosen] = made.to(images.dtype)
-        return images
+        return self.flattened(images, backgrounds)
+
+    def flattened(self, images: Tensor, backgrounds: Tensor) -> Tensor:
+        """Gives the pixels within the margin of their image's background exactly its color.
+
+        Those within twice the margin move toward it, so that no gray levels are left out.
+        """
+        colors = backgrounds[:, : images.shape[1], None, None].clamp(-1, 1)
+        margins = backgrounds[:, -1:, None, None].clamp(1e-6, self.MARGIN_MAX / 127.5)
+        offsets = images - colors
+        pulls = (2 - offsets.abs().amax(1, keepdim=True) / margins).clamp(0, 1)
+        return images - pulls * offsets
 
     def groups(self, latents: Tensor) -> tuple[Tensor, Tensor]:
         """Picks a group for each latent, whose first values serve as the random numbers.
 
-        Returns the slot of each group's part, and the group's code.
+        Returns the slot of each group's part, and the group's row of `codes`.
         """
         # An angle is uniform, and stays the same when latents are scaled.
         turns = torch.atan2(latents[:, 0:2], latents[:, 2:4]) / (2 * math.pi) + 0.5
@@ -104,7 +120,7 @@ class PartsGenerator(nn.Module):
         picked = self.pick(sizes[labels], turns[:, 1])
         groups = labels * sizes.shape[1] + picked
         slots = (picked // clusters + self.routes.flatten()[groups].long()) % self.slots
-        return slots, self.codes.view(-1, self.CODE)[groups]
+        return slots, self.codes.view(-1, self.ROW)[groups]
 
     def pick(self, weights: Tensor, turns: Tensor) -> Tensor:
         """Samples an index in proportion to `weights` for each uniform number in `turns`."""

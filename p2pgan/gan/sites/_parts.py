@@ -5,7 +5,7 @@ copies, so of two copies the one that has trained for longer wins. Likewise, onl
 writes its rows of the tables of groups.
 
 Shape letters: V values of the generator, P values of a part, K classes, S slots, J clusters,
-C values of the codes of J clusters.
+C values of the codes and backgrounds of J clusters.
 """
 
 import math
@@ -46,7 +46,7 @@ class Parts(NamedTuple):
     def of(cls, vector_V: Tensor, shape: tuple[int, ...]) -> "Parts":
         """Splits the flat weights of a generator whose table of group sizes has this `shape`."""
         slots, groups = shape[1], math.prod(shape)
-        counts = [slots, slots, groups, groups * PartsGenerator.CODE, groups]
+        counts = [slots, slots, groups, groups * PartsGenerator.ROW, groups]
         weights, ages_S, editions_S, *tables = torch.split(
             vector_V, [len(vector_V) - sum(counts), *counts]
         )

@@ -13,6 +13,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan.gan.sites._backgrounds import backgrounds_of
 from p2pgan.gan.sites._generator import PartsGenerator
 from p2pgan.gan.sites._lanes import Lanes
 from p2pgan.gan.sites._parts import AGE_UNIT, Parts
@@ -33,6 +34,9 @@ _PAIRED_PASSES: Final = 80
 
 _MEAN_DECAY, _MEAN_EVERY = 0.9995, 4
 """The highest decay per iteration of the running mean, and the iterations between updates."""
+
+_LOOKED_AT: Final = 1024
+"""The most images of a class in which backgrounds are sought."""
 
 _SAME_SKETCH: Final = 0.01
 """The distance below which two codes are taken for those of the same group."""
@@ -86,6 +90,7 @@ class Site:
         self.steps = 0
         """The optimizers' steps, which are fewer than `iterations` if the part was taken over."""
         self.whitening: list[tuple[Tensor, Tensor]] = []
+        self.backgrounds = self.codes.new_zeros(len(self.codes), generator.BACKGROUND)
         self._is_used_G = groups.sizes_KJ.flatten() > 0
         self._members: list[np.ndarray] = []
 
@@ -126,7 +131,7 @@ class Site:
         sizes_G = parts.sizes_KSJ[:, slot].flatten().to(self.codes)
         if not (sizes_G > 0).any():
             return math.inf
-        others = parts.codes_KSC[:, slot].reshape(self.codes.shape).to(self.codes)[sizes_G > 0]
+        others = parts.codes_KSC[:, slot].reshape(len(self.codes), -1).to(self.codes)[sizes_G > 0]
         offsets = self.codes[self._is_used_G, None, :SKETCH] - others[:, :SKETCH]
         gap = float(offsets.norm(dim=2).amin(1).mean())
         miscount = float((sizes_G * _SIZE_UNIT - self.groups.sizes_KJ.flatten()).abs().sum())
@@ -168,13 +173,14 @@ class Site:
         self.makers_G[(plan_G == self.held) | is_stray_G] = self.held
 
     def publish(self, parts: Parts) -> None:
-        """Writes the held part's running mean, and the site's routes and codes, into `parts`."""
+        """Writes the held part's running mean, and the site's routes and groups, into `parts`."""
         parts.weights_SP[self.held] = self.mean_P
         parts.ages_S[self.held] = self.iterations / AGE_UNIT
         parts.editions_S[self.slot] += 1 / AGE_UNIT
         routes_G = (self.makers_G - self.slot) % len(parts.ages_S)
         parts.routes_KSJ[:, self.slot] = routes_G.view(self.groups.sizes_KJ.shape)
-        parts.codes_KSC[:, self.slot] = self.codes.view(len(parts.codes_KSC), -1)
+        rows = torch.cat([self.codes, self.backgrounds], 1)
+        parts.codes_KSC[:, self.slot] = rows.view(len(parts.codes_KSC), -1)
 
     def images_of_part(self, images: np.ndarray, labels: np.ndarray) -> np.ndarray | None:
         """Returns the indices of the images that the held part learns, or `None` for all."""
@@ -188,13 +194,28 @@ class Site:
     def members(self, images: np.ndarray, labels: np.ndarray) -> list[np.ndarray]:
         """Returns the indices of the site's images in each of its groups."""
         if not self._members:
-            found = []
-            for some in np.split(self.shard, range(_AT_ONCE, len(self.shard), _AT_ONCE)):
-                real = torch.from_numpy(to_float(images[some])).to(self.codes)
-                found.append(self.groups_of(real, torch.from_numpy(labels[some]).to(self.makers_G)))
-            groups = torch.cat(found).cpu().numpy()
-            self._members = [self.shard[groups == group] for group in range(len(self.codes))]
+            self._members = self._divided(self.shard, images, labels)
         return self._members
+
+    def find_backgrounds(self, images: np.ndarray, labels: np.ndarray) -> None:
+        """Sets the groups' backgrounds, from some of the site's images of each class."""
+        of_classes = (
+            self.shard[labels[self.shard] == one] for one in np.unique(labels[self.shard])
+        )
+        places = np.concatenate([own[:: -(-len(own) // _LOOKED_AT)] for own in of_classes])
+        found = backgrounds_of(images, self._divided(places, images, labels))
+        self.backgrounds = found.to(self.codes)
+
+    def _divided(
+        self, places: np.ndarray, images: np.ndarray, labels: np.ndarray
+    ) -> list[np.ndarray]:
+        """Returns those of the indices `places` whose images are in each group."""
+        found = []
+        for some in np.split(places, range(_AT_ONCE, len(places), _AT_ONCE)):
+            real = torch.from_numpy(to_float(images[some])).to(self.codes)
+            found.append(self.groups_of(real, torch.from_numpy(labels[some]).to(self.makers_G)))
+        groups = torch.cat(found).cpu().numpy()
+        return [places[groups == group] for group in range(len(self.codes))]
 
     def groups_of(self, real: Tensor, labels_B: Tensor) -> Tensor:
         """Returns the group of each image."""

@@ -137,6 +137,7 @@ class PartsTask:
         carried = Carried.of([tensor[0] for tensor in block.critics.player.tensors])
         if not site.whitening:  # the first round since the process has started
             site.begin(parts, self.given)
+            site.find_backgrounds(self.images, self.labels)
         if rotation is not None:
             site.take(rotation.unpack(carried, site.handed(), parts))
         with (

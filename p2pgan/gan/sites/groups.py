@@ -42,7 +42,8 @@ def _thumbnails(images_MCHW: Tensor) -> Tensor:
 class Groups:
     """The k-means clusters of one data owner's (site's) images, computed separately per class.
 
-    Other sites learn only the clusters' sizes and, in a `parts-` model, their sketches.
+    Other sites learn only the clusters' sizes and, in a `parts-` model, their sketches and
+    background colors.
     """
 
     centres_KJD: Tensor

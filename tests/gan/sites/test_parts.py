@@ -13,7 +13,7 @@ SHAPE, VALUES = (2, 5, 3), 7
 
 def vector_of(ages, editions=None):
     """Each part's weights tell its slot and its age, and each site's rows their edition."""
-    vector = torch.zeros(5 * (VALUES + 2) + 30 * (PartsGenerator.CODE + 2))
+    vector = torch.zeros(5 * (VALUES + 2) + 30 * (PartsGenerator.ROW + 2))
     parts = Parts.of(vector, SHAPE)
     for slot, (age, edition) in enumerate(zip(ages, editions or ages, strict=True)):
         parts.weights_SP[slot] = 1000.0 * slot + age

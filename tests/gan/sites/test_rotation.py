@@ -62,7 +62,7 @@ def play(holders, parts, swaps, copies=()):
 
 
 def new_parts():
-    tables = SLOTS * GROUPS * (PartsGenerator.CODE + 2)
+    tables = SLOTS * GROUPS * (PartsGenerator.ROW + 2)
     parts = Parts.of(torch.zeros(4 * SLOTS + tables), (1, SLOTS, GROUPS))
     parts.weights_SP.copy_(torch.arange(SLOTS)[:, None])
     return parts
@@ -223,6 +223,7 @@ def test_a_rotation_with_a_spare_part_is_refused(alike):
 
 def test_a_comparison_of_both_algorithms_runs(alike, tmp_path):
     options = f"--dataset sites:{alike} --nodes 2 -i 2 --set size=8 --set score.scorer=random"
+    options += " --set score.samples=32 --set score.final_samples=0"
     printed = done(f"compare --algorithms gossip-sites,gossip-swap {options} --out {tmp_path}/both")
     assert "gossip-swap" in printed
 

@@ -3,8 +3,10 @@
 import runpy
 from contextlib import nullcontext
 
+import numpy as np
 import pytest
 import torch
+from PIL import Image
 
 import p2pgan
 from p2pgan.config.run import RunConfig
@@ -181,11 +183,26 @@ def test_a_resumed_run_equals_an_uninterrupted_one(sites, tmp_path, monkeypatch)
         assert all(map(torch.equal, one, other))
 
 
+def test_every_node_makes_each_sites_background_exactly(tmp_path):
+    rng = np.random.default_rng(0)
+    for site, gray in (("a", 60), ("b", 180)):
+        (tmp_path / site).mkdir()
+        for number in range(24):
+            pixels = np.pad(rng.integers(0, 256, (4, 4), np.uint8), 7, constant_values=gray)
+            Image.fromarray(pixels).save(tmp_path / site / f"{number}.png")
+    run = simulate(f"sites:{tmp_path}", iterations=60, exchange_every=30)
+    for node in ("0", "1"):
+        grays = (run.sample(40, node=node) * 127.5 + 127.5).round().flatten(1)
+        counts = grays.long().flatten().bincount()
+        for gray in (60, 180):
+            assert counts[gray] > 5 * max(counts[gray - 1], counts[gray + 1])
+
+
 def test_the_forecast_counts_the_larger_batches_of_a_long_run(sites):
     plan = plan_of(sites)
     ends = [_site.paired_iterations(len(shard), 3) for shard in plan.shards.values()]
     assert ends == [1536, _site.WARM_UP + 587]  # 80 passes over 22 images
-    forecast, cheap = Forecast(plan, 0.1), sum(ends) // 2
+    forecast, cheap = Forecast(plan, 0.1), sum(ends) / 2
     for iterations, done, seconds in [
         (500, 0, 50),
         (cheap + 1000, 0, cheap / 10 + 150),
