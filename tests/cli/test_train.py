@@ -1,6 +1,7 @@
 """`p2pgan train`, and `--data` for the commands that start all nodes."""
 
 import json
+import re
 from pathlib import Path
 
 import pytest
@@ -45,6 +46,10 @@ def test_unlike_sites_give_one_generator_and_a_sheet():
     opened = p2pgan.open("run")
     assert (opened.classes, opened.summary["scorer"]) == (("dark", "light"), "dinov2")
     assert [site["name"] for site in opened.summary["sites"]] == ["north", "south"]
+    assert "\nsouth " in run("logs", "summary", "run").stdout
+    assert re.search(
+        r"node (0 at `north`|1 at `south`)", run("sample", "run", "--out", "s.npy").output
+    )
     for picture in ("preview.png", "real-and-generated.png"):
         Image.open(Path("run", picture)).close()
 
@@ -91,6 +96,8 @@ def test_the_clock_decides_the_iterations_and_a_run_can_get_more_time(monkeypatc
     longer = p2pgan.train(resume="run", minutes=1, progress=False)
     assert longer.summary["iterations"] - before in (5, 6, 7)
     assert not longer.interrupted
+    shortest = p2pgan.train(resume="run", minutes=1e-6, progress=False)
+    assert shortest.summary["iterations"] - longer.summary["iterations"] <= 2
 
 
 @pytest.mark.usefixtures("offline")

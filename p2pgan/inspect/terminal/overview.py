@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
-from p2pgan.config.run import _dataset_text, partition_of
+from p2pgan.config.run import _dataset_text, _names_by_node, partition_of
 from p2pgan.config.scorers import OF_SINGLE, _main_metric, _shown_metrics, networks_of, titles_of
 from p2pgan.inspect._study import sites_text
 from p2pgan.inspect.summary import NodeSummary, RunSummary
@@ -158,10 +158,16 @@ def _spread(summary: RunSummary, name: str) -> str:
     if not spread["std"]:
         return f"{figure_text(spread['mean'])} of each node"
     (least, one), (most, other) = _ends(summary.counted, column)
+    one, other = (_site_names(summary).get(node, node) for node in (one, other))
     return (
         f"{figure_text(spread['mean'])} ± {figure_text(spread['std'])}, "
         f"{figure_text(least)} (`{printable(one)}`) to {figure_text(most)} (`{printable(other)}`)"
     )
+
+
+def _site_names(summary: RunSummary) -> dict[str, str]:
+    """Returns the name of each node's site, if the sites have names."""
+    return _names_by_node(summary.settings.get("dataset"), [one.node for one in summary.nodes])
 
 
 def _ends(
@@ -258,9 +264,10 @@ def _nodes(summary: RunSummary, *, every_node: bool) -> str:
     ]
     if len(nodes) > NODES_MAX and not every_node:
         return _spreads(nodes, columns)
+    sites = _site_names(summary)
     rows = [
         [
-            node.node,
+            sites.get(node.node, node.node),
             *(_cell(column.of(node)) for column in columns),
             node.ending if node.stopped else "-",
         ]

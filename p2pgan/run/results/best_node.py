@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
+from p2pgan.config.run import _names_by_node
 from p2pgan.config.scorers import samples_of, titles_of
 from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.mixing.algorithms import algorithm
@@ -37,9 +38,13 @@ class ChosenNode:
     """The FID against the test images of all nodes, if they share statistics."""
     best_at: int | None = None
     """The iterations of the node's best checkpoint, if that checkpoint is used."""
+    _site: str | None = None
+    """The name of the node's site."""
 
     def __str__(self) -> str:
         who = f"node {printable(self.node)}"
+        if self._site is not None:
+            who += f" at `{printable(self._site)}`"
         if self.among > 1:
             who += f", the best of {self.among}"
         if self.best_at is not None:
@@ -94,9 +99,11 @@ def taken(run: Run, node: str | None) -> ChosenNode:
         run.say(
             printable(f"warning: the generator of node {best} has collapsed: its images repeat")
         )
+    site = _names_by_node(run.config.dataset, run.overlay.nodes).get(best)
     if (score := known.get(best)) is None:
-        return ChosenNode(best, among, None, None, 0, scorer, best_at=at)
-    return ChosenNode(best, among, score.fid, score.ms, score.samples, scorer, score.fid_all, at)
+        return ChosenNode(best, among, None, None, 0, scorer, best_at=at, _site=site)
+    fid, fid_all = score.fid, score.fid_all
+    return ChosenNode(best, among, fid, score.ms, score.samples, scorer, fid_all, at, site)
 
 
 def _collapsed(run: Run) -> set[str]:
