@@ -372,6 +372,8 @@ class Lineage:
         played_H = np.array([end.round for end in ends])
         latest_N = met_HN.max(0, initial=0)
         missed_N = ((met_HN == 0) & (played_H[:, None] > latest_N)).any(0)
+        if len(ends) > 1:  # however early the others have ended
+            missed_N |= np.count_nonzero(met_HN, axis=0) <= 1
         return {
             node: None if missed_N[place] else int(latest_N[place]) - self._window.start + 1
             for node in self.nodes

@@ -86,6 +86,10 @@ def test_what_is_told_of_a_run(logged: Logged) -> None:
     assert mixing.notes == []
 
 
+def test_a_node_that_never_exchanged_has_reached_nobody_even_in_a_single_round(logged) -> None:
+    assert only(mixing_of(logged(pairs(1)))).reach["c"] is None
+
+
 def test_it_is_json(logged: Logged) -> None:
     look = record("", Consensus(round=2, g=1.0, d=2.0))
     plain = json.loads(json.dumps(only(mixing_of(logged([*pairs(2), look]))).to_dict()))
