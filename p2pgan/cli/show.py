@@ -238,7 +238,7 @@ def _scorer_lines(summary: Mapping[str, Any]) -> list[str]:
         return []
     notes = {
         RANDOM: ", an untrained network: FID shows large differences only; "
-        f"`--set score.scorer={DINO}` sees more",
+        f"a new run with `--set score.scorer={DINO}` sees more",
         DINO: ", a pretrained network that the discriminators do not use",
         RESNET: ", a network trained on photographs",
     }

@@ -98,7 +98,7 @@ class Forecast(NamedTuple):
                 "anew from a copy of one; after a rotation, only a rotation of the same sites in "
                 "the same order goes on"
             )
-        if config.train.conditional and is_site_model(config.model):
+        if config.train.conditional and is_site_model(config.model) and not _done:
             lines.append(
                 f"classes: {len(experiment.class_names)} (exports will include their names); "
                 "`--set train.conditional=false` trains without them"

@@ -118,7 +118,7 @@ def train_sites(
             at="privacy",
             hint="give one, such as `-i 3000`, or set only `privacy.epsilon` for a better model",
         )
-    forecast, iterations = survey_run(config, say), None
+    forecast, iterations, rounds = survey_run(config, say), None, 0
     done = config.iterations if resume else 0
     if minutes:
         every = forecast.experiment.exchange_every
@@ -138,7 +138,7 @@ def train_sites(
     if minutes or not resume:
         for line in forecast.lines(iterations, _done=done):
             say(line)
-    watch = _Watch(start_s, minutes, say)
+    watch = _Watch(start_s, minutes, rounds, say)
     finished = run_lockstep(config, place, tracking, is_shown, watch=watch.after_round)
     sheets.draw_comparison(forecast.experiment, finished.directory)
     if _has_parts(config.model):
@@ -170,8 +170,9 @@ def _longer(given: Mapping[str, Any], run: Path, minutes: float | None) -> Mappi
 class _Watch:
     """A callback after each round that keeps training within its time limit and saves previews."""
 
-    def __init__(self, start_s: float, minutes: float | None, say: Say) -> None:
+    def __init__(self, start_s: float, minutes: float | None, rounds: int, say: Say) -> None:
         self._start_s, self._minutes, self._say = start_s, minutes, say
+        self._expected_rounds = rounds
         self._busy_s: list[float] = []
         self._previewed_s = -math.inf
         self._score_s = self._scores_s = 0.0
@@ -197,7 +198,7 @@ class _Watch:
         self._busy_s = [*self._busy_s[-_PACE_ROUNDS:], simulation.busy_s]
         if len(self._busy_s) == 1:
             self._scores_s = simulation.costs.score_s
-            return max(2, simulation.experiment.rounds - simulation.round)
+            return self._expected_rounds - 1
         self._score_s = simulation.costs.score_s - self._scores_s or self._score_s
         self._scores_s = simulation.costs.score_s
         round_s = (self._busy_s[-1] - self._busy_s[0]) / (len(self._busy_s) - 1)
