@@ -104,7 +104,7 @@ def test_wrong_tickets_and_a_removed_site_are_refused_on_both_sides(found):
             assert "this site was removed" in b.output
         wait_until(lambda: "`b` was removed" in a.output, a)
     assert (status("b")["state"], status("a")["list_number"]) == ("removed", 3)
-    assert "removed from the study" in done("logs tail b").output
+    assert "removed from the study" in done("logs tail b")
 
 
 def test_a_killed_site_continues_and_one_that_comes_after_the_end_gets_the_result(found):

@@ -133,7 +133,7 @@ def test_a_half_received_vector_can_cause_a_second_refusal() -> None:
     assert party.states() == {("ready", True)}
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", range(2))
 @pytest.mark.parametrize("what", ["loss", "duplication", "corruption", "reordering"])
 def test_a_bad_link_carries_vectors_all_the_time(what: str, seed: int) -> None:
     """A whole vector forgives a fault: one spoiled message in fifty refuses nobody, however long

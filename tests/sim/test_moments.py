@@ -153,9 +153,15 @@ def swap(nodes: list[ByHand], net: Net, sources: Sequence[int], moments: str) ->
             node.adam[net].state.clear()
 
 
-@pytest.mark.parametrize("algorithm", ["gossip", "gossip-ind", "gossip-swap", "fl-gan"])
-@pytest.mark.parametrize("moments", ["stay", "reset", "travel"])
-@pytest.mark.parametrize("engine", ["blocks", "pool", "ranks"])
+ENGINE_CASES = [
+    (algorithm, moments, ("blocks", "pool", "ranks")[(row + column) % 3])
+    for row, algorithm in enumerate(["gossip", "gossip-ind", "gossip-swap", "fl-gan"])
+    for column, moments in enumerate(["stay", "reset", "travel"])
+]
+"""A Latin square, in which every two values of different parameters occur together."""
+
+
+@pytest.mark.parametrize(("algorithm", "moments", "engine"), ENGINE_CASES)
 def test_the_engine_is_one_node_after_the_other(
     simulated: Simulate,
     room: RoomOf,
