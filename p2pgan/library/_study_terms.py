@@ -116,7 +116,8 @@ def _sent(plan: Experiment, site: SiteFile, *, rotates: bool) -> Iterator[str]:
             yield "in a rotation, its discriminator and the other parts that it has trained"
         if plan.config.start_from:
             yield "what that part has learned before `--from`, perhaps from other sites' images"
-        yield "a coarse sketch of each group of similar images, and the color of its background"
+        yield "a coarse sketch of the mean image of each group of similar images"
+        yield "the color of each group's background, and how flat it is"
     elif len(plan.algorithm.mixed) == 1:
         yield "changes to the generator"
     else:

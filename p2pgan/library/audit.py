@@ -347,11 +347,12 @@ def _what_left(run: Run, node: str, names: Mapping[str, str]) -> list[dict[str, 
 
 def _with_parcels(what: str) -> str:
     """Adds what the networks of a `parts-` model carry to a description of a message."""
-    if _IN_WORDS["D"] in what:
-        return f"{what}, with the part in training and sketches of the groups' mean images"
-    if _IN_WORDS["G"] in what:
-        return f"{what}, with sketches of the groups' mean images and their background colors"
-    return what
+    has_generator, has_discriminator = _IN_WORDS["G"] in what, _IN_WORDS["D"] in what
+    if not (has_generator or has_discriminator):
+        return what
+    part = "the part in training and " if has_discriminator else ""
+    backgrounds = " and of their backgrounds" if has_generator else ""
+    return f"{what}, with {part}sketches of the groups' mean images{backgrounds}"
 
 
 def _groups(run: Run) -> tuple[tuple[str, ...], ...]:

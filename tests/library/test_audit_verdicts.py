@@ -344,4 +344,5 @@ def test_the_list_of_what_has_left_counts_each_byte_of_this_site_once(run, monke
     assert sum(row[-1] for row in left(COORDINATOR)) == 157 + 1500
     run.model.name = "parts-8-gray-x3"
     assert ["sketches" in row[2] for row in left("0")] == [True, False, True]
+    assert all(("backgrounds" in row[2]) == ("generator" in row[2]) for row in left("0"))
     assert ["part in training" in row[2] for row in left("0")] == [True, False, False]

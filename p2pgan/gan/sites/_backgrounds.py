@@ -20,8 +20,8 @@ _SHARE_MIN: Final = 0.1
 """The share of a group's pixels that must have exactly the color of its background."""
 
 _PURITY: Final = 0.5
-"""The share of the real pixels within the margin that must have exactly that color. A noisy
-background or faint tissue thus gets a narrower margin, or none."""
+"""The share of the real pixels within the margin that must have exactly that color. Noise or
+faint tissue that outnumbers the background thus narrows the margin, perhaps to nothing."""
 
 _IMAGES_MAX, _SIDE_MAX = 32, 64
 """The images of a group, and the pixels along each of their sides, that are looked at."""

@@ -43,7 +43,7 @@ class Groups:
     """The k-means clusters of one data owner's (site's) images, computed separately per class.
 
     Other sites learn only the clusters' sizes and, in a `parts-` model, their sketches and
-    background colors.
+    flat backgrounds.
     """
 
     centres_KJD: Tensor
