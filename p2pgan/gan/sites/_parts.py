@@ -83,7 +83,10 @@ class Parts(NamedTuple):
             own[:, is_newer_S] = others[:, is_newer_S]
 
     def reorder(self, order: list[int]) -> None:
-        """Moves what is in the slot `order[n]` to the slot `n`, without changing any image."""
+        """Moves what is in the slot `order[n]` to the slot `n`.
+
+        Each group keeps its images and its share, but a latent may pick another group.
+        """
         places_S = torch.tensor(order).argsort()
         self.routes_KSJ.copy_((places_S[self.makers()] - places_S[:, None]) % len(order))
         for slot, one in enumerate([self.one(slot) for slot in order]):
