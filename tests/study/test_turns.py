@@ -30,10 +30,12 @@ from tests.study.processes import free_address, run_both
 from tests.study.world import copy_of, founded, member, signer
 
 SLOTS, GROUPS, POOL = 6, 6, "acd"
+TABLES = (PartsGenerator.ROW + 2) * GROUPS
+"""The values of a site's routes, codes and sizes."""
 TINY = SimpleNamespace(
     name=model(f"parts-8-gray-x{SLOTS}").name,
     sites=(1, SLOTS, GROUPS),
-    generator=SimpleNamespace(parameters=SLOTS * SLOTS, size=SLOTS * (SLOTS + 2 + 66 * GROUPS)),
+    generator=SimpleNamespace(parameters=SLOTS * SLOTS, size=SLOTS * (SLOTS + 2 + TABLES)),
     discriminator=SimpleNamespace(parameters=2 * SLOTS + 1),
 )
 """A model whose part counts how often the site in each slot has trained it."""
