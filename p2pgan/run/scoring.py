@@ -156,13 +156,15 @@ class Scoring:
         """
         return _choose(self.whole.images, count, stream(self._seed, EVERYONE, "sample"))
 
-    def part_of_all(self, vector_P: Tensor, node: str, count: int) -> Tensor:
+    def part_of_all(
+        self, vector_P: Tensor, node: str, count: int, *, _label: int | None = None
+    ) -> Tensor:
         """Generates `count` images from the flat generator weights `vector_P`.
 
         The latents are seeded by `node`, so images from several nodes can be pooled into one
         sample.
         """
-        return self._generated(vector_P, count, stream(self._seed, node, "together"), node)
+        return self._generated(vector_P, count, stream(self._seed, node, "together"), node, _label)
 
     @cached_property
     def reference(self) -> Reference:
@@ -351,11 +353,17 @@ class Scoring:
         return [node for node in self.plan.generators if node not in self.plan.attackers]
 
     def _generated(
-        self, vector_P: Tensor, count: int, rng: np.random.Generator, node: str = EVERYONE
+        self,
+        vector_P: Tensor,
+        count: int,
+        rng: np.random.Generator,
+        node: str = EVERYONE,
+        label: int | None = None,
     ) -> Tensor:
         config, model = self.plan.config, with_local(self.plan.model, self.plan.local_state(node))
         with products_in(config.engine.precision):
-            return images(model, vector_P, count, rng, conditional=config.train.conditional)
+            conditional = config.train.conditional
+            return images(model, vector_P, count, rng, conditional=conditional, label=label)
 
 
 def sample_noise(seed: int) -> np.random.Generator:

@@ -1,12 +1,13 @@
 """The pictures of `p2pgan train`: samples during the run, and real beside generated images."""
 
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import torch
 from torch import Tensor
 
 from p2pgan.gan.checkpoint import load
+from p2pgan.gan.sampler import unknown_classes
 from p2pgan.inspect.pictures import image_rows
 from p2pgan.pixels import to_float
 from p2pgan.record.rundir import RunDirectory
@@ -20,25 +21,65 @@ _PREVIEW: Final = "preview.png"
 COMPARISON: Final = "real-and-generated.png"
 """It is kept outside `pictures/`, which is meant for sharing, because it shows real images."""
 
-_COLUMNS, _SITES_MAX = 10, 6
+_COLUMNS, _SITES_MAX, _ROWS_MAX = 10, 6, 12
+
+
+class _Kind(NamedTuple):
+    """What a row of a preview shows: the images of a generator, of one class if `label` is set."""
+
+    weights_P: Tensor
+    site: str
+    label: int | None = None
 
 
 def draw_preview(plan: Experiment, directory: RunDirectory, generator_P: Tensor) -> Path:
     """Writes generated images to the run's `preview.png`, and returns its path.
 
-    If the generator tells sites apart, each has a labeled row.
+    Each row is labeled with its site and its class, as far as the generator tells them apart.
     """
-    names, rows = site_names(plan.config, plan.nodes), {}
+    kinds = _kinds(plan, generator_P)
+    rows = {
+        name: plan.scoring.part_of_all(kind.weights_P, kind.site, _COLUMNS, _label=kind.label)
+        for name, kind in kinds.items()
+    }
+    if not rows:
+        images_KCHW = plan.scoring.part_of_all(generator_P, EVERYONE, 4 * _COLUMNS)
+        rows = {str(n): row for n, row in enumerate(torch.split(images_KCHW, _COLUMNS), 1)}
+    image_rows({name: row.numpy() for name, row in rows.items()}, directory.path / _PREVIEW)
+    return directory.path / _PREVIEW
+
+
+def _kinds(plan: Experiment, generator_P: Tensor) -> dict[str, _Kind]:
+    """Returns the rows of a preview by their labels.
+
+    Each class of each site has a row. If those are too many, each class has one for all sites.
+    """
+    names, sites = site_names(plan.config, plan.nodes), {}
     if (table := plan.size_table) is not None and len(plan.nodes) > 1:
         for site in spread_out(plan.nodes, _SITES_MAX):
             if table.view(generator_P)[:, table.slot(site)].any():  # its weights have arrived
-                own_P = plan.for_site(generator_P, site)
-                rows[names[site]] = plan.scoring.part_of_all(own_P, site, _COLUMNS).numpy()
-    if not rows:
-        images_KCHW = plan.scoring.part_of_all(generator_P, EVERYONE, 4 * _COLUMNS)
-        rows = {str(n): row.numpy() for n, row in enumerate(torch.split(images_KCHW, _COLUMNS), 1)}
-    image_rows(rows, directory.path / _PREVIEW)
-    return directory.path / _PREVIEW
+                sites[names[site]] = _Kind(plan.for_site(generator_P, site), site)
+    if not plan.config.train.conditional or plan.model.step == "own":
+        return sites
+    of_sites = {
+        f"{site}: {name}": kind
+        for site, whole in sites.items()
+        for name, kind in _by_class(plan, whole).items()
+    }
+    if 0 < len(of_sites) <= _ROWS_MAX:
+        return of_sites
+    classes = _by_class(plan, _Kind(generator_P, EVERYONE))
+    return {name: classes[name] for name in spread_out([*classes], _ROWS_MAX)}
+
+
+def _by_class(plan: Experiment, whole: _Kind) -> dict[str, _Kind]:
+    """Divides a row into one for each class that its generator has learned."""
+    unknown = unknown_classes(plan.model, whole.weights_P)
+    return {
+        name: whole._replace(label=label)
+        for label, name in enumerate(plan.class_names)
+        if label not in unknown
+    }
 
 
 def draw_comparison(plan: Experiment, directory: RunDirectory) -> None:

@@ -16,6 +16,7 @@ from p2pgan.gan.sites._parts import AGE_UNIT, Parts
 from p2pgan.gan.sites._rotation import Handed, Rotation
 from p2pgan.gan.sites._sketches import SKETCH
 from p2pgan.library.audit import audit
+from p2pgan.run.prepare import prepare_all
 from p2pgan.run.results import sheets
 from p2pgan.run.results.saved import Run
 from tests.docs.terminal import done
@@ -180,7 +181,22 @@ def test_the_preview_shows_every_site_before_any_generator_has_traveled(alike, m
     shown = []
     monkeypatch.setattr(sheets, "image_rows", lambda rows, path: shown.append([*rows]))
     p2pgan.train(alike / "a", alike / "b", iterations=8, exchange_every=4, **SMALL)
-    assert shown[:2] == [["a", "b"]] * 2
+    assert shown[:2] == [["a: dark", "a: light", "b: dark", "b: light"]] * 2
+
+
+@pytest.mark.parametrize(
+    ("most", "names"),
+    [(4, ["a: dark", "a: light", "b: dark", "b: light"]), (3, ["dark", "light"]), (1, ["dark"])],
+)
+def test_each_row_of_the_preview_shows_the_class_that_it_names(rotated, monkeypatch, most, names):
+    shown, saved = {}, Run.open(rotated.path)
+    monkeypatch.setattr(sheets, "image_rows", lambda rows, path: shown.update(rows))
+    monkeypatch.setattr(sheets, "_ROWS_MAX", most)
+    plan = prepare_all(saved.config, rotated.path)
+    sheets.draw_preview(plan, saved.directory, saved.checkpoint("0").generator)
+    assert [*shown] == names
+    for name, row in shown.items():
+        assert ((row.mean((1, 2, 3)) > 0) == name.endswith("light")).all()
 
 
 @pytest.mark.filterwarnings("ignore:the training was too short")
