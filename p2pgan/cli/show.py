@@ -115,9 +115,10 @@ def _settings_lines(summary: Mapping[str, Any]) -> list[str]:
         f"{nodes}, overlay {summary['overlay']}, seed {summary['seed']}"
     )
     least = summary.get("least_iterations", summary["iterations"])
+    if summary["rounds"] != 1:
+        rounds += f" of {summary['exchange_every']}"
     length = (
-        f"{count_text(summary['iterations'], 'iteration')} in {rounds} of "
-        f"{summary['exchange_every']}"
+        f"{count_text(summary['iterations'], 'iteration')} in {rounds}"
         f"{f'; the slowest has made {least:,}' if least < summary['iterations'] else ''}"
         f"{', interrupted' if summary['interrupted'] else ''}"
     )
@@ -189,8 +190,11 @@ def _together_lines(together: Mapping[str, Any] | None, scorer: str) -> list[str
 
 
 def _best_lines(summary: Mapping[str, Any]) -> list[str]:
-    """Returns a line with the score and path of the run's best networks, if there are any."""
-    if not (best := summary.get("best")):
+    """Returns a line with the score and path of the run's best networks, if there are any.
+
+    Scores are not private, so a private run does not recommend the networks that they choose.
+    """
+    if not (best := summary.get("best")) or summary["privacy"] is not None:
         return []
     iterations = count_text(best["iterations"], "iteration")
     main = _shown_metrics(summary["scorer"], summary.get("metrics"))["fid"]

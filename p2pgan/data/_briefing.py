@@ -1,7 +1,7 @@
 """Words the reading plan of a data set: what is chosen, why, and which setting changes it."""
 
 from collections import Counter, defaultdict
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Final
 
 import numpy as np
@@ -13,6 +13,7 @@ from p2pgan.data.own import OwnImages
 from p2pgan.text.wording import names_text
 
 HEADING: Final = "the images are read by this plan (the settings in parentheses change it):"
+_INDENT: Final = "  "
 
 
 def plan_lines(
@@ -35,7 +36,23 @@ def plan_lines(
         f"test images: {_by_site(sites, 'tests')} (`site.split`, `site.test_share`)",
         f"skipped: {counts or 'nothing'} ({_skipping_settings(skipped)})",
     ]
-    return [HEADING, *(f"  {line}" for line in lines), *misfits(reading, shape), *warnings]
+    return [HEADING, *(_INDENT + line for line in lines), *misfits(reading, shape), *warnings]
+
+
+def without_plan(say: Callable[[str], None]) -> Callable[[str], None]:
+    """Returns `say` for the images of a stored run, whose plan no setting can change any more.
+
+    It drops the plan's heading and its indented lines, and passes on counts and warnings.
+    """
+    is_in_plan = False
+
+    def said(line: str) -> None:
+        nonlocal is_in_plan
+        is_in_plan = line == HEADING or (is_in_plan and line.startswith(_INDENT))
+        if not is_in_plan:
+            say(line)
+
+    return said
 
 
 def _skipping_settings(skipped: Counter[str]) -> str:

@@ -111,10 +111,19 @@ class Forecast(NamedTuple):
             sent = sent * iterations // config.iterations
             rate = f"{8e-6 * sent / total_s:,.1f} Mbit/s"
             expected += f"; each node sends about {bytes_text(sent)} ({rate})"
-            if _has_parts(config.model) and config.final == "average":
-                whole = bytes_text(experiment.codecs["G"].bytes)
-                expected += f", and at the end all parts ({whole}) until every node has them"
+            if config.final == "average":
+                expected += _final_traffic(experiment)
         return [*lines, expected, *notice(experiment)]
+
+
+def _final_traffic(experiment: Experiment) -> str:
+    """Returns the words on what a node sends in the averaging after training."""
+    if _has_parts(experiment.config.model):
+        whole = bytes_text(experiment.codecs["G"].bytes)
+        return f", and at the end all parts ({whole}) until every node has them"
+    groups = experiment.algorithm.last_step_groups
+    whole = bytes_text(sum(experiment.codecs[net].bytes for nets in groups for net in nets))
+    return f", and at the end {whole} in each of the rounds that make all nodes agree"
 
 
 def survey_run(config: RunConfig, say: Say) -> Forecast:

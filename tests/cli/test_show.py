@@ -63,6 +63,13 @@ def test_a_node_that_has_made_fewer_iterations_is_not_hidden(
     )
 
 
+def test_a_private_run_recommends_no_networks_by_their_score(summary, tmp_path, capsys):
+    summary["best"] = {"fid": 1.0, "iterations": 20, "path": "nodes/0/best.safetensors"}
+    assert "best.safetensors" in printed(summary, tmp_path, capsys)
+    summary["privacy"] = {"noise": 1.0, "clip": 1.0, "epsilon": 8.0, "delta": 1e-5}
+    assert "best.safetensors" not in printed(summary, tmp_path, capsys)
+
+
 def test_all_of_it(
     summary: dict[str, Any], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -58,7 +58,7 @@ def test_it_prints_scores_costs_and_places(app: typer.Typer, tmp_path: Path) -> 
     assert result.exit_code == 0
     lines = result.stdout.splitlines()
     assert lines[0] == "gossip on digits (iid), 2 nodes, overlay complete-2, seed 0"
-    assert lines[1] == "20 iterations in 1 round of 20"
+    assert lines[1] == "20 iterations in 1 round"
     assert lines[3].split() == ["mean", "std", "min", "max", "real", "data"]
     assert lines[4].startswith("FID (lower is better)")
     assert lines[-1] == "here/summary.json"

@@ -10,10 +10,12 @@ from typer.testing import CliRunner
 
 import p2pgan
 from p2pgan.cli.app import app
+from p2pgan.data._briefing import HEADING
 from p2pgan.errors import CheckpointError, ConfigError, DataError
 from p2pgan.gan.sites.networks import SiteGenerator
 from p2pgan.library import training
 from p2pgan.run.results import collapse
+from p2pgan.text.wording import bytes_text
 from tests.sites import write_shaded
 
 QUICK = ("--set", "batch_size=2", "--set", "score.samples=16", "--set", "exchange_every=2")
@@ -50,6 +52,11 @@ def test_unlike_sites_give_one_generator_and_a_sheet():
     assert re.search(
         r"node (0 at `north`|1 at `south`)", run("sample", "run", "--out", "s.npy").output
     )
+    assert HEADING in result.output
+    scored = run("score", "run").output
+    assert "north: " in scored
+    assert HEADING not in scored
+    assert "(`site.window`)" not in scored
     for picture in ("preview.png", "real-and-generated.png"):
         Image.open(Path("run", picture)).close()
 
@@ -176,3 +183,14 @@ def test_config_shows_what_a_run_gets():
 )
 def test_what_cannot_be_trained_by_the_clock_is_refused(settings, at):
     assert run("train", "north", *(f"--set={one}" for one in settings)).exception.at == at
+
+
+@pytest.mark.usefixtures("offline")
+def test_a_private_run_forecasts_the_traffic_of_its_last_rounds():
+    private = ("--set", "privacy.epsilon=8", "--size", "8")
+    write_shaded(Path("east"), "dark", side=16)
+    result = run("train", "north", "south", "east", "--out", "run", *private)
+    assert result.exit_code == 0, result.output
+    averaging = p2pgan.open("run").summary["traffic"]["kinds"]["average"]
+    each = bytes_text(averaging["payload_bytes"] / averaging["messages"])
+    assert f"at the end {each} in each of the rounds" in " ".join(result.output.split())

@@ -37,6 +37,7 @@ from p2pgan.gan.scoring.scores import Scores
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.run.defaults import is_built_in
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import Say, unheard
 from p2pgan.run.plan import model_of
@@ -431,7 +432,10 @@ class Run:
             # Images given by the user are compared with the generator's output for all sites.
             own = msgspec.structs.replace(score, all_sites=score.all_sites and data is None)
             changed = msgspec.structs.replace(config, data=place, score=own, **whole)
-            experiment = prepare(changed, data_dir, self.say)
+            say = self.say
+            if data is None and not is_built_in(config):
+                say = optional.image_briefing.without_plan(say)
+            experiment = prepare(changed, data_dir, say)
             experiment.read_local_states({node: self.file(node) for node in self.saved_nodes})
             return experiment
 
