@@ -39,17 +39,19 @@ def plan_lines(
     return [HEADING, *(_INDENT + line for line in lines), *misfits(reading, shape), *warnings]
 
 
+def is_of_plan(line: str) -> bool:
+    """Returns whether a line for the user is the plan's heading or one of its indented lines."""
+    return line == HEADING or line.startswith(_INDENT)
+
+
 def without_plan(say: Callable[[str], None]) -> Callable[[str], None]:
     """Returns `say` for the images of a stored run, whose plan no setting can change any more.
 
     It drops the plan's heading and its indented lines, and passes on counts and warnings.
     """
-    is_in_plan = False
 
     def said(line: str) -> None:
-        nonlocal is_in_plan
-        is_in_plan = line == HEADING or (is_in_plan and line.startswith(_INDENT))
-        if not is_in_plan:
+        if not is_of_plan(line):
             say(line)
 
     return said

@@ -10,7 +10,7 @@ from typing import Any, Final
 import numpy as np
 
 from p2pgan.config.toml import flat
-from p2pgan.data._briefing import HEADING
+from p2pgan.data._briefing import is_of_plan
 from p2pgan.data.images.fitting import _spread, reading_progress
 from p2pgan.data.images.sources import _is_id
 from p2pgan.data.own import OwnImages
@@ -49,7 +49,7 @@ def checked(sources: Sources, path: Path | Sequence[Path], sheet: Path, say: Say
             only = absolute(paths[0]) if len(paths) == 1 else None
             sites, plan = _read_sites(config, wanted, said.append, only)
     finally:
-        lines = [line for line in said if line == HEADING or line.startswith("  ")]
+        lines = [line for line in said if is_of_plan(line)]
         remarks = [line for line in said if line not in lines]
         for line in (*lines, *sorted(remarks, key=lambda line: "warning: " in line)):
             say(line)
