@@ -2,12 +2,11 @@
 
 `begun` has the sites `a` and `b` after 4 of 8 iterations. `finished` is that study at its end, with
 the folder of `a` renamed on the way, so that `bf7adb4f` could no longer open it. `run` has trained
-for 72 iterations. The `.npy` files are samples of that commit, and `losses.json` has its losses up
-to iteration 80. The initial weights repeat along their wide axes, so that the archive is small.
-Such a generator counts as collapsed, for which a command that trains it ends with status 1.
+for 72 iterations. The `.npy` files are samples of that commit. The initial weights repeat along
+their wide axes, so that the archive is small. Such a generator counts as collapsed, for which a
+command that trains it ends with status 1.
 """
 
-import json
 import tarfile
 from pathlib import Path
 
@@ -52,14 +51,12 @@ def test_a_finished_study_is_extended():
 
 
 def test_a_run_samples_as_before_and_resumes_with_its_own_step(monkeypatch):
-    """The stored losses come from a processor without bfloat16 and AVX-512."""
+    """The losses are those of `bf7adb4f` without bfloat16. Later ones depend on the processor."""
     for module in ("sites.task", "hardware"):
         monkeypatch.setattr(f"p2pgan.gan.{module}.has_bfloat16", lambda device: False)
     np.testing.assert_allclose(samples("run"), np.load("run.npy"), atol=1e-4)
-    resumed = p2pgan("train images/a images/b --resume run -i 80")
-    assert "80 iterations in 10 rounds" in resumed.output, resumed.output
+    resumed = p2pgan("train images/a images/b --resume run -i 73")
+    assert "73 iterations in 10 rounds" in resumed.output, resumed.output
     rounds = [one for one in records_of(RunDirectory(Path("run"))) if one.kind == "round_finished"]
-    losses = {one.node: one.body.loss_g for one in rounds if one.body.iterations == 80}
-    stored = json.loads(Path("losses.json").read_text())
-    with_avx512 = {"0": 5.0807, "1": 4.9067}  # what `bf7adb4f` logs on such a processor
-    assert any(losses == pytest.approx(one, rel=0.01) for one in (stored, with_avx512)), losses
+    losses = {one.node: one.body.loss_g for one in rounds if one.body.iterations == 73}
+    assert losses == pytest.approx({"0": 6.0773, "1": 4.9258}, rel=5e-3)

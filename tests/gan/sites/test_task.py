@@ -105,29 +105,35 @@ def test_fewer_and_fewer_images_are_paired(sites, monkeypatch):
     assert {*counts} == {0, 1, 2, 3, 4}
 
 
-@pytest.mark.usefixtures("pretrained")
-@pytest.mark.filterwarnings("ignore:without effect")
-def test_a_run_of_revision_3_keeps_its_step(sites, monkeypatch):
-    """The losses are those that version 0.2.0 logs, with a warm-up of two iterations."""
-    monkeypatch.setattr(task, "_WARM_UP", 4)
-    settings = {"revision": 3, "iterations": 4, "train": {"precision": "float32"}}
-    run = simulate(sites, model="projected-24-gray", algorithm="centralised", **settings)
-    records = records_of(RunDirectory(run.path))
-    losses = [(r.body.loss_d, r.body.loss_g) for r in records if isinstance(r.body, RoundFinished)]
-    assert [*losses[0], *losses[1]] == pytest.approx([0, 12.576, 4.9562, 174.10], rel=1e-3)
+def logged_losses(sites, revision, iterations, **train):
+    settings = {"revision": revision, "iterations": iterations, "algorithm": "centralised"}
+    train["precision"] = "float32"
+    run = simulate(sites, model="projected-24-gray", train=train, **settings)
+    bodies = [record.body for record in records_of(RunDirectory(run.path))]
+    return [(body.loss_d, body.loss_g) for body in bodies if isinstance(body, RoundFinished)]
 
 
 @pytest.mark.usefixtures("pretrained")
 @pytest.mark.filterwarnings("ignore:without effect")
-def test_a_run_of_revision_4_keeps_its_step(sites):
-    """The losses are those that commit bf7adb4f logs, with a warm-up of two iterations."""
-    settings = {"revision": 4, "iterations": 6, "train": {"precision": "float32"}}
-    run = simulate(sites, model="projected-24-gray", algorithm="centralised", **settings)
-    records = records_of(RunDirectory(run.path))
-    losses = [(r.body.loss_d, r.body.loss_g) for r in records if isinstance(r.body, RoundFinished)]
-    assert [*losses[0], *losses[1]] == pytest.approx([0, 22.645, 8.3170, 260.89], rel=1e-3)
-    # By the last round, processors with and without AVX-512 differ by 0.4 %.
-    assert losses[2:] == [pytest.approx((2.5418, 171.53), rel=1e-2)]
+@pytest.mark.parametrize(
+    ("revision", "warm_up", "usual", "slow"),
+    [
+        (3, 4, 12.576, [(0, 15.342), (5.9788, 198.03)]),
+        (4, 2, 22.645, [(0, 27.557), (5.7964, 291.10), (5.9009, 275.31)]),
+    ],
+    ids=["3", "4"],
+)
+def test_a_run_of_an_older_revision_keeps_its_step(
+    sites, monkeypatch, revision, warm_up, usual, slow
+):
+    """The losses are those that commit bf7adb4f logs, with a warm-up of two iterations.
+
+    After the warm-up, the usual learning rate amplifies a processor's rounding to nearly 1 %.
+    """
+    monkeypatch.setattr(task, "_WARM_UP", warm_up)
+    assert logged_losses(sites, revision, 2) == [pytest.approx((0, usual), rel=1e-3)]
+    found = logged_losses(sites, revision, 2 * len(slow), learning_rate=1e-5)
+    assert found == [pytest.approx(losses, rel=2e-3) for losses in slow]
 
 
 @pytest.mark.parametrize("ending", [".pt2", ".safetensors", ".onnx"])
