@@ -90,6 +90,8 @@ def show(tab) -> Iterator[Open]:
         page.goto(url)
         if is_ready:
             page.wait_for_function("() => window.__p2pgan?.ready")
+        elif url != "about:blank":  # a short test must not end its server while modules still load
+            page.evaluate("async () => { await import('./static/page.js'); }")
         return page
 
     yield opened
