@@ -39,7 +39,7 @@ from p2pgan.gan.sites._parcel import Parcel
 from p2pgan.gan.sites.networks import (
     SiteDiscriminator,
     SiteGenerator,
-    _LightDiscriminator,
+    _PartsDiscriminator,
     new_generator,
     views_of,
 )
@@ -474,7 +474,10 @@ _SITE_MODEL: Final = re.compile(rf"({PROJECTED}|{PIXEL})([1-9][0-9]{{0,2}})(-gra
 _PARTS, _PARTS_MAX = "parts-", 16
 """The name prefix of the site models with a part for each site, and the most parts."""
 
-_PARTS_MODEL: Final = re.compile(rf"{_PARTS}([1-9][0-9]{{0,2}})(-gray)?-x([1-9][0-9]?)")
+_DEEP: Final = "-deep"
+"""The mark of the `parts-` models for textured images, which use more of the pretrained network."""
+
+_PARTS_MODEL: Final = re.compile(rf"{_PARTS}([1-9][0-9]{{0,2}})(-gray)?(?:{_DEEP})?-x([1-9][0-9]?)")
 
 
 MIXTURE: Final = "mixture-"
@@ -528,9 +531,32 @@ def _mixture_model(name: str, classes: int = 0) -> Model:
 
 
 def _has_parts(name: str | None) -> bool:
-    """Returns whether `name` is `parts-SIDE[-gray]-xSITES`, with SIDE from 8 to 256."""
+    """Returns whether `name` is `parts-SIDE[-gray][-deep]-xSITES`, with SIDE from 8 to 256."""
     match = _PARTS_MODEL.fullmatch(name or "")
     return match is not None and 8 <= int(match[1]) <= 256 and int(match[3]) <= _PARTS_MAX
+
+
+def _is_deep(name: str | None) -> bool:
+    """Returns whether `name` is that of a `parts-…-deep` model."""
+    return _has_parts(name) and _DEEP in (name or "")
+
+
+def _default_parts(projected: str, sites: int) -> str:
+    """Returns the name of the `parts-` model for the images of the `projected-` model so named.
+
+    Gray images are mostly scans, which gain more from cheap iterations than from deep features.
+    """
+    depth = "" if projected.endswith("-gray") else _DEEP
+    return f"{projected.replace(PROJECTED, _PARTS)}{depth}-x{sites}"
+
+
+def _without_parts(name: str) -> str:
+    """Returns the name of the `projected-` model for the images of the `parts-` model `name`.
+
+    Any other name is returned as it is.
+    """
+    match = _PARTS_MODEL.fullmatch(name)
+    return f"{PROJECTED}{match[1]}{match[2] or ''}" if match else name
 
 
 @cache
@@ -543,7 +569,8 @@ def _parts_model(name: str, classes: int = 0) -> Model:
     generator = _module_network(partial(new_parts, *shape), name)
 
     def heads() -> nn.Module:
-        return _LightDiscriminator(views_of(side), Parcel(PartsGenerator(*shape)))
+        parcel = Parcel(PartsGenerator(*shape))
+        return _PartsDiscriminator(views_of(side), parcel, is_deep=_is_deep(name))
 
     return Model(
         name=name,
@@ -635,6 +662,7 @@ BUILT_IN: Final = (
     *MODELS,
     *(f"{kind}{size}" for kind in (PROJECTED, PIXEL) for size in ("64-gray", "64", "128")),
     f"{_PARTS}64-gray-x3",
+    f"{_PARTS}64{_DEEP}-x3",
     *CLASSIFIERS,
 )
 """The names of all built-in GANs and single networks, with some example site models."""

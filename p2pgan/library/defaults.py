@@ -10,7 +10,7 @@ from p2pgan.config.toml import RUN_TABLE, config_from, flat, read_tables, to_tab
 from p2pgan.config.training import SamplesConfig
 from p2pgan.errors import ConfigError
 from p2pgan.gan.hardware import Hardware, cores, threads_of_calls
-from p2pgan.gan.models import _PARTS, PIXEL, PROJECTED, _has_parts, model
+from p2pgan.gan.models import _PARTS, PIXEL, PROJECTED, _has_parts, _without_parts, model
 from p2pgan.gan.scoring import dino, resnet
 from p2pgan.gan.scoring.resnet import fetched
 from p2pgan.library.paths import data_dir
@@ -85,7 +85,7 @@ def _with_weights(best: dict[str, Any], say: Say) -> dict[str, Any]:
     no download.
     """
     name = best.get("model", "")
-    of_pixels = name.replace(PROJECTED, PIXEL).replace(_PARTS, PIXEL).partition("-x")[0]
+    of_pixels = _without_parts(name).replace(PROJECTED, PIXEL)
     substitutes = (
         ("model", (_PARTS, PROJECTED), resnet.WEIGHTS, of_pixels, _PIXEL_COST),
         ("score.scorer", (DINO,), dino.WEIGHTS, RANDOM, "whose FID shows only large differences"),

@@ -45,11 +45,11 @@ from p2pgan.errors import (
 from p2pgan.files import write_atomic
 from p2pgan.gan.hardware import cores
 from p2pgan.gan.models import (
-    _PARTS,
     _PARTS_MAX,
     MIXTURE_SITES_MAX,
-    PROJECTED,
     _has_parts,
+    _is_deep,
+    _without_parts,
     as_stored,
     is_mixture,
     model,
@@ -170,7 +170,8 @@ def _rounds(
     `fitting` is the number of iterations that fit into the study's minutes; 0 if it has none.
     """
     wanted, every = round(fitting) or plan.config.iterations, plan.exchange_every
-    rotates = _has_parts(plan.model.name) and "algorithm" not in given
+    name = plan.model.name
+    rotates = _has_parts(name) and not _is_deep(name) and "algorithm" not in given
     if rotates and given.keys().isdisjoint(("exchange_every", "exchange_epochs")):
         every = turn_iterations(wanted, sites)
     iterations = every * max(2, round(fitting / every)) if fitting else wanted
@@ -212,7 +213,7 @@ def _with_defaults(sources: Sources, site: SiteFile, sites: int, say: Say) -> Ru
         room = min(room, _parts_in_a_message(stem))
         best["model"] = f"{stem}-x{max(room, sites)}"
         if room < sites and not config.start_from:
-            config = with_settings(config, {"model": stem.replace(_PARTS, PROJECTED)})
+            config = with_settings(config, {"model": _without_parts(name)})
             best = open_settings(config, sources, "all nodes", say)
     if _has_parts(best.get("model", config.model)) and "exchange_every" in best:
         best["exchange_every"] = _PARTS_PERIOD  # a study sends only the part that has changed

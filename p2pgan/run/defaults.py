@@ -33,12 +33,12 @@ from p2pgan.data.own import site_places
 from p2pgan.errors import OverlayError
 from p2pgan.gan.checkpoint import about_of
 from p2pgan.gan.models import (
-    _PARTS,
     _PARTS_MAX,
     BUILT_IN,
     MIXTURE,
     PROJECTED,
     RESIDUAL,
+    _default_parts,
     _has_parts,
     fitting_model,
     fitting_site_model,
@@ -114,7 +114,9 @@ class Found(NamedTuple):
 
 
 _SITE_MODEL: Final = Found("`projected-SIDE`, with `-gray` if no site has color")
-_PARTS_MODEL: Final = Found(f"`parts-SIDE-xSITES` for up to {_PARTS_MAX} sites, or `-gray-xSITES`")
+_PARTS_MODEL: Final = Found(
+    f"`parts-SIDE-deep-xSITES` for up to {_PARTS_MAX} sites, or `-gray-xSITES`"
+)
 _PARTS_PERIOD: Final = Found(f"{_ITERATIONS_PER_PART} for each site")
 _PUSH_PERIOD: Final = Found(f"{_ROUNDS_PER_PART} for each site")
 _SMALL_MODEL: Final = Found("the smallest `res-` model that fits the images, or `mlp-digits`")
@@ -347,7 +349,7 @@ def _fitting_parts(config: RunConfig, sites: list[Survey]) -> str | None:
     """Returns the name of the `parts-` model for a run's images, or `None` for too many sites."""
     name = fitting_site_model([site.shape for site in sites], config.size)
     with suppress(OverlayError):  # preparing the run reports it
-        name = f"{name.replace(PROJECTED, _PARTS)}-x{_slots(config, sites)}"
+        name = _default_parts(name, _slots(config, sites))
     return name if _has_parts(name) else None
 
 

@@ -41,7 +41,13 @@ def run(*words):
 def test_unlike_sites_give_one_generator_and_a_sheet():
     result = run("train", "north", "south", "-i", "4", "--out", "run", *QUICK)
     assert result.exit_code == 0, result.output
-    for said in ("north: ", "`dark` 24", "model: parts-32-x2 for", "Mbit/s", "p2pgan export run"):
+    for said in (
+        "north: ",
+        "`dark` 24",
+        "model: parts-32-deep-x2 for",
+        "Mbit/s",
+        "p2pgan export run",
+    ):
         assert said in result.output
     assert "iid" not in result.output
     assert result.output.count("memoriz") == 2
@@ -168,7 +174,7 @@ def test_other_commands_take_paths_and_say_what_they_will_do(words, nodes):
 def test_config_shows_what_a_run_gets():
     listed = json.loads(run("config", "--data", "north", "--data", "south", "--json").stdout)
     values = {setting["key"]: setting["value"] for setting in listed}
-    assert (values["model"], values["algorithm"]) == ("parts-32-x2", "gossip-sites")
+    assert (values["model"], values["algorithm"]) == ("parts-32-deep-x2", "gossip-sites")
     assert (values["train.loss"], values["exchange_every"]) == ("hinge", 64)
     assert '"hinge", plain "nonsaturating"' in run("config", "train.loss").stdout
 

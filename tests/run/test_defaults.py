@@ -91,7 +91,8 @@ def test_the_model_fits_the_usual_image(tmp_path, size, color, model, site_model
     (scans / "broken.png").write_bytes(b"no image")
     assert best("one node", data=str(scans))["model"] == model
     assert best(dataset=f"sites:{tmp_path}", revision=4)["model"] == site_model
-    with_parts = site_model.replace("projected-", "parts-") + "-x1"
+    ending = "-x1" if site_model.endswith("-gray") else "-deep-x1"
+    with_parts = site_model.replace("projected-", "parts-") + ending
     expected = with_parts if site_model.startswith("projected-") else site_model
     assert best(dataset=f"sites:{tmp_path}")["model"] == expected
     assert best("one node", data=str(scans), algorithm="gossip-sites")["model"] == site_model

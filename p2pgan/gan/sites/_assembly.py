@@ -3,6 +3,7 @@
 | step | models | revisions | what sets it apart |
 | --- | --- | --- | --- |
 | `parts` | `parts-` | 5 | a part for each site, narrow groups, pairs and then twins, Shampoo |
+| `parts` | `parts-…-deep` | 5 | the same with three whole frozen stages, and earlier twins |
 | `whitened` | `projected-`, `pixel-` | 4, 5 | one averaged generator, pairs, whitened features |
 | `basic` | `projected-`, `pixel-` | up to 3 | half the warm-up, and only two losses after it |
 
@@ -23,7 +24,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.gan.cohort import Cohort, adam_of
 from p2pgan.gan.hardware import has_bfloat16
 from p2pgan.gan.losses import loss
-from p2pgan.gan.models import PIXEL, Model, _has_parts
+from p2pgan.gan.models import PIXEL, Model, _has_parts, _is_deep
 from p2pgan.gan.modules.network import ModuleNetwork
 from p2pgan.gan.scoring import resnet
 from p2pgan.gan.sites._features import Features
@@ -95,6 +96,7 @@ def site_task(
         table=table,
         given=data.given,
         is_rotation="D" in sent,
+        is_deep=_is_deep(model.name),
         frozen=Features(backbone),
         loss=loss(config.train.loss),
         rate=adam_of(config.train, model, "G").learning_rate,
@@ -148,8 +150,9 @@ def cheap_iterations(config: RunConfig, shards: Collection[np.ndarray]) -> float
     """Returns for how long the step of a new site model stays as cheap as after its warm-up."""
     if not _has_parts(config.model) or config.start_from:
         return math.inf
-    assert config.batch_size is not None
-    return statistics.fmean(paired_iterations(len(shard), config.batch_size) for shard in shards)
+    batch, is_deep = config.batch_size, _is_deep(config.model)
+    assert batch is not None
+    return statistics.fmean(paired_iterations(len(one), batch, is_deep=is_deep) for one in shards)
 
 
 def skip_warm_up(model: Model, cohort: Cohort) -> None:

@@ -29,6 +29,9 @@ WARM_UP: Final = 64
 PAIRED_MAX: Final = 1536
 """The iterations after which no image is paired."""
 
+DEEP_PAIRED_MAX: Final = 400
+"""The same in the `-deep` models, whose images are so varied that pairs give only a blur."""
+
 _PAIRED_PASSES: Final = 80
 """The passes over a site's images in which the share of paired images falls to 0."""
 
@@ -42,9 +45,10 @@ _SAME_SKETCH: Final = 0.01
 """The distance below which two codes are taken for those of the same group."""
 
 
-def paired_iterations(images: int, batch: int) -> int:
+def paired_iterations(images: int, batch: int, *, is_deep: bool = False) -> int:
     """Returns after how many iterations a site with so many images changes from pairs to twins."""
-    return min(PAIRED_MAX, WARM_UP + math.ceil(_PAIRED_PASSES * images / batch))
+    most = DEEP_PAIRED_MAX if is_deep else PAIRED_MAX
+    return min(most, WARM_UP + math.ceil(_PAIRED_PASSES * images / batch))
 
 
 class Site:
@@ -69,8 +73,9 @@ class Site:
         shard: np.ndarray,
         *,
         is_rotation: bool,
+        is_deep: bool = False,
     ) -> None:
-        self.slot, self.groups, self.shard = slot, groups, shard
+        self.slot, self.groups, self.shard, self.is_deep = slot, groups, shard, is_deep
         self.codes, self.latent_axes = codes_of(groups), latent_axes(groups)
         self.rotation = (
             Rotation(slot, generator.slots, sketches_of(groups)) if is_rotation else None
@@ -227,7 +232,7 @@ class Site:
 
     def paired(self, batch: int) -> int:
         """Returns how many images of the next batch the part must reproduce."""
-        if self.iterations >= paired_iterations(len(self.shard), batch):
+        if self.iterations >= paired_iterations(len(self.shard), batch, is_deep=self.is_deep):
             return 0
         passes = max(0, self.iterations - WARM_UP) * batch / len(self.shard)
         return math.ceil(batch * (1 - passes / _PAIRED_PASSES))

@@ -39,6 +39,7 @@ from p2pgan.gan.sites._parcel import Carried
 from p2pgan.gan.sites._parts import Parts
 from p2pgan.gan.sites._site import Site
 from p2pgan.gan.sites.groups import Groups, SizeTable
+from p2pgan.gan.sites.networks import views_of
 from p2pgan.gan.tasks import Losses
 from p2pgan.gan.training_step import Batch, Block, Feed
 from p2pgan.pixels import to_float
@@ -109,14 +110,17 @@ class PartsTask:
     """The parts of the checkpoint that the run starts from."""
     is_rotation: bool
     """Whether neighbors swap their discriminators, and with them their parts."""
+    is_deep: bool
+    """Whether the model is a `-deep` one, whose heads judge three whole stages."""
     frozen: Features
     loss: Loss
     rate: float
     precision: str
 
     def __post_init__(self) -> None:
+        new_site = partial(Site, self.generator, is_rotation=self.is_rotation, is_deep=self.is_deep)
         self.sites = [
-            Site(self.generator, self.table.slot(node), groups, shard, is_rotation=self.is_rotation)
+            new_site(self.table.slot(node), groups, shard)
             for node, groups, shard in zip(self.nodes, self.groups, self.shards, strict=True)
         ]
 
@@ -241,8 +245,9 @@ class PartsTask:
             return self.generator.decode(site.tensors, noise, code), code
 
     def _features(self, views: Sequence[Tensor]) -> list[Tensor]:
+        stages = self.frozen if self.is_deep else self.frozen.light
         with arithmetic(self.precision, views[0].device):
-            return [maps for view in views for maps in self.frozen.light(view)]
+            return [maps for view in views for maps in stages(view)]
 
     def _seen(self, site: Site, images: Tensor, draws: Sequence[Tensor]) -> _Seen:
         """Returns the features of some images, zoomed and shifted by the numbers `draws`."""
@@ -276,7 +281,7 @@ def _distances(
 
     The first `paired` generated images are meant to reproduce the real ones.
     """
-    views, energy = len(of_real.maps) // 2, energy_distance if paired else twin_distance
+    views, energy = views_of(real.shape[-1]), energy_distance if paired else twin_distance
     energies = [energy(*pair, 4) for pair in zip(of_real.maps, of_fake.maps, strict=True)]
     losses = {
         "pixel energy": energy(real, fake, 16),

@@ -108,6 +108,8 @@ def new_generator(channels: int, side: int, classes: int) -> SiteGenerator:
 
 
 _WIDTH: Final = 48
+_STAGE_HEADS: Final = ((64, _WIDTH, _WIDTH), (128, _WIDTH), (256, _WIDTH))
+"""The widths of the head on each stage of the frozen network."""
 
 VIEW: Final = 64
 """The side in pixels of the discriminator's input, whatever the size of the images."""
@@ -168,8 +170,7 @@ class SiteDiscriminator(nn.Module):
 
     def __init__(self, channels: int, views: int, *, is_projected: bool) -> None:
         super().__init__()
-        of_view = [[64, _WIDTH, _WIDTH], [128, _WIDTH], [256, _WIDTH]]
-        of_view = of_view if is_projected else [[channels, 32, 64, 128, 128]]
+        of_view = _STAGE_HEADS if is_projected else ((channels, 32, 64, 128, 128),)
         self.heads = nn.ModuleList(_Head(widths) for widths in of_view * views)
         self.warmth = nn.Buffer(torch.zeros(1))
         """The fraction of the warm-up that the node has completed."""
@@ -179,12 +180,14 @@ class SiteDiscriminator(nn.Module):
         return [head(maps, code) for head, maps in zip(self.heads, features, strict=True)]
 
 
-class _LightDiscriminator(nn.Module):
-    """The discriminator of the `parts-` models: heads on two stages of the frozen network."""
+class _PartsDiscriminator(nn.Module):
+    """The discriminator of the `parts-` models: heads on two stages, or on three if `is_deep`."""
 
-    def __init__(self, views: int, parcel: nn.Module | None = None) -> None:
+    def __init__(
+        self, views: int, parcel: nn.Module | None = None, *, is_deep: bool = False
+    ) -> None:
         super().__init__()
-        of_view = [[64, _WIDTH, _WIDTH], [128, _WIDTH]]
+        of_view = _STAGE_HEADS if is_deep else _STAGE_HEADS[:2]
         self.heads = nn.ModuleList(_Head(widths) for widths in of_view * views)
         self.parcel = parcel
         """What travels with the heads when neighbors swap them."""

@@ -9,26 +9,17 @@ import torch
 from PIL import Image
 
 import p2pgan
-from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import calls_on
 from p2pgan.gan.sites import _site, _step
 from p2pgan.gan.sites._lanes import Lanes
 from p2pgan.gan.sites._parts import Parts
 from p2pgan.library.briefing import Forecast
-from p2pgan.run.defaults import best_settings, with_settings
-from p2pgan.run.prepare import prepare
 from p2pgan.run.results.saved import Run
+from tests.gan.sites.plans import SMALL, defaults_of, plan_of
 from tests.sites import write_shaded
 
 pytestmark = pytest.mark.usefixtures("pretrained")
-
-SMALL = {
-    "batch_size": 2,
-    "progress": False,
-    "engine": {"threads": 1},
-    "score": {"scorer": "random", "samples": 32, "times": 1},
-}
 
 
 @pytest.fixture(scope="module")
@@ -56,16 +47,6 @@ def simulate(sites, **settings):
 def parts_of(run):
     saved = Run.open(run.path)
     return [Parts.of(saved.checkpoint(n).generator, saved.model.sites) for n in saved.saved_nodes]
-
-
-def defaults_of(sites, shell="all nodes", **given):
-    given = {"dataset": sites, **{key.replace("__", "."): value for key, value in given.items()}}
-    config = with_settings(RunConfig(), given)
-    return with_settings(config, best_settings(config, given, shell, None))
-
-
-def plan_of(sites, **given):
-    return prepare(defaults_of(sites, batch_size=3, score__scorer="random", **given), None)
 
 
 def trained(plan, iterations, threads=1):
@@ -231,7 +212,7 @@ def test_large_color_images_train_in_bfloat16(tmp_path, monkeypatch):
         monkeypatch.setattr(f"p2pgan.gan.{module}.has_bfloat16", lambda device: True)
     write_shaded(tmp_path / "a", "dark", 20, side=100, mode="RGB")
     plan = plan_of(f"sites:{tmp_path}")
-    assert plan.config.model == "parts-100-x1"
+    assert plan.config.model == "parts-100-deep-x1"
     assert trained(plan, 2, threads=2).isfinite().all()
 
 

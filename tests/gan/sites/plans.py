@@ -1,0 +1,22 @@
+"""Prepares small runs of site models with their default settings."""
+
+from p2pgan.config.run import RunConfig
+from p2pgan.run.defaults import best_settings, with_settings
+from p2pgan.run.prepare import prepare
+
+SMALL = {
+    "batch_size": 2,
+    "progress": False,
+    "engine": {"threads": 1},
+    "score": {"scorer": "random", "samples": 32, "times": 1},
+}
+
+
+def defaults_of(sites, shell="all nodes", **given):
+    given = {"dataset": sites, **{key.replace("__", "."): value for key, value in given.items()}}
+    config = with_settings(RunConfig(), given)
+    return with_settings(config, best_settings(config, given, shell, None))
+
+
+def plan_of(sites, **given):
+    return prepare(defaults_of(sites, batch_size=3, score__scorer="random", **given), None)
