@@ -221,9 +221,10 @@ def _with_defaults(sources: Sources, site: SiteFile, sites: int, say: Say) -> Ru
     if is_mixture(name := best.get("model", "")) and "model" not in given:
         slots = max(sites, min(sites + 4, MIXTURE_SITES_MAX))
         best |= {"model": f"{name.rpartition('-x')[0]}-x{slots}", "iterations": 1}
-    # The founder does not know the other sites' classes, and a study draws no partners.
-    unfit = ("exchange.", "final", *(() if config.classes else ("train.conditional", "classes")))
-    best = {key: value for key, value in best.items() if not key.startswith(unfit)}
+    unfit = ["exchange.", "final"]  # a study draws no partners
+    if not (config.classes or config.start_from):  # the founder does not know the others' classes
+        unfit += ["train.conditional", "classes"]
+    best = {key: value for key, value in best.items() if not key.startswith(tuple(unfit))}
     if config.classes and "train.conditional" not in given:
         best["train.conditional"] = True
     config = with_settings(config, best | {"score.shared": False})

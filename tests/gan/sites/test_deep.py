@@ -77,3 +77,13 @@ def test_without_weights_color_images_get_a_pixel_model(alike, tmp_path, monkeyp
     out = tmp_path / "run"
     done(f"train {alike / 'a'} -i 2 --out {out} {QUICK}")
     assert p2pgan.open(out).summary["model"] == "pixel-17"
+
+
+@pytest.mark.usefixtures("pretrained")
+def test_a_study_from_a_checkpoint_takes_its_model_and_classes(alike, tmp_path):
+    done(f"train {alike / 'a'} {alike / 'b'} -i 2 --out {tmp_path / 'run'} {QUICK}")
+    start = Run.open(tmp_path / "run").directory.checkpoint("0")
+    founding = f"study new {tmp_path / 'a'} --data {alike / 'a'} --address {free_address()}"
+    terms = done(f"{founding} --from {start} -i 8 {QUICK}")
+    assert "parts-17-deep-x" in terms
+    assert "classes: `dark` and `light`" in terms
