@@ -59,7 +59,7 @@ RUN_OPTIONS: dict[str, Any] = {
     "algorithm": _named(
         "algorithm",
         "{}, or your own as FILE.py:NAME. "
-        "Your own images get gossip-sites, or gossip-swap if sites are alike.",
+        "Your own images get gossip-sites, or gossip-swap if they are gray and sites are alike.",
         "gossip",
     ),
     "nodes": _option(int, "Number of nodes.", "--nodes", "-n", default="by the overlay, or 10"),

@@ -42,7 +42,7 @@ class RunConfig(Table, frozen=True, kw_only=True):
     algorithm: str = "gossip"
     """The algorithm by which nodes train together. On the command line it may also be your own,
     `FILE.py:NAME`. New runs of a site model default to `gossip-sites`, or to `gossip-swap` if
-    sites have alike images."""
+    sites have alike images and the model is not a `-deep` one."""
     nodes: Annotated[int | None, SOME] = None
     """Number of nodes; `None`: as many as the overlay file has, or else 10."""
     overlay: Annotated[str, LOCAL] = "complete"
