@@ -708,6 +708,13 @@ def model(name: str) -> Model:
         return _site_model(name)
     if is_mixture(name):
         return _mixture_model(name)
+    if name.startswith(_PARTS):
+        raise ConfigError(
+            expected=f"a model `{_PARTS}SIDE[-gray][{_DEEP}]-xSITES`",
+            got=f"`{name}`",
+            at="--model",
+            hint=f"SIDE is from 8 to 256 pixels, and SITES is at most {_PARTS_MAX}",
+        )
     if name not in MODELS:
         raise unknown_name(ConfigError, "a model", name, BUILT_IN, "--model")
     return MODELS[name]()

@@ -416,7 +416,7 @@ _WRITTEN: Final = (
             "set `--final average`",
             "nodes={config.nodes}"),
     Refusal(ALL, "algorithm!=gossip|gossip-sites & clock=study",
-            "`gossip-sites` or `gossip` because a study supports only these two",
+            "`gossip-sites` or `gossip` because a study has its own exchange",
             "name no algorithm, and sites with alike gray images train each other's parts"),
     Refusal(ALL, "final or attack.kind or replay.share or train.proximal or codec.feedback or "
             f"{SPARSE} or exchange.draw or exchange.fanout or exchange.probability or "

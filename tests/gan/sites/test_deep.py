@@ -3,6 +3,8 @@
 import pytest
 
 import p2pgan
+from p2pgan.errors import ConfigError
+from p2pgan.gan import models
 from p2pgan.gan.sites import _site
 from p2pgan.gan.sites._assembly import cheap_iterations
 from p2pgan.run.results.saved import Run
@@ -26,6 +28,12 @@ def alike(tmp_path_factory):
 def test_color_images_get_the_deep_model(alike):
     assert defaults_of(f"sites:{alike}").model == "parts-17-deep-x2"
     assert defaults_of(f"sites:{alike}", site__color="gray").model == "parts-17-gray-x2"
+
+
+@pytest.mark.parametrize("name", ["parts-32-deep", "parts-32-deep-gray-x2", "parts-32-deep-x17"])
+def test_a_wrong_name_is_answered_with_the_pattern(name):
+    with pytest.raises(ConfigError, match=r"parts-SIDE\[-gray\]\[-deep\]-xSITES"):
+        models.model(name)
 
 
 @pytest.mark.usefixtures("pretrained")
