@@ -541,6 +541,11 @@ def _is_deep(name: str | None) -> bool:
     return _has_parts(name) and _DEEP in (name or "")
 
 
+def _suits_rotation(name: str | None) -> bool:
+    """Returns whether alike sites gain from passing round the parts of the model `name`."""
+    return _has_parts(name) and not _is_deep(name)
+
+
 def _default_parts(projected: str, sites: int) -> str:
     """Returns the name of the `parts-` model for the images of the `projected-` model so named.
 

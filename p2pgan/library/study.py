@@ -48,7 +48,7 @@ from p2pgan.gan.models import (
     _PARTS_MAX,
     MIXTURE_SITES_MAX,
     _has_parts,
-    _is_deep,
+    _suits_rotation,
     _without_parts,
     as_stored,
     is_mixture,
@@ -170,8 +170,7 @@ def _rounds(
     `fitting` is the number of iterations that fit into the study's minutes; 0 if it has none.
     """
     wanted, every = round(fitting) or plan.config.iterations, plan.exchange_every
-    name = plan.model.name
-    rotates = _has_parts(name) and not _is_deep(name) and "algorithm" not in given
+    rotates = _suits_rotation(plan.model.name) and "algorithm" not in given
     if rotates and given.keys().isdisjoint(("exchange_every", "exchange_epochs")):
         every = turn_iterations(wanted, sites)
     iterations = every * max(2, round(fitting / every)) if fitting else wanted

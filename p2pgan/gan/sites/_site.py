@@ -30,7 +30,7 @@ PAIRED_MAX: Final = 1536
 """The iterations after which no image is paired."""
 
 DEEP_PAIRED_MAX: Final = 400
-"""The same in the `-deep` models, whose images are so varied that pairs give only a blur."""
+"""The same in the `-deep` models, which rely on twins for the variety within a group."""
 
 _PAIRED_PASSES: Final = 80
 """The passes over a site's images in which the share of paired images falls to 0."""
