@@ -12,6 +12,7 @@ from rich.table import Table
 from rich.text import Text
 
 from p2pgan.cli.terminal import print_json, print_whole
+from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import _dataset_text
 from p2pgan.config.scorers import (
     DINO,
@@ -280,7 +281,7 @@ def _privacy_lines(summary: Mapping[str, Any]) -> list[str]:
     if privacy is None:
         return []
     how = f"noise {privacy['noise']:.3g}, clip {privacy['clip']:g}"
-    how = "statistics released once" if summary.get("model", "").startswith("mixture-") else how
+    how = "statistics released once" if model_kind(summary.get("model")).is_fitted else how
     record = summary.get("guarantee") or {"unit": "image", **privacy}
     bound, spent = (fixed_text(one["epsilon"], "{:.3g}") for one in (record, privacy))
     if spent != bound:

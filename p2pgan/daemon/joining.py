@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from p2pgan import optional
+from p2pgan.config._model_kind import model_kind
 from p2pgan.config.daemon import TABLE_NODES_MAX
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import LOCAL_KEYS, as_continued, read_settings, tables_of
@@ -138,7 +139,7 @@ def settings_of(charter: Charter) -> dict[str, Any]:
         ConfigError: if the run's generator has no room for a node that was not in its overlay.
     """
     tables = as_continued(tables_of(charter.config, "the run's settings"))
-    if str(tables.get("model")).startswith("parts-"):
+    if model_kind(str(tables.get("model"))).has_parts:
         raise ConfigError(
             message="this run's generator has a part for each of its first nodes, and none for a "
             "node that joins",

@@ -17,6 +17,7 @@ from typing import Final, NoReturn, TypeVar
 import torch
 
 from p2pgan import optional
+from p2pgan.config._model_kind import model_kind
 from p2pgan.daemon.directory import node_lock
 from p2pgan.daemon.health import Health
 from p2pgan.daemon.log import Log, had_met
@@ -34,7 +35,6 @@ from p2pgan.daemon.trainer import Trainer
 from p2pgan.daemon.watchers import watchers
 from p2pgan.errors import P2PGanError, RemoteProtocolError, TransportError
 from p2pgan.files import Reached, unwatched
-from p2pgan.gan.models import _has_parts
 from p2pgan.gan.sites._lanes import LANES_MAX
 from p2pgan.node.host import Ended
 from p2pgan.node.roles import assemble
@@ -123,7 +123,7 @@ def _run_locked(
     parts = assemble(experiment, overlay, place, known, tape.settings)
     transport = open_transport(plan, overlay, parts.neighbors, keys, say)
     settings = plan.config.daemon
-    together = min(LANES_MAX, settings.threads) if _has_parts(plan.config.model) else 1
+    together = min(LANES_MAX, settings.threads) if model_kind(plan.config.model).has_parts else 1
     trainer = Trainer(parts.make_work, transport.wake, settings.stalled_s, together)
     start_s = time.monotonic()
     ended: Ended | None = None

@@ -26,7 +26,7 @@ import torch
 
 from p2pgan import optional
 from p2pgan.errors import ConfigError
-from p2pgan.gan.models import MIXTURE, Model
+from p2pgan.gan.models import Model
 
 # --------------------------------------------------------------------------------------------------
 # Precision and cores.
@@ -175,7 +175,7 @@ def workers(model: Model, nodes: int, machine: Hardware) -> int:
         return 1
     # A mixture has no training steps to distribute, and a user's loader may start its own
     # processes.
-    if model.name.startswith(MIXTURE) or model.step == "own":
+    if model.kind.is_fitted or model.step == "own":
         return 1
     if model.sites and 1 < machine.threads < nodes < 2 * machine.threads:
         return nodes  # let the OS balance the load across cores

@@ -5,7 +5,6 @@ Parameter counts that we can reproduce are tested; where a description leaves so
 """
 
 import itertools
-import re
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -16,6 +15,7 @@ import torch
 from torch import nn
 
 from p2pgan import optional
+from p2pgan.config._model_kind import TRAITS, Family, ModelKind, family_of, model_kind, pattern_of
 from p2pgan.errors import ConfigError, unknown_name
 from p2pgan.gan.convolutions import Conv, Deconv
 from p2pgan.gan.layers import (
@@ -102,6 +102,11 @@ class Model:
     def networks(self) -> dict[Net, Network]:
         return {"G": self.generator, "D": self.discriminator}
 
+    @property
+    def kind(self) -> ModelKind:
+        """What the model's name says about it."""
+        return model_kind(self.name)
+
     def digest(self) -> str:
         """Returns a hash of both architectures. Nodes can exchange weights if theirs match."""
         return f"{self.generator.digest()}-{self.discriminator.digest()}"
@@ -113,10 +118,8 @@ class Model:
             ConfigError: if the latent is too small for the class code, or a user's modules were
                 built for another number of classes.
         """
-        if _has_parts(self.name):
-            return _parts_model(self.name, classes)
         if self.sites:
-            return (_mixture_model if is_mixture(self.name) else _site_model)(self.name, classes)
+            return _OF_FAMILY[self.kind.family](self.kind, classes)
         if self.outline:
             if classes == self.classes:
                 return self
@@ -469,20 +472,8 @@ def _for_unit_range(classifier: Model, vector_P: torch.Tensor) -> torch.Tensor:
 PROJECTED, PIXEL = "projected-", "pixel-"
 """The name prefixes of site models with and without a pretrained network."""
 
-_SITE_MODEL: Final = re.compile(rf"({PROJECTED}|{PIXEL})([1-9][0-9]{{0,2}})(-gray)?")
-
-_PARTS, _PARTS_MAX = "parts-", 16
-"""The name prefix of the site models with a part for each site, and the most parts."""
-
-_DEEP: Final = "-deep"
-"""The mark of the `parts-` models for textured images, which use more of the pretrained network."""
-
-_PARTS_MODEL: Final = re.compile(rf"{_PARTS}([1-9][0-9]{{0,2}})(-gray)?(?:{_DEEP})?-x([1-9][0-9]?)")
-
-
 MIXTURE: Final = "mixture-"
-MIXTURE_SITES_MAX: Final = 32
-_MIXTURE: Final = re.compile(rf"{MIXTURE}([1-9][0-9]{{0,2}})(-gray)?-x([1-9][0-9]?)")
+MIXTURE_SITES_MAX: Final = TRAITS["mixture"].slots_max
 
 
 def is_mixture(name: str | None) -> bool:
@@ -490,8 +481,7 @@ def is_mixture(name: str | None) -> bool:
 
     The numbers are the image's side in pixels, and the number of data owners that it has room for.
     """
-    match = _MIXTURE.fullmatch(name or "")
-    return match is not None and 4 <= int(match[1]) <= 256 and int(match[3]) <= MIXTURE_SITES_MAX
+    return model_kind(name).is_fitted
 
 
 def _module_network(
@@ -508,18 +498,17 @@ def _module_network(
 
 
 @cache
-def _mixture_model(name: str, classes: int = 0) -> Model:
+def _mixture_model(kind: ModelKind, classes: int) -> Model:
     """Builds the default model for differential privacy, a Gaussian mixture for each class.
 
     It is fitted to noisy statistics instead of being trained; see `p2pgan.gan.mixture`.
     """
-    match, kind = _MIXTURE.fullmatch(name), optional.mixture.MixtureGenerator
-    assert match is not None
-    channels, side = 1 if match[2] else 3, int(match[1])
-    generator = _module_network(partial(kind, channels, side, classes, int(match[3])), name)
+    name, channels, side = kind.name, kind.channels, kind.side
+    mixture = optional.mixture.MixtureGenerator
+    generator = _module_network(partial(mixture, channels, side, classes, kind.slots), name)
     return Model(
         name=name,
-        latent=kind.CHOOSERS + kind.NOISE + classes,
+        latent=mixture.CHOOSERS + mixture.NOISE + classes,
         image_shape=(channels, side, side),
         classes=classes,
         generator=generator,
@@ -530,52 +519,16 @@ def _mixture_model(name: str, classes: int = 0) -> Model:
     )
 
 
-def _has_parts(name: str | None) -> bool:
-    """Returns whether `name` is `parts-SIDE[-gray][-deep]-xSITES`, with SIDE from 8 to 256."""
-    match = _PARTS_MODEL.fullmatch(name or "")
-    return match is not None and 8 <= int(match[1]) <= 256 and int(match[3]) <= _PARTS_MAX
-
-
-def _is_deep(name: str | None) -> bool:
-    """Returns whether `name` is that of a `parts-…-deep` model."""
-    return _has_parts(name) and _DEEP in (name or "")
-
-
-def _suits_rotation(name: str | None) -> bool:
-    """Returns whether alike sites gain from passing round the parts of the model `name`."""
-    return _has_parts(name) and not _is_deep(name)
-
-
-def _default_parts(projected: str, sites: int) -> str:
-    """Returns the name of the `parts-` model for the images of the `projected-` model so named.
-
-    Gray images are mostly scans, which gain more from cheap iterations than from deep features.
-    """
-    depth = "" if projected.endswith("-gray") else _DEEP
-    return f"{projected.replace(PROJECTED, _PARTS)}{depth}-x{sites}"
-
-
-def _without_parts(name: str) -> str:
-    """Returns the name of the `projected-` model for the images of the `parts-` model `name`.
-
-    Any other name is returned as it is.
-    """
-    match = _PARTS_MODEL.fullmatch(name)
-    return f"{PROJECTED}{match[1]}{match[2] or ''}" if match else name
-
-
 @cache
-def _parts_model(name: str, classes: int = 0) -> Model:
-    """Builds a `parts-*` model from its name; see `p2pgan.gan.sites`."""
-    match = _PARTS_MODEL.fullmatch(name)
-    assert match is not None
-    channels, side = 1 if match[2] else 3, int(match[1])
-    shape = (channels, side, classes, int(match[3]))
+def _parts_model(kind: ModelKind, classes: int) -> Model:
+    """Builds a `parts-*` model; see `p2pgan.gan.sites`."""
+    name, channels, side = kind.name, kind.channels, kind.side
+    shape = (channels, side, classes, kind.slots)
     generator = _module_network(partial(new_parts, *shape), name)
 
     def heads() -> nn.Module:
         parcel = Parcel(PartsGenerator(*shape))
-        return _PartsDiscriminator(views_of(side), parcel, is_deep=_is_deep(name))
+        return _PartsDiscriminator(views_of(side), parcel, is_deep=kind.is_deep)
 
     return Model(
         name=name,
@@ -595,8 +548,7 @@ def is_site_model(name: str | None) -> bool:
 
     These "site models" condition the generator on the data owner (site) that an image is from.
     """
-    match = _SITE_MODEL.fullmatch(name or "")
-    return _has_parts(name) or (match is not None and 8 <= int(match[2]) <= 256)
+    return model_kind(name).is_site_model
 
 
 def fitting_site_model(shapes: Collection[tuple[int, ...]], side: int | None = None) -> str:
@@ -606,16 +558,13 @@ def fitting_site_model(shapes: Collection[tuple[int, ...]], side: int | None = N
     shorter side of the largest image, up to 128.
     """
     side = side or min(128, max(min(shape[1:]) for shape in shapes))
-    return f"{PROJECTED}{side}{'' if any(shape[0] >= 3 for shape in shapes) else '-gray'}"
+    return ModelKind("projected", side, is_gray=all(shape[0] < 3 for shape in shapes)).name
 
 
 @cache
-def _site_model(name: str, classes: int = 0) -> Model:
-    """Builds a `projected-*` or `pixel-*` model from its name; see `p2pgan.gan.sites`."""
-    match = _SITE_MODEL.fullmatch(name)
-    assert match is not None
-    channels, side, is_projected = 1 if match[3] else 3, int(match[2]), match[1] == PROJECTED
-
+def _site_model(kind: ModelKind, classes: int) -> Model:
+    """Builds a `projected-*` or `pixel-*` model; see `p2pgan.gan.sites`."""
+    name, channels, side, is_projected = kind.name, kind.channels, kind.side, kind.is_pretrained
     generator = _module_network(partial(new_generator, channels, side, classes), name)
     heads = partial(SiteDiscriminator, channels, views_of(side), is_projected=is_projected)
     return Model(
@@ -631,6 +580,14 @@ def _site_model(name: str, classes: int = 0) -> Model:
         sites=generator.slots[-1].shape,
     )
 
+
+_OF_FAMILY: Final[dict[Family, Callable[[ModelKind, int], Model]]] = {
+    "parts": _parts_model,
+    "projected": _site_model,
+    "pixel": _site_model,
+    "mixture": _mixture_model,
+}
+"""How to build a model of each family that has a pattern of names, for a number of classes."""
 
 CLASSIFIERS: Final = {
     "classifier-digits": (8, (64, 64, 32, 10), 0),
@@ -666,8 +623,8 @@ MODELS: dict[str, Callable[[], Model]] = {
 BUILT_IN: Final = (
     *MODELS,
     *(f"{kind}{size}" for kind in (PROJECTED, PIXEL) for size in ("64-gray", "64", "128")),
-    f"{_PARTS}64-gray-x3",
-    f"{_PARTS}64{_DEEP}-x3",
+    "parts-64-gray-x3",
+    "parts-64-deep-x3",
     *CLASSIFIERS,
 )
 """The names of all built-in GANs and single networks, with some example site models."""
@@ -707,19 +664,12 @@ def model(name: str) -> Model:
         return OWN_MODELS[name]
     if name in CLASSIFIERS:
         return _classifier(name, *CLASSIFIERS[name])
-    if _has_parts(name):
-        return _parts_model(name)
-    if is_site_model(name):
-        return _site_model(name)
-    if is_mixture(name):
-        return _mixture_model(name)
-    if name.startswith(_PARTS):
-        raise ConfigError(
-            expected=f"a model `{_PARTS}SIDE[-gray][{_DEEP}]-xSITES`",
-            got=f"`{name}`",
-            at="--model",
-            hint=f"SIDE is from 8 to 256 pixels, and SITES is at most {_PARTS_MAX}",
-        )
+    if (kind := model_kind(name)).family in _OF_FAMILY:
+        return _OF_FAMILY[kind.family](kind, 0)
+    if (family := family_of(name)) is not None:
+        pattern, limits = pattern_of(family)
+        expected = f"a model `{pattern}`"
+        raise ConfigError(expected=expected, got=f"`{name}`", at="--model", hint=limits)
     if name not in MODELS:
         raise unknown_name(ConfigError, "a model", name, BUILT_IN, "--model")
     return MODELS[name]()
@@ -755,8 +705,9 @@ def task_of(name: str | None) -> Literal["gan", "sites", "mixture", "single", "o
     `Task.step`, and `autograd` trains a user's GAN whose discriminator takes labels or returns
     several logits.
     """
-    if is_mixture(name):
+    kind = model_kind(name)
+    if kind.is_fitted:
         return "mixture"
     if name and name in OWN_MODELS and (step := OWN_MODELS[name].step):
         return step
-    return "single" if is_single(name) else "sites" if is_site_model(name) else "gan"
+    return "single" if is_single(name) else "sites" if kind.is_site_model else "gan"

@@ -15,7 +15,7 @@ from p2pgan import optional
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import diverged, with_local
 from p2pgan.gan.latents import ask_for, generated, latent_parts, unasked
-from p2pgan.gan.models import Model, is_mixture
+from p2pgan.gan.models import Model
 from p2pgan.gan.sites.networks import SiteGenerator
 from p2pgan.pixels import Floats
 from p2pgan.seeds import EVERYONE, stream
@@ -150,7 +150,7 @@ def unknown_classes(model: Model, vector_P: Tensor) -> list[int]:
     if not (model.sites and model.classes):
         return []
     sizes_KSJ, slots = vector_P[-math.prod(model.sites) :].view(model.sites), model.sites[1]
-    if is_mixture(model.name):  # a row starts with its presence, then the sizes by class
+    if model.kind.is_fitted:  # a row starts with its presence, then the sizes by class
         rows = slots * optional.mixture.MixtureGenerator.rows_of(model.classes, slots)
         sizes_KSJ = sizes_KSJ.view(rows, -1).T[1:]
     return [label for label in range(model.classes) if sizes_KSJ[label].sum() <= 0]

@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 from typing import Any, Final
 
+from p2pgan.config._model_kind import model_kind
 from p2pgan.config.toml import CODE_KEYS, flat, to_tables
-from p2pgan.gan.models import is_site_model
 from p2pgan.inspect.progress import left_text
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import _reading_terms
@@ -109,7 +109,7 @@ def _sent(plan: Experiment, site: SiteFile, *, rotates: bool) -> Iterator[str]:
         yield "changes to the network"
     elif plan.config.privacy.is_on and plan.price.is_once:
         yield "noisy statistics of the images, once"
-    elif (plan.config.model or "").startswith("parts-"):
+    elif plan.model.kind.has_parts:
         trains = "trains at first" if rotates else "trains"
         yield f"its own part of the generator, which the study {trains} on this site's images alone"
         if rotates:
@@ -123,7 +123,7 @@ def _sent(plan: Experiment, site: SiteFile, *, rotates: bool) -> Iterator[str]:
     else:
         yield "changes to the generator and discriminator"
     yield "this site's name, network address and progress"
-    if is_site_model(plan.config.model):
+    if model_kind(plan.config.model).is_site_model:
         yield "the rounded sizes of groups of similar images"
     if site.tells_scores(plan.config) and plan.model.objective is not None:
         yield "the loss on this site's held-out data"

@@ -19,7 +19,6 @@ from p2pgan.data.images.cache import private
 from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import P2PGanError, RecordError
 from p2pgan.files import made_whole, write_atomic
-from p2pgan.gan.models import _has_parts, is_mixture
 from p2pgan.gan.sampler import Sampler, Shares, even_shares
 from p2pgan.gan.scoring._copies import FoundCopies
 from p2pgan.gan.scoring.leaks import CONTROLS_MIN, Attack, Estimate
@@ -116,7 +115,7 @@ def audit(evaluation: Evaluation, out: Path, *, shows_real: bool = False) -> dic
         "p2pgan": __version__,
         "images": {"training": len(data.images), "held_out": len(data.test_images)},
         "is_pooled": subject.is_complete,
-        "has_separate_parts": _has_parts(run.model.name) or is_mixture(run.model.name),
+        "has_separate_parts": run.model.kind.slots > 0,
         "has_patients": data.patients is not None,
         "scorer": run.config.scorer,
         "quality": worst["quality"],
@@ -315,7 +314,7 @@ def _what_left(run: Run, node: str, names: Mapping[str, str]) -> list[dict[str, 
         body = record.body
         if record.node in senders and isinstance(body, schema.VectorSent):
             kinds: list[str] = [*body.nets] or [body.purpose or ""]
-            if body.origin not in (None, record.node) and _has_parts(run.model.name) and run.study:
+            if body.origin not in (None, record.node) and run.model.kind.has_parts and run.study:
                 kinds = ["relayed"]
             sent[body.peer, " and ".join(_IN_WORDS.get(kind, f"`{kind}`") for kind in kinds)] += (
                 body.bytes
@@ -332,7 +331,7 @@ def _what_left(run: Run, node: str, names: Mapping[str, str]) -> list[dict[str, 
             what = " and ".join([*(_IN_WORDS[net] for net in sorted(nets)), "progress"])
         sent[peer, what] += size
     keys = _keys(run, node, {peer for peer, _ in sent})
-    if _has_parts(run.model.name):
+    if run.model.kind.has_parts:
         sent = Counter({(peer, _with_parcels(what)): size for (peer, what), size in sent.items()})
     return [
         {

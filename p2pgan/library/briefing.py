@@ -6,8 +6,8 @@ from collections import Counter
 from typing import Final, NamedTuple
 
 from p2pgan import optional
+from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
-from p2pgan.gan.models import _has_parts, is_mixture, is_site_model
 from p2pgan.inspect.progress import left_text
 from p2pgan.library.paths import data_dir
 from p2pgan.run.defaults import is_built_in
@@ -39,7 +39,7 @@ class Forecast(NamedTuple):
 
         With `is_one_node`, the estimate is for a machine that runs only one of the nodes.
         """
-        if is_mixture(experiment.model.name):
+        if experiment.model.kind.is_fitted:
             return cls(experiment, 0.1 * len(experiment.nodes))
         cohort = experiment.cohort([next(iter(experiment.shards))], threads=1)
         if experiment.model.sites:  # the warm-up is cheaper than later iterations
@@ -87,18 +87,22 @@ class Forecast(NamedTuple):
             kind = f" for {size} {'gray' if shape[0] == 1 else 'color'} images"
         nodes = count_text(len(experiment.nodes), "node")
         lines = [f"model: {config.model}{kind}, trained by {config.algorithm} on {nodes}"]
-        if _has_parts(config.model) and experiment.algorithm.swapped and experiment.nodes[1:]:
+        if (
+            model_kind(config.model).has_parts
+            and experiment.algorithm.swapped
+            and experiment.nodes[1:]
+        ):
             lines.append(
                 "rotation: all sites send their discriminators, and those with alike images "
                 "train each other's parts; `--set algorithm=gossip-sites` sends no discriminator"
             )
-        if _has_parts(config.model) and config.start_from:
+        if model_kind(config.model).has_parts and config.start_from:
             lines.append(
                 "start: a site with the same images goes on with its part, and any other starts "
                 "anew from a copy of one; after a rotation, only a rotation of the same sites in "
                 "the same order goes on"
             )
-        if config.train.conditional and is_site_model(config.model) and not _done:
+        if config.train.conditional and model_kind(config.model).is_site_model and not _done:
             lines.append(
                 f"classes: {len(experiment.class_names)} (exports will include their names); "
                 "`--set train.conditional=false` trains without them"
@@ -118,7 +122,7 @@ class Forecast(NamedTuple):
 
 def _final_traffic(experiment: Experiment) -> str:
     """Returns the words on what a node sends in the averaging after training."""
-    if _has_parts(experiment.config.model):
+    if model_kind(experiment.config.model).has_parts:
         whole = bytes_text(experiment.codecs["G"].bytes)
         return f", and at the end all parts ({whole}) until every node has them"
     groups = experiment.algorithm.last_step_groups
@@ -155,6 +159,6 @@ def brief(config: RunConfig, say: Say) -> None:
     if config.virtual.train == "networks" and not is_built_in(config):
         for line in survey_run(config, lambda line: say(printable(line))).lines():
             say(line)
-    elif is_mixture(config.model):
+    elif model_kind(config.model).is_fitted:
         for line in notice(prepare_all(config, data_dir())):
             say(line)

@@ -4,13 +4,14 @@ import json
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
+from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import DINO, RANDOM
 from p2pgan.config.toml import RUN_TABLE, config_from, flat, read_tables, to_tables, value_of
 from p2pgan.config.training import SamplesConfig
 from p2pgan.errors import ConfigError
 from p2pgan.gan.hardware import Hardware, cores, threads_of_calls
-from p2pgan.gan.models import _PARTS, PIXEL, PROJECTED, _has_parts, _without_parts, model
+from p2pgan.gan.models import model
 from p2pgan.gan.scoring import dino, resnet
 from p2pgan.gan.scoring.resnet import fetched
 from p2pgan.library.paths import data_dir
@@ -54,7 +55,7 @@ def open_settings(
     given = flat(sources.given())
     tuned = best_settings(config, given, shell, data_dir())
     best = _with_weights(tuned, say)
-    if _has_parts(tuned.get("model")) and best["model"] != tuned["model"]:
+    if model_kind(tuned.get("model")).has_parts and best["model"] != tuned["model"]:
         # The fallback is a model that sites average, which has other defaults.
         fallback: dict[str, Any] = {
             key: best[key] for key in ("model", "score.scorer") if key in best
@@ -66,7 +67,7 @@ def open_settings(
             f"warning: with this value of {names_text(keys)}, the run cannot train a `parts-` "
             f"model, which makes the best images; it trains `{best.get('model')}`"
         )
-    if (config.model or "").startswith((_PARTS, PROJECTED)):
+    if model_kind(config.model).is_pretrained:
         fetched(resnet.WEIGHTS, config.model or "")
     if shell == "one node" and config.defaults == "best" and "daemon.threads" not in given:
         chosen = model(with_model(with_settings(config, best)).model or "")
@@ -84,15 +85,20 @@ def _with_weights(best: dict[str, Any], say: Say) -> dict[str, Any]:
     Returns `best`, in which a model or scorer whose download failed is replaced by one that needs
     no download.
     """
-    name = best.get("model", "")
-    of_pixels = _without_parts(name).replace(PROJECTED, PIXEL)
+    kind = model_kind(best.get("model"))
     substitutes = (
-        ("model", (_PARTS, PROJECTED), resnet.WEIGHTS, of_pixels, _PIXEL_COST),
-        ("score.scorer", (DINO,), dino.WEIGHTS, RANDOM, "whose FID shows only large differences"),
+        ("model", kind.is_pretrained, resnet.WEIGHTS, kind.in_family("pixel").name, _PIXEL_COST),
+        (
+            "score.scorer",
+            best.get("score.scorer") == DINO,
+            dino.WEIGHTS,
+            RANDOM,
+            "whose FID shows only large differences",
+        ),
     )
     for key, needy, file, other, cost in substitutes:
         try:
-            if best.get(key, "").startswith(needy):
+            if needy:
                 fetched(file, best[key])
         except ConfigError as error:
             say(f"warning: this run falls back to `{key}={other}`, {cost}: {error}")
@@ -178,7 +184,9 @@ def fresh_base(
     common = {
         key: value for key, value in first.items() if all(o.get(key) == value for o in others)
     }
-    if _has_parts(common.get("model")):  # a run that swaps needs these, and the others ignore them
+    if model_kind(
+        common.get("model")
+    ).has_parts:  # a run that swaps needs these, and the others ignore them
         common |= {key: value for key, value in _WHOLE_SWAPS.items() if key not in given}
     if any(("classes" in best) != ("classes" in common) for best in (first, *others)):
         common.pop("train.conditional", None)

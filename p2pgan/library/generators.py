@@ -17,7 +17,6 @@ from p2pgan.errors import ConfigError, DataError, RecordError, unknown_name
 from p2pgan.files import write_atomic
 from p2pgan.gan.checkpoint import with_local
 from p2pgan.gan.exports import KINDS, TENSORS, endings
-from p2pgan.gan.models import _has_parts
 from p2pgan.gan.modules._dependence import for_export
 from p2pgan.gan.sampler import Sampler, lacks_text, unknown_classes
 from p2pgan.gan.scoring.quality import Copies
@@ -74,7 +73,7 @@ def choose(run: Run, node: str | None, *, everybody: bool) -> Choice:
 
 def _warn_if_unfinished(run: Run, node: str, say: Say) -> None:
     """Warns if a node's generator lacks the part of a site, or has trained too briefly."""
-    if _has_parts(run.model.name):
+    if run.model.kind.has_parts:
         is_shared = algorithm(run.config.algorithm).groups and run.kept != "personal"
         sites = len(run.overlay.nodes) if is_shared else 1
         if short := shortness(run.model, run.checkpoint(node).generator, sites):

@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from p2pgan import optional
+from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError, P2PGanError
-from p2pgan.gan.models import _suits_rotation
 from p2pgan.library.defaults import fresh
 from p2pgan.library.paths import data_dir
 from p2pgan.library.progress import round_progress, virtual_progress
@@ -58,7 +58,7 @@ def new_config(config: RunConfig, sources: Sources, clock: Clock, say: Say) -> R
 
 def _gains_from_rotation(config: RunConfig) -> bool:
     """Returns whether a run's model suits a rotation, and some of its sites have alike images."""
-    if not (_suits_rotation(config.model) and config.algorithm == "gossip-sites"):
+    if not (model_kind(config.model).suits_rotation and config.algorithm == "gossip-sites"):
         return False
     try:
         plan = prepare_all(config, data_dir())

@@ -14,6 +14,7 @@ from typing import Any, Final
 import msgspec
 import tomli_w
 
+from p2pgan.config._model_kind import TRAITS, ModelKind, model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import (
     CODE_KEYS,
@@ -45,13 +46,8 @@ from p2pgan.errors import (
 from p2pgan.files import write_atomic
 from p2pgan.gan.hardware import cores
 from p2pgan.gan.models import (
-    _PARTS_MAX,
     MIXTURE_SITES_MAX,
-    _has_parts,
-    _suits_rotation,
-    _without_parts,
     as_stored,
-    is_mixture,
     model,
 )
 from p2pgan.library._study_terms import ENDED
@@ -122,7 +118,7 @@ def found(
     room = (plan.model.sites or (1, SITES_MAX))[1]
     check(sites <= room, "--sites", f"at most the {room} sites that the model has room for", sites)
     forecast = Forecast.of(plan, is_one_node=True)
-    has_limit = "iterations" not in given and not is_mixture(config.model)
+    has_limit = "iterations" not in given and not model_kind(config.model).is_fitted
     limit_s = 60 * (minutes or _MINUTES) if has_limit else 0.0
     iterations, every, rotates = _rounds(plan, given, sites, forecast._fitting(limit_s))
     lengths = {"iterations": iterations, "exchange_every": every, "exchange_epochs": None}
@@ -145,7 +141,7 @@ def found(
         training_s=forecast._seconds(iterations),
         limit_s=limit_s,
         guarantee=_guarantee.promised(plan, site.name),
-        continues=bool(config.start_from) and _has_parts(config.model),
+        continues=bool(config.start_from) and model_kind(config.model).has_parts,
         rotates=rotates,
     )
     signer, folder = Signer(raw(pair.secret)), StudyFolder(path)
@@ -170,7 +166,7 @@ def _rounds(
     `fitting` is the number of iterations that fit into the study's minutes; 0 if it has none.
     """
     wanted, every = round(fitting) or plan.config.iterations, plan.exchange_every
-    rotates = _suits_rotation(plan.model.name) and "algorithm" not in given
+    rotates = plan.model.kind.suits_rotation and "algorithm" not in given
     if rotates and given.keys().isdisjoint(("exchange_every", "exchange_epochs")):
         every = turn_iterations(wanted, sites)
     iterations = every * max(2, round(fitting / every)) if fitting else wanted
@@ -186,12 +182,13 @@ def _with_result(sources: Sources) -> Sources:
     return replace(sources, options={**sources.options, "start_from": str(checkpoint)})
 
 
-def _parts_in_a_message(stem: str) -> int:
-    """Returns the most parts of the model `stem`-xN that fit in one message as a study's result.
+def _parts_in_a_message(kind: ModelKind) -> int:
+    """Returns the most parts of a `parts-` model that fit in one message as a study's result.
 
     The message may also hold one site's contribution, which takes at most the bytes of three parts.
     """
-    return (MESSAGE_BYTES_MAX - WORDS_BYTES) // (4 * model(f"{stem}-x1").generator.size) - 3
+    part_bytes = 4 * model(kind.with_slots(1).name).generator.size
+    return (MESSAGE_BYTES_MAX - WORDS_BYTES) // part_bytes - 3
 
 
 def _with_defaults(sources: Sources, site: SiteFile, sites: int, say: Say) -> RunConfig:
@@ -205,21 +202,20 @@ def _with_defaults(sources: Sources, site: SiteFile, sites: int, say: Say) -> Ru
         if seen and min(seen.shape[1:]) <= 16:
             config = with_settings(config, {"size": max(8, *seen.shape[1:])})
     # A generator with a part for each site needs room for those that join later.
-    room = max(sites, min(max(sites + 4, _ROOM_MIN), _PARTS_MAX))
+    room = max(sites, min(max(sites + 4, _ROOM_MIN), TRAITS["parts"].slots_max))
     best = open_settings(with_settings(config, {"nodes": room}), sources, "all nodes", say)
-    if _has_parts(name := best.get("model", "")):
-        stem = name.rpartition("-x")[0]
-        room = min(room, _parts_in_a_message(stem))
-        best["model"] = f"{stem}-x{max(room, sites)}"
+    if (kind := model_kind(best.get("model"))).has_parts:
+        room = min(room, _parts_in_a_message(kind))
+        best["model"] = kind.with_slots(max(room, sites)).name
         if room < sites and not config.start_from:
-            config = with_settings(config, {"model": _without_parts(name)})
+            config = with_settings(config, {"model": kind.in_family("projected").name})
             best = open_settings(config, sources, "all nodes", say)
-    if _has_parts(best.get("model", config.model)) and "exchange_every" in best:
+    if model_kind(best.get("model", config.model)).has_parts and "exchange_every" in best:
         best["exchange_every"] = _PARTS_PERIOD  # a study sends only the part that has changed
     # One round suffices; reserve slots for four more sites.
-    if is_mixture(name := best.get("model", "")) and "model" not in given:
+    if (kind := model_kind(best.get("model"))).is_fitted and "model" not in given:
         slots = max(sites, min(sites + 4, MIXTURE_SITES_MAX))
-        best |= {"model": f"{name.rpartition('-x')[0]}-x{slots}", "iterations": 1}
+        best |= {"model": kind.with_slots(slots).name, "iterations": 1}
     unfit = ["exchange.", "final"]  # a study draws no partners
     if not (config.classes or config.start_from):  # the founder does not know the others' classes
         unfit += ["train.conditional", "classes"]
@@ -471,7 +467,7 @@ def _offer(
 
 def _check_earlier_part(plan: Experiment) -> None:
     """Raises a `P2PGanError` unless a joining site can take its part from `--from`."""
-    if not _has_parts(plan.model.name):
+    if not plan.model.kind.has_parts:
         message = "all sites of this study train the same weights, which the founder has chosen"
         raise ConfigError(message=message, at="--from", hint="leave the option out")
     _ = plan.given_vectors  # it reads the checkpoint
@@ -697,8 +693,8 @@ def _prepared(
         raise ConfigError(message=message, at="classes", hint=hint)
     if not plan.model.sites:
         _check_summable(plan)
-    if _has_parts(plan.model.name):
-        most = _parts_in_a_message(plan.model.name.rpartition("-x")[0])
+    if plan.model.kind.has_parts:
+        most = _parts_in_a_message(plan.model.kind)
         expected = f"a model with at most {most} parts, the most that fit in one message"
         check(plan.model.sites[1] <= most, "model", expected, config.model)
     most = math.floor((MESSAGE_BYTES_MAX - WORDS_BYTES) / 12)

@@ -7,10 +7,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, Unpack
 
+from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.values import check
 from p2pgan.errors import ConfigError
-from p2pgan.gan.models import _has_parts, is_mixture, is_single
+from p2pgan.gan.models import is_single
 from p2pgan.library.arguments import read_arguments, with_settings
 from p2pgan.library.briefing import survey_run
 from p2pgan.library.generators import _warn_if_unfinished
@@ -106,7 +107,9 @@ def train_sites(
     else:
         config = _new_config(sources, say if is_shown else warn)
         minutes = minutes or (None if "iterations" in given else _MINUTES)
-    if is_mixture(config.model):  # fitting a mixture takes seconds, so it needs no time budget
+    if model_kind(
+        config.model
+    ).is_fitted:  # fitting a mixture takes seconds, so it needs no time budget
         minutes = None
     hint = "use `p2pgan simulate` to train a model that generates no images"
     if is_single(config.model):
@@ -122,7 +125,7 @@ def train_sites(
     done = config.iterations if resume else 0
     if minutes:
         every = forecast.experiment.exchange_every
-        if _has_parts(config.model) and not resume and given.keys().isdisjoint(_PERIODS):
+        if model_kind(config.model).has_parts and not resume and given.keys().isdisjoint(_PERIODS):
             # Many sites have a long period, but the time limit is checked only between rounds.
             fitting = int(60 * minutes / forecast.iteration_s / _ROUNDS_MIN)
             every = max(4, min(every, fitting // 4 * 4))
@@ -141,7 +144,7 @@ def train_sites(
     watch = _Watch(start_s, minutes, rounds, say)
     finished = run_lockstep(config, place, tracking, is_shown, watch=watch.after_round)
     sheets.draw_comparison(forecast.experiment, finished.directory)
-    if _has_parts(config.model):
+    if model_kind(config.model).has_parts:
         run = saved.Run.open(finished.directory.path)
         _warn_if_unfinished(run, run.saved_nodes[0], say if is_shown else warn)
     return finished.directory

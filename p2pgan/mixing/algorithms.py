@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Final, Literal, NamedTuple
 
+from p2pgan.config._model_kind import model_kind
 from p2pgan.config.exchange import ExchangeConfig, sparse_of
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import keys
@@ -353,7 +354,7 @@ class Algorithm:
         It is not with robust aggregation, a custom merge function or sparse compression, nor for a
         generator with a part for each site.
         """
-        if (config.model or "").startswith("parts-"):
+        if model_kind(config.model).merging != "average":
             return False
         return config.robust.is_trusting and not self.has_own_mixer and not self.sparse(config)
 

@@ -14,11 +14,11 @@ import msgspec
 from msgspec.structs import replace
 
 from p2pgan import optional
+from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import DATASETS, Dataset
 from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.files import write_atomic
-from p2pgan.gan.models import is_mixture
 from p2pgan.record.reader import read
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import RunStarted
@@ -99,7 +99,7 @@ def described(config: RunConfig, epsilon: float, unit: Unit) -> Guarantee:
         lines = [*_OLD_READING]
     if not is_public:
         lines.append("the layout of the folders, the columns of tables, and the headers of files")
-    if not is_mixture(config.model):
+    if not model_kind(config.model).is_fitted:
         lines.append("the number of images or patients at a site, on which DP-SGD depends")
         lines.append(_STARTING_WEIGHTS)
     elif config.revision < 5 and config.algorithm == "gossip":

@@ -13,13 +13,13 @@ import torch
 from torch import Tensor
 
 from p2pgan import optional
+from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import PrivacyConfig
 from p2pgan.data.batches import BatchSampler, PoissonSampler
 from p2pgan.data.datasets import Dataset, scaled
 from p2pgan.errors import ConfigError
 from p2pgan.gan.latents import GPU_AT_ONCE, to_device
-from p2pgan.gan.models import is_mixture
 from p2pgan.gan.training_step import Batch
 from p2pgan.pixels import as_inputs
 from p2pgan.run.systems import system_of
@@ -117,7 +117,7 @@ class PrivacyCost:
         assert config.batch_size is not None
         if is_split is None:
             is_split = system_of(config).steps_per_batch > 1
-        steps, is_once = config.train.discriminator_steps, is_mixture(config.model)
+        steps, is_once = config.train.discriminator_steps, model_kind(config.model).is_fitted
         return cls(config.privacy, config.batch_size, steps, is_split, is_once)
 
     def spending(self, shard: int, iterations: int) -> "optional.privacy.Spending":

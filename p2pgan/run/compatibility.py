@@ -11,6 +11,8 @@ from collections.abc import Collection, Iterable, Iterator, Set
 from fnmatch import fnmatchcase
 from typing import Final, NamedTuple
 
+from p2pgan.config._model_kind import TRAITS as MODEL_TRAITS
+from p2pgan.config._model_kind import Family, model_kind
 from p2pgan.config.robust import DATA_KINDS, SAME, rule_text
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import value_of
@@ -215,7 +217,7 @@ def _holds(term: str, config: RunConfig, clock: Clock | None) -> bool:
     if ">" in term:
         return (value_of(config, key) or 0) > int(term.partition(">")[2])
     left, _, patterns = (f"{key}!=mean" if key == term else term).partition("=")
-    text = _text(config, key, clock)
+    text = model_kind(config.model).family if key == "model" else _text(config, key, clock)
     return any(fnmatchcase(text, one) for one in patterns.split("|")) != left.endswith("!")
 
 
@@ -283,6 +285,14 @@ _FIXED: Final = "`exchange.draw=push` uses the overlay's edges without its sched
 
 def _rule(patterns: str) -> str:
     return " or ".join(f"{key}={patterns}" for key in RULE_KEYS)
+
+
+def _only_its_algorithms(family: Family, reason: str, hint: str = "") -> Refusal:
+    """Returns the rule that a family of models takes no algorithms but those that it lists."""
+    *others, last = names = MODEL_TRAITS[family].algorithms
+    expected = f"`{'`, `'.join(others)}` or `{last}` because {reason}"
+    when = f"algorithm!={'|'.join(names)} & model={family}"
+    return Refusal(ALL, when, expected, hint, "model={config.model}")
 
 
 # fmt: off
@@ -364,10 +374,7 @@ _WRITTEN: Final = (
     Refusal(ALL, "privacy.epsilon=None & privacy.noise=0 & task=mixture",
             "a target ε (a mixture model is built from private statistics)",
             beside="model={config.model}"),
-    Refusal(ALL, "algorithm!=gossip-sites|gossip|centralised|standalone & task=mixture",
-            "`gossip-sites`, `gossip`, `centralised` or `standalone` because no other algorithm "
-            "supports mixture models",
-            beside="model={config.model}"),
+    _only_its_algorithms("mixture", "no other algorithm supports mixture models"),
     Refusal(ALL, f"train.ema or train.tracking or train.proximal or start_from or {SPARSE} or "
             "robust.score_gate or attack.kind or final=agree & task=mixture",
             "`{default}` because a mixture model is not trained by gradient steps",
@@ -379,22 +386,20 @@ _WRITTEN: Final = (
             "set it in the task"),
     Refusal(ALL, "train.augment or robust.score_gate or score.discriminators & task=autograd",
             "`{default}` because the discriminator takes labels or rates image patches"),
-    Refusal(ALL, "train.precision & model=own-*|mixture-* or privacy.noise or privacy.epsilon or "
+    Refusal(ALL, "train.precision & model=own|mixture or privacy.noise or privacy.epsilon or "
             "algorithm=md-gan|gossip-feedback", "`float32` because this run does not support it",
             "your own networks can use `torch.autocast` themselves"),
-    Refusal(ALL, "algorithm!=gossip-sites|gossip-swap|centralised|standalone & model=parts-*",
-            "`gossip-sites`, `gossip-swap`, `centralised` or `standalone` because other algorithms "
-            "average what only one site may write", "use a `projected-` model",
-            "model={config.model}"),
-    Refusal({"swap"}, "swap.kept!=0 & model=parts-*",
+    _only_its_algorithms("parts", "other algorithms average what only one site may write",
+                         "use a `projected-` model"),
+    Refusal({"swap"}, "swap.kept!=0 & model=parts",
             "0 because a part of the generator travels whole with each discriminator",
             "set `swap.kept=0`", "model={config.model}"),
-    Refusal({"swap"}, "swap.moments!=stay & model=parts-*",
+    Refusal({"swap"}, "swap.moments!=stay & model=parts",
             "`stay` because each site keeps its optimizers while the parts travel",
             "set `swap.moments=stay`", "model={config.model}"),
     Refusal(ALL, f"train.ema or train.tracking or train.proximal or train.augment or "
             f"train.optimizer or exchange.moments or {SPARSE} or codec.feedback or {RULE} or "
-            "robust.score_gate or attack.kind or final=agree & model=parts-*",
+            "robust.score_gate or attack.kind or final=agree & model=parts",
             "`{default}` because each site trains and writes its own part of this generator",
             "use a `projected-` model", "model={config.model}"),
     Refusal(ALL, "batch_size=1 & task=sites",

@@ -15,6 +15,7 @@ Conditions are text, so that the reference page shows exactly what is checked:
     fl.secure & codec.format      both hold; `or` binds closer
 
 Beside the settings, `clock` is a `Clock`, and `task` is `gan`, `sites` or `single`.
+The values of `model` are families of models, such as `parts`.
 """
 
 from collections.abc import Set
@@ -118,7 +119,7 @@ _C: Final = Component
 # fmt: off
 COMPONENTS: Final = (
     *map(_of_family, get_args(Family)),
-    _C("this algorithm", f"{ALWAYS} & model!=parts-*", {"swap"}, "explicit_gradients"),
+    _C("this algorithm", f"{ALWAYS} & model!=parts", {"swap"}, "explicit_gradients"),
     _C("a schedule or an own draw", ALWAYS, {"own draw"}, "member_table", "plain_mean"),
     _C("an own mixer", ALWAYS, {"own mixer"}, "member_table one_process",
        "plain_mean individual_updates averaged_arrivals"),
@@ -146,7 +147,7 @@ COMPONENTS: Final = (
     _C("a user's `Task`", "task=own", loses="discriminator explicit_gradients"),
     _C("a discriminator with labels or patches", "task=autograd", loses="explicit_gradients"),
     _C("a site model", "task=sites", loses="explicit_gradients"),
-    _C("a `parts-` model", "model=parts-*", needs="one_process"),
+    _C("a `parts-` model", "model=parts", needs="one_process"),
     # Training.
     _C("a mixture model", "task=mixture", loses="explicit_gradients individual_updates"),
     _C("differential privacy", _PRIVATE, needs="private_outputs discriminator",

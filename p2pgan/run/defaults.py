@@ -10,6 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, Literal, NamedTuple
 
+from p2pgan.config._model_kind import TRAITS, model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import DINO
 from p2pgan.config.toml import (
@@ -33,18 +34,11 @@ from p2pgan.data.own import site_places
 from p2pgan.errors import OverlayError
 from p2pgan.gan.checkpoint import about_of
 from p2pgan.gan.models import (
-    _PARTS_MAX,
     BUILT_IN,
-    MIXTURE,
-    PROJECTED,
     RESIDUAL,
-    _default_parts,
-    _has_parts,
     fitting_model,
     fitting_site_model,
-    is_mixture,
     is_single,
-    is_site_model,
     model,
 )
 from p2pgan.mixing.algorithms import algorithm
@@ -115,7 +109,7 @@ class Found(NamedTuple):
 
 _SITE_MODEL: Final = Found("`projected-SIDE`, with `-gray` if no site has color")
 _PARTS_MODEL: Final = Found(
-    f"`parts-SIDE-deep-xSITES` for up to {_PARTS_MAX} sites, or `-gray-xSITES`"
+    f"`parts-SIDE-deep-xSITES` for up to {TRAITS['parts'].slots_max} sites, or `-gray-xSITES`"
 )
 _PARTS_PERIOD: Final = Found(f"{_ITERATIONS_PER_PART} for each site")
 _PUSH_PERIOD: Final = Found(f"{_ROUNDS_PER_PART} for each site")
@@ -220,9 +214,8 @@ def best_settings(
     if config.defaults == "plain" or (_is_untuned(config) and not is_single(config.model)):
         return best
     sites, held = _surveys(config, data_dir), _held_back(config, shell)
-    if _has_parts(best.get("model")):  # the run of `start_from` may have had other sites
-        stem = best["model"].rpartition("-x")[0]
-        best["model"] = f"{stem}-x{min(_slots(config, sites), _PARTS_MAX)}"
+    if (kind := model_kind(best.get("model"))).has_parts:  # `start_from` may have had other sites
+        best["model"] = kind.with_slots(min(_slots(config, sites), kind.slots_max)).name
         config = with_settings(config, {"model": best["model"]})
     fixed = {"joins"} if "membership.joins" in given and config.membership.joins else set()
     traits = _traits(config, sites) | fixed
@@ -248,7 +241,7 @@ def best_settings(
 
 def _against_parts(config: RunConfig, best: Mapping[str, Any], data_dir: Path) -> list[str]:
     """Returns the keys whose values have kept a `parts-` model out of a run's defaults `best`."""
-    if config.model is not None or _has_parts(best.get("model")) or config.start_from:
+    if config.model is not None or model_kind(best.get("model")).has_parts or config.start_from:
         return []
     if config.defaults == "plain" or _is_untuned(config) or is_built_in(config):
         return []
@@ -303,9 +296,9 @@ def _for_mixture(
     of_gans = ("model", "batch_size", "privacy.clip", "train.", "exchange_epochs", "virtual.train")
     is_for_gan = any(key.startswith(of_gans) and key != "train.conditional" for key in given)
     name = config.model or ""
-    if not is_mixture(name) and not is_for_gan:
+    if not model_kind(name).is_fitted and not is_for_gan:
         name = _fitting_mixture(config, sites)
-    if not is_mixture(name):
+    if not model_kind(name).is_fitted:
         return {}
     has_classes = is_built_in(config) or bool(config.classes)
     values = {
@@ -341,16 +334,16 @@ def _for_mixture(
 def _fitting_mixture(config: RunConfig, sites: list[Survey]) -> str:
     """Returns the name of the mixture model for a run's images, with a slot for each node."""
     shapes = [site.shape for site in sites] or [model(with_model(config).model or "").image_shape]
-    name = fitting_site_model(shapes, config.size).replace(PROJECTED, MIXTURE)
-    return f"{name}-x{_slots(config, sites)}"
+    kind = model_kind(fitting_site_model(shapes, config.size))
+    return kind.in_family("mixture", _slots(config, sites)).name
 
 
 def _fitting_parts(config: RunConfig, sites: list[Survey]) -> str | None:
     """Returns the name of the `parts-` model for a run's images, or `None` for too many sites."""
     name = fitting_site_model([site.shape for site in sites], config.size)
     with suppress(OverlayError):  # preparing the run reports it
-        name = _default_parts(name, _slots(config, sites))
-    return name if _has_parts(name) else None
+        name = model_kind(name).in_family("parts", _slots(config, sites)).name
+    return name if model_kind(name).has_parts else None
 
 
 def _slots(config: RunConfig, sites: list[Survey]) -> int:
@@ -393,17 +386,19 @@ def _traits(config: RunConfig, sites: list[Survey]) -> set[str]:
     holds = {
         "own images": not is_built_in(config),
         "built-in data": is_built_in(config),
-        "over 16 pixels": is_site_model(name) or bool(config.size) or max(sides, default=0) > 16,
+        "over 16 pixels": model_kind(name).is_site_model
+        or bool(config.size)
+        or max(sides, default=0) > 16,
         "class folders": not why_no_classes(labels),
         "all classes seen": sees_all and len(config.classes) in (0, len(DIGITS)),
-        "site model": is_site_model(name),
-        "parts": _has_parts(name),
+        "site model": model_kind(name).is_site_model,
+        "parts": model_kind(name).has_parts,
         "named model": config.model is not None,
         "revision 5": config.revision > 4,
         "single network": is_single(name),
         "built-in GAN": not is_own and not is_single(name),
         "own code": is_own,
-        "convolutions": is_site_model(name) or name.startswith(("cnn-", "res-")),
+        "convolutions": model_kind(name).has_convolutions,
         "no plain averaging": not chosen.traits.is_tuned,
         "averaging coordinator": chosen.is_federated,
         "many nodes": (config.nodes or 0) > _MANY_NODES,
@@ -470,10 +465,10 @@ def _held_back(config: RunConfig, shell: Shell) -> set[object]:
     chosen = algorithm(config.algorithm)
     if shell == "all nodes":
         return set()
-    if chosen.name == "gossip-sites" or is_site_model(config.model):
+    if chosen.name == "gossip-sites" or model_kind(config.model).is_site_model:
         # Conditional training would reveal the class names, and a last step blocks late joins.
         # Nodes of version 0.2.0 have the plain batch size and period.
-        if _has_parts(config.model):
+        if model_kind(config.model).has_parts:
             return {"train.conditional"}
         return {"train.conditional", "final", "batch_size", "exchange_every", _PARTS_MODEL}
     if is_single(config.model):
@@ -516,7 +511,7 @@ def _of_start(config: RunConfig) -> dict[str, Any]:
     about = about_of(path) if config.start_from else None
     if about is None or config.model not in (None, about.model):
         return {}
-    if about.model not in BUILT_IN and not is_site_model(about.model):
+    if about.model not in BUILT_IN and not model_kind(about.model).is_site_model:
         return {}
     pair, values = model(about.model), dict[str, Any](model=about.model)
     run_toml = RunDirectory(path.resolve().parent.parent.parent).run_toml

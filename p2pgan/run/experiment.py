@@ -17,6 +17,7 @@ import torch
 from torch import Tensor
 
 from p2pgan import optional
+from p2pgan.config._model_kind import model_kind
 from p2pgan.config.robust import DATA_KINDS
 from p2pgan.data.batches import BatchSampler
 from p2pgan.data.datasets import OWN, Dataset
@@ -31,8 +32,6 @@ from p2pgan.gan.models import (
     Model,
     _before_revision_5,
     _for_unit_range,
-    _has_parts,
-    is_mixture,
     model,
 )
 from p2pgan.gan.scoring.scores import Reference, Scores
@@ -120,7 +119,7 @@ class Experiment(RunPlan):
         if not self.counts_samples:
             return None
         # A mixture holds noisy counts of its own, and the exact one would reveal single images.
-        return 1 if is_mixture(self.model.name) else len(self.shards[node])
+        return 1 if self.model.kind.is_fitted else len(self.shards[node])
 
     @property
     def class_names(self) -> tuple[str, ...]:
@@ -161,7 +160,7 @@ class Experiment(RunPlan):
 
     @cached_property
     def first_vectors(self) -> Mapping[Net, Tensor]:
-        if not (_has_parts(self.model.name) and self.given_vectors):
+        if not (self.model.kind.has_parts and self.given_vectors):
             return {**self.random_vectors, **self.given_vectors}
         # Each site takes over its own part when it begins to train. The discriminator's buffers
         # describe the sites of the earlier run.
@@ -181,8 +180,10 @@ class Experiment(RunPlan):
         )
         if about is not None and older is not None and about.layout == older.digest():
             return older
-        stem = self.model.name.rpartition("-x")[0]
-        if about is None or not _has_parts(about.model) or about.model.rpartition("-x")[0] != stem:
+        kind = self.model.kind
+        if not (
+            about and kind.has_parts and model_kind(about.model).with_slots(kind.slots) == kind
+        ):
             return self.model
         return model(about.model).with_classes(self.model.classes)
 
@@ -209,7 +210,7 @@ class Experiment(RunPlan):
         if self.model.name in CLASSIFIERS and self._given_model.digest() != self.model.digest():
             vectors["G"] = _for_unit_range(self.model, vectors["G"])
         # The sites of the earlier run are not those of this one.
-        if self.size_table is not None and not _has_parts(self.model.name):
+        if self.size_table is not None and not self.model.kind.has_parts:
             self.size_table.view(vectors["G"]).zero_()
         if not all(vector_P.isfinite().all() for vector_P in vectors.values()):
             raise CheckpointError(
@@ -295,12 +296,12 @@ class Experiment(RunPlan):
             return optional.module_game.ModuleGame(game_of(self.config.train))
         if (table := self.size_table) is None:
             return None
-        if is_mixture(self.model.name):
+        if self.model.kind.is_fitted:
             slots = [table.slot(node) for node in nodes]
             return optional.mixture_task.MixtureTask(slots, [*map(self._release, nodes)])
         shards = {node: self.shards[node] for node in nodes}
         data = optional.site_steps.Lessons(self.lessons.images, self.lessons.labels, shards)
-        if _has_parts(self.model.name) and self.given_vectors:
+        if self.model.kind.has_parts and self.given_vectors:
             data = data._replace(given=Parts.of(self.given_vectors["G"], self._given_model.sites))
         sent = (*self.algorithm.mixed, *self.algorithm.swapped)
         return optional.site_steps.site_task(

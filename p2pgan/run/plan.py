@@ -20,7 +20,7 @@ from p2pgan.config.scorers import DISTANCE as DISTANCE
 from p2pgan.data.datasets import OWN, SITES
 from p2pgan.errors import OverlayError
 from p2pgan.gan.hardware import cores
-from p2pgan.gan.models import Model, _before_revision_5, _has_parts, model
+from p2pgan.gan.models import Model, _before_revision_5, model
 from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.gan.sites._parts import keeping_newest
 from p2pgan.gan.sites.groups import SizeTable
@@ -215,7 +215,7 @@ class RunPlan(ABC):
         generator has a part for each site, it keeps the newest copy of each. In all other cases it
         does nothing.
         """
-        if net == "G" and _has_parts(self.model.name):
+        if net == "G" and self.model.kind.has_parts:
             return keeping_newest(own_P, arrivals.values(), self.model.sites)
         table = self.size_table if net == "G" else None
         return (

@@ -10,6 +10,7 @@ import numpy as np
 import torch
 
 from p2pgan import optional
+from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import ACCURACY, LOSS, OF_SINGLE
 from p2pgan.config.training import TrainConfig
@@ -20,7 +21,7 @@ from p2pgan.data.types import Indices
 from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import adam_of
 from p2pgan.gan.losses import loss
-from p2pgan.gan.models import USUAL_MODEL, Model, _has_parts, fitting_model, is_mixture, model
+from p2pgan.gan.models import USUAL_MODEL, Model, fitting_model, model
 from p2pgan.mixing.algorithms import Algorithm, algorithm
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
@@ -110,7 +111,7 @@ def prepare(
     )
     compatibility.check(resolved, clock, chosen)
     check_buffer(resolved, chosen)
-    if (is_mixture(pair.name) or _has_parts(pair.name)) and not chosen.is_pooled:
+    if pair.kind.slots and not chosen.is_pooled:
         _check_room(pair, len(overlay.nodes), chosen)
     if config.privacy.is_on:
         resolved = _with_privacy(resolved, pair, images.dataset, shards)
@@ -202,7 +203,7 @@ def _check_room(pair: Model, nodes: int, chosen: Algorithm) -> None:
             message=f"the rotation waits for a site for each of the {most} parts of "
             f"`{pair.name}`, but there are only {nodes}",
             at="model",
-            hint=f"use the model `{pair.name.rpartition('-x')[0]}-x{nodes}`",
+            hint=f"use the model `{pair.kind.with_slots(nodes).name}`",
         )
 
 
@@ -421,7 +422,7 @@ def _exchange_every(config: RunConfig, batch_size: int, shards: Sequence[np.ndar
     `exchange_epochs` is converted using the mean shard size, so that all nodes get the same number.
     A mixture makes no passes over its images, and their number is private.
     """
-    if config.exchange_epochs is None or is_mixture(config.model):
+    if config.exchange_epochs is None or model_kind(config.model).is_fitted:
         return config.exchange_every or algorithm(config.algorithm).usual_period
     mean_size = sum(len(shard) for shard in shards) / len(shards)
     return max(1, round(config.exchange_epochs * mean_size / batch_size))

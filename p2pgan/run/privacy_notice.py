@@ -4,7 +4,7 @@ from typing import Final
 
 import numpy as np
 
-from p2pgan.gan.models import is_mixture
+from p2pgan.config._model_kind import model_kind
 from p2pgan.run._guarantee import ALWAYS_UNCOVERED, Guarantee, promised
 from p2pgan.run.experiment import Experiment
 
@@ -44,7 +44,7 @@ def notice(
         )
     if config.start_from is not None:
         lines.append("warning: ε does not cover the images on which `--from` was trained")
-    if not is_mixture(config.model):
+    if not model_kind(config.model).is_fitted:
         how = f"it trains by DP-SGD with the loss `{config.train.loss}`, without the tuned defaults"
         better = "`train`, `simulate` and `study new` do far better if you leave `model` unset"
         return [*lines, f"{how}; expect poor images. With `privacy.epsilon`, {better}"]

@@ -13,12 +13,12 @@ import numpy as np
 import torch
 
 from p2pgan import __version__, optional
+from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import RUN_TABLE, to_toml, without_places
 from p2pgan.data.datasets import OWN
 from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import Checkpoint, save
-from p2pgan.gan.models import is_mixture
 from p2pgan.mixing.weights import power_of_two
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
@@ -162,7 +162,7 @@ def first_record(
 def _shard(experiment: Experiment, node: str) -> Shard:
     config, data, shard = experiment.config, experiment.dataset, experiment.shards[node]
     if (config.dataset == OWN or config.privacy.is_on) and not config.site.share_classes:
-        counted = None if is_mixture(config.model) else experiment.counted(node)
+        counted = None if model_kind(config.model).is_fitted else experiment.counted(node)
         return Shard(images=power_of_two(counted) if counted else None, is_private=True)
     counts = np.bincount(data.labels[shard], minlength=data.classes).tolist()
     has_classes = data.classes > 1 or any(experiment.own_classes)

@@ -16,7 +16,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import Dataset
 from p2pgan.errors import ConfigError, DataError, unknown_name
 from p2pgan.gan.losses import loss
-from p2pgan.gan.models import MODELS, USUAL_MODEL, Model, is_mixture, model
+from p2pgan.gan.models import MODELS, USUAL_MODEL, Model, model
 from p2pgan.gan.scoring.scorer import Scorer
 from p2pgan.mixing.algorithms import ALGORITHMS, Algorithm
 from p2pgan.mixing.mixers import rows_min
@@ -349,7 +349,7 @@ def check_privacy(config: RunConfig, pair: Model) -> None:
     It also checks that Opacus is installed.
     """
     check(config, None)
-    if is_mixture(pair.name):
+    if pair.kind.is_fitted:
         return
     optional.privacy.check_library()
     for own in (pair, *_other_models(config)):

@@ -13,8 +13,8 @@ from typing import Annotated, Any, Final, Literal, NamedTuple
 
 import msgspec
 
+from p2pgan.config._model_kind import model_kind
 from p2pgan.errors import ConfigError, RemoteProtocolError
-from p2pgan.gan.models import _has_parts, is_mixture
 from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.run._guarantee import Guarantee
 from p2pgan.study.signing import Count, Digest, Key, Name, Signed, Signer, decoded, digest_of
@@ -389,4 +389,4 @@ def _settings(text: str) -> dict[str, object]:
 
 def _room(model: str) -> int:
     """Returns the number of sites that the model with this name can hold."""
-    return int(model.rpartition("-x")[2]) if is_mixture(model) or _has_parts(model) else SITES_MAX
+    return model_kind(model).slots or SITES_MAX

@@ -10,7 +10,6 @@ from torch import Tensor
 from p2pgan.compression.codec import Codec, Part
 from p2pgan.compression.formats import numbers, words
 from p2pgan.gan.exports import plain_generator
-from p2pgan.gan.models import _has_parts, is_mixture
 from p2pgan.gan.sites._parts import Parts
 from p2pgan.gan.sites._step import PartsTask
 from p2pgan.gan.sites.groups import SizeTable
@@ -32,7 +31,7 @@ def codec_of(plan: Experiment) -> Codec:
 
     If the generator has a part for each site, a site's contribution is only its own part.
     """
-    if _has_parts(plan.model.name):
+    if plan.model.kind.has_parts:
         slots = plan.model.sites[1]
         return Codec(tuple(Part(run.values // slots, run.format) for run in plan.codecs["G"].parts))
     return Codec(tuple(part for net in plan.algorithm.mixed for part in plan.codecs[net].parts))
@@ -46,7 +45,7 @@ def _codec_under(terms: Terms, plan: Experiment) -> Codec:
 
 def _first_contribution(terms: Terms, plan: Experiment, node: str) -> Tensor:
     """Returns the initial weights that the founder, or a site with an earlier part, contributes."""
-    if not _has_parts(plan.model.name):
+    if not plan.model.kind.has_parts:
         return torch.cat([plan.first_vectors[net] for net in plan.algorithm.mixed])
     cohort = plan.cohort([node])
     if plan.config.start_from:
@@ -85,7 +84,7 @@ class Means:
         steps = {site: count for site, count in steps.items() if count > 0}
         if "" in self.at_last and not steps:
             return
-        has_parts = _has_parts(self._plan.model.name)  # each site publishes its own running mean
+        has_parts = self._plan.model.kind.has_parts  # each site publishes its own running mean
         mean_P = torch.zeros(1) if has_parts else replica.networks()[: generator.size]
         if "" in self.at_last and not has_parts:
             # As in `Player.follow`, a site's first iterations are soon forgotten.
@@ -106,7 +105,7 @@ class Means:
         each site is assembled from the parts of the sites that remain.
         """
         mean_P, table = self.at_last[""][1].clone(), self.table(replica)
-        if table is not None and _has_parts(self._plan.model.name):
+        if table is not None and self._plan.model.kind.has_parts:
             mean_P = torch.zeros(self._plan.model.generator.size)
             parts, values = Parts.of(mean_P, table.shape), len(mean_P) // table.shape[1]
             for site in (replica.contributions.keys() & table.slots) - replica.members.removed:
@@ -115,7 +114,7 @@ class Means:
                 self._turns.follow(replica)
                 self._turns.complete(parts, replica)
             return mean_P
-        if table is not None and is_mixture(self._plan.model.name):
+        if table is not None and self._plan.model.kind.is_fitted:
             # A release moves to its site's present slot, which may not be the one it was made in.
             table.view(mean_P).zero_()
             for site in replica.contributions.keys() & table.slots:
@@ -131,7 +130,7 @@ class Means:
 
         A teacher is the generator as it was when a site that is not `active` last contributed.
         """
-        if _has_parts(self._plan.model.name) or is_mixture(self._plan.model.name):
+        if self._plan.model.kind.slots:
             own = replica.contributions.get(replica.name)
             return torch.zeros(replica.codec.values) if own is None else own.sum_P, []
         quiet = sorted((self.at_last.keys() & replica.members.current) - {*active})
@@ -183,7 +182,7 @@ class SiteTrainer:
         used to produce stand-in images for one site that is not training now.
         """
         plan, cohort = self._plan, self.work.row.cohort
-        if _has_parts(plan.model.name):
+        if plan.model.kind.has_parts:
             return self._train_part(networks_P, iterations)
         rows = [cohort.vectors[net][0].detach() for net in plan.algorithm.mixed]
         for row_P, part_P in zip(rows, torch.split(networks_P, [*map(len, rows)]), strict=True):

@@ -20,11 +20,12 @@ from typing import Literal, NamedTuple, cast
 import numpy as np
 import torch
 
+from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.cohort import Cohort, adam_of
 from p2pgan.gan.hardware import has_bfloat16
 from p2pgan.gan.losses import loss
-from p2pgan.gan.models import PIXEL, Model, _has_parts, _is_deep
+from p2pgan.gan.models import Model
 from p2pgan.gan.modules.network import ModuleNetwork
 from p2pgan.gan.scoring import resnet
 from p2pgan.gan.sites._features import Features
@@ -54,7 +55,7 @@ class Lessons(NamedTuple):
 
 def _step_name(config: RunConfig, sent: Collection[Net]) -> Literal["parts", "whitened", "basic"]:
     """Returns which step of the table above a run takes."""
-    if _has_parts(config.model):
+    if model_kind(config.model).has_parts:
         return "parts"
     return "whitened" if config.revision > 3 and "D" not in sent else "basic"
 
@@ -70,7 +71,7 @@ def site_task(
     """Returns the task that trains the nodes of `data`, which exchange the networks `sent`."""
     step, shards, precision = _step_name(config, sent), data.shards, config.train.precision
     groups = [own.to(device) for own in _groups(config, model, data)]
-    backbone = None if model.name.startswith(PIXEL) else _backbone(model.name, device)
+    backbone = _backbone(model.name, device) if model.kind.is_pretrained else None
     if step != "parts":
         return SiteTask(
             nodes=[*shards],
@@ -96,7 +97,7 @@ def site_task(
         table=table,
         given=data.given,
         is_rotation="D" in sent,
-        is_deep=_is_deep(model.name),
+        is_deep=model.kind.is_deep,
         frozen=Features(backbone),
         loss=loss(config.train.loss),
         rate=adam_of(config.train, model, "G").learning_rate,
@@ -113,7 +114,7 @@ def has_alike_sites(config: RunConfig, model: Model, data: Lessons) -> bool:
 
 def _groups(config: RunConfig, model: Model, data: Lessons) -> list[Groups]:
     labels, shape = data.labels * bool(model.classes), (model.sites[0], model.sites[2])
-    clustering = _narrow_clusters if _has_parts(config.model) else None
+    clustering = _narrow_clusters if model_kind(config.model).has_parts else None
     return [
         Groups.of(
             data.images,
@@ -148,16 +149,16 @@ def tune_parts(cohort: Cohort, iterations: int) -> None:
 
 def cheap_iterations(config: RunConfig, shards: Collection[np.ndarray]) -> float:
     """Returns for how long the step of a new site model stays as cheap as after its warm-up."""
-    if not _has_parts(config.model) or config.start_from:
+    if not model_kind(config.model).has_parts or config.start_from:
         return math.inf
-    batch, is_deep = config.batch_size, _is_deep(config.model)
+    batch, is_deep = config.batch_size, model_kind(config.model).is_deep
     assert batch is not None
     return statistics.fmean(paired_iterations(len(one), batch, is_deep=is_deep) for one in shards)
 
 
 def skip_warm_up(model: Model, cohort: Cohort) -> None:
     """Marks the warm-up of a new cohort as done, for trials that measure the step after it."""
-    if _has_parts(model.name):
+    if model.kind.has_parts:
         for vector_V in cohort.vectors["G"]:
             Parts.of(vector_V, model.sites).ages_S.clamp_(min=WARM_UP / AGE_UNIT)
     else:

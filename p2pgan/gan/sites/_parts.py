@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 import torch
 from torch import Tensor
 
-from p2pgan.gan.models import Model, _has_parts
+from p2pgan.gan.models import Model
 from p2pgan.gan.sites._generator import PartsGenerator
 
 AGE_UNIT: Final = 2**16
@@ -106,7 +106,7 @@ def shortness(model: Model, vector_V: Tensor, sites: int = 1) -> str:
 
     It is so if it lacks the part of one of its `sites`, or if a part has trained too briefly.
     """
-    if not _has_parts(model.name):
+    if not model.kind.has_parts:
         return ""
     parts = Parts.of(vector_V, model.sites)
     if 0 < (present := int((parts.sizes_KSJ.sum((0, 2)) > 0).sum())) < sites:

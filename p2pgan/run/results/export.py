@@ -24,7 +24,7 @@ from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import ConfigError, DataError, RecordError
 from p2pgan.files import made_whole
 from p2pgan.gan.exports import encode, plain_generator, usage
-from p2pgan.gan.models import Model, _has_parts, is_mixture
+from p2pgan.gan.models import Model
 from p2pgan.gan.modules.task import has
 from p2pgan.gan.privacy import epsilon
 from p2pgan.gan.sampler import Sampler, Shares, even_shares, unknown_classes
@@ -148,7 +148,7 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
         message = "a `Task` without a `sample` method cannot be exported in this format"
         raise ConfigError(message=message, at=str(out), hint="export it as a `.safetensors` file")
     vector_P = checkpoint.generator
-    if is_mixture(run.model.name) or _has_parts(run.model.name):
+    if run.model.kind.slots:
         vector_P = _without_order(run.model, vector_P)
     generator = plain_generator(run.model, vector_P, conditional=config.train.conditional)
     names = run.class_names
@@ -210,7 +210,7 @@ def _without_order(model: Model, vector_P: Tensor) -> Tensor:
     weights are divided out.
     """
     slots, sorted_P = model.sites[1], vector_P.clone()
-    if _has_parts(model.name):
+    if model.kind.has_parts:
         parts = Parts.of(sorted_P, model.sites)
         parts.reorder(sorted(range(slots), key=lambda slot: digest_of(parts.weights_SP[slot])))
         parts.ages_S.zero_()

@@ -18,7 +18,6 @@ from p2pgan.data.datasets import OWN
 from p2pgan.data.types import Indices
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.gan.checkpoint import Checkpoint, save
-from p2pgan.gan.models import _has_parts
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.record.rundir import to_json, write_text_atomic
@@ -61,7 +60,7 @@ def personalise(
         )
         tuning = replace(whole, config=config, local_states={})
         cohort = tuning.cohort([node])
-        if _has_parts(run.model.name):
+        if run.model.kind.has_parts:
             optional.site_steps.tune_parts(cohort, iterations)
         else:
             cohort.train(iterations)

@@ -20,7 +20,6 @@ from p2pgan import optional
 from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.cohort import Losses
-from p2pgan.gan.models import _has_parts
 from p2pgan.gan.scoring.quality import FIGURES, Quality
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.gan.serialisation import packed, restored, unpacked
@@ -147,7 +146,7 @@ class Lockstep(Simulation):
     @property
     def generator(self) -> Tensor:
         first_V, model = self.cohort.scored[0], self.experiment.model
-        if not _has_parts(model.name):
+        if not model.kind.has_parts:
             return first_V
         # The first node may not have heard of the other parts yet.
         newest_V = first_V.clone()
@@ -343,7 +342,7 @@ class Lockstep(Simulation):
     def _have_the_same_parts(self) -> bool:
         """Whether the generator has a part for each site, and all nodes have the newest of each."""
         model = self.experiment.model
-        if not _has_parts(model.name):
+        if not model.kind.has_parts:
             return False
         copies = [Parts.of(own, model.sites) for own in self.cohort.vectors["G"]]
         return len({(*one.iterations(), *one.editions_S.tolist()) for one in copies}) == 1

@@ -1,0 +1,154 @@
+"""Parses a model's name into a value that says what the model is and what it can do.
+
+No other module looks inside a model's name. This one needs no PyTorch, so that every layer can ask.
+"""
+
+import re
+from dataclasses import dataclass, replace
+from functools import lru_cache
+from typing import Final, Literal, NamedTuple, cast
+
+from p2pgan.user_code import is_own
+
+Family = Literal["parts", "projected", "pixel", "mixture", "convolutional", "dense", "own"]
+"""The first four have a pattern of names. The next two are the built-in models of a fixed size."""
+
+Merging = Literal["average", "newest"]
+"""How two copies of a generator become one: by their mean, or by the newer copy of each part."""
+
+
+class _Traits(NamedTuple):
+    side_min: int = 0
+    """The smallest side in pixels that a name may give; 0 if the family's names give none."""
+    slots_max: int = 0
+    """The most sites that a name may make room for; 0 if the model holds any number."""
+    merging: Merging = "average"
+    algorithms: tuple[str, ...] = ()
+    """The only algorithms that train the model; empty if its training step alone decides."""
+    is_pretrained: bool = False
+
+
+_ALONE: Final = ("centralised", "standalone")
+
+TRAITS: Final[dict[Family, _Traits]] = {
+    "parts": _Traits(8, 16, "newest", ("gossip-sites", "gossip-swap", *_ALONE), is_pretrained=True),
+    "projected": _Traits(8, is_pretrained=True),
+    "pixel": _Traits(8),
+    "mixture": _Traits(4, 32, algorithms=("gossip-sites", "gossip", *_ALONE)),
+    "convolutional": _Traits(),
+    "dense": _Traits(),
+    "own": _Traits(),
+}
+
+SIDE_MAX: Final = 256
+
+_NAME: Final = re.compile(
+    r"(?P<family>[a-z]+)-(?P<side>[1-9][0-9]{0,2})(?P<gray>-gray)?(?P<deep>-deep)?"
+    r"(?:-x(?P<slots>[1-9][0-9]?))?"
+)
+
+
+@dataclass(frozen=True)
+class ModelKind:
+    """What a model is. Only the families with a pattern of names have the fields after `family`."""
+
+    family: Family
+    side: int = 0
+    is_gray: bool = False
+    is_deep: bool = False
+    """Whether a `parts-` model is one for textured images, which uses three pretrained stages."""
+    slots: int = 0
+    """How many sites the generator has room for; 0 if it holds any number."""
+
+    @property
+    def name(self) -> str:
+        """The name of a model whose family has a pattern of names."""
+        marks = ["-gray"] * self.is_gray + ["-deep"] * self.is_deep
+        slots = f"-x{self.slots}" if self.slots else ""
+        return f"{self.family}-{self.side}{''.join(marks)}{slots}"
+
+    @property
+    def channels(self) -> int:
+        return 1 if self.is_gray else 3
+
+    @property
+    def slots_max(self) -> int:
+        """The most sites that any model of this family holds; 0 if there is no limit."""
+        return TRAITS[self.family].slots_max
+
+    @property
+    def merging(self) -> Merging:
+        return TRAITS[self.family].merging
+
+    @property
+    def is_pretrained(self) -> bool:
+        """Whether training needs the pretrained network, which is downloaded once."""
+        return TRAITS[self.family].is_pretrained
+
+    @property
+    def has_parts(self) -> bool:
+        """Whether the generator consists of a network for each site."""
+        return self.family == "parts"
+
+    @property
+    def is_fitted(self) -> bool:
+        """Whether the model is fitted once to noisy statistics, instead of being trained."""
+        return self.family == "mixture"
+
+    @property
+    def is_site_model(self) -> bool:
+        """Whether it is a GAN whose generator tells the sites' images apart."""
+        return bool(self.side) and not self.is_fitted
+
+    @property
+    def has_convolutions(self) -> bool:
+        return self.is_site_model or self.family == "convolutional"
+
+    @property
+    def suits_rotation(self) -> bool:
+        """Whether sites with alike images gain from passing their parts round."""
+        return self.has_parts and not self.is_deep
+
+    def with_slots(self, slots: int) -> "ModelKind":
+        """Returns the same model with room for so many sites."""
+        return replace(self, slots=slots)
+
+    def in_family(self, family: Family, slots: int = 0) -> "ModelKind":
+        """Returns another family's model for the same images.
+
+        Gray images are mostly scans, which gain more from cheap iterations than from deep features.
+        """
+        is_deep = family == "parts" and not self.is_gray
+        return ModelKind(family, self.side, self.is_gray, is_deep, slots)
+
+
+@lru_cache(maxsize=256)
+def model_kind(name: str | None) -> ModelKind:
+    """Returns what the model with this name is. An unknown name counts as that of a dense model."""
+    name = name or ""
+    if is_own(name):
+        return ModelKind("own")
+    match = _NAME.fullmatch(name)
+    if match is not None and (family := family_of(name)) is not None:
+        side, slots, traits = int(match["side"]), int(match["slots"] or 0), TRAITS[family]
+        has_its_slots = 0 < slots <= traits.slots_max if traits.slots_max else not slots
+        is_named_well = has_its_slots and (family == "parts" or not match["deep"])
+        if is_named_well and traits.side_min <= side <= SIDE_MAX:
+            return ModelKind(family, side, bool(match["gray"]), bool(match["deep"]), slots)
+    return ModelKind("convolutional" if name.startswith(("cnn-", "res-")) else "dense")
+
+
+def family_of(name: str) -> Family | None:
+    """Returns the family with a pattern of names that `name` begins like, even if it is wrong."""
+    family = cast(Family, name.partition("-")[0])
+    return family if family in TRAITS and TRAITS[family].side_min else None
+
+
+def pattern_of(family: Family) -> tuple[str, str]:
+    """Returns the pattern of a family's names, and a sentence on the numbers that it takes."""
+    traits, deep = TRAITS[family], "[-deep]" if family == "parts" else ""
+    limits = f"SIDE is from {traits.side_min} to {SIDE_MAX} pixels"
+    if not traits.slots_max:
+        return f"{family}-SIDE[-gray]", limits
+    limits += f", and SITES is at most {traits.slots_max}"
+    return f"{family}-SIDE[-gray]{deep}-xSITES", limits
