@@ -105,11 +105,12 @@ class RunConfig(Table, frozen=True, kw_only=True):
     defaults: Annotated[Literal["best", "plain"], LOCAL] = "best"
     """`best`: a new run gets the best known values for the keys that you do not set, as `p2pgan
     config` shows them. `plain`: it gets the defaults listed here, which are those of 0.1.0."""
-    revision: Annotated[int, between(1, 5), LOCAL] = 5
+    revision: Annotated[int, between(1, 6), LOCAL] = 6
     """Selects the behavior of older versions for stored runs; leave it unset. Replays of 0.1.0 use
     1, which restores that version's `gossip-ind` partners, norm check and records. Runs stored with
     2 keep their shorter last step. Those stored with 4 or less keep their way of reading images,
-    the step and exchange of their site models, and the input range of their classifiers.
+    the step and exchange of their site models, and the input range of their classifiers. Those
+    stored with 5 keep the splits, masks and label tables that they found by name.
     """
     train: TrainConfig = TrainConfig()
     exchange: ExchangeConfig = ExchangeConfig()

@@ -746,7 +746,8 @@ class Settings(TypedDict, total=False):
     """Selects the behavior of older versions for stored runs; leave it unset. Replays of 0.1.0 use
     1, which restores that version's `gossip-ind` partners, norm check and records. Runs stored with
     2 keep their shorter last step. Those stored with 4 or less keep their way of reading images,
-    the step and exchange of their site models, and the input range of their classifiers.
+    the step and exchange of their site models, and the input range of their classifiers. Those
+    stored with 5 keep the splits, masks and label tables that they found by name.
     """
     train: TrainSettings
     exchange: ExchangeSettings
