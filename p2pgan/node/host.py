@@ -7,7 +7,7 @@ worker and timers.
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, MutableMapping, Sequence
 from dataclasses import dataclass
-from typing import Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from msgspec.structs import replace
 
@@ -19,7 +19,7 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.messages import Chunk, Credit, Message, Nets, VectorAck
-from p2pgan.record.schema import Body, Evaluated, PeerRefused, RoundFinished, Traffic
+from p2pgan.record.schema import Body, Evaluated, PeerRefused, Traffic
 from p2pgan.types import Net
 
 REDIAL: Final = "redial"
@@ -181,6 +181,9 @@ class Host:
         """Records to log after the next scores."""
         self._is_single = False
         self._metrics: dict[str, float | None] | None = None
+        self._parts: dict[str, int] | None = None
+        self._details: dict[str, Mapping[str, Any]] = {}
+        """Further fields for the records of merged vectors, by exchange id."""
         self._clock = 0
         """Lamport time of the latest record."""
         self._error: BaseException | None = None
@@ -246,6 +249,8 @@ class Host:
         self._beside = done.beside or self._beside
         self._is_single |= done.is_single
         self._metrics = done.metrics or self._metrics
+        self._parts = done.parts or self._parts
+        self._details = dict(done.details) or self._details
         self._events.append(done.event)
 
     def feed(self, events: Iterable[ev.Event] = ()) -> None:
@@ -362,15 +367,22 @@ class Host:
             self._write_traffic(record.fields["rounds"], record.clock)
         if record.kind == "scores" and self._is_single:
             self._around.record(do.Record.of(Evaluated(**record.fields), record.clock))
-        elif record.kind == "round_finished" and self._metrics:
-            body = RoundFinished(**record.fields, metrics=self._metrics)
-            self._around.record(do.Record.of(body, record.clock))
+        elif known := self._known_to_the_work(record):
+            self._around.record(do.Record.of(replace(record.body, **known), record.clock))
         else:
             self._around.record(record)
         if record.kind == "round_finished":
             self._write_traffic(record.fields["round"], record.clock)
         if record.kind == "scores":
             self._write_beside()
+
+    def _known_to_the_work(self, record: do.Record) -> Mapping[str, Any]:
+        """Returns the fields of a record that the state machine cannot know."""
+        if record.kind == "round_finished" and (self._metrics or self._parts):
+            return {"metrics": self._metrics, "parts": self._parts}
+        if record.kind == "vector_mixed":
+            return self._details.pop(record.fields["exchange"], {})
+        return {}
 
     def _write_beside(self) -> None:
         beside, self._beside = self._beside, ()

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import NamedTuple, NoReturn
+from typing import Any, NamedTuple, NoReturn
 
 from p2pgan.errors import CheckpointError, RemoteProtocolError
 from p2pgan.protocol import events as ev
@@ -73,6 +73,14 @@ class NodeWork:
     def step_metrics(self) -> dict[str, float | None] | None:
         """Returns what the `step` of a user's `Task` has reported in this round, by name."""
         return None
+
+    def trained_parts(self) -> dict[str, int] | None:
+        """Returns the part of the generator that this round has trained, with its iterations."""
+        return None
+
+    def merge_details(self) -> Mapping[str, Mapping[str, Any]]:
+        """Returns further log fields for the messages of the last `mix` or `adopt`, by their id."""
+        return {}
 
     def is_news(self) -> bool:
         """Returns whether the networks have changed enough after a round to be sent again."""
@@ -218,12 +226,20 @@ class JobDone:
     """Whether the scores are those of a single network; see `NodeScores.is_single`."""
     metrics: dict[str, float | None] | None = None
     """What a task's `step` has reported, to log with the round."""
+    parts: dict[str, int] | None = None
+    """The part of the generator that was trained, to log with the round."""
+    details: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
+    """Further log fields for each message that was merged, by its id."""
 
 
 def trained(work: NodeWork, event: ev.TrainingDone) -> JobDone:
     """Builds the result of a finished training job from its event and the node's new weights."""
     return JobDone(
-        event=event, snapshot=work.snapshot(), images=work.images(), metrics=work.step_metrics()
+        event=event,
+        snapshot=work.snapshot(),
+        images=work.images(),
+        metrics=work.step_metrics(),
+        parts=work.trained_parts(),
     )
 
 
@@ -235,7 +251,9 @@ def perform(work: NodeWork, job: Job) -> JobDone:
         case do.Mix():
             weights = work.mix(job)
             return JobDone(
-                event=ev.MixingDone(weights=tuple(weights.items())), snapshot=work.snapshot()
+                event=ev.MixingDone(weights=tuple(weights.items())),
+                snapshot=work.snapshot(),
+                details=work.merge_details(),
             )
         case do.Average():
             weights = work.average(job.updates)
@@ -308,7 +326,7 @@ def _judging(work: NodeWork, job: Judging) -> JobDone:
             return JobDone(event=ev.JudgingDone(score=work.judge(job.arrival)))
         case do.Adopt():
             work.adopt(job.arrival)
-            return JobDone(event=ev.AdoptingDone())
+            return JobDone(event=ev.AdoptingDone(), details=work.merge_details())
         case do.Describe():
             return JobDone(event=ev.Described(sums=work.describe()))
         case do.Score():

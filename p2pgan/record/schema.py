@@ -232,7 +232,7 @@ class _Vector(Body, frozen=True, kw_only=True):
     staleness_rounds: int | None = None
     """Receiver's round minus `round`; negative if the sender is ahead."""
     weight: float | None = None
-    """Weight of the vector in the receiver's mix, in [0, 1]."""
+    """Weight of the vector in the receiver's mix, in [0, 1]; left out if no mean was taken."""
 
 
 VectorBody = _Vector
@@ -262,6 +262,14 @@ class VectorMixed(_Vector, frozen=True, kw_only=True):
     base: str | None = None
     """For `ad-psgd`, the exchange id of the node's own vector: the difference between the two
     vectors, times `weight`, was added. Left out if the vector was averaged in."""
+    weights: dict[str, float] | None = None
+    """Weight of each network, if they differ. `weight` is then the smaller one."""
+    parts: dict[str, int] | None = None
+    """For a `parts-` model, which averages nothing: the parts that were newer than the node's and
+    replaced them, with the iterations that each had trained. A part is named after the node that
+    began it."""
+    groups: list[str] | None = None
+    """For a `parts-` model, the nodes whose newer description of their images was taken."""
 
 
 class VectorReturned(_Vector, frozen=True, kw_only=True):
@@ -333,6 +341,9 @@ class RoundFinished(Body, frozen=True, kw_only=True):
     """Seconds of exchanging and mixing in the round, where it is known."""
     metrics: dict[str, float | None] | None = None
     """The round's mean of each value that a task's `step` returned, under its own name."""
+    parts: dict[str, int] | None = None
+    """For a `parts-` model, the part that the node has trained in this round, and its iterations
+    since it was begun. Another node's part has come with a swap."""
 
 
 class UpdateClipped(Body, frozen=True, kw_only=True):

@@ -6,7 +6,7 @@ State machines are built from a plan alone, so they run with real networks and w
 import hashlib
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 from functools import cached_property
 
@@ -22,6 +22,7 @@ from p2pgan.errors import OverlayError
 from p2pgan.gan.hardware import cores
 from p2pgan.gan.models import Model, _before_revision_5, model
 from p2pgan.gan.scoring.scores import Reference, Scores
+from p2pgan.gan.sites._counts import counts_guarded
 from p2pgan.gan.sites._parts import keeping_newest
 from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.gan.stores import packet_bytes
@@ -208,19 +209,14 @@ class RunPlan(ABC):
     def mixing(
         self, net: Net, own_P: Tensor, arrivals: Mapping[str, Tensor]
     ) -> AbstractContextManager[None]:
-        """Returns a context manager to wrap the mixing of received weights into `own_P`.
+        """Returns a context manager to wrap the overwriting of `own_P` with received weights.
 
-        Some generators store each site's image counts among their weights. Under robust
-        aggregation, the context lets each sender in `arrivals` change only its own counts. If the
-        generator has a part for each site, it keeps the newest copy of each. In all other cases it
-        does nothing.
+        It protects what the senders in `arrivals` may not overwrite: the newer parts of a generator
+        that has a part for each site, and under robust aggregation other sites' image counts.
         """
-        if net == "G" and self.model.kind.has_parts:
+        if net == "G" and self.model.kind.merging == "newest":
             return keeping_newest(own_P, arrivals.values(), self.model.sites)
-        table = self.size_table if net == "G" else None
-        return (
-            nullcontext() if table is None or table.is_trusting else table.guarded(own_P, arrivals)
-        )
+        return counts_guarded(self.size_table, net, own_P, arrivals)
 
     @cached_property
     def system(self) -> System:

@@ -124,17 +124,18 @@ def shortness(model: Model, vector_V: Tensor, sites: int = 1) -> str:
     )
 
 
+def take_newer(own_V: Tensor, other_V: Tensor, shape: tuple[int, ...]) -> None:
+    """Copies into one generator's flat weights whatever is newer in another's."""
+    Parts.of(own_V, shape).take_newer(Parts.of(other_V.to(own_V), shape))
+
+
 @contextmanager
 def keeping_newest(
     own_V: Tensor, arrivals: Iterable[Tensor], shape: tuple[int, ...]
 ) -> Iterator[None]:
-    """Replaces whatever its body makes of `own_V` by the newest copy of each part.
-
-    The copies are those that `own_V` held before, and those in the received weights `arrivals`.
-    """
+    """Lets its body replace only those parts of `own_V` of which `arrivals` has a newer copy."""
     newest_V = own_V.clone()
-    newest = Parts.of(newest_V, shape)
     for vector_V in arrivals:
-        newest.take_newer(Parts.of(vector_V.to(own_V), shape))
+        take_newer(newest_V, vector_V, shape)
     yield
     own_V.copy_(newest_V)

@@ -19,9 +19,10 @@ from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import Checkpoint, Memory, to_bytes, to_tensor
 from p2pgan.gan.cohort import Losses, Trainees
 from p2pgan.gan.networks import Network
+from p2pgan.gan.sites._counts import counts_guarded
+from p2pgan.mixing._newest import Versions
 from p2pgan.mixing.averaging import Incoming, shares
 from p2pgan.mixing.drift import movement
-from p2pgan.mixing.mixers import mixer
 from p2pgan.mixing.own import Arrival as OwnArrival
 from p2pgan.mixing.own_calls import Adjacency
 from p2pgan.node.jobs import NodeScores
@@ -32,6 +33,7 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.instructions import OwnMix
 from p2pgan.record.schema import Recognition
+from p2pgan.run._merging import Details, MergeNotes, details_of, mixer_of, versions_of
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.round import Round
@@ -129,10 +131,13 @@ class CohortWork(ScoredWork):
         self._round_from = 0
         """The iteration from which rounds are counted."""
         self._mixers = {
-            net: mixer(experiment.config.robust, net, self._own(net), partial(self._merit, net))
+            net: mixer_of(experiment, net, self._own(net), partial(self._merit, net))
             for net in NETS
         }
         self._own_mixer = OwnMixer(experiment, seat.node)
+        self._details: dict[str, Details] = {}
+        self._untrained = Versions()
+        """The versions of the generator's parts when the round began."""
         config = experiment.config
         self._movement = movement(experiment.algorithm, config.exchange, self._networks)
         self._round = Round(experiment, self._cohort, range(self._index, self._index + 1))
@@ -173,6 +178,8 @@ class CohortWork(ScoredWork):
         """Prepares to train for `iterations`, which must not cross the end of a round."""
         every, played = self._experiment.exchange_every, self._played
         assert played + iterations <= every, "an exchange within a call"
+        if not played or not self._untrained.parts:  # a restart may be in mid-round
+            self._untrained = self._versions()
         if not played:
             self._round.start(self._iterations // every, [self._index] if self._iterations else [])
         if self._ledger is not None and not self._ledger.is_once:
@@ -201,6 +208,15 @@ class CohortWork(ScoredWork):
         if self._experiment.model.step != "own":
             return None
         return optional.own_step.step_metrics(self._cohort, self._index)
+
+    def trained_parts(self) -> dict[str, int] | None:
+        return dict(self._versions().since(self._untrained).parts) or None
+
+    def merge_details(self) -> Mapping[str, Details]:
+        return self._details
+
+    def _versions(self) -> Versions:
+        return versions_of(self._experiment, self._own("G"))
 
     def is_news(self) -> bool:
         """Returns whether the networks changed enough to be sent; always true in mid-round."""
@@ -232,7 +248,7 @@ class CohortWork(ScoredWork):
         discriminator got different coefficients, the smaller one is returned.
         """
         weights: dict[str, float] = {}
-        whole = parts_of(order)
+        whole, notes = parts_of(order), MergeNotes()
         for one in whole:
             if one.arrival.purpose == "swap":
                 weights[one.exchange] = self._swap(one.arrival, is_back=one.exchange in order.kept)
@@ -256,14 +272,14 @@ class CohortWork(ScoredWork):
                 else:
                     sent = {o.arrival.peer: parts[o.exchange] for o in whole if o.exchange in parts}
                     vectors = {peer: came.vector_P for peer, came in sent.items()}
-                    with self._experiment.mixing(net, own_E, vectors):
+                    with counts_guarded(self._experiment.size_table, net, own_E, vectors):
                         merged = self._mixers[net](own_E, list(parts.values()), order.own)
-                for exchange, share in zip(parts, merged, strict=True):
-                    weights[exchange] = _lesser(share, weights.get(exchange, 1.0))
+                notes.add(net, self._mixers[net], [*parts], merged)
             # Adding half a difference can make a second moment negative.
             self._clamp_moments(own_E, net)
         self._follow()
-        return weights
+        self._details = notes.details()
+        return weights | notes.weights()
 
     def _merit(self, net: Net, vector_E: torch.Tensor) -> float:
         """Scores the flat weights `vector_E` of `net` on this node's images; higher is better.
@@ -282,7 +298,10 @@ class CohortWork(ScoredWork):
 
         Adam's moments are overwritten too if the run sends them.
         """
+        before = self._versions()
         self._replace(arrival)
+        taken = self._versions().since(before)
+        self._details = {arrival.exchange: details_of(taken)} if before.parts else {}
         if arrival.purpose == "gift":
             for tracking in self._round.tracked.values():
                 tracking.begin()
@@ -464,11 +483,6 @@ class CohortWork(ScoredWork):
         """Decodes the network `net` from a received message, in the dtype and device of our own."""
         vector_E = self._vector(arrival, net)
         return vector_E if self._arrays else vector_E.to(self._own(net))
-
-
-def _lesser(share: float, other: float) -> float:
-    """Returns the smaller of two mixing coefficients, or NaN if either is NaN."""
-    return float(share if share < other or math.isnan(share) else other)
 
 
 def own_cohort(experiment: Experiment, node: str) -> Row:

@@ -17,11 +17,12 @@ from scipy.sparse import csr_array
 from torch import Tensor
 
 from p2pgan import optional
+from p2pgan.gan.sites._counts import counts_guarded
 from p2pgan.mixing.averaging import Incoming, Rows
-from p2pgan.mixing.mixers import mixer
 from p2pgan.mixing.own import Arrival
 from p2pgan.mixing.peer_selection import Arrivals
 from p2pgan.node.work.gossip import without_negative_moments
+from p2pgan.run._merging import Details, MergeNotes, mixer_of
 from p2pgan.run.experiment import Experiment
 from p2pgan.seeds import stream
 from p2pgan.sim.parallel.collectives import RankNodes
@@ -103,7 +104,8 @@ class Attackers:
 class NodewiseExchange:
     """Merges received networks one node at a time, when one matrix product cannot do it.
 
-    That is the case with attackers, robust rules, sparse compression or a custom merge function.
+    That is the case with attackers, robust rules, sparse compression, a custom merge function, or a
+    generator whose newer parts win.
     """
 
     STATE = ("_attackers", "_senders", "_mixers", "_memories", "_copies")
@@ -119,7 +121,7 @@ class NodewiseExchange:
         self._experiment = experiment
         self._mixers = {
             net: [
-                mixer(experiment.config.robust, net, own_E, partial(self._merit, net, node))
+                mixer_of(experiment, net, own_E, partial(self._merit, net, node))
                 for node, own_E in enumerate(vectors_NE)
             ]
             for net, vectors_NE in exchanged.items()
@@ -132,6 +134,8 @@ class NodewiseExchange:
             self._copies = {(nets, i): experiment.copies(nets) for nets in groups for i in nodes}
         self.sizes: dict[Sequence[Net], dict[tuple[str, str], int]] = {}
         """Bytes of the last sparse messages, by group, sender and receiver."""
+        self.details: dict[Sequence[Net], dict[tuple[str, str], Details]] = {}
+        """Further log fields of the last messages, by group, sender and receiver."""
 
     def _sparse(self, nets: Sequence[Net], sender: int, receiver: int) -> Mapping[Net, Tensor]:
         """Simulates a sparsely compressed message with the networks `nets` from one node to
@@ -178,7 +182,7 @@ class NodewiseExchange:
                 a sender's entry is the smaller of its two shares.
         """
         heard = [_row(rows, node) for node in range(len(rows.row_of_N))]
-        given = [np.ones(len(sources)) for sources, _, _ in heard]
+        ids, notes = self._experiment.nodes, [MergeNotes() for _ in heard]
         senders = {source for sources, _, _ in heard for source in sources.tolist()}
         self.sizes[nets] = {}
         sparse = {
@@ -204,14 +208,20 @@ class NodewiseExchange:
                     )
                     for j, weight in zip(sources.tolist(), weights.tolist(), strict=True)
                 }
+                sent = {ids[j]: one.vector_P for j, one in incoming.items()}
                 if round_ is not None and self._experiment.algorithm.has_own_mixer:
                     used = self._own_mix(net, node, round_, incoming)
                 else:
-                    sent = {self._experiment.nodes[j]: one.vector_P for j, one in incoming.items()}
-                    with self._experiment.mixing(net, own_E, sent):
+                    with counts_guarded(self._experiment.size_table, net, own_E, sent):
                         used = self._mixers[net][node](own_E, [*incoming.values()], own)
                 without_negative_moments(own_E, self._networks[net])
-                given[node] = np.minimum(given[node], used)
+                notes[node].add(net, self._mixers[net][node], [*sent], used)
+        self.details[nets] = {
+            (sender, receiver): details
+            for receiver, noted in zip(ids, notes, strict=True)
+            for sender, details in noted.details().items()
+        }
+        given = [np.array([*noted.weights().values()]) for noted in notes]
         columns = [np.append(sources, node) for node, (sources, _, _) in enumerate(heard)]
         values = [np.append(used, 1 - used.sum()) for used in given]
         starts = np.cumsum([0, *map(len, columns)])

@@ -40,10 +40,12 @@ class ExchangeLog:
     ) -> None:
         self._nodes = nodes
         self._round = round_
-        self._nets, self._purpose = list(nets), purpose
+        self.nets, self._purpose = tuple(nets), purpose
         self.bytes = size
         self.sizes: Mapping[tuple[str, str], int] = {}
         """The sizes of the messages that differ from `bytes`, by sender and receiver."""
+        self.details: Mapping[tuple[str, str], Mapping[str, Any]] = {}
+        """Further fields of the records of merged messages, by sender and receiver."""
         self.messages = self.total_bytes = 0
 
     def between_nodes(self, arrivals: Arrivals, rows: Rows | None = None) -> Iterator[Entry]:
@@ -127,8 +129,9 @@ class ExchangeLog:
         self, sender: str, receiver: str, weight: float, purpose: str | None = None
     ) -> Iterator[Entry]:
         fields = yield from self._arrival(sender, receiver, purpose)
-        known = None if math.isnan(weight) else weight
-        yield receiver, schema.VectorMixed(peer=sender, staleness_rounds=0, weight=known, **fields)
+        fields["weight"] = None if math.isnan(weight) else weight
+        fields |= self.details.get((sender, receiver), {})
+        yield receiver, schema.VectorMixed(peer=sender, staleness_rounds=0, **fields)
 
     def _arrival(
         self, sender: str, receiver: str, purpose: str | None = None
@@ -142,8 +145,8 @@ class ExchangeLog:
         self.total_bytes += size
         fields: dict[str, Any] = {
             "round": self._round,
-            "nets": self._nets,
-            "exchange": f"{self._round}.{''.join(self._nets)}.{sender}>{receiver}",
+            "nets": list(self.nets),
+            "exchange": f"{self._round}.{''.join(self.nets)}.{sender}>{receiver}",
             "bytes": size,
             "purpose": purpose or self._purpose,
         }

@@ -23,7 +23,8 @@ from p2pgan.gan.cohort import Losses
 from p2pgan.gan.scoring.quality import FIGURES, Quality
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.gan.serialisation import packed, restored, unpacked
-from p2pgan.gan.sites._parts import Parts
+from p2pgan.gan.sites._parts import take_newer
+from p2pgan.mixing._newest import Versions
 from p2pgan.mixing.averaging import (
     Rows,
     copying_rows,
@@ -37,6 +38,7 @@ from p2pgan.mixing.weights import Averaging, SumWeights, weighted_rows
 from p2pgan.node.work.gossip import without_negative_moments
 from p2pgan.record import schema
 from p2pgan.record.traffic import count_sent, count_vector
+from p2pgan.run._merging import versions_of
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.results.summary import LastStep
 from p2pgan.run.round import Round
@@ -146,12 +148,12 @@ class Lockstep(Simulation):
     @property
     def generator(self) -> Tensor:
         first_V, model = self.cohort.scored[0], self.experiment.model
-        if not model.kind.has_parts:
+        if model.kind.merging != "newest":
             return first_V
         # The first node may not have heard of the other parts yet.
         newest_V = first_V.clone()
         for own_V in self.cohort.scored:
-            Parts.of(newest_V, model.sites).take_newer(Parts.of(own_V, model.sites))
+            take_newer(newest_V, own_V, model.sites)
         return newest_V
 
     def _honest_generators(self) -> Iterable[Tensor]:
@@ -341,11 +343,14 @@ class Lockstep(Simulation):
 
     def _have_the_same_parts(self) -> bool:
         """Whether the generator has a part for each site, and all nodes have the newest of each."""
-        model = self.experiment.model
-        if not model.kind.has_parts:
-            return False
-        copies = [Parts.of(own, model.sites) for own in self.cohort.vectors["G"]]
-        return len({(*one.iterations(), *one.editions_S.tolist()) for one in copies}) == 1
+        copies = self._versions()
+        return bool(copies) and all(copy == copies[0] for copy in copies)
+
+    def _versions(self) -> list[Versions]:
+        """Returns how new the parts of each node's generator are; nothing if it is averaged."""
+        if self.experiment.model.kind.merging != "newest":
+            return []
+        return [versions_of(self.experiment, own_V) for own_V in self.cohort.vectors["G"]]
 
     def _rehearsed(self, rounds: Callable[[Draw, Neighbors, np.random.Generator], int]) -> int:
         neighbors = self.experiment.overlay.neighbor_indices()
@@ -385,7 +390,10 @@ class Lockstep(Simulation):
             if self._federation and weights is not None:
                 self._federation.begin(weights)
             self._round.start(self.round, self._places(i for i in trained if self._iterations_N[i]))
+            untrained = self._versions()
             losses = self._train(trained)
+            changed = map(Versions.since, self._versions(), untrained)
+            parts = {index: dict(one.parts) for index, one in enumerate(changed)}
         self.round += 1
         algorithm, config = self.experiment.algorithm, self.experiment.config
         groups, swapped = algorithm.due(self.round, config), algorithm.swaps_due(self.round, config)
@@ -407,7 +415,7 @@ class Lockstep(Simulation):
                 log = self._exchange_log(swapped)
                 self._record_entries(log, log.between_partners(sources, 1 - config.swap.kept))
             self._record_askings()
-            self._record_round(figures_NK, trained)
+            self._record_round(figures_NK, trained, parts)
 
     def _train(self, trained: Sequence[int]) -> Losses:
         """Trains the nodes with indices `trained` for a round; returns this process's losses."""
@@ -516,6 +524,8 @@ class Lockstep(Simulation):
             return log.through_coordinator(heard)
         if self._federation:  # the mean of a last step
             return log.through_coordinator()
+        if self._one_by_one is not None:
+            log.details = self._one_by_one.details.get(log.nets, {})
         if self.experiment.algorithm.traits.trade == "pair" and not self.last_rounds:
             return log.between_pairs(heard.arrivals)
         is_uneven = self._weights or self._one_by_one is not None
@@ -559,7 +569,9 @@ class Lockstep(Simulation):
             return None
         return optional.own_step.step_metrics(self.cohort, index - self.rank.own.start)
 
-    def _record_round(self, figures_NK: np.ndarray, trained: Sequence[int]) -> None:
+    def _record_round(
+        self, figures_NK: np.ndarray, trained: Sequence[int], parts: Mapping[int, dict[str, int]]
+    ) -> None:
         for index in trained:
             loss_d, loss_g, train_s, exchange_s = figures_NK[index].tolist()
             body = schema.RoundFinished(
@@ -570,6 +582,7 @@ class Lockstep(Simulation):
                 train_s=train_s,
                 exchange_s=exchange_s,
                 metrics=self._step_metrics(index),
+                parts=parts.get(index) or None,
             )
             self._record(body, self.experiment.nodes[index])
 

@@ -130,6 +130,7 @@ def check_same(
     """
     count, drifts = 0, False
     for count, (one, other) in enumerate(zip_longest(_lines(first), _lines(second)), 1):
+        other = _as_in_the_version_of(one, other)
         if one != other and on_drift is not None and _has_same_course(one, other):
             if not drifts and _is_near(one, other):
                 drifts = True
@@ -143,6 +144,22 @@ def check_same(
                 hint=f"check that version, commit, data and thread count match {first.run_toml}",
             )
     return count
+
+
+def _as_in_the_version_of(
+    stored: dict[str, Any] | None, replayed: dict[str, Any] | None
+) -> dict[str, Any] | None:
+    """Returns a replay's record without the fields on merges that an older log lacks.
+
+    Such a log has a weight in place of the parts that were taken.
+    """
+    if not stored or not replayed:
+        return replayed
+    lacking = {"parts", "groups", "weights"} - stored.keys()
+    kept = {key: value for key, value in replayed.items() if key not in lacking}
+    if "parts" in lacking & replayed.keys() and "weight" in stored:
+        kept["weight"] = stored["weight"]
+    return kept
 
 
 def _has_same_course(one: dict[str, Any] | None, other: dict[str, Any] | None) -> bool:

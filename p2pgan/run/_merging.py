@@ -1,0 +1,78 @@
+"""Chooses a node's mixer, and describes its merges for the log. Daemons and simulators share it.
+
+Shape letters: V values of a network.
+"""
+
+import math
+from collections.abc import Mapping, Sequence
+from functools import partial
+from typing import Any
+
+from torch import Tensor
+
+from p2pgan.gan.sites._parts import Parts, iterations_of, take_newer
+from p2pgan.mixing._newest import NewestWins, Versions
+from p2pgan.mixing.mixers import MeritFunction, Mixer, mixer
+from p2pgan.run.plan import RunPlan
+from p2pgan.types import Net
+
+Details = dict[str, Any]
+"""The fields of a `vector_mixed` record that only the code which has merged the vector knows."""
+
+
+def mixer_of(plan: RunPlan, net: Net, start_V: Tensor, merit: MeritFunction) -> Mixer:
+    """Builds the mixer for one network of one node. `mixing.mixers.mixer` has the arguments."""
+    if net == "G" and plan.model.kind.merging == "newest":
+        return NewestWins(partial(take_newer, shape=plan.model.sites), partial(versions_of, plan))
+    return mixer(plan.config.robust, net, start_V, merit)
+
+
+def versions_of(plan: RunPlan, generator_V: Tensor) -> Versions:
+    """Returns how new the pieces of a generator are. One that is averaged has no pieces."""
+    if plan.model.kind.merging != "newest":
+        return Versions()
+    assert plan.size_table is not None
+    parts = Parts.of(generator_V, plan.model.sites)
+    owners = {slot: node for node, slot in plan.size_table.slots.items()}
+    names = [owners.get(slot, f"slot {slot}") for slot in range(len(parts.ages_S))]
+    return Versions(
+        parts=dict(zip(names, parts.iterations(), strict=True)),
+        groups=dict(zip(names, iterations_of(parts.editions_S), strict=True)),
+    )
+
+
+def details_of(taken: Versions) -> Details:
+    """Returns the details of a vector from which a node has taken these pieces."""
+    return {"weight": None, "parts": dict(taken.parts), "groups": list(taken.groups)}
+
+
+class MergeNotes:
+    """Notes what one node's mixers have made of the networks in each received message."""
+
+    def __init__(self) -> None:
+        self._shares: dict[str, dict[Net, float]] = {}
+        self._taken: dict[str, Versions] = {}
+
+    def add(self, net: Net, mixes: Mixer, messages: Sequence[str], shares: Sequence[float]) -> None:
+        """Notes the last call of `mixes`, which gave `shares` to the messages with these keys."""
+        for message, share in zip(messages, shares, strict=True):
+            self._shares.setdefault(message, {})[net] = float(share)
+        if isinstance(mixes, NewestWins):
+            self._taken.update(zip(messages, mixes.taken, strict=True))
+
+    def weights(self) -> dict[str, float]:
+        """Returns each message's weight: the least of its networks' shares, or NaN if one is."""
+        return {message: _least(shares) for message, shares in self._shares.items()}
+
+    def details(self) -> dict[str, Details]:
+        """Returns the details of the messages that their weight does not describe in full."""
+        details = {message: details_of(taken) for message, taken in self._taken.items()}
+        for message, shares in self._shares.items():
+            known = {net: share for net, share in shares.items() if not math.isnan(share)}
+            if {*known.values()} - {_least(shares)}:
+                details.setdefault(message, {})["weights"] = known
+        return details
+
+
+def _least(shares: Mapping[Net, float]) -> float:
+    return math.nan if any(map(math.isnan, shares.values())) else min(shares.values())
