@@ -209,6 +209,8 @@ MOVED: Final = {
     "privacy": "config.training",
     "private_data": "run.batches",
     "protocol.alarms": "protocol.timers",
+    "library.defaults": "retired",
+    "run.defaults": "run._resolver",
     "protocol.attachment": "protocol.links.joins_and_deaths",
     "protocol.charter": "protocol.links.charter",
     "protocol.chunks": "protocol.frames protocol.vectors.gate",

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from p2pgan.config.run import RunConfig
+from p2pgan.library.sources import Sources
 from p2pgan.mixing.algorithms import Algorithm
 from p2pgan.run import compatibility
 from p2pgan.run.plan import RunPlan
@@ -57,3 +58,8 @@ def unread(config: RunConfig, given: Mapping[str, Any]) -> list[str]:
     """Returns the keys of the `given` settings that have no effect with the run's algorithm."""
     ignored = {key for keys in compatibility.idle(config, None, given).values() for key in keys}
     return sorted(ignored - {"overlay", "allow_disconnected"})
+
+
+def held_back(config: RunConfig, sources: Sources, best: Mapping[str, Any]) -> str:
+    """Returns "", because a daemon takes all tuned defaults, and none is left to advise."""
+    return ""

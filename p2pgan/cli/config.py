@@ -1,8 +1,11 @@
 """`p2pgan config`: the settings, with their defaults and meanings."""
 
+import dataclasses
 import os
 import textwrap
 from collections.abc import Iterator, Sequence
+from enum import StrEnum
+from functools import partial
 from itertools import groupby
 from pathlib import Path
 from typing import Annotated, Any
@@ -16,6 +19,17 @@ from p2pgan.cli.terminal import print_columns, print_json, say
 from p2pgan.config.reference import Setting, settings, table_meanings
 from p2pgan.config.toml import keys, unknown_key
 from p2pgan.errors import ConfigError
+from p2pgan.library.paths import PathLike
+
+
+class _Command(StrEnum):
+    """The commands that start a run."""
+
+    simulate = "simulate"
+    train = "train"
+    up = "up"
+    node = "node"
+    study = "study"
 
 
 def config(
@@ -40,11 +54,15 @@ def config(
     assignments: Annotated[
         list[str] | None, typer.Option("--set", metavar="KEY=VALUE", help="Any other setting.")
     ] = None,
+    command: Annotated[
+        _Command, typer.Option("--for", help="The command whose settings to show.")
+    ] = _Command.simulate,
 ) -> None:
     """List all settings and their defaults, or explain those matching KEY.
 
-    The values are those that `simulate` would use with the same options. The column "plain" shows
-    the untuned defaults, which `--set defaults=plain` selects.
+    The values are those that `simulate`, or the command named by --for, would use with the same
+    options. The column "plain" shows the untuned defaults, which `--set defaults=plain` selects.
+    KEY also shows why a run gets its value.
 
     Example: p2pgan config train --data ./north --data ./south
     """
@@ -52,10 +70,12 @@ def config(
         raise ConfigError(message="`--toml` and `--json` cannot be combined", at="p2pgan config")
     shown = described_settings() if word is None else _matching(word)
     options = {"dataset": dataset, "algorithm": algorithm, "model": model}
-    changed = _of_new_run(
-        Sources(options, file, assignments or (), os.environ).with_data(data or ())
-    )
-    shown = [replace(one, value=changed.get(one.key, one.default)) for one in shown]
+    sources = Sources(options, file, assignments or (), os.environ)
+    changed, reasons = _of_new_run(sources, data or [], command)
+    shown = [
+        replace(one, value=changed.get(one.key, one.default), reason=reasons.get(one.key, ""))
+        for one in shown
+    ]
     if as_json:
         print_json(shown)
     elif toml:
@@ -71,22 +91,40 @@ def config(
             for one in shown
         ]
         print_columns([("key", "new run", "plain", "type"), *rows])
+        if data:
+            say(f"`model={changed['model']}`: {reasons['model']}")
         say("`p2pgan config KEY` explains a key or a table; `--set KEY=VALUE` sets a key in a run")
     else:
         table = [_wrapped(table_meanings()[word], "")] if word in table_meanings() else []
         typer.echo("\n\n".join([*table, *map(_explained, shown)]))
 
 
-def _of_new_run(sources: Sources) -> dict[str, Any]:
-    """Returns the setting values that a new run would get with the options in `sources`, by key.
+def _of_new_run(
+    sources: Sources, data: Sequence[PathLike], command: _Command
+) -> tuple[dict[str, Any], dict[str, str]]:
+    """Returns the values that `command` would give a new run, and the reasons for them, by key.
 
     Without any options they come from a pregenerated file, which avoids importing PyTorch.
     """
-    if not sources.given():
-        return dict(built_in()["new run"])
-    from p2pgan.library.defaults import new_run_values
+    if command is _Command.simulate and not (data or sources.given()):
+        return dict(built_in()["new run"]), dict(built_in()["reasons"])
+    from p2pgan.library._resolving import settings_of_new_run
 
-    return new_run_values(sources)
+    if command is _Command.train:
+        return settings_of_new_run(sources.with_sites(data), "all nodes", say)
+    if command not in (_Command.node, _Command.study):
+        return settings_of_new_run(sources.with_data(data), "all nodes", say)
+    if len(data) > 1:
+        message = f"`{command}` takes the images of one site, but {len(data)} were given"
+        raise ConfigError(message=message, at="--data", hint="give one, or use `--for train`")
+    own = dataclasses.replace(
+        sources, options={**sources.options, "data": str(data[0]) if data else None}
+    )
+    if command is _Command.node:
+        return settings_of_new_run(own, "daemon", say)
+    from p2pgan.library._study_room import slots_for
+
+    return settings_of_new_run(own, "study", say, room=partial(slots_for, own.config().nodes or 2))
 
 
 def _shortened(text: str, width: int) -> str | None:
@@ -120,7 +158,8 @@ def _explained(setting: Setting) -> str:
     if setting.value != setting.default:
         default += f", plain {setting.default_text or 'unset'}"
     head = _wrapped(f"{setting.key}{default}  ({setting.type})", "    ").lstrip()
-    return f"{head}\n{_wrapped(setting.meaning, '    ')}"
+    reason = setting.reason and f"\n{_wrapped(f'Why this value: {setting.reason}.', '    ')}"
+    return f"{head}\n{_wrapped(setting.meaning, '    ')}{reason}"
 
 
 def _as_toml(found: Sequence[Setting]) -> Iterator[str]:

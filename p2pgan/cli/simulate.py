@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from p2pgan.library.resuming import Resumed
     from p2pgan.library.tracking import Tracking
     from p2pgan.record.rundir import RunDirectory
+    from p2pgan.run.experiment import Experiment
     from p2pgan.sim.parallel.ranks import Place
 
 PROCESS_VARIABLES = ("RANK", "WORLD_SIZE", "LOCAL_RANK", "LOCAL_WORLD_SIZE")
@@ -115,10 +116,17 @@ def simulate(
     config = new_config(
         config, sources, "torchrun" if place else clock, say if is_first else unheard
     )
-    if is_first:
-        brief(config, say)
+    ready = brief(config, say) if is_first else config
     with tracking:
-        _play(config, clock, out, place, tracking, json=json, pictures=pictures)
+        _play(
+            ready if place is None else config,
+            clock,
+            out,
+            place,
+            tracking,
+            json=json,
+            pictures=pictures,
+        )
 
 
 def _resume(
@@ -141,7 +149,7 @@ def _resume(
 
 
 def _play(
-    config: RunConfig,
+    config: "RunConfig | Experiment",
     clock: str,
     out: "Path | RunDirectory | None",
     place: "Place | None",
@@ -159,7 +167,8 @@ def _play(
     from p2pgan.library.starting import run_lockstep
     from p2pgan.sim.parallel.ranks import joined
 
-    with joined(place, config.device, config.engine.rank_timeout_s) as ranks:
+    settings = config if isinstance(config, RunConfig) else config.config
+    with joined(place, settings.device, settings.engine.rank_timeout_s) as ranks:
         try:
             with second_interrupt_exits("simulate"):
                 finished = run_lockstep(config, out, tracking, ranks.is_first, ranks)

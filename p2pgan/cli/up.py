@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from p2pgan.daemon.up.processes import Progress
     from p2pgan.library.tracking import Tracking
     from p2pgan.record.rundir import RunDirectory
+    from p2pgan.run.experiment import Experiment
 
 
 class Restart(StrEnum):
@@ -99,7 +100,7 @@ def up(
 
 def _config_and_directory(
     sources: Sources, out: Path | None, resume: Path | None
-) -> "tuple[RunConfig, RunDirectory | None]":
+) -> "tuple[RunConfig | Experiment, RunDirectory | None]":
     """Returns the configuration for `p2pgan up`, and the run directory if `resume` names one.
 
     Raises:
@@ -112,8 +113,7 @@ def _config_and_directory(
         from p2pgan.library.starting import new_config
 
         config = new_config(sources.config(), sources, "daemons", say)
-        brief(config, say)
-        return config, None
+        return brief(config, say), None
     from p2pgan.daemon.up.supervisor import config_of
     from p2pgan.record.rundir import RunDirectory
 

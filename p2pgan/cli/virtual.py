@@ -15,6 +15,7 @@ from p2pgan.library.progress import STOPPING_ALL
 from p2pgan.library.progress import virtual_progress as progress  # noqa: F401 - a released name
 from p2pgan.library.tracking import Tracking
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.run.experiment import Experiment
 from p2pgan.sim.virtual import replay
 from p2pgan.text.wording import count_text
 
@@ -22,7 +23,7 @@ STOPPING = STOPPING_ALL
 
 
 def run_virtual(
-    config: RunConfig,
+    config: RunConfig | Experiment,
     out: Path | RunDirectory | None,
     *,
     as_json: bool,
@@ -38,7 +39,9 @@ def run_virtual(
         typer.Exit: with status 130 if it was interrupted, or 1 if a generator has diverged.
     """
     finished = starting.run_virtual(config, out, tracking, name=name)
-    pictures = with_pictures and config.virtual.train == "networks"
+    pictures = with_pictures and (
+        isinstance(config, Experiment) or config.virtual.train == "networks"
+    )
     print_results(finished.directory, finished.summary, as_json=as_json, with_pictures=pictures)
     exit_unless_well(finished.summary, "simulate", finished.directory.path, is_told=True)
     return finished.directory

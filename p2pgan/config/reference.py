@@ -27,6 +27,8 @@ class Setting(msgspec.Struct, frozen=True):
     meaning: str
     value: Any = None
     """The value that a new run gets, if `p2pgan config` has computed it."""
+    reason: str = ""
+    """Why a new run gets that value, if it is not the plain default."""
 
     @property
     def table(self) -> str:

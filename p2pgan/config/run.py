@@ -83,18 +83,16 @@ class RunConfig(Table, frozen=True, kw_only=True):
     exchange_every: Annotated[int | None, SOME] = None
     """Iterations between exchanges. `None`: derived from `exchange_epochs`, or else 20 (24 for
     `gossip-sites`, 1 for `gossip-swap`, 5 for `gossip-feedback`). New `gossip` runs of more than 20
-    nodes on built-in data default to 5, and new `gossip-sites` runs of site models to 32 (not
-    under `node start`).
-    """
+    nodes on built-in data default to 5, and new `gossip-sites` runs of site models to 32."""
     exchange_epochs: Annotated[float | None, POSITIVE] = None
     """Passes over a node's shard between exchanges. Set this or `exchange_every`, not both."""
     batch_size: Annotated[int | None, SOME] = None
-    """Images per training step; `None`: the model's default. New runs of site models take 6,
-    except under `node start`. A `parts-` model doubles the batch once its pairs have ended."""
+    """Images per training step; `None`: the model's default. New runs of site models take 6.
+    A `parts-` model doubles the batch once its pairs have ended."""
     final: Literal["none", "agree", "average"] = "none"
     """An optional phase after gossip training: the nodes `agree` on the best node's networks, or
     `average` theirs until all are nearly equal. New `gossip-sites` runs default to `average`,
-    except under `node start`, and so does `gossip-swap` with a `parts-` model."""
+    and so does `gossip-swap` with a `parts-` model."""
     seed: int = 0
     """The seed of all random numbers in the run."""
     device: Annotated[str, _DEVICE, LOCAL] = "auto"

@@ -29,6 +29,8 @@ class Absences:
         """The neighbors that are absent now, and the number of rounds trained without each."""
         self._heard: dict[str, int] = {}
         """The round of the latest vector received from each neighbor."""
+        self._failed: set[str] = set()
+        """The neighbors that have stopped without a word, and have not come back."""
 
     def add(self, body: object) -> None:
         """Updates the counts with the next log record."""
@@ -39,16 +41,24 @@ class Absences:
             case schema.PeerJoined(peer=peer) | schema.PeerRecovered(peer=peer):
                 self._unmet.discard(peer)
                 self._absent.discard(peer)
+                self._failed.discard(peer)
             case schema.VectorReceived():
                 self._unmet.discard(body.peer)
                 self._heard[body.peer] = body.round
             case schema.PeerLost() if body.reason != "detached":
                 self._absent.add(body.peer)
+                if body.reason != "left":
+                    self._failed.add(body.peer)
+
+    @property
+    def _unheard(self) -> set[str]:
+        """The neighbors that never connected, or failed before they had sent anything."""
+        return self._unmet | (self._failed - self._heard.keys())
 
     def _gone(self, share: float) -> list[str]:
         least = max(share * self._round, _ROUNDS_MIN)
         return sorted(
-            peer for peer in self._missed.keys() - self._unmet if self._missed[peer] > least
+            peer for peer in self._missed.keys() - self._unheard if self._missed[peer] > least
         )
 
     @property
@@ -59,13 +69,13 @@ class Absences:
         of the rounds.
         """
         short, left = (1 - _WRONG) * self._round, self._absent.intersection(self._gone(_WRONG))
-        return bool(self._unmet) or any(self._heard.get(peer, 0) < short for peer in left)
+        return bool(self._unheard) or any(self._heard.get(peer, 0) < short for peer in left)
 
     def warnings(self) -> list[str]:
         """Returns warnings about neighbors that never connected or missed many rounds."""
         hint = "`p2pgan study` waits for sites, and keeps what they have contributed"
-        never = f"{names_text(self._unmet)} never took part, and the generator lacks those images"
-        lines = [never] if self._unmet else []
+        never = f"{names_text(self._unheard)} never took part, and the generator lacks those images"
+        lines = [never] if self._unheard else []
         lines += [
             f"`{peer}` was absent in {self._missed[peer]} of {self._round} rounds, in which the "
             "generator forgets its images"

@@ -86,7 +86,7 @@ def ask(address: str, timeout_s: float = ASK_S, keys: Keyring | None = None) -> 
                     message=f"the contacted node refused to let this node join: {answer.text}",
                     at=f"`{address}`",
                     hint="if the run has a coordinator, join at its address; runs started with "
-                    "`--final` or `membership.joins=false` cannot be joined",
+                    "`--final agree` or `membership.joins=false` cannot be joined",
                 )
             if not isinstance(answer, Invitation):
                 raise RemoteProtocolError(

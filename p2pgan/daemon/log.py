@@ -31,6 +31,12 @@ ADVICE: Final = (
     "`membership.preset=lan` (hint: start all nodes with `--set membership.preset=wan`)"
 )
 
+_EARLIER_RELEASE: Final = (
+    "hint: if the other node runs a release before 0.4, start this one with `--set revision=5`"
+)
+_OF_DEFAULTS: Final = ("architecture", "classes", "images", "scorer")
+"""The reasons for a refusal that the defaults of another release can cause."""
+
 
 class Log:
     """Writes the state machine's records to the log and prints the notable ones."""
@@ -40,6 +46,8 @@ class Log:
         self._teller = optional.sentences.Teller()
         self._saved, self.is_site = "", False
         self._slow: SlowLinks | None = None
+        self._hint = ""
+        """What to say at the first refusal that an earlier release could explain."""
         self.has_met = False
         """Whether this process has been in contact with any peer."""
         self.absences = Absences(())
@@ -57,6 +65,9 @@ class Log:
             record = Record.of(body, record.clock)
         self._write(body, record.clock)
         self._show(record)
+        if isinstance(body, schema.PeerRefused) and body.reason in _OF_DEFAULTS and self._hint:
+            self._say(self._hint)
+            self._hint = ""
         if self._slow is not None and (advice := self._slow.advice(body)):
             self._say(advice)
 
@@ -71,6 +82,8 @@ class Log:
         """Writes the records that open the log each time the node starts."""
         if plan.config.membership.preset in ("auto", "lan"):
             self._slow = SlowLinks()
+        if plan.config.revision > 5 and plan.newcomer is None:
+            self._hint = _EARLIER_RELEASE
         if resumption is None:
             is_anew = restores_checkpoint(plan, experiment)
             self._write(first_record(experiment, node=plan.node, is_anew=is_anew), clock=0)

@@ -35,6 +35,7 @@ from p2pgan.daemon.trainer import Trainer
 from p2pgan.daemon.watchers import watchers
 from p2pgan.errors import P2PGanError, RemoteProtocolError, TransportError
 from p2pgan.files import Reached, unwatched
+from p2pgan.gan.checkpoint import load
 from p2pgan.gan.sites._lanes import LANES_MAX
 from p2pgan.node.host import Ended
 from p2pgan.node.roles import assemble
@@ -46,6 +47,7 @@ from p2pgan.run._guarantee import recorded
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
 from p2pgan.text.escaping import shell_word
+from p2pgan.text.wording import names_text
 from p2pgan.types import COORDINATOR
 
 EXIT_DONE: Final = 0
@@ -165,7 +167,7 @@ def _run_locked(
         _close(trainer, transport, ended)
     if tape.problem:
         say(f"warning: the recording for `p2pgan logs replay` is incomplete: {tape.problem}")
-    if parts.neighbors and ended.reason == "finished" and _lacks_others(plan, log, say):
+    if parts.neighbors and ended.reason == "finished" and _lacks_others(plan, experiment, log, say):
         return EXIT_ALONE
     return _status(ended, plan, say)
 
@@ -182,20 +184,35 @@ def _stop_if_diverged(
         loop.wish(ev.StopRequested(reason=_DIVERGED))
 
 
-def _lacks_others(plan: NodePlan, log: Log, say: Say) -> bool:
-    """Warns about missing neighbors, and returns whether their absence invalidates the result."""
+def _lacks_others(plan: NodePlan, experiment: Experiment, log: Log, say: Say) -> bool:
+    """Warns about missing nodes, and returns whether their absence invalidates the result."""
     if not (log.has_met or had_met(plan)):
         say("warning: no neighbor ever connected, so the generator learned only this node's images")
         return True
-    if log.is_site and plan.config.final != "agree":
-        say(
-            "each site's generator differs a little; for a shared one, use `--final agree` or a "
-            "study"
-        )
+    if log.is_site and plan.config.final == "none" and experiment.algorithm.mixed:
+        say("each site's generator differs a little; `--final average` makes them equal")
     if log.is_site:
         for line in log.absences.warnings():
             say(f"warning: {line}")
-    return log.is_site and log.absences.spoil_result
+    if missing := _missing_sites(plan, experiment):
+        count = len(experiment.nodes)
+        say(
+            f"warning: the generator makes the images of only {count - len(missing)} of the "
+            f"{count} sites: nothing has arrived from {names_text(missing)}"
+        )
+    return bool(missing) or (log.is_site and log.absences.spoil_result)
+
+
+def _missing_sites(plan: NodePlan, experiment: Experiment) -> list[str]:
+    """Returns the nodes that the saved generator knows nothing of, if it tells sites apart."""
+    table, path = experiment.size_table, RunDirectory(plan.directory).checkpoint(plan.node)
+    is_shared = "G" in experiment.algorithm.mixed or experiment.algorithm.is_split
+    if table is None or not (
+        is_shared and experiment.system.is_owner(plan.node) and path.is_file()
+    ):
+        return []
+    sizes_KSJ = table.view(load(path, experiment.model).vectors["G"])
+    return [node for node in experiment.nodes if not (sizes_KSJ[:, table.slot(node)] > 0).any()]
 
 
 def _log_server(

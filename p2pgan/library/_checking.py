@@ -19,7 +19,8 @@ from p2pgan.inspect.pictures import image_rows
 from p2pgan.library.paths import absolute, data_dir
 from p2pgan.library.sources import Sources
 from p2pgan.pixels import to_float
-from p2pgan.run.defaults import best_settings, with_settings
+from p2pgan.run._resolver import best_settings
+from p2pgan.run.defaults import with_settings
 from p2pgan.run.images import Say, _read_sites, _wanted
 
 _COLUMNS: Final = 10

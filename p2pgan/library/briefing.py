@@ -151,14 +151,21 @@ def survey_run(config: RunConfig, say: Say) -> Forecast:
     return Forecast.of(experiment)
 
 
-def brief(config: RunConfig, say: Say) -> None:
+def brief(config: RunConfig, say: Say) -> RunConfig | Experiment:
     """Tells the user, through `say`, a new run's image counts, model, expected time and traffic.
 
+    It returns the run to start, which is prepared if that was needed.
     On a built-in data set, it shows only the privacy guarantee of a mixture model, if one is used.
     """
     if config.virtual.train == "networks" and not is_built_in(config):
-        for line in survey_run(config, lambda line: say(printable(line))).lines():
-            say(line)
+        forecast = survey_run(config, lambda line: say(printable(line)))
+        experiment, lines = forecast.experiment, forecast.lines()
     elif model_kind(config.model).is_fitted:
-        for line in notice(prepare_all(config, data_dir())):
-            say(line)
+        experiment = prepare_all(config, data_dir())
+        lines = notice(experiment)
+    else:
+        return config
+    for line in lines:
+        say(line)
+    # The trial has read from a task's streams, which the run must read from their beginning.
+    return config if experiment.streams else experiment

@@ -21,8 +21,9 @@ from p2pgan.data.images.cache import remember, remembered
 from p2pgan.data.memory import is_held
 from p2pgan.errors import ConfigError, DataError, unknown_name
 from p2pgan.gan.models import model, task_of
+from p2pgan.library._other_sites import check_classes, other_sites
+from p2pgan.library._resolving import is_stored, resolved
 from p2pgan.library.briefing import Forecast
-from p2pgan.library.defaults import held_back, open_settings
 from p2pgan.library.node_options import NodeOptions, Role
 from p2pgan.library.paths import data_dir
 from p2pgan.library.sources import Sources
@@ -85,15 +86,18 @@ def _plan(sources: Sources, options: NodeOptions, say: Say) -> tuple[NodePlan, E
     data = config.data
     is_hub = COORDINATOR in (options.id, options.role)
     plain = with_model(config)
-    best = open_settings(config, sources, "one node", say) if there is None else {}
-    if "model" in best:
-        say(f"using `{best['model']}`; if other sites' images differ, give all the same `--model`")
-    if there is None and (advice := held_back(config, sources, best)):
-        say(advice)
-    config = _with_agreed_classes(with_settings(config, best), options)
-    if line := sources.unread(config, "daemons"):
-        say(line)
-    experiment = prepare(config, data_dir(), say, is_coordinator=is_hub, clock="daemons")
+    given = flat(sources.given())
+    is_new = there is None and not is_stored(sources)
+    with other_sites(config, given, options, say, is_new=is_new) as facts:
+        best = resolved(config, sources, "daemon", say, **facts).values if is_new else {}
+        config = with_settings(config, best)
+        if facts:
+            check_classes(config, given)
+        else:
+            config = _with_agreed_classes(config, options)
+        if line := sources.unread(config, "daemons"):
+            say(line)
+        experiment = prepare(config, data_dir(), say, is_coordinator=is_hub, clock="daemons")
     roles.check_algorithm(experiment)
     overlay = roles.whole_overlay(experiment)
     if options.role is Role.coordinator and COORDINATOR not in experiment.system.hubs:

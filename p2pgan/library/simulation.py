@@ -3,6 +3,7 @@
 from pathlib import Path
 from typing import Literal, Unpack
 
+from p2pgan.config.run import RunConfig
 from p2pgan.config.values import check
 from p2pgan.library.argument_types import AlgorithmLike, Data, ModelLike, OverlayLike
 from p2pgan.library.arguments import read_arguments, with_settings
@@ -17,6 +18,7 @@ from p2pgan.library.settings import Settings
 from p2pgan.library.starting import new_config, run_lockstep, run_virtual
 from p2pgan.library.tracking import Track, Tracking
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import with_model
 from p2pgan.run.results import saved
 from p2pgan.sim.interrupt import deferred_sigterm
@@ -75,15 +77,16 @@ def simulate(
     named = {"nodes": nodes, "algorithm": algorithm, "overlay": overlay, "model": model}
     given = read_arguments({**settings, **named, "data": data}, config)
     target: Path | RunDirectory | None
+    wanted: RunConfig | Experiment
     if resume is None:
         tracking = Tracking(track)
         wanted = given.sources.config(*recipe_layers(None if recipe is None else str(recipe)))
         wanted = new_config(wanted, given.sources, clock, warn)
         if given.images is not None:
             given.warn_of_fitting(with_model(wanted))
-        if progress:
-            brief(wanted, stderr_lines())
         path = target = temporary(wanted.algorithm) if out is None else absolute(out)
+        if progress:
+            wanted = brief(wanted, stderr_lines())
     else:
         check(not isinstance(resume, bool), "resume", "the directory of the run to resume", resume)
         path = absolute(resume)

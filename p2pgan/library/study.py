@@ -8,13 +8,14 @@ import time
 from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 import tomli_w
 
-from p2pgan.config._model_kind import TRAITS, ModelKind, model_kind
+from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import (
     CODE_KEYS,
@@ -34,7 +35,6 @@ from p2pgan.daemon.network.calls import MESSAGE_BYTES_MAX, Line, RebuffError, pa
 from p2pgan.daemon.network.names import is_wildcard
 from p2pgan.data.images.archive import archive_of
 from p2pgan.data.images.cache import remember
-from p2pgan.data.images.sources import survey
 from p2pgan.errors import (
     ConfigError,
     DataError,
@@ -46,14 +46,14 @@ from p2pgan.errors import (
 from p2pgan.files import write_atomic
 from p2pgan.gan.hardware import cores
 from p2pgan.gan.models import (
-    MIXTURE_SITES_MAX,
     as_stored,
     model,
 )
+from p2pgan.library._resolving import resolved
+from p2pgan.library._study_room import parts_in_a_message, slots_for
 from p2pgan.library._study_terms import ENDED
 from p2pgan.library._study_terms import described as described
 from p2pgan.library.briefing import Forecast
-from p2pgan.library.defaults import open_settings
 from p2pgan.library.paths import absolute, data_dir, temporary
 from p2pgan.library.sources import Sources
 from p2pgan.overlay import files as overlay_files
@@ -79,8 +79,6 @@ _OF_MACHINES: Final = ("data", "device", "daemon", "engine", "log", "site", "sta
 
 _NOT_CARRIED: Final = (*_OF_MACHINES, "keys", "overlay", "nodes", "gate", "membership", "virtual")
 
-_ROOM_MIN: Final = 8
-_PARTS_PERIOD: Final = 64
 _MINUTES: Final = 10.0
 _WAIT_MIN_S: Final = 120.0
 
@@ -122,12 +120,12 @@ def found(
     limit_s = 60 * (minutes or _MINUTES) if has_limit else 0.0
     iterations, every, rotates = _rounds(plan, given, sites, forecast._fitting(limit_s))
     lengths = {"iterations": iterations, "exchange_every": every, "exchange_epochs": None}
-    resolved = {key: flat(to_tables(plan.config))[key] for key in ("model", "batch_size")}
-    resolved |= lengths | {"score.scorer": plan.config.scorer}
+    found = {key: flat(to_tables(plan.config))[key] for key in ("model", "batch_size")}
+    found |= lengths | {"score.scorer": plan.config.scorer}
     if plan.config.classes:
-        resolved["classes"] = plan.config.classes
+        found["classes"] = plan.config.classes
     plan = replace(plan, config=with_settings(plan.config, lengths))
-    tables = to_tables(with_settings(config, resolved))
+    tables = to_tables(with_settings(config, found))
     tables = {key: tables[key] for key in tables if key not in _NOT_CARRIED}
     reading = _common_reading(plan.config).items()
     tables = merge(tables, *(nested(key, value) for key, value in reading if value is not None))
@@ -182,47 +180,14 @@ def _with_result(sources: Sources) -> Sources:
     return replace(sources, options={**sources.options, "start_from": str(checkpoint)})
 
 
-def _parts_in_a_message(kind: ModelKind) -> int:
-    """Returns the most parts of a `parts-` model that fit in one message as a study's result.
-
-    The message may also hold one site's contribution, which takes at most the bytes of three parts.
-    """
-    part_bytes = 4 * model(kind.with_slots(1).name).generator.size
-    return (MESSAGE_BYTES_MAX - WORDS_BYTES) // part_bytes - 3
-
-
 def _with_defaults(sources: Sources, site: SiteFile, sites: int, say: Say) -> RunConfig:
     """Returns the settings for a new study, with defaults tuned to the founding site's images.
 
     `sites` is the number of sites that the study begins with.
     """
-    config, given = with_settings(sources.config(), {"data": site.data}), flat(sources.given())
-    if not (given.keys() & {"model", "size", "start_from"} or config.privacy.is_on):
-        seen = survey(Path(site.data))
-        if seen and min(seen.shape[1:]) <= 16:
-            config = with_settings(config, {"size": max(8, *seen.shape[1:])})
-    # A generator with a part for each site needs room for those that join later.
-    room = max(sites, min(max(sites + 4, _ROOM_MIN), TRAITS["parts"].slots_max))
-    best = open_settings(with_settings(config, {"nodes": room}), sources, "all nodes", say)
-    if (kind := model_kind(best.get("model"))).has_parts:
-        room = min(room, _parts_in_a_message(kind))
-        best["model"] = kind.with_slots(max(room, sites)).name
-        if room < sites and not config.start_from:
-            config = with_settings(config, {"model": kind.in_family("projected").name})
-            best = open_settings(config, sources, "all nodes", say)
-    if model_kind(best.get("model", config.model)).has_parts and "exchange_every" in best:
-        best["exchange_every"] = _PARTS_PERIOD  # a study sends only the part that has changed
-    # One round suffices; reserve slots for four more sites.
-    if (kind := model_kind(best.get("model"))).is_fitted and "model" not in given:
-        slots = max(sites, min(sites + 4, MIXTURE_SITES_MAX))
-        best |= {"model": kind.with_slots(slots).name, "iterations": 1}
-    unfit = ["exchange.", "final"]  # a study draws no partners
-    if not (config.classes or config.start_from):  # the founder does not know the others' classes
-        unfit += ["train.conditional", "classes"]
-    best = {key: value for key, value in best.items() if not key.startswith(tuple(unfit))}
-    if config.classes and "train.conditional" not in given:
-        best["train.conditional"] = True
-    config = with_settings(config, best | {"score.shared": False})
+    config = with_settings(sources.config(), {"data": site.data})
+    config = resolved(config, sources, "study", say, room=partial(slots_for, sites)).config
+    config = with_settings(config, {"score.shared": False})
     if line := sources.unread(config, "study"):
         say(line)
     return config
@@ -694,7 +659,7 @@ def _prepared(
     if not plan.model.sites:
         _check_summable(plan)
     if plan.model.kind.has_parts:
-        most = _parts_in_a_message(plan.model.kind)
+        most = parts_in_a_message(plan.model.kind)
         expected = f"a model with at most {most} parts, the most that fit in one message"
         check(plan.model.sites[1] <= most, "model", expected, config.model)
     most = math.floor((MESSAGE_BYTES_MAX - WORDS_BYTES) / 12)

@@ -13,7 +13,7 @@ from p2pgan.config.values import check
 from p2pgan.errors import ConfigError
 from p2pgan.gan.models import is_single
 from p2pgan.library.arguments import read_arguments, with_settings
-from p2pgan.library.briefing import survey_run
+from p2pgan.library.briefing import Forecast, survey_run
 from p2pgan.library.generators import _warn_if_unfinished
 from p2pgan.library.paths import PathLike, absolute, temporary
 from p2pgan.library.progress import stderr_lines
@@ -129,25 +129,29 @@ def train_sites(
             # Many sites have a long period, but the time limit is checked only between rounds.
             fitting = int(60 * minutes / forecast.iteration_s / _ROUNDS_MIN)
             every = max(4, min(every, fitting // 4 * 4))
-            config = defaults.with_settings(config, {"exchange_every": every})
-            resolved = defaults.with_settings(forecast.experiment.config, {"exchange_every": every})
-            forecast = forecast._replace(experiment=replace(forecast.experiment, config=resolved))
+            forecast = _changed(forecast, {"exchange_every": every})
         rounds = max(2, round(forecast._fitting(60 * minutes, done) / every))
         iterations = rounds * every
         if not resume:
             scored = config.score.every or max(1, round(rounds / config.score.times))
             planned = {"iterations": iterations, "score.every": scored}
-            config = defaults.with_settings(config, planned)
+            forecast = _changed(forecast, planned)
     if minutes or not resume:
         for line in forecast.lines(iterations, _done=done):
             say(line)
     watch = _Watch(start_s, minutes, rounds, say)
-    finished = run_lockstep(config, place, tracking, is_shown, watch=watch.after_round)
+    finished = run_lockstep(forecast.experiment, place, tracking, is_shown, watch=watch.after_round)
     sheets.draw_comparison(forecast.experiment, finished.directory)
     if model_kind(config.model).has_parts:
         run = saved.Run.open(finished.directory.path)
         _warn_if_unfinished(run, run.saved_nodes[0], say if is_shown else warn)
     return finished.directory
+
+
+def _changed(forecast: Forecast, values: Mapping[str, Any]) -> Forecast:
+    """Returns a forecast whose prepared run has other values for some keys of its length."""
+    config = defaults.with_settings(forecast.experiment.config, values)
+    return forecast._replace(experiment=replace(forecast.experiment, config=config))
 
 
 def _new_config(sources: Sources, say: Say) -> RunConfig:

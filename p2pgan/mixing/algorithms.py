@@ -70,8 +70,8 @@ class Traits(NamedTuple):
     """The keys that only daemons read."""
     system: SystemName = "peers"
     is_tuned: bool = True
-    """False if the family exchanges discriminators, feedback or images. `node start` then applies
-    fewer of its tuned defaults (`run.defaults`)."""
+    """False if the family exchanges discriminators, feedback or images. It then gets other tuned
+    defaults (`run.defaults`)."""
     keeps: str = ""
     """The properties from `run.components` that the family's exchanges preserve. All others count
     as lost."""

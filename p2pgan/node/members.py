@@ -128,12 +128,14 @@ def around_of(
         timing: the failure detector's intervals and timeouts.
         views: computes the current overlay; it must start from the overlay `company.base`.
     """
-    has_last_step = design.config.final != "none"
+    # A vote needs a fixed list of voters, and earlier releases need one for an average too.
+    closing = ("agree",) if design.config.revision > 5 else ("agree", "average")
+    is_closed = design.config.final in closing
     settings = MembershipSettings(
         members=_rows(seat, company),
         timing=timing,
         order=partial(shuffled, stream(design.config.seed, seat.node, "probes")),
-        admits=design.config.membership.joins and not has_last_step,
+        admits=design.config.membership.joins and not is_closed,
         knows=known_to(seat),
     )
     around = OverlaySettings(

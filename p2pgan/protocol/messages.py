@@ -352,6 +352,32 @@ class Readiness(_Message, frozen=True, kw_only=True, tag="readiness"):
     """The last round that the sender has trained."""
 
 
+_ClassName = Annotated[str, msgspec.Meta(min_length=1, max_length=MAX_NAME_CHARS)]
+
+
+class SiteImages(msgspec.Struct, frozen=True, array_like=True):
+    """What a daemon tells the others about its own images before a run begins."""
+
+    count: Count
+    side: Annotated[int, msgspec.Meta(ge=0, le=MAX_COUNT)]
+    """The shorter side of the median image; 0 for a node without images."""
+    has_color: bool
+    has_classes: bool
+
+
+class Findings(msgspec.Struct, frozen=True, kw_only=True):
+    """What a daemon has heard of all sites' images; see `protocol.links._meeting`."""
+
+    overlay: Name
+    """A digest of the overlay's node ids."""
+    sites: Annotated[tuple[SiteImages | None, ...], msgspec.Meta(max_length=MAX_LISTED)]
+    """The images of each node, in the order of their ids; `None` if they are unknown."""
+    classes: Annotated[tuple[_ClassName, ...], msgspec.Meta(max_length=MAX_LISTED)] | None
+    """The class names of all these sites; `None` if they are too many to train with."""
+    is_final: bool = False
+    """Whether some node has chosen its settings from these findings."""
+
+
 class Inquire(_Message, frozen=True, kw_only=True, tag="inquire"):
     """Requests one part of a run's description (settings and members), in order to join the run.
 
@@ -360,6 +386,8 @@ class Inquire(_Message, frozen=True, kw_only=True, tag="inquire"):
 
     protocol: Annotated[int, msgspec.Meta(ge=0, le=65_535)]
     part: Count = 0
+    findings: Findings | UnsetType = UNSET
+    """Set among daemons that have not begun yet. A running node ignores it."""
 
 
 class Invitation(_Message, frozen=True, kw_only=True, tag="invitation"):

@@ -1,7 +1,6 @@
 """Better defaults reach new runs, and move nothing that exists."""
 
 import json
-import shlex
 
 import pytest
 
@@ -10,11 +9,10 @@ from p2pgan.comparison.grid import Grid
 from p2pgan.comparison.recipes import names, recipe
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import to_toml
-from p2pgan.library.defaults import fresh, fresh_base, held_back
+from p2pgan.library.defaults import fresh, fresh_base
 from p2pgan.library.node_options import NodeOptions, Role
 from p2pgan.library.node_plan import _plan
 from p2pgan.library.sources import Sources
-from p2pgan.run.defaults import best_settings
 from tests.sites import write_shaded
 
 NOTHING = Sources({})
@@ -49,7 +47,7 @@ def test_a_comparison_takes_what_is_best_for_all_its_runs(tmp_path):
     assert not base(vary={"partition": ("iid", "by-class")}).train.conditional
 
 
-def test_a_node_with_plain_defaults_is_of_the_same_run(tmp_path):
+def test_a_node_of_revision_5_and_one_with_plain_defaults_are_of_the_same_run(tmp_path):
     nodes = [{"id": node, "address": f"ipc://{node}"} for node in "ab"]
     overlay = tmp_path / "two.json"
     overlay.write_text(json.dumps({"nodes": nodes, "edges": [{"source": "a", "target": "b"}]}))
@@ -58,29 +56,10 @@ def test_a_node_with_plain_defaults_is_of_the_same_run(tmp_path):
         wish = NodeOptions(
             "a", Role.auto, None, None, None, tmp_path / defaults, False, None, False, None
         )
-        sources = Sources({"overlay": str(overlay), "defaults": defaults})
+        sources = Sources({"overlay": str(overlay), "defaults": defaults, "revision": 5})
         plan, experiment = _plan(sources, wish, lambda line: None)
         found.append((plan.run, experiment.architecture, plan.config.train))
     assert [one == other for one, other in zip(*found, strict=True)] == [True, True, False]
-
-
-def test_a_node_names_the_options_that_it_holds_back(tmp_path):
-    def advice(**options):
-        sources = Sources(options)
-        config = sources.config()
-        return held_back(config, sources, best_settings(config, options, "one node", tmp_path))
-
-    scans = str(write_shaded(tmp_path / "scans", "dark"))
-    assert advice(data=scans).endswith(": --set algorithm=gossip-sites")
-    held = advice(data=scans, algorithm="gossip-sites")
-    assert ": --set model=parts-24-gray-x10 --set batch_size=6 --set exchange_every=320" in held
-    averaged = {"model": "projected-24-gray", "batch_size": 6, "exchange_every": 32}
-    assert advice(data=scans, algorithm="gossip-sites", **averaged) == ""
-    assert advice(data=scans, model="parts-24-gray-x10") == ""
-    assignments = shlex.split(advice(algorithm="md-gan").partition(": ")[2])[1::2]
-    followed = Sources({"algorithm": "md-gan"}, assignments=assignments).config()
-    simulated = fresh(RunConfig(algorithm="md-gan"), NOTHING, "all nodes")
-    assert (followed.train, followed.classes) == (simulated.train, simulated.classes)
 
 
 @pytest.mark.parametrize(
@@ -90,7 +69,7 @@ def test_a_node_names_the_options_that_it_holds_back(tmp_path):
         ({"train": {"ema": 0.9}}, "train.ema"),
         ({"train": {"optimizer": "sgd"}}, "train.optimizer"),
         ({"batch_size": 4}, None),
-        ({"algorithm": "fl-gan"}, None),
+        ({"algorithm": "fl-gan"}, "fl-gan"),
         ({"algorithm": "gossip-swap"}, None),
         ({"model": "projected-24-gray", "train": {"ema": 0.9}}, None),
         ({"revision": 4, "train": {"ema": 0.9}}, None),
@@ -103,5 +82,5 @@ def test_a_setting_that_rules_out_the_best_model_is_named(tmp_path, pretrained, 
     config = fresh(sources.config(), sources, "all nodes", said.append)
     assert len(said) == bool(key)
     if key:
-        assert f"`{key}`" in said[0]
-        assert f"it trains `{config.model}`" in said[0]
+        assert key in said[0]
+        assert f"falls back to `model={config.model}`" in said[0]

@@ -11,15 +11,18 @@ from p2pgan.config.toml import config_from, flat
 from p2pgan.errors import ConfigError
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.node.roles import check_algorithm
-from p2pgan.run.defaults import KEYS, best_settings, with_settings
+from p2pgan.run._resolver import best_settings
+from p2pgan.run.defaults import KEYS, with_settings
 from p2pgan.run.prepare import prepare
 
 
 def best(shell="all nodes", **tables):
+    if shell == "earlier node":
+        shell, tables = "one node", {**tables, "revision": 5}
     return best_settings(config_from(tables, at="test"), flat(tables), shell, Path("nowhere"))
 
 
-@pytest.mark.parametrize("shell", ["all nodes", "one node"])
+@pytest.mark.parametrize("shell", ["all nodes", "one node", "earlier node"])
 @pytest.mark.parametrize("algorithm", ALGORITHMS)
 def test_no_default_is_refused(algorithm, shell):
     values = best(shell, algorithm=algorithm)
@@ -27,7 +30,7 @@ def test_no_default_is_refused(algorithm, shell):
     config = with_settings(config_from({"algorithm": algorithm}, at="test"), values)
     experiment = prepare(config, Path("nowhere"))
     assert experiment.config.train.conditional == (
-        shell != "one node" and algorithm != "gossip-feedback"
+        shell != "earlier node" and algorithm != "gossip-feedback"
     )
     if algorithm not in ("centralised", "gossip-feedback"):
         check_algorithm(experiment)
@@ -89,13 +92,13 @@ def test_the_model_fits_the_usual_image(tmp_path, size, color, model, site_model
         Image.new("RGB", size, color).save(scans / f"{number}.png")
     Image.new("L", (300, 300)).save(scans / "logo.png")
     (scans / "broken.png").write_bytes(b"no image")
-    assert best("one node", data=str(scans))["model"] == model
+    assert best("earlier node", data=str(scans))["model"] == model
     assert best(dataset=f"sites:{tmp_path}", revision=4)["model"] == site_model
     ending = "-x1" if site_model.endswith("-gray") else "-deep-x1"
     with_parts = site_model.replace("projected-", "parts-") + ending
     expected = with_parts if site_model.startswith("projected-") else site_model
     assert best(dataset=f"sites:{tmp_path}")["model"] == expected
-    assert best("one node", data=str(scans), algorithm="gossip-sites")["model"] == site_model
+    assert best("earlier node", data=str(scans), algorithm="gossip-sites")["model"] == site_model
     assert best(dataset=f"sites:{tmp_path}", algorithm="gossip-swap")["model"] == expected
     assert best(dataset=f"sites:{tmp_path}", algorithm="gossip-swap", revision=4)["model"] == model
     assert "model" not in best(data=str(scans), model="cnn-celeba")
@@ -107,8 +110,8 @@ def test_arrays_tell_their_size(tmp_path):
 
 
 def test_no_default_clashes_with_other_settings():
-    assert "train.beta1" not in best("one node", exchange={"moments": "travel"})
-    assert "train.beta1" not in best("one node", algorithm="gossip-swap")
+    assert "train.beta1" not in best("earlier node", exchange={"moments": "travel"})
+    assert "train.beta1" not in best("earlier node", algorithm="gossip-swap")
     assert "train.conditional" not in best(classes=["a", "b"])
 
 
@@ -159,6 +162,6 @@ def test_many_nodes_exchange_more_often_unless_the_period_is_given():
 
 
 def test_a_node_keeps_the_rates_of_the_previous_release_and_admits_newcomers():
-    assert best("one node", algorithm="gossip-samples")["train.learning_rate_g"] == 3e-3
-    assert "final" not in best("one node", algorithm="gossip-sites")
+    assert best("earlier node", algorithm="gossip-samples")["train.learning_rate_g"] == 3e-3
+    assert "final" not in best("earlier node", algorithm="gossip-sites")
     assert "final" not in best(algorithm="gossip-sites", membership={"joins": True})

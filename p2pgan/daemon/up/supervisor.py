@@ -12,7 +12,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from types import FrameType
 from typing import Any
@@ -150,7 +150,7 @@ class UpOutcome:
 
 
 def up(
-    config: RunConfig,
+    config: RunConfig | Experiment,
     data_dir: Path,
     out: Path | None,
     *,
@@ -203,7 +203,7 @@ def up(
 
 @contextmanager
 def gathered(
-    config: RunConfig, data_dir: Path, out: Path | None, options: UpOptions
+    config: RunConfig | Experiment, data_dir: Path, out: Path | None, options: UpOptions
 ) -> Iterator[NodeProcesses]:
     """Prepares a local run's directory, ports and keys, and yields the manager of its processes.
 
@@ -215,14 +215,15 @@ def gathered(
     held: list[socket.socket] = []
     try:
         if options.resume is None:
-            experiment, directory = _begun(_among_neighbors(config), data_dir, out, held)
+            experiment, directory = _begun(config, data_dir, out, held)
         else:
+            assert isinstance(config, RunConfig), "a stored run is prepared from its directory"
             experiment, directory = resumed(config, data_dir, options.resume), options.resume
             for node, port in ports_of(directory).items():
                 with node_lock(directory, node):  # a clearer error than "port in use"
                     held.append(hold_port(port, at=f"node `{node}` of {directory}"))
             extend_daemons(experiment, directory)
-        provide(config.keys, directory.keys, whole_overlay(experiment).nodes)
+        provide(experiment.config.keys, directory.keys, whole_overlay(experiment).nodes)
         family = NodeProcesses(
             experiment=experiment,
             directory=directory,
@@ -248,13 +249,14 @@ def _among_neighbors(config: RunConfig) -> RunConfig:
 
 
 def _begun(
-    config: RunConfig, data_dir: Path, out: Path | None, held: list[socket.socket]
+    config: RunConfig | Experiment, data_dir: Path, out: Path | None, held: list[socket.socket]
 ) -> tuple[Experiment, RunDirectory]:
     """Prepares a new run, reserves a local port for each node, and creates the run directory.
 
     The sockets that reserve the ports are appended to `held`; the caller must close them.
     """
     experiment = prepare_all(config, data_dir)
+    experiment = replace(experiment, config=_among_neighbors(experiment.config))
     check_algorithm(experiment)
     overlay = whole_overlay(experiment)
     addresses = {}

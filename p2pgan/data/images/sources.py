@@ -209,6 +209,7 @@ class Survey(NamedTuple):
     """The median `(C, H, W)`, in color if any image is."""
     labels: Counter[str]
     """Images by class; empty without classes."""
+    images: int = 0
 
 
 def survey(place: Path | Sequence[ArrayPart]) -> Survey | None:
@@ -224,7 +225,7 @@ def _surveys(places: Sequence[Path | Sequence[ArrayPart]]) -> list[Survey]:
             source = _source(place)
             if (own := _findings(source, RULES.get().scratch)).sizes:
                 found += own
-                surveys.append(Survey(own.shape, _labels(source)))
+                surveys.append(Survey(own.shape, _labels(source), own.sizes.total()))
     return [one._replace(shape=found.shape) for one in surveys]
 
 

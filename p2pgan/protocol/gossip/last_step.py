@@ -11,7 +11,7 @@ scored in its turn, or kept if the `Voter` finds it better. If they average, eac
 ordinary exchange.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, TypeVar
 
 from p2pgan.protocol.core import Core
@@ -19,7 +19,7 @@ from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.instructions import Judge, Send, SetTimer
 from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.links.neighborhood import Neighborhood
-from p2pgan.protocol.messages import MAX_LISTED, News, Trained, Votes, Waits
+from p2pgan.protocol.messages import MAX_LISTED, Member, News, Trained, Votes, Waits
 from p2pgan.protocol.settings import PeerSettings
 from p2pgan.protocol.vectors.exchanges import Exchanges, Parcel
 from p2pgan.record import schema
@@ -49,7 +49,7 @@ class LastStep:
 
     __slots__ = ("_alive_s", "_asked", "_core", "_draw", "_exchanges", "_neighborhood", "_queue",
                  "_trained", "_waits", "begun", "held", "is_over", "judging", "members", "round",
-                 "settings")  # fmt: skip
+                 "rows", "settings")  # fmt: skip
 
     def __init__(
         self, core: Core, settings: PeerSettings, neighborhood: Neighborhood, exchanges: Exchanges
@@ -58,8 +58,10 @@ class LastStep:
         self._core, self._neighborhood, self._exchanges = core, neighborhood, exchanges
         self._draw = settings.targets
         self.settings = settings.last_step
-        self.members = self.settings.around.keys()
-        """All nodes of the run."""
+        self.members = {*self.settings.around}
+        """All nodes of the run, with those that are known to have joined it."""
+        self.rows: Callable[[], Sequence[Member]] = tuple
+        """Returns the table of members, in which nodes that join the run appear."""
         self._trained: set[str] = set()
         self._alive_s = 0.0
         """When a node, this one included, was last seen training."""
@@ -80,7 +82,15 @@ class LastStep:
     # -- before the last step ----------------------------------------------------------------------
 
     def may_begin(self) -> bool:
+        if not self.begun and len(self._trained) == len(self.members):
+            self._admit(row.node for row in self.rows() if row.state == "alive")
         return self.begun or len(self._trained) == len(self.members)
+
+    def _admit(self, nodes: Iterable[str]) -> bool:
+        """Counts those of `nodes` that have joined the run as members; returns if all now are."""
+        if unknown := {*nodes} - self.members:
+            self.members |= unknown & {row.node for row in self.rows()}
+        return unknown <= self.members
 
     def trained(self, nodes: Iterable[str], *, begun: bool = False) -> None:
         """Records that `nodes` have finished training, and passes any news on to the neighbors.
@@ -88,7 +98,8 @@ class LastStep:
         `begun` says that some node has already started the merge of models that follows training.
         """
         new = {*nodes} - self._trained
-        assert new <= self.members, "a non-member is reported as trained"
+        is_known = self._admit(new)
+        assert is_known, "a non-member is reported as trained"
         has_begun = begun and not self.begun
         self._trained |= new
         self.begun = self.begun or begun
@@ -153,7 +164,7 @@ class LastStep:
         That is unnecessary if `peer` is `node` or one of its neighbors, which `node` tells
         directly.
         """
-        is_theirs = peer == node or peer in self.settings.around[node]
+        is_theirs = peer == node or peer in self.settings.around.get(node, ())
         return node == self._core.us.node or not is_theirs
 
     def hear(self, link: Link, message: News) -> bool:
@@ -163,11 +174,11 @@ class LastStep:
         """
         match message:
             case Trained():
-                is_known = all(node in self.members for node in message.nodes)
+                is_known = self._admit(message.nodes)
                 if is_known:
                     self.trained(message.nodes, begun=message.begun)
             case Waits():
-                is_known = message.node in self.members
+                is_known = self._admit((message.node,))
                 if is_known:
                     self._waited(message.node, message.count)
                     self._put_right(link, message.node)

@@ -67,6 +67,8 @@ class PeerMachine(Machine):
             self._last_step = optional.last_step_machine.LastStep(
                 self._core, settings, self._neighborhood, self._exchanges
             )
+            if self._attachment is not None:
+                self._last_step.rows = self._attachment.membership.rows
         trade = STRATEGIES[settings.exchange] if settings.own is None else OwnPush
         self._trade = trade(self._core, settings, self._neighborhood, self._exchanges)
         is_new = settings.around is not None and settings.around.is_new

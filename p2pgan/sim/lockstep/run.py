@@ -52,7 +52,7 @@ ENGINES: Final[Mapping[SystemName, Callable[..., Simulation]]] = {
 
 
 def simulate(
-    config: RunConfig,
+    config: RunConfig | Experiment,
     data_dir: Path,
     out: Path | RunDirectory | None,
     on_round: Callable[[Simulation], None],
@@ -105,7 +105,7 @@ class _Run:
     """How long the latest timed checkpoint took."""
 
     def __call__(
-        self, config: RunConfig, data_dir: Path, out: Path | RunDirectory | None
+        self, config: RunConfig | Experiment, data_dir: Path, out: Path | RunDirectory | None
     ) -> Finished:
         ranks = self.ranks
         experiment, rank = ranks.everywhere(lambda: self._prepare(config, data_dir))
@@ -213,7 +213,9 @@ class _Run:
         )
         return f"every node's networks after {iterations} iterations or later are in {nodes}"
 
-    def _prepare(self, config: RunConfig, data_dir: Path) -> tuple[Experiment, RankNodes]:
+    def _prepare(
+        self, config: RunConfig | Experiment, data_dir: Path
+    ) -> tuple[Experiment, RankNodes]:
         experiment = prepared(config, data_dir, "lockstep" if self.ranks.is_alone else "torchrun")
         check_size(experiment)
         return experiment, RankNodes(self.ranks, len(experiment.nodes))
@@ -307,7 +309,9 @@ def _rewind(simulation: Simulation, head: snapshot.Head) -> bool:
     return resume.store(simulation.experiment.config, directory, keys) or not head.records
 
 
-def prepared(config: RunConfig, data_dir: Path, clock: Clock = "lockstep") -> Experiment:
+def prepared(
+    config: RunConfig | Experiment, data_dir: Path, clock: Clock = "lockstep"
+) -> Experiment:
     """Loads the data and builds the overlay and model for a synchronous simulation of `config`.
 
     Raises:

@@ -86,7 +86,7 @@ class Progress:
 
 
 def simulate(
-    config: RunConfig,
+    config: RunConfig | Experiment,
     data_dir: Path,
     out: Path | None,
     on_progress: Callable[[Progress], None] = lambda progress: None,
@@ -149,17 +149,18 @@ def _simulate(
     return Finished(directory=directory, summary=summary)
 
 
-def prepared(config: RunConfig, data_dir: Path) -> RunPlan:
+def prepared(config: RunConfig | Experiment, data_dir: Path) -> RunPlan:
     """Prepares `config` for a discrete-event simulation, expanding `virtual.preset` into settings.
 
     Raises:
         P2PGanError: if it cannot run in virtual time.
     """
     plan: RunPlan
+    given, config = config, config.config if isinstance(config, Experiment) else config
     if config.virtual.train != "networks":
         plan = stand_in(config)
     else:
-        plan = prepare_all(config, data_dir, clock="virtual")
+        plan = prepare_all(given, data_dir, clock="virtual")
         check_own_draw(plan)
     if config.virtual.calm_s and config.virtual.calm_s >= config.virtual.duration_s:
         raise ConfigError(

@@ -1,0 +1,344 @@
+"""Turns what the user gave, and what the images are, into settings with a reason for each.
+
+Every command and Python call that starts a run gets its defaults from `resolve`, which applies the
+rows of `defaults.TABLE`. Private runs have their own few defaults, which are below.
+"""
+
+from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any, Final
+
+from p2pgan import optional
+from p2pgan.config._model_kind import model_kind
+from p2pgan.config.run import RunConfig
+from p2pgan.config.scorers import DINO
+from p2pgan.config.toml import RUN_TABLE, flat, read_tables, value_of
+from p2pgan.data.datasets import FOLDER, SITES, kind_of
+from p2pgan.errors import ConfigError, P2PGanError
+from p2pgan.gan.checkpoint import about_of
+from p2pgan.gan.models import BUILT_IN, is_single, model
+from p2pgan.gan.scoring import dino, resnet
+from p2pgan.mixing.algorithms import algorithm
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.run import compatibility
+from p2pgan.run._situation import SMALL_SIDE, Situation, has_own_images, surveys_of
+from p2pgan.run.components import Clock
+from p2pgan.run.defaults import DIGITS, KEYS, TABLE, Found, Shell, with_settings
+from p2pgan.run.prepare import prepare_all
+from p2pgan.types import NETS
+
+Fetch = Callable[[resnet.HubFile, str], object]
+"""Downloads a file of pretrained weights for the named model or scorer, or raises `ConfigError`."""
+
+_NEEDY: Final = {"model": "makes less realistic images", "score.scorer": "is a coarser measure"}
+"""The keys for which a later row is a weaker fallback, and what that costs."""
+
+_OF_ONE_MACHINE: Final = {"daemon.threads", "samples.nodes"}
+"""The keys that even a run without tuned training settings takes from the table."""
+
+_PAIRED: Final = (
+    *("algorithm", "codec.format", "final", "exchange_every", "score.scorer"),
+    *("train.conditional", "train.projection"),
+)
+"""Keys whose tuned defaults would keep a daemon from connecting to one of an earlier release."""
+
+
+@dataclass
+class Resolved:
+    """The settings of a new run, and why the user's open keys got their values."""
+
+    run: Situation
+    values: dict[str, Any] = field(default_factory=dict)
+    """The defaults, by dotted key."""
+    reasons: dict[str, str] = field(default_factory=dict)
+    obstacles: dict[str, str] = field(default_factory=dict)
+    """Why the run could not take the best model or scorer, by key."""
+
+    @property
+    def config(self) -> RunConfig:
+        return self.run.config
+
+    @property
+    def warnings(self) -> list[str]:
+        """A line for each fallback to a weaker model or scorer, with its cause."""
+        return [
+            f"warning: this run falls back to `{key}={self.values[key]}`, which {_NEEDY[key]}: "
+            + why
+            for key, why in self.obstacles.items()
+            if key in self.values
+        ]
+
+    def open(self, values: Mapping[str, Any]) -> dict[str, Any]:
+        """Returns those of `values` whose keys neither the user nor an earlier default has set."""
+        taken = {*self.run.given, *self.values}
+        return {key: value for key, value in values.items() if key not in taken}
+
+    def take(self, values: Mapping[str, Any], why: str) -> None:
+        """Sets those of `values` whose keys are open."""
+        values = self.open(values)
+        self.run = replace(self.run, config=with_settings(self.config, values))
+        self.values |= values
+        self.reasons |= dict.fromkeys(values, why)
+
+
+def resolve(run: Situation, fetch: Fetch | None = None) -> Resolved:
+    """Returns the settings of a new run, with tuned defaults for the keys that the user left unset.
+
+    Args:
+        run: the user's settings. Their images are surveyed, unless it has `sites` already.
+        fetch: gets the pretrained weights that the defaults need; `None` takes them for granted.
+    Raises:
+        P2PGanError: if the model, the algorithm or the images do not exist.
+    """
+    resolved = _by_table(run, fetch)
+    if _gains_from_rotation(resolved):
+        swapping = with_settings(run.config, {"algorithm": "gossip-swap"})
+        rotation = _by_table(replace(run, config=swapping), fetch)
+        if rotation.config.model == resolved.config.model and not _conflicts(rotation.config):
+            rotation.values["algorithm"] = "gossip-swap"
+            rotation.reasons["algorithm"] = "some sites have alike images"
+            return rotation
+    return resolved
+
+
+def best_settings(
+    config: RunConfig, given: Collection[str], shell: Shell, data_dir: Path
+) -> dict[str, Any]:
+    """Returns tuned default values, by dotted key, for the settings that the user left unset.
+
+    Args:
+        config: the user's configuration.
+        given: the keys that the user has set.
+        shell: whether the command starts all nodes of the run or only one.
+        data_dir: the folder of the data sets.
+    Raises:
+        P2PGanError: if the model, the algorithm or the images do not exist.
+    """
+    way: Final = "all nodes" if shell == "all nodes" else "daemon"
+    values = _by_table(Situation(config=config, given=given, way=way, data_dir=data_dir)).values
+    return {key: value for key, value in values.items() if key not in _OF_ONE_MACHINE}
+
+
+def _by_table(run: Situation, fetch: Fetch | None = None) -> Resolved:
+    resolved = Resolved(replace(run, given=_settled_keys(run.config, run.given)))
+    resolved.take(_of_start(run.config), "the checkpoint of `--from` has it")
+    if run.config.defaults == "plain":
+        return resolved
+    if not run.sites and run.config.virtual.train == "networks":
+        resolved.run = replace(resolved.run, sites=surveys_of(run.config, run.data_dir))
+    if (kind := model_kind(resolved.values.get("model"))).has_parts:
+        # The run of `start_from` may have had other sites.
+        name = kind.with_slots(min(resolved.run.slots(kind), kind.slots_max) or kind.slots).name
+        del resolved.values["model"]
+        resolved.take({"model": name}, resolved.reasons["model"])
+    if run.config.privacy.is_on:
+        _take_private(resolved)
+    elif run.config.md.asynchronous and (small := resolved.run.small_model_name()):
+        resolved.take({"model": small}, "it fits your images")
+    is_tuned = not _is_untuned(run.config) or is_single(resolved.config.model)
+    held = _held_back(resolved.run)
+    for row in TABLE:
+        traits = resolved.run.traits
+        if not traits.issuperset(row.when) or not traits.isdisjoint(row.unless):
+            continue
+        if is_tuned or row.values.keys() <= _OF_ONE_MACHINE:
+            _apply(resolved, row.values, row.why, held, fetch)
+    return resolved
+
+
+def _settled_keys(config: RunConfig, given: Collection[str]) -> set[str]:
+    """Returns the keys that the user has set, and those that these settings leave no choice for."""
+    keys = {*given, *(key for key in KEYS if value_of(config, key) != value_of(RunConfig(), key))}
+    if config.train.optimizer == "sgd":
+        keys |= {"train.beta1", "train.beta2"}
+    if config.train.learning_rate is not None:
+        keys |= {"train.learning_rate_g", "train.learning_rate_d"}
+    return keys
+
+
+def _apply(
+    resolved: Resolved, row: Mapping[str, Any], why: str, held: set[str], fetch: Fetch | None
+) -> None:
+    """Takes a row's values, unless the run cannot have them. `held` is from `_held_back`."""
+    config, values = resolved.config, resolved.open(row)
+    is_same = {key for key in values if values[key] == value_of(config, key)}
+    if held & values.keys() - is_same - {"train.beta1"}:
+        return
+    try:
+        values = {
+            key: value.find(resolved.run) if isinstance(value, Found) else value
+            for key, value in values.items()
+            if key not in held
+        }
+        values = {key: value for key, value in values.items() if value not in (None, [])}
+        changed = with_settings(config, values)
+        has_its_loss = row.get("train.loss", changed.train.loss) == changed.train.loss
+        if not (values and has_its_loss) or model_kind(values.get("model")).family in held:
+            return
+        _check_conflicts(config, changed)
+        if fetch is not None and model_kind(values.get("model")).is_pretrained:
+            fetch(resnet.WEIGHTS, values["model"])
+        if fetch is not None and values.get("score.scorer") == DINO:
+            fetch(dino.WEIGHTS, DINO)
+    except ConfigError as error:
+        for key in _NEEDY.keys() & values.keys():
+            resolved.obstacles.setdefault(key, str(error))
+    else:
+        resolved.take(values, why)
+
+
+def _check_conflicts(before: RunConfig, changed: RunConfig) -> None:
+    """Raises a `ConfigError` for the first conflict that `changed` has and `before` had not."""
+    rules = [
+        compatibility.ROWS[place] for place, _ in sorted(_conflicts(changed) - _conflicts(before))
+    ]
+    try:
+        compatibility.refuse(rules, changed, algorithm(changed.algorithm), _clock(changed))
+    except ConfigError as error:  # its hint is for those who have named the model
+        raise error.changed(hint="", at="") from None
+
+
+def _gains_from_rotation(resolved: Resolved) -> bool:
+    """Returns whether the run is free to rotate its parts, and some sites have alike images."""
+    run, config = resolved.run, resolved.config
+    is_free = run.way == "all nodes" and "algorithm" not in run.given
+    if not (is_free and run.model.kind.suits_rotation and config.algorithm == "gossip-sites"):
+        return False
+    with suppress(P2PGanError):  # starting the run reports it, with the notes that lead up to it
+        plan = prepare_all(config, run.data_dir)
+        if 1 < len(plan.shards) == plan.model.kind.slots:  # a rotation waits for every slot
+            steps, data = optional.site_steps, plan.lessons
+            lessons = steps.Lessons(data.images, data.labels, plan.shards)
+            return bool(steps.has_alike_sites(plan.config, plan.model, lessons))
+    return False
+
+
+def _take_private(resolved: Resolved) -> None:
+    """Takes the defaults of a private run, and notes which of them came from the images."""
+    config, sites, before = resolved.config, resolved.run.sites, {*resolved.values}
+    if config.privacy.epsilon and not resolved.run.is_earlier_daemon:
+        resolved.take(_for_mixture(resolved), "the best model under differential privacy")
+    if resolved.config.model is None:
+        is_photographs = config.dataset == "cifar10" and not has_own_images(config)
+        name = "cnn-cifar10-small" if is_photographs else resolved.run.small_model_name()
+        resolved.take({"model": name} if name else {}, "DP-SGD can train it")
+    taken, choices = resolved.values.keys() - before, []
+    if sites and "model" in taken and not config.size:
+        choices.append("size")
+    if sites and "model" in taken and config.site.color == "auto":
+        choices.append("color")
+    if sites and not config.classes and taken & {"train.conditional", "classes"}:
+        choices.append("classes")
+    if choices:
+        resolved.take({"privacy.from_images": choices}, "these choices depend on your images")
+
+
+def _for_mixture(resolved: Resolved) -> dict[str, Any]:
+    """Returns the defaults for a run with a target ε, which train a mixture model instead of a GAN.
+
+    The result is empty if the keys that the user set only make sense for a GAN, which is then
+    trained by DP-SGD.
+    """
+    run, config, is_own = resolved.run, resolved.config, has_own_images(resolved.config)
+    of_gans = ("model", "batch_size", "privacy.clip", "train.", "exchange_epochs", "virtual.train")
+    is_for_gan = any(key.startswith(of_gans) and key != "train.conditional" for key in run.given)
+    name = config.model or ""
+    if not model_kind(name).is_fitted and not is_for_gan:
+        name = run.model_name("mixture")
+    if not model_kind(name).is_fitted:
+        return {}
+    values = {
+        "model": name,
+        "algorithm": "gossip-sites",
+        "exchange_every": 1,
+        "score.times": 1,
+        "iterations": 1,
+        "train.conditional": not is_own or bool(config.classes) or "class folders" in run.traits,
+    }
+    if config.exchange_epochs is not None:
+        del values["exchange_every"]
+    if is_own and (config.size or model_kind(name).side > SMALL_SIDE):
+        values |= {"score.scorer": DINO, "score.samples": 256}
+    if not run.sites or kind_of(config.dataset) == SITES:
+        values["score.all_sites"] = bool(run.sites)
+    values = resolved.open(values)
+    changed = with_settings(config, values)
+    # Own images have no other private default, so a conflict is left for the checks to report.
+    if _conflicts(changed) and not is_own:
+        return {}
+    # Averaging spreads each site's statistics to all nodes.
+    if algorithm(changed.algorithm).groups and run.way != "study":
+        values["final"] = "average"
+    if changed.train.conditional and not config.classes:
+        names = run.class_names() if is_own else list(DIGITS)
+        values |= {"classes": names} if names else {}
+    return values
+
+
+def _is_untuned(config: RunConfig) -> bool:
+    return config.privacy.is_on or config.md.asynchronous or config.virtual.train != "networks"
+
+
+def _clock(config: RunConfig) -> Clock | None:
+    return "daemons" if config.membership.views == "partial" else None
+
+
+def _conflicts(config: RunConfig) -> set[tuple[int, str]]:
+    """Returns the conflicts between settings that hold however the nodes are run.
+
+    Each is the index of a rule in `compatibility.ROWS`, with the key that it rejects.
+    """
+    return compatibility.conflicts(config, _clock(config), algorithm(config.algorithm))
+
+
+def _held_back(run: Situation) -> set[str]:
+    """Returns the keys and model families that a daemon of revision 5 or less does not take.
+
+    It thus has the settings that the same options gave in releases before 0.4.
+    """
+    config, chosen, kind = run.config, algorithm(run.config.algorithm), run.model.kind
+    if not run.is_earlier_daemon or is_single(config.model):
+        return set()
+    if kind.has_parts:
+        return {"train.conditional"}
+    if chosen.name == "gossip-sites" or kind.is_site_model:
+        return {"train.conditional", "final", "batch_size", "exchange_every", "parts"}
+    if chosen.has_coordinator:  # its handshake holds all settings
+        return {*KEYS} - _OF_ONE_MACHINE
+    held = {*_PAIRED, "parts", "projected", "pixel"}
+    if config.data is None and kind_of(config.dataset) == FOLDER:
+        held |= {"model", "classes"}
+    if not chosen.traits.is_tuned:
+        held |= {"model", "train.loss"}
+    if any(chosen.moments(net, config) == "travel" for net in NETS):
+        held.add("train.beta1")  # with 0, the first moment would not be sent
+    return held
+
+
+def _of_start(config: RunConfig) -> dict[str, Any]:
+    """Returns the `model` and class settings that match the checkpoint named by `start_from`.
+
+    The class settings come from the `run.toml` of the run that saved the checkpoint, or else are
+    inferred from its network layout. The result is empty unless the model is a built-in one.
+    """
+    path = Path(config.start_from or "").expanduser()
+    about = about_of(path) if config.start_from else None
+    if about is None or config.model not in (None, about.model):
+        return {}
+    if about.model not in BUILT_IN and not model_kind(about.model).is_site_model:
+        return {}
+    pair, values = model(about.model), dict[str, Any](model=about.model)
+    run_toml = RunDirectory(path.resolve().parent.parent.parent).run_toml
+    if run_toml.is_file() and read_tables(run_toml).get(RUN_TABLE, {}).get("name") == about.run:
+        stored = flat(read_tables(run_toml))
+        plain = {"classes": [], "train.conditional": False, "train.projection": False}
+        values |= {key: stored.get(key, value) for key, value in plain.items()}
+    elif about.layout != pair.digest() and not is_single(about.model):
+        values["train.conditional"] = True
+        if not has_own_images(config):
+            values["classes"] = list(DIGITS)
+    elif not pair.classes:
+        values["train.conditional"] = False
+    return values

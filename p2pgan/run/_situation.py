@@ -1,0 +1,182 @@
+"""The facts about a new run on which its defaults depend: its settings, images and way to run."""
+
+from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+from typing import Final, Literal
+
+from p2pgan.config._model_kind import TRAITS, Family, ModelKind, model_kind
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import own_code
+from p2pgan.config.training import SamplesConfig
+from p2pgan.data.datasets import DATASETS, FOLDER, SITES, folder_at, kind_of
+from p2pgan.data.examples import Examples
+from p2pgan.data.folder import class_names
+from p2pgan.data.images import sources
+from p2pgan.data.images._plan import why_no_classes
+from p2pgan.data.images.sources import Survey
+from p2pgan.data.own import site_places
+from p2pgan.errors import ConfigError, OverlayError
+from p2pgan.gan.models import Model, fitting_model, fitting_site_model, is_single, model
+from p2pgan.mixing.algorithms import algorithm
+from p2pgan.overlay.schedules import schedule_of
+from p2pgan.run.images import _reading, held_images
+from p2pgan.run.prepare import with_model
+from p2pgan.run.systems import system_of
+
+Way = Literal["all nodes", "daemon", "study"]
+"""What a command starts: all nodes of a run, one daemon, or the founding site of a study."""
+
+SMALL_SIDE: Final = 16
+"""Images of at most this side get a model without a pretrained network."""
+
+_MANY_NODES: Final = 20
+"""With more nodes, pairwise averaging mixes too slowly at the default `exchange_every`."""
+
+_DIGITS: Final = 10
+
+
+@dataclass(frozen=True, kw_only=True)
+class Situation:
+    """A new run, with the defaults that have been chosen for it so far."""
+
+    config: RunConfig
+    given: Collection[str]
+    """The keys that the user has set."""
+    way: Way
+    data_dir: Path
+    sites: Sequence[Survey] = ()
+    """The image shape and the classes of each of the user's data sets."""
+    has_met: bool = False
+    """Whether `sites` describes the images of all daemons of the run, and not only this one's."""
+    room: Callable[[ModelKind], int] | None = None
+    """How many sites a model with slots should have room for, if not for the run's nodes."""
+
+    @cached_property
+    def model(self) -> Model:
+        return model(with_model(self.config).model or "")
+
+    @property
+    def is_earlier_daemon(self) -> bool:
+        """Whether it is a daemon that must pair with those of releases before 0.4."""
+        return self.way == "daemon" and self.config.revision < 6
+
+    @cached_property
+    def traits(self) -> set[str]:
+        """The labels that decide which rows of the table of defaults apply.
+
+        The run's way, and the names of its model, the model's family, its algorithm and its loss
+        are among them.
+        """
+        config, kind, chosen = self.config, self.model.kind, algorithm(self.config.algorithm)
+        is_own, is_alone = "model" in own_code(config), is_single(self.model.name)
+        side = max((min(site.shape[1:]) for site in self.sites), default=0)
+        labels = {str(number): site.labels for number, site in enumerate(self.sites)}
+        sees_all = config.partition == "iid" or chosen.is_pooled or bool(chosen.swapped)
+        # The founder of a study does not know the other sites' classes.
+        knows_classes = self.way != "study" or bool(config.classes or config.start_from)
+        holds = {
+            "own images": has_own_images(config),
+            "built-in data": not has_own_images(config),
+            "over 16 pixels": kind.is_site_model or bool(config.size) or side > SMALL_SIDE,
+            "class folders": knows_classes and not why_no_classes(labels),
+            "named classes": bool(config.classes),
+            "all classes seen": sees_all and len(config.classes) in (0, _DIGITS),
+            "site model": kind.is_site_model,
+            "named model": config.model is not None,
+            "revision 5": config.revision > 4,
+            "single network": is_alone,
+            "built-in GAN": not is_own and not is_alone,
+            "own code": is_own,
+            "convolutions": kind.has_convolutions,
+            "no plain averaging": not chosen.traits.is_tuned,
+            "averaging coordinator": chosen.is_federated,
+            "many nodes": (config.nodes or 0) > _MANY_NODES,
+            "period in passes": config.exchange_epochs is not None,
+            "conditional": config.train.conditional,
+            "hinge or nonsaturating": config.train.loss in ("hinge", "nonsaturating"),
+            "other draw": kind.is_site_model and _has_other_draw(config),
+            "early stopping": config.score.patience > 0,
+            "joins": "membership.joins" in self.given and config.membership.joins,
+            "own samples": config.samples != SamplesConfig(),
+        }
+        names = {self.way, self.model.name, kind.family, chosen.name, config.train.loss}
+        return names | {trait for trait in holds if holds[trait]}
+
+    def model_name(self, family: Family) -> str:
+        """Returns the name of the family's model for the run's images and sites.
+
+        Raises:
+            ConfigError: if the family has no model with room for all sites.
+        """
+        shapes = [site.shape for site in self.sites] or [self.model.image_shape]
+        kind = model_kind(fitting_site_model(shapes, self.config.size)).in_family(family)
+        if not kind.slots_max:
+            return kind.name
+        slots = self.slots(kind)
+        if not 0 < slots <= kind.slots_max:
+            message = f"a `{family}-` model has no room for so many sites"
+            raise ConfigError(message=f"{message} (at most {TRAITS[family].slots_max})", at="nodes")
+        return kind.with_slots(slots).name
+
+    def small_model_name(self) -> str | None:
+        """Returns the name of the smallest model without a pretrained network that fits."""
+        size, shapes = self.config.size, [site.shape for site in self.sites]
+        sized = [(shape[0], size or shape[1], size or shape[2]) for shape in shapes]
+        return fitting_model(sized) if sized else None
+
+    def slots(self, kind: ModelKind) -> int:
+        """Returns the number of sites for which a generator of this kind needs room."""
+        if self.room is not None:
+            return self.room(kind)
+        if algorithm(self.config.algorithm).is_pooled:
+            return 1
+        if kind_of(self.config.dataset) == SITES:
+            return len(self.sites)
+        with suppress(OverlayError):  # preparing the run reports it
+            return len(system_of(self.config).overlay().nodes)
+        return 1
+
+    def class_names(self) -> list[str] | None:
+        """Returns the classes of the user's images, or `None` if preparing the run finds them."""
+        config = self.config
+        if self.has_met:
+            return sorted({name for site in self.sites for name in site.labels})
+        if config.data is not None or kind_of(config.dataset) != FOLDER:
+            return None
+        with _reading(config):
+            return class_names(folder_at(config.dataset.partition(":")[2], self.data_dir))
+
+
+def has_own_images(config: RunConfig) -> bool:
+    """Returns whether a run trains on a user's own images, and not on a public data set."""
+    return config.dataset not in DATASETS or config.data is not None
+
+
+def surveys_of(config: RunConfig, data_dir: Path) -> list[Survey]:
+    """Returns the image shape and class labels of each of the user's readable data sets."""
+    kind, path = kind_of(config.dataset), config.dataset.partition(":")[2]
+    if (given := held_images(config)) is not None:
+        places = [*given.sites.values()]
+    elif config.data is not None:
+        places = [Path(config.data).expanduser()]
+    elif kind == SITES:
+        places = [place for _, place in site_places(Path(path).expanduser())]
+    else:
+        places = [folder_at(path, data_dir)] if kind == FOLDER else []
+    images = [place for place in places if not isinstance(place, Examples)]
+    with _reading(config):
+        return sources._surveys(images)
+
+
+def _has_other_draw(config: RunConfig) -> bool:
+    """Whether gossip partners are chosen in some other way than by random pushes.
+
+    That is so if `exchange.draw` names another way, or the overlay has a schedule of partners.
+    """
+    with suppress(OverlayError):  # preparing the run reports it
+        if config.exchange.draw == "auto" and config.overlay != "complete":
+            return schedule_of(system_of(config).overlay(), config.seed) is not None
+    return config.exchange.draw not in ("auto", "push")

@@ -1,0 +1,175 @@
+"""Every way to start a run gets its settings from one resolver, and `config` shows them."""
+
+import json
+import socket
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from typer.testing import CliRunner
+
+import p2pgan
+from p2pgan.cli.app import app
+from p2pgan.config.toml import flat, read_settings, to_tables
+from p2pgan.errors import ConfigError
+from p2pgan.gan.models import model
+from p2pgan.library import briefing
+from p2pgan.library._resolving import resolved
+from p2pgan.library._study_room import slots_for
+from p2pgan.library.node_options import NodeOptions, Role
+from p2pgan.library.node_plan import plan_node
+from p2pgan.library.sources import Sources
+from p2pgan.mixing.algorithms import ALGORITHMS
+from p2pgan.run import compatibility, prepare
+from tests.sites import write_shaded
+
+pytestmark = [
+    pytest.mark.usefixtures("pretrained"),
+    pytest.mark.filterwarnings("ignore::UserWarning"),
+]
+
+FOLDERS = {"gray": 1, "color": 3, "labeled": 1}
+"""The channels of each kind of folder."""
+
+QUICK = {"scorer": "random", "times": 1, "samples": 8, "final_samples": 0}
+
+
+@pytest.fixture(scope="module")
+def sites(tmp_path_factory):
+    root = tmp_path_factory.mktemp("ways")
+    for site, shade in (("north", "dark"), ("south", "light")):
+        write_shaded(root / "gray" / site, shade)
+        write_shaded(root / "color" / site, shade, mode="RGB")
+        for name in ("both", site):
+            write_shaded(root / "labeled" / site / name, shade, count=30)
+    return {kind: [root / kind / "north", root / kind / "south"] for kind in FOLDERS}
+
+
+@pytest.fixture(autouse=True)
+def no_trial(monkeypatch):
+    monkeypatch.setattr(briefing, "_TRIAL_S", 1e-4)
+
+
+@pytest.mark.parametrize("kind", FOLDERS)
+@pytest.mark.parametrize("algorithm", [None, *ALGORITHMS])
+@pytest.mark.parametrize("way", ["all nodes", "daemon", "study"])
+def test_the_model_fits_the_images(sites, way, algorithm, kind):
+    sources = Sources({"algorithm": algorithm})
+    if way == "all nodes":
+        sources = sources.with_sites(sites[kind])
+    else:
+        sources = Sources({"algorithm": algorithm, "data": str(sites[kind][0]), "nodes": 2})
+    room = {"room": lambda kind: slots_for(2, kind)} if way == "study" else {}
+    said = []
+    result = resolved(sources.config(), sources, way, said.append, **room)
+    channels, side, _ = model(result.config.model).image_shape
+    assert channels == FOLDERS[kind]
+    assert 24 <= side <= 32
+    assert result.reasons.keys() == result.values.keys()
+    compatibility.check(result.config, None)
+    is_best = result.reasons["model"].startswith(("the best model for", "the model that a rot"))
+    assert bool(said) != is_best
+
+
+def shown_by_config(*words):
+    answer = CliRunner().invoke(app, ["config", "--json", *map(str, words)])
+    assert answer.exit_code == 0, answer.output
+    return {one["key"]: one["value"] for one in json.loads(answer.stdout)}
+
+
+def assert_stores(run, shown, but=()):
+    stored = json.loads(json.dumps(flat(read_settings(run / "run.toml"))))
+    assert {key: shown[key] for key in stored if key not in but} == {
+        key: value for key, value in stored.items() if key not in but
+    }
+
+
+def assignments(**settings):
+    values = flat({"score": QUICK, "iterations": 2, **settings})
+    return [word for key, value in values.items() for word in ("--set", f"{key}={value}")]
+
+
+@pytest.mark.parametrize(
+    ("kind", "algorithm"),
+    [("gray", "fl-gan"), ("color", "md-gan"), ("labeled", None), ("labeled", "gossip-ind")],
+)
+def test_config_shows_what_a_simulation_stores(sites, tmp_path, kind, algorithm):
+    named = {"algorithm": algorithm} if algorithm else {}
+    p2pgan.simulate(data=sites[kind], iterations=2, score=QUICK, out=tmp_path / "run", **named)
+    data = [word for site in sites[kind] for word in ("--data", site)]
+    assert_stores(tmp_path / "run", shown_by_config(*data, *assignments(**named)), but={"dataset"})
+
+
+def test_train_prepares_its_run_once_and_stores_what_config_shows(sites, tmp_path, monkeypatch):
+    calls, real = [], prepare.prepare
+    monkeypatch.setattr(prepare, "prepare", lambda *a, **k: calls.append(1) or real(*a, **k))
+    p2pgan.train(*sites["color"], iterations=2, score=QUICK, out=tmp_path / "run", progress=False)
+    assert len(calls) == 1
+    data = [word for site in sites["color"] for word in ("--data", site)]
+    assert_stores(tmp_path / "run", shown_by_config("--for", "train", *data, *assignments()))
+
+
+def write_overlay(path, nodes):
+    probes = [socket.create_server(("127.0.0.1", 0)) for _ in nodes]
+    listed = [
+        {"id": node, "address": f"tcp://127.0.0.1:{probe.getsockname()[1]}"}
+        for node, probe in zip(nodes, probes, strict=True)
+    ]
+    for probe in probes:
+        probe.close()
+    edges = [{"source": nodes[0], "target": other} for other in nodes[1:]]
+    path.write_text(json.dumps({"nodes": listed, "edges": edges}))
+    return str(path)
+
+
+def planned(tmp_path, overlay, node, data, **options):
+    wish = NodeOptions(node, Role.auto, *[None] * 3, tmp_path / node, False, None, False, data)
+    sources = Sources({"overlay": overlay, "iterations": 2, "score": QUICK, **options})
+    return plan_node(sources, wish, None, lambda line: None)
+
+
+def test_daemons_with_unlike_folders_get_the_settings_of_a_simulation(sites, tmp_path):
+    large = tmp_path / "east"
+    for name in ("both", "east"):
+        write_shaded(large / name, "dark", count=100, side=32, mode="RGB")
+    folders = {"a": sites["labeled"][0], "b": sites["labeled"][1], "c": large}
+    overlay = write_overlay(tmp_path / "three.json", "abc")
+    with ThreadPoolExecutor(3) as pool:
+        nodes = [*pool.map(lambda n: planned(tmp_path, overlay, n, str(folders[n])), folders)]
+    assert len({(plan.run, experiment.architecture) for plan, experiment in nodes}) == 1
+    sources = Sources({"iterations": 2, "score": QUICK}).with_sites([*folders.values()])
+    simulated = prepare.prepare_all(
+        resolved(sources.config(), sources, "all nodes", print).config, tmp_path
+    )
+    assert simulated.config.classes == ("both", "east", "north", "south")
+    assert simulated.model.image_shape == (3, 32, 32)
+    wanted, own = (
+        flat(to_tables(simulated.config)),
+        ("dataset", "overlay", "samples.", "daemon.", "site."),
+    )
+    for plan, _ in nodes:
+        found = flat(to_tables(plan.config))
+        assert not [key for key in wanted if wanted[key] != found[key] and not key.startswith(own)]
+
+
+def test_a_coordinator_without_images_learns_the_model_from_its_workers(sites, tmp_path):
+    folders = {"coordinator": None, "a": str(sites["labeled"][0]), "b": str(sites["labeled"][1])}
+    overlay, options = write_overlay(tmp_path / "hub.json", [*folders]), {"algorithm": "fl-gan"}
+    with ThreadPoolExecutor(3) as pool:
+        nodes = [
+            *pool.map(
+                lambda n: planned(tmp_path, overlay, n, folders[n], dataset="own", **options),
+                folders,
+            )
+        ]
+    assert len({(plan.run, experiment.architecture) for plan, experiment in nodes}) == 1
+    assert nodes[0][1].model.image_shape == (1, 24, 24)
+    assert nodes[0][0].config.classes == ("both", "north", "south")
+
+
+def test_a_late_daemon_with_a_new_class_names_the_option_that_settles_it(sites, tmp_path):
+    overlay, (north, south) = write_overlay(tmp_path / "two.json", "ab"), sites["labeled"]
+    common = {"overlay": overlay, "score": QUICK, "progress": False, "model": "pixel-24-gray"}
+    with p2pgan.Node("a", data=north, out=tmp_path / "a", daemon={"wait_s": 0}, **common) as first:
+        first.pause()
+        with pytest.raises(ConfigError, match="classes=both,north,south"):
+            p2pgan.Node("b", data=south, out=tmp_path / "b", **common).start()
