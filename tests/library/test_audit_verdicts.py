@@ -8,6 +8,7 @@ import pytest
 import torch
 
 from p2pgan.cli import results
+from p2pgan.config._model_kind import model_kind
 from p2pgan.gan.scoring._copies import FoundCopies
 from p2pgan.gan.scoring.leaks import Attack, Estimate
 from p2pgan.library import audit
@@ -155,7 +156,7 @@ def run(tmp_path):
     return SimpleNamespace(
         config=SimpleNamespace(seed=0, algorithm="gossip", scorer="random", score=None),
         directory=SimpleNamespace(path=tmp_path),
-        model=SimpleNamespace(name="mlp-digits"),
+        model=SimpleNamespace(kind=model_kind("mlp-digits"), name="mlp-digits"),
         overlay=SimpleNamespace(nodes=["0", "1", COORDINATOR]),
         sampler=lambda *_: None,
         checkpoint=lambda _: SimpleNamespace(generator=torch.ones(2), vectors={"D": torch.ones(2)}),
@@ -342,7 +343,7 @@ def test_the_list_of_what_has_left_counts_each_byte_of_this_site_once(run, monke
         ("south", "key", words["G"], 120),
     ]
     assert sum(row[-1] for row in left(COORDINATOR)) == 157 + 1500
-    run.model.name = "parts-8-gray-x3"
+    run.model.kind = model_kind("parts-8-gray-x3")
     assert ["sketches" in row[2] for row in left("0")] == [True, False, True]
     assert all(("backgrounds" in row[2]) == ("generator" in row[2]) for row in left("0"))
     assert ["part in training" in row[2] for row in left("0")] == [True, False, False]
