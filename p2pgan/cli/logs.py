@@ -29,6 +29,14 @@ Run = Annotated[Path, run_argument("A run directory, its zip or tar, or a single
 AsJson = JsonOption
 
 
+def _opened(run: Path, *, is_raw: bool) -> "Log":
+    """Opens a log. Its sites have their names, unless the output is raw or for programs."""
+    from p2pgan.inspect._named import named
+    from p2pgan.record.rundir import open_log
+
+    return open_log(run) if is_raw else named(open_log(run))
+
+
 def _note_study(log: "Log") -> bool:
     """Returns whether `log` is of a study, and if so tells the user what it cannot show."""
     from p2pgan.inspect._study import is_study, scope_note
@@ -54,9 +62,8 @@ def summary(
     from p2pgan.inspect.summary import summarise
     from p2pgan.inspect.terminal.overview import summary_text
     from p2pgan.protocol.vectors.gate import MEANINGS
-    from p2pgan.record.rundir import open_log
 
-    result = summarise(open_log(run))
+    result = summarise(_opened(run, is_raw=as_json))
     if as_json:
         print_json(result.to_dict())
     else:
@@ -110,19 +117,19 @@ def tail(
 
     Example: p2pgan logs tail runs/demo --kind vector_dropped --last 50
     """
+    from p2pgan.inspect._named import as_in
     from p2pgan.inspect.terminal.sentences import Narrator
     from p2pgan.inspect.terminal.tail import Filter, Since, _is_of_built_in_gan, last_records
     from p2pgan.inspect.terminal.tail import follow as following
-    from p2pgan.record.rundir import open_log
 
+    log = _opened(run, is_raw=plain or as_json)
     wanted = Filter(
-        nodes=frozenset(node or ()),
+        nodes=frozenset(as_in(log, each) for each in node or ()),
         kinds=frozenset(kind or ()),
-        peers=frozenset(peer or ()),
+        peers=frozenset(as_in(log, each) for each in peer or ()),
         exchange=exchange,
         since=None if since is None else Since.parsed(since),
     )
-    log = open_log(run)
     printer = RecordPrinter(plain=plain, as_json=as_json, is_gan=_is_of_built_in_gan(log))
     is_each = plain or as_json or node or kind or peer
     retell = (lambda record: record) if is_each else Narrator().retell
@@ -172,9 +179,8 @@ def exchanges(
 
     from p2pgan.inspect.terminal.tables import exchanges_text
     from p2pgan.inspect.vectors.exchanges import DENSE_NODES_MAX, matrix_of, rounds_of, tally
-    from p2pgan.record.rundir import open_log
 
-    log = open_log(run)
+    log = _opened(run, is_raw=as_json)
     counted = tally(log, nets, None if rounds is None else rounds_of(rounds))
     _note_study(log)
     if not as_json:
@@ -205,11 +211,10 @@ def traffic(run: Run, as_json: AsJson = False) -> None:
     """
     from p2pgan.config.toml import RUN_TABLE, config_from
     from p2pgan.inspect.terminal.tables import traffic_text
-    from p2pgan.record.rundir import open_log
     from p2pgan.record.traffic import compared, measure
     from p2pgan.run.traffic_formulas import RunExtent, communication, predict
 
-    measured = measure(log := open_log(run))
+    measured = measure(log := _opened(run, is_raw=as_json))
     if _note_study(log):  # the formulas are those of gossip
         rows = compared(measured.kinds, {})
         if as_json:
@@ -250,13 +255,16 @@ def mixing(
 
     Example: p2pgan logs mixing runs/demo --rounds 1:10
     """
+    import msgspec
+
+    from p2pgan.inspect._named import beginning_of, keeps_newest
+    from p2pgan.inspect.vectors._parts import spread_of, spread_text
     from p2pgan.inspect.vectors.exchanges import rounds_of
     from p2pgan.inspect.vectors.mixing import TRAINING, mixing_of, mixing_text
-    from p2pgan.record.rundir import open_log
     from p2pgan.types import NETS
 
     window = TRAINING if rounds is None else rounds_of(rounds)
-    if _note_study(log := open_log(run)):
+    if _note_study(log := _opened(run, is_raw=as_json)):
         from p2pgan.inspect._study import NO_MIXING, arrivals_text
 
         if as_json:
@@ -264,6 +272,13 @@ def mixing(
             print_json([])
         else:
             typer.echo(f"{NO_MIXING}\n\n{arrivals_text(log, window)}")
+        return
+    if nets != "D" and keeps_newest(beginning_of(log).config):
+        spread = spread_of(log, window)
+        if as_json:
+            print_json([msgspec.to_builtins(spread)])
+        else:
+            typer.echo(spread_text(spread))
         return
     groups = mixing_of(log, window, NETS if nets is None else (nets,))
     if as_json:
@@ -282,10 +297,10 @@ def discriminators(run: Run, as_json: AsJson = False) -> None:
     """
     from p2pgan.inspect.terminal.tables import recognition_text
     from p2pgan.record.recognition import Recognitions
-    from p2pgan.record.rundir import open_log, records_of
+    from p2pgan.record.rundir import records_of
 
     recognitions = Recognitions()
-    for record in records_of(open_log(run)):
+    for record in records_of(_opened(run, is_raw=as_json)):
         recognitions.add(record)
     if as_json:
         print_json({"looks": recognitions.looks})
@@ -377,6 +392,7 @@ def track(
 
     Example: p2pgan logs track runs/demo --to tensorboard --follow
     """
+    from p2pgan.inspect._named import as_in
     from p2pgan.inspect.exports.live import Source, send
     from p2pgan.inspect.exports.trackers import targets_of
     from p2pgan.inspect.terminal.tail import check_nodes
@@ -390,6 +406,7 @@ def track(
             at="--node",
             hint="leave out `--node` to send the whole run",
         )
+    node = as_in(log, node)
     check_nodes([node] if node else [], daemons, "--node")
     source = Source(log, run if run.is_dir() else run.parent, node)
     try:
@@ -401,7 +418,7 @@ def track(
 @app.command(cls=RunAndId, rich_help_panel=DETAILS)
 def node(
     run: Run,
-    node: Annotated[str, typer.Argument(metavar="ID", help="The node.")],
+    node: Annotated[str, typer.Argument(metavar="ID", help="The node, or its site's name.")],
     as_json: AsJson = False,
 ) -> None:
     """Show what one node did, and what its peers logged about it.
@@ -410,10 +427,11 @@ def node(
     """
     import msgspec
 
+    from p2pgan.inspect._named import as_in
     from p2pgan.inspect.terminal.story import story_lines, story_of
-    from p2pgan.record.rundir import open_log
 
-    story = story_of(open_log(run), node)
+    log = _opened(run, is_raw=as_json)
+    story = story_of(log, as_in(log, node))
     if as_json:
         print_json(msgspec.to_builtins(story))
     else:
@@ -438,9 +456,8 @@ def path(
 
     from p2pgan.inspect.terminal.path import way_of, way_text
     from p2pgan.protocol.vectors.gate import MEANINGS
-    from p2pgan.record.rundir import open_log
 
-    way = way_of(open_log(run), exchange)
+    way = way_of(_opened(run, is_raw=as_json), exchange)
     if as_json:
         print_json(msgspec.to_builtins(way))
     else:
@@ -465,11 +482,15 @@ def diff(
     """
     import msgspec
 
+    from p2pgan.inspect._named import named, site_names
     from p2pgan.inspect.terminal.difference import compare, difference_text
     from p2pgan.record.rundir import open_log
 
     other = other or latest_run(besides=run)
-    difference = compare(open_log(run or latest_run(besides=other)), open_log(other))
+    logs = [open_log(run or latest_run(besides=other)), open_log(other)]
+    if not as_json and site_names(logs[0]) == site_names(logs[1]):  # nodes are matched by name
+        logs = [*map(named, logs)]
+    difference = compare(*logs)
     if as_json:
         print_json(msgspec.to_builtins(difference))
     else:
@@ -528,13 +549,14 @@ def replay(
         else:
             typer.echo(f"the replay produced the same {count:,} records")
         return
+    from p2pgan.inspect._named import as_in, site_names
     from p2pgan.node.replay import play_run
 
-    played = []
-    for one in play_run(directory, node):
+    played, names = [], site_names(directory)
+    for one in play_run(directory, node and as_in(directory, node)):
         played.append(one.to_dict())
         if not as_json:
-            typer.echo(str(one))
+            typer.echo(str(one._replace(node=names.get(one.node, one.node))))
     if as_json:
         print_json({"tapes": played})
 

@@ -13,7 +13,7 @@ from rich.text import Text
 
 from p2pgan.cli.terminal import print_json, print_whole
 from p2pgan.config._model_kind import model_kind
-from p2pgan.config.run import _dataset_text
+from p2pgan.config._sites import dataset_text, names_by_node
 from p2pgan.config.scorers import (
     DINO,
     OF_SINGLE,
@@ -110,7 +110,7 @@ def print_results(
 
 def _settings_lines(summary: Mapping[str, Any]) -> list[str]:
     nodes, rounds = count_text(summary["nodes"], "node"), count_text(summary["rounds"], "round")
-    dataset = _dataset_text(summary["dataset"])
+    dataset = dataset_text(summary["dataset"])
     setting = (
         f"{summary['algorithm']} on {dataset} ({summary['partition']}), "
         f"{nodes}, overlay {summary['overlay']}, seed {summary['seed']}"
@@ -229,10 +229,16 @@ def _unheld_lines(summary: Mapping[str, Any]) -> list[str]:
     return [f"no node has images of these classes, which real data has: {names}"] if names else []
 
 
+def _name_of(node: str, summary: Mapping[str, Any]) -> str:
+    """Returns the name of a node's site, or else its id."""
+    numbered = [*map(str, range(summary["nodes"]))]
+    return printable(names_by_node(summary["dataset"], numbered).get(node, node))
+
+
 def _hostile_lines(summary: Mapping[str, Any]) -> list[str]:
     """Returns a line naming the attackers, which the scores leave out."""
     hostile = summary["hostile"]
-    names = ", ".join(f"`{node}`" for node in hostile)
+    names = ", ".join(f"`{_name_of(node, summary)}`" for node in hostile)
     return [f"scores cover honest nodes only; hostile: {names}"] if hostile else []
 
 
@@ -313,7 +319,7 @@ def _final_lines(summary: Mapping[str, Any]) -> list[str]:
     if final["agreed"] is None:
         return [rounds, before]
     of = f"{final['agreed']} of {count_text(summary['nodes'], 'node')}"
-    held = f"{of} hold the pair that node {final['origin']} has trained"
+    held = f"{of} hold the pair that node {_name_of(final['origin'], summary)} has trained"
     return [f"{rounds}; {held}", before]
 
 

@@ -6,8 +6,6 @@ prepared; `run.toml` holds the resolved ones.
 """
 
 import re
-from collections.abc import Collection
-from pathlib import PurePath
 from typing import Annotated, Literal
 
 from p2pgan.config.coordinator import CoordinatorConfig, FederatedConfig, SplitConfig
@@ -28,7 +26,6 @@ from p2pgan.config.training import (
 from p2pgan.config.values import LATER, LOCAL, POSITIVE, SOME, Range, Table, between, check
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import ConfigError
-from p2pgan.types import SITE_SEPARATOR
 
 _DEVICE = Range(
     "`auto`, `cpu`, `cuda` or `cuda:NUMBER`",
@@ -153,30 +150,6 @@ class RunConfig(Table, frozen=True, kw_only=True):
     def uses_labels(self) -> bool:
         """Whether training uses class labels, so that all nodes need the same list of classes."""
         return self.train.conditional or self.score.scorer == ACCURACY
-
-
-def _listed_names(dataset: object) -> list[str]:
-    """Returns the names of the sites that `dataset` lists by their paths, in the nodes' order.
-
-    A name is the last part of the path, or the whole path if two names would be equal.
-    """
-    kind, _, listed = str(dataset).partition(":")
-    if kind != "sites" or not listed.endswith(SITE_SEPARATOR):
-        return []
-    paths = [PurePath(part) for part in listed.split(SITE_SEPARATOR) if part]
-    names = [path.name for path in paths]
-    return names if len(set(names)) == len(names) else [str(path) for path in paths]
-
-
-def _dataset_text(dataset: object) -> str:
-    """Returns a data set as users know it: the names of the listed sites, or else the setting."""
-    return ", ".join(_listed_names(dataset)) or str(dataset)
-
-
-def _names_by_node(dataset: object, nodes: Collection[str]) -> dict[str, str]:
-    """Returns the name of each listed site by node id, if the nodes are numbered as usual."""
-    names = {str(number): name for number, name in enumerate(_listed_names(dataset))}
-    return names if names.keys() == set(nodes) else {}
 
 
 def partition_of(dataset: object, partition: str) -> str:

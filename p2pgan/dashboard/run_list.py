@@ -16,7 +16,8 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from p2pgan.comparison.read import Group, median_of, read
-from p2pgan.config.run import _dataset_text, partition_of
+from p2pgan.config._sites import dataset_text
+from p2pgan.config.run import partition_of
 from p2pgan.config.scorers import metrics_of, networks_of
 from p2pgan.dashboard.cards.glance import Glance, glance
 from p2pgan.dashboard.cards.samples import thumbnail_of
@@ -142,7 +143,7 @@ class _Entry:
     def _take_settings(self, told: _Settings) -> None:
         row = self.row
         spread = partition_of(told.dataset, told.partition)
-        row.about = " · ".join(filter(None, (told.algorithm, _dataset_text(told.dataset), spread)))
+        row.about = " · ".join(filter(None, (told.algorithm, dataset_text(told.dataset), spread)))
         row.nodes, row.total = told.nodes, told.iterations
         row.is_single = "d" not in networks_of(str(told.score.get("scorer")))
 

@@ -20,6 +20,7 @@ from starlette.responses import FileResponse, PlainTextResponse, Response, Strea
 from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 
+from p2pgan.config._sites import node_of as node_of_site
 from p2pgan.config.toml import flat
 from p2pgan.dashboard.access import Access
 from p2pgan.dashboard.answers import Json, number
@@ -222,6 +223,8 @@ class Dashboard:
         if run is None:
             raise HTTPException(404, "no such run; `/api/runs` lists them")
         await self._look(run)
+        if "node" in request.path_params:  # a site's name may stand for its node
+            request.path_params["node"] = node_of_site(run.sites, request.path_params["node"])
         return run
 
     async def _look(self, run: WatchedRun) -> None:

@@ -7,8 +7,9 @@ from typing import Any, Final
 
 import msgspec
 
+from p2pgan.inspect._named import keeps_newest
 from p2pgan.record.rundir import Log, RunDirectory, skimmed
-from p2pgan.record.schema import RunStarted, VectorMixed
+from p2pgan.record.schema import RunStarted, VectorBody, VectorMixed
 from p2pgan.text.wording import count_text, natural, printable
 
 NO_MIXING: Final = (
@@ -36,6 +37,27 @@ def _begins_study(log: Log) -> bool:
     """Returns whether the log's first record names a study, which version 0.2 did not write."""
     first = next(skimmed(log), None)
     return first is not None and isinstance(first.body, RunStarted) and bool(first.body.study)
+
+
+def is_rotation(config: Mapping[str, Any], body: VectorBody) -> bool:
+    """Returns whether a transfer in a study shows that its sites train each other's parts.
+
+    Only then does a site with a `parts-` model send a discriminator. Its settings do not say.
+    """
+    return "D" in body.nets and keeps_newest(config)
+
+
+def has_rotated(log: Log, config: Mapping[str, Any]) -> bool:
+    """Returns whether `log` is of a study whose sites have trained each other's parts."""
+    if not (keeps_newest(config) and is_study(log)):
+        return False
+    bodies = (record.body for record in skimmed(log))
+    return any(isinstance(body, VectorBody) and is_rotation(config, body) for body in bodies)
+
+
+def as_trained(settings: Mapping[str, Any], *, rotates: bool) -> dict[str, Any]:
+    """Returns settings for display, in which a study's rotation stands in for the algorithm."""
+    return {**settings, "algorithm": "rotation of parts"} if rotates else dict(settings)
 
 
 def sites_of(log: Log) -> list[str]:

@@ -8,6 +8,7 @@ from typing import Any
 
 import numpy.typing as npt
 
+from p2pgan.inspect._named import site_names
 from p2pgan.inspect.algorithms import as_used
 from p2pgan.inspect.pictures import recognition_figure, samples_figure, scores_figure
 from p2pgan.inspect.summary import summarise
@@ -37,9 +38,9 @@ def draw_run(
     figures, recognitions = {}, Recognitions()
     summary = summarise(directory, recognitions)
     if images:
+        names = {COORDINATOR: COORDINATOR, **site_names(directory)}
         rows = {
-            node if node == COORDINATOR else f"node {node}": images[node]
-            for node in sorted(images, key=natural)
+            names.get(node, f"node {node}"): images[node] for node in sorted(images, key=natural)
         }
         figures["samples"] = samples_figure(rows, "Generated images at the end")
     starts = (record.body for record in islice(skimmed(directory), 1))

@@ -10,6 +10,7 @@ import msgspec
 
 from p2pgan.config.scorers import _own_title, metrics_of, scorer_of
 from p2pgan.errors import P2PGanError
+from p2pgan.inspect._study import has_rotated
 from p2pgan.inspect.troubles import NodeTroubles, Troubles
 from p2pgan.inspect.vectors.accounts import OpenVector, OpenVectors
 from p2pgan.inspect.vectors.exchanges import NodeTraffic, VectorTally, tally
@@ -191,6 +192,8 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
     study: StudySite | None = None
     metrics: dict[str, dict[str, float]] = {}
     """The mean, deviation and range over the nodes of each metric of a user's task."""
+    rotates: bool = False
+    """Whether the sites of a study have trained each other's parts, which no setting says."""
 
     @property
     def has_ms(self) -> bool:
@@ -243,6 +246,7 @@ def read_summary(
         collected.config = log.read_run_toml()
     result = result_of(log)
     summary = collected.summary(result)
+    summary = msgspec.structs.replace(summary, rotates=has_rotated(log, collected.config))
     # The warnings at the end hold unless the run has advanced since.
     lines = result.get("warnings") if result.get("iterations") == summary.iterations else None
     lines = [printable(str(line)) for line in lines] if isinstance(lines, list) else []

@@ -10,6 +10,7 @@ from typing import Final
 import numpy as np
 import torch
 
+from p2pgan.config._sites import names_by_node, node_of
 from p2pgan.config.training import SAMPLES_MAX
 from p2pgan.config.values import check
 from p2pgan.data.sheets import gif
@@ -66,8 +67,10 @@ def choose(run: Run, node: str | None, *, everybody: bool) -> Choice:
     if node is None and not everybody:
         best = taken(run, None)
         return Choice([best.node], str(best))
-    nodes = ensemble(run) if node is None else [node]
-    text = f"{len(nodes)} nodes together" if nodes[1:] else f"node {printable(nodes[0])}"
+    names = names_by_node(run.config.dataset, run.overlay.nodes)
+    nodes = ensemble(run) if node is None else [node_of(names, node)]
+    first = printable(names.get(nodes[0], f"node {nodes[0]}"))
+    text = f"{len(nodes)} nodes together" if nodes[1:] else first
     return Choice(nodes, text if run.kept == "last" else f"{text}, {run.kept} checkpoint")
 
 

@@ -14,6 +14,7 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
+from p2pgan.config._sites import names_by_node, node_of
 from p2pgan.config.scorers import WITHOUT_CLASSES, titles_of, worded
 from p2pgan.config.toml import to_tables
 from p2pgan.config.values import check
@@ -530,7 +531,8 @@ class Run:
 
     def _node(self, node: str | int | None) -> str:
         if node is not None:
-            return str(node)
+            names = names_by_node(self._saved.config.dataset, self._saved.overlay.nodes)
+            return node_of(names, str(node))
         nodes = self.nodes
         if self._own is not None and nodes != [COORDINATOR]:
             return self._own

@@ -28,6 +28,7 @@ from p2pgan.config.toml import RUN_TABLE, read_tables
 from p2pgan.errors import RecordError
 from p2pgan.files import write_atomic
 from p2pgan.record import reader
+from p2pgan.record._retelling import retold
 from p2pgan.record.order import Gulps
 from p2pgan.record.parts import is_there
 from p2pgan.record.schema import Record, encode
@@ -227,17 +228,17 @@ def records_of(log: Log) -> Iterator[Record]:
     Raises:
         RecordError: if there is no log, or it cannot be read.
     """
-    return reader.merged(_present(log))
+    return retold(log, reader.merged(_present(log)))
 
 
 def skimmed(log: Log) -> Iterator[Record]:
     """Like `records_of`, but faster: each record is one flat object (see `reader.skimmed`)."""
-    return reader.skimmed(_present(log))
+    return retold(log, reader.skimmed(_present(log)))
 
 
 def skimmed_gulps(log: Log) -> Gulps:
     """Yields all records of a run directory or log file in batches, decoded the fast way."""
-    return reader.skimmed_gulps(_present(log))
+    return (retold(log, iter(gulp)) for gulp in reader.skimmed_gulps(_present(log)))
 
 
 def _present(log: Log) -> list[Path]:

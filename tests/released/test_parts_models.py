@@ -54,3 +54,10 @@ def test_the_rotation_resumes():
     parts = parts_in("rotation", "0")
     assert parts.iterations() == [12, 12]
     assert parts.routes_KSJ.any()
+
+
+def test_the_summary_of_a_rotating_study_names_the_rotation():
+    assert "rotation of parts on" in p2pgan("logs summary study").output
+    log = Path("study/nodes/b/events.jsonl")
+    log.write_text(log.read_text().replace('["G","D"]', '["G"]'))  # no site has taken turns
+    assert "gossip-sites on" in p2pgan("logs summary study").output

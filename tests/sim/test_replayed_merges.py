@@ -4,6 +4,7 @@ The replay is a plain loop that knows only the log, the run's rule, and how much
 training has changed a node. Virtual time runs the code of the daemons.
 """
 
+import re
 from collections import defaultdict, deque
 
 import numpy as np
@@ -14,6 +15,8 @@ import p2pgan
 from p2pgan.gan.cohort import Cohort
 from p2pgan.gan.sites._parts import Parts
 from p2pgan.gan.sites.groups import SizeTable
+from p2pgan.inspect.vectors._parts import spread_of
+from p2pgan.inspect.vectors.mixing import TRAINING
 from p2pgan.mixing.robust import aggregate, aggregator
 from p2pgan.record.rundir import RunDirectory, skimmed
 from p2pgan.record.schema import RoundFinished, VectorMixed, VectorReturned, VectorSent
@@ -223,3 +226,30 @@ def test_the_newer_part_wins(clock, steps, alike, algorithm, seed):
             assert Parts.of(after, shape).iterations()[slots[site]] == iterations
             has_moved |= site != record.node
     assert has_moved == (algorithm == "gossip-swap")
+    check_the_view(run)
+    if not has_moved:  # then a log that names no parts tells the same
+        named = spread_of(RunDirectory.open(run.path), TRAINING)
+        log = run.path / "events.jsonl"
+        log.write_text(re.sub(r',"parts":\{.*?\}', "", log.read_text()))
+        assert spread_of(RunDirectory.open(run.path), TRAINING) == named
+
+
+def check_the_view(run):
+    """Compares the parts that `logs mixing` shows with those in the checkpoints."""
+    saved, spread = Run.open(run.path), spread_of(RunDirectory.open(run.path), TRAINING)
+    slots = SizeTable.of(saved.model.sites, saved.overlay.nodes, is_trusting=True).slots
+    for node in saved.saved_nodes:
+        ages = Parts.of(saved.checkpoint(node).generator, saved.model.sites).iterations()
+        assert spread.held[node] == {site: ages[slot] for site, slot in slots.items() if ages[slot]}
+
+
+def test_the_view_follows_parts_through_restarts(clock, alike):
+    settings = {"dataset": alike, "model": "parts-8-gray-x3", "algorithm": "gossip-sites"}
+    if clock == "virtual":
+        faults = {"virtual": {"crash": 0.1, "restart_s": 0.05}, "daemon": {"checkpoint_every": 2}}
+        run = simulate(1, clock, iterations=12, final="none", **settings, **faults)
+        assert "checkpoint_restored" in (run.path / "events.jsonl").read_text()
+    else:
+        run = simulate(0, clock, final="none", **settings)
+        run = p2pgan.simulate(resume=run.path, iterations=ROUNDS + 1, progress=False)
+    check_the_view(run)

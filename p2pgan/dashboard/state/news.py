@@ -4,6 +4,7 @@ from typing import Final
 
 import msgspec
 
+from p2pgan.inspect._named import Names, renamed
 from p2pgan.inspect.terminal.sentences import ABOUT_PEERS as ABOUT_PEERS
 from p2pgan.inspect.terminal.sentences import (
     DETAILS,
@@ -50,6 +51,8 @@ class Chronicle:
         """The lines of general interest."""
         self.stories: dict[str, list[NewsLine]] = {}
         """The lines of each node."""
+        self.names: Names = {}
+        """What the lines call each node, if not by its id."""
         self._narrator = Narrator()
 
     def tell(self, record: Record, number: int, at_s: float, *, is_turn: bool = False) -> None:
@@ -62,21 +65,22 @@ class Chronicle:
         if record.kind in UNTOLD or weigh(record) == "detail":
             return
         if record.node:
-            self.stories.setdefault(record.node, []).append(_news(record, number, at_s))
+            self.stories.setdefault(record.node, []).append(_news(record, number, at_s, self.names))
         if restated is not None and record.kind not in OWN:
-            self.run.append(news := _news(restated, number, at_s))
+            self.run.append(news := _news(restated, number, at_s, self.names))
             if news.about not in ("", record.node):
                 self.stories.setdefault(news.about, []).append(news)
 
     def tell_divergence(self, node: str, number: int, at_s: float) -> None:
         """Adds an event saying that `node` diverged, as of log record number `number`."""
+        name = printable(self.names.get(node, node))
         news = NewsLine(
             id=number,
             at_s=at_s,
             node=node,
             kind="diverged",
             weight="warning",
-            text=f"{'the' if node == COORDINATOR else 'node'} {printable(node)} diverged",
+            text=f"{'the' if node == COORDINATOR else 'node'} {name} diverged",
             about=node,
             predicate="diverged",
         )
@@ -84,7 +88,7 @@ class Chronicle:
         self.stories.setdefault(node, []).append(news)
 
 
-def _news(record: Record, number: int, at_s: float) -> NewsLine:
+def _news(record: Record, number: int, at_s: float, names: Names) -> NewsLine:
     about, predicate = (
         (record.about, record.predicate) if isinstance(record, StatusChange) else ("", "")
     )
@@ -94,7 +98,7 @@ def _news(record: Record, number: int, at_s: float) -> NewsLine:
         node=record.node,
         kind=record.kind,
         weight=weigh(record),
-        text=text_of(record),
+        text=text_of(renamed(record, names)),
         about=about,
         predicate=predicate.partition(", process")[0],
     )

@@ -19,6 +19,7 @@ from p2pgan.config.daemon import TABLE_NODES_MAX
 from p2pgan.config.scorers import metrics_of, networks_of, scorer_of
 from p2pgan.dashboard.state.news import UNTOLD, Chronicle
 from p2pgan.dashboard.state.rows import BEFORE, Rows
+from p2pgan.inspect._study import is_rotation
 from p2pgan.inspect.algorithms import LogTraits, traits_of
 from p2pgan.inspect.liveness import STATUSES, Liveness, Status
 from p2pgan.inspect.vectors.accounts import Accounts, Drop
@@ -149,6 +150,8 @@ class Timeline:
         self.unlinks = Rows(link="i4")
         """The rows of `links` that have ended, where partial views replace neighbors."""
         self.chronicle = Chronicle()
+        self.rotates = False
+        """Whether the sites of a study train each other's parts."""
         self.samples: dict[str, dict[int, SavedSamples]] = {}
         """Saved samples by node and iterations."""
         self._tables = [table for table in vars(self).values() if isinstance(table, Rows)]
@@ -348,6 +351,7 @@ class Timeline:
         return self._is_study and peer not in self.started
 
     def _mixed(self, node: str, body: VectorMixed) -> None:
+        self.rotates |= self._is_study and is_rotation(self.settings, body)
         self._accounts.used(node, body)
         self._add_vector(body.peer, node, MIXED, body)
 

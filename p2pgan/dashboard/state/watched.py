@@ -12,7 +12,8 @@ from urllib.parse import quote
 import numpy as np
 import numpy.typing as npt
 
-from p2pgan.config.run import _dataset_text, _names_by_node, partition_of
+from p2pgan.config._sites import dataset_text
+from p2pgan.config.run import partition_of
 from p2pgan.config.scorers import _shown_metrics
 from p2pgan.dashboard.state.frames import (
     FIGURES,
@@ -28,6 +29,8 @@ from p2pgan.dashboard.state.news import NewsLine
 from p2pgan.dashboard.state.rows import BEFORE, thinned
 from p2pgan.dashboard.state.timeline import Timeline
 from p2pgan.errors import OverlayError, P2PGanError, RecordError
+from p2pgan.inspect._named import site_names
+from p2pgan.inspect._study import as_trained
 from p2pgan.inspect.algorithms import as_used
 from p2pgan.inspect.pictures import file_inside
 from p2pgan.overlay.files import read
@@ -146,6 +149,7 @@ class WatchedRun:
         self.name, self.log, self._clock = name, log, clock
         overlay = _overlay_of(log)
         self.timeline, self.places = Timeline(overlay), Places(overlay)
+        self.sites = self.timeline.chronicle.names = site_names(log)
         self._followers: dict[Path, Follower] = {}
         self._reading: Iterator[Record] | None = None
         self._failure: RecordError | None = None
@@ -225,7 +229,10 @@ class WatchedRun:
     def _shown_settings(self) -> dict[str, Any]:
         """Returns the settings for the page, with the names of sites and of a task's metric."""
         run = self.timeline
-        shown: dict[str, Any] = {key: run.settings[key] for key in SETTINGS if key in run.settings}
+        settings: dict[str, Any] = {
+            key: run.settings[key] for key in SETTINGS if key in run.settings
+        }
+        shown = as_trained(settings, rotates=run.rotates)
         if run.scorer:
             shown["scorer"] = run.scorer
         if run._is_study and len(run.started) == 1:
@@ -233,11 +240,11 @@ class WatchedRun:
         if metrics := run.history._task_metrics():
             shown["metric"] = _shown_metrics(run.scorer, metrics)["fid"].title
         if "dataset" in shown:
-            if sites := _names_by_node(shown["dataset"], run.nodes):
-                shown["sites"] = sites
+            if self.sites:
+                shown["sites"] = self.sites
             if "partition" in shown:
                 shown["partition"] = partition_of(shown["dataset"], shown["partition"])
-            shown["dataset"] = _dataset_text(shown["dataset"])
+            shown["dataset"] = dataset_text(shown["dataset"])
         return shown
 
     def _curves(self, record: int) -> dict[str, list[list[float]]]:

@@ -21,9 +21,9 @@ export class Matrix {
   }
 
   /** Mark the matrix as stale: the run has advanced or changed. */
-  age(name) {
-    if (name !== this.name) this.host.replaceChildren();
-    this.name = name;
+  age(run) {
+    if (run.run !== this.name) this.host.replaceChildren();
+    [this.run, this.name] = [run, run.run];
     this.refresh();
   }
 
@@ -31,7 +31,7 @@ export class Matrix {
     const { name } = this;
     const told = await get([name, "matrix"], { what: this.what.value }).catch(() => null);
     if (!told || name !== this.name || told.what !== this.what.value) return;
-    this.told = told;
+    this.told = { ...told, ids: told.ids.map((id) => this.run.nameOf(id)) };
     this.show();
   }
 

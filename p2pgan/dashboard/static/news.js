@@ -9,8 +9,8 @@ const WARNINGS_S = 0.1; // most time between the warnings of one line
 const OTHERS_S = 2; // the same for other news
 
 /** Build one line for a group of equal news. `seek(at_s)` jumps to its moment, and `choose(id)`
- * selects a node. Without `choose`, node names are left out. */
-export function item(group, { seek, choose }) {
+ * selects a node, which `nameOf(id)` names. Without `choose`, node names are left out. */
+export function item(group, { seek, choose, nameOf }) {
   const { at_s, weight, text, predicate } = group[0];
   const title = "Jump to this moment";
   const moment = element("button", { type: "button", class: "moment", title }, time(at_s));
@@ -18,19 +18,19 @@ export function item(group, { seek, choose }) {
   const mark = element("span", { class: "mark", "aria-hidden": "true" }, MARKS[weight] ?? "·");
   const said = element("span", { class: "text" });
   if (weight === "warning") said.append(element("span", { class: "unseen" }, "Warning: "));
-  if (choose) said.append(...names(group, choose));
+  if (choose) said.append(...names(group, choose, nameOf));
   said.append((choose && predicate) || text);
   return element("li", { class: weight }, moment, mark, said);
 }
 
 const natural = new Intl.Collator("en", { numeric: true }).compare;
 
-function names(group, choose) {
+function names(group, choose, nameOf) {
   const ids = [...new Set(group.map(({ node, about }) => about || node).filter(Boolean))].sort(natural);
   if (!ids.length) return [];
   const named = ids.length > NAMES_MAX + 1 ? NAMES_MAX : ids.length; // never "and 1 other"
   const parts = ids.slice(0, named).flatMap((id, i) => {
-    const name = element("button", { type: "button", class: "who" }, id);
+    const name = element("button", { type: "button", class: "who" }, nameOf(id));
     name.addEventListener("click", () => choose(id));
     return i === 0 ? [name] : [", ", name];
   });
@@ -67,15 +67,15 @@ export class News {
     const state = `${shown.length} ${shown.at(-1)?.id} ${run.run}`;
     if (state === this.state) return; // the list keeps its place and the focus in it
     this.state = state;
-    const items = grouped(shown.reverse()).map((group) => item(group, this.actions));
+    const items = grouped(shown.reverse()).map((group) => item(group, { ...this.actions, nameOf: (id) => run.nameOf(id) }));
     this.list.replaceChildren(...items);
     if (!items.length) this.list.append(element("li", { class: "quiet" }, "Nothing yet."));
   }
 }
 
 /** Return a text for screen readers that names the first nodes whose state has changed. */
-export function announcement(changed) {
-  const said = changed.slice(0, NAMES_MAX).map(({ id, status }) => `Node ${id} is ${stateOf(status).name}.`);
+export function announcement(changed, run) {
+  const said = changed.slice(0, NAMES_MAX).map(({ id, status }) => `${run.titleOf(id)} is ${stateOf(status).name}.`);
   const left = changed.length - NAMES_MAX;
   return [...said, ...(left > 0 ? [`And ${left} more.`] : [])].join(" ");
 }

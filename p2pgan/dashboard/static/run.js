@@ -18,9 +18,10 @@ export class Run extends EventTarget {
     return this.nodes.ids.length;
   }
 
-  /** Index of a node by its id; -1 if there is none. */
+  /** Index of a node by its id or its site's name; -1 if there is none. */
   indexOf(id) {
-    return this.nodes.ids.indexOf(id);
+    const index = this.nodes.ids.indexOf(id);
+    return index < 0 ? this.nodes.ids.findIndex((one) => this._siteOf(one) === id) : index;
   }
 
   /** The name of a node's site, or else its id. */

@@ -62,7 +62,7 @@ const showCurves = calm(() => {
   curves.show(run.curves, run.end_s, run.is_live, run);
   showLead(run);
 }, CURVES_MS);
-const ageMatrix = calm(() => matrix.age(run.run), MATRIX_MS);
+const ageMatrix = calm(() => matrix.age(run), MATRIX_MS);
 
 export const single = {
   players: [player],
@@ -104,7 +104,7 @@ function showState(state) {
     curves.clear();
     map.whole();
     legend.open(run);
-    matrix.age(run.run);
+    matrix.age(run);
   }
   map.chosen = -1;
   map.show(run);
@@ -130,7 +130,7 @@ function showFrame(frame) {
     .filter((i) => states[i] !== before[i] && RINGS[states[i]])
     .map((i) => ({ i: Number(i), id: ids[i], status: states[i] }));
   for (const { i, status } of changed) map.flights.ring(i, RINGS[status]);
-  if (changed.length) byId("said").textContent = announcement(changed);
+  if (changed.length) byId("said").textContent = announcement(changed, run);
   if (frame.nodes) map.refresh();
   if (frame.flights?.length) map.flights.fly(frame.flights);
   if (frame.nodes?.[index]) panel.refresh();

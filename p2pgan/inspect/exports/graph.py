@@ -7,6 +7,7 @@ from typing import Any
 import msgspec
 
 from p2pgan.config.scorers import LOSS, worded
+from p2pgan.inspect._named import site_names
 from p2pgan.inspect.clock import RecordClock
 from p2pgan.inspect.vectors.exchanges import Edge, VectorTally
 from p2pgan.overlay.files import from_node_link, read, to_node_link
@@ -59,6 +60,7 @@ def graph_of(log: Log, format: str) -> Overlay:
         story.add(record)
     nodes, edges = story.node_totals(), story.edge_totals()
     plan = _plan(log, story.run, nodes, edges)
+    labels = {node: {"label": name} for node, name in site_names(log).items()}
     rows = [
         {"source": one, "target": other} | edges.get(_pair(one, other), _edge_totals([]))
         for one, other in plan.graph.edges
@@ -77,7 +79,7 @@ def graph_of(log: Log, format: str) -> Overlay:
             "family": plan.family,
         },
         "nodes": [
-            {"id": node} | nodes.get(node, {}) | place
+            {"id": node} | labels.get(node, {}) | nodes.get(node, {}) | place
             for node, place in zip(plan.nodes, _places(plan, format), strict=True)
             if node in nodes or format != "gexf"  # without times it would always exist
         ],

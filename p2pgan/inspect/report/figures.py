@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from p2pgan.config.scorers import _shown_metrics, networks_of
 from p2pgan.errors import OverlayError
+from p2pgan.inspect._named import beginning_of, keeps_newest, relabeled
 from p2pgan.inspect._study import sites_of
 from p2pgan.inspect.drawing.charts import Line, bars, heat_map, line_chart
 from p2pgan.inspect.drawing.overlay_map import CROWD, Mark, State, overlay_map, shape
@@ -216,7 +217,7 @@ def _at_the_start(log: Log) -> Overlay | None:
     if not isinstance(log, RunDirectory):
         return None
     try:
-        return files.read(log.overlay_json)
+        return relabeled(files.read(log.overlay_json), log)
     except OverlayError:
         return None
 
@@ -388,7 +389,7 @@ def nodes_map(
     edges = overlay.graph.number_of_edges()
     caption = f"{overlay.name}: {count_text(len(overlay.nodes), 'node')}, {edges:,} "
     caption += "edge" if edges == 1 else "edges"
-    if overlay.name != EXCHANGES:
+    if overlay.name != EXCHANGES and not keeps_newest(beginning_of(log).config):
         gap = overlay_gap(overlay)
         caption += f", spectral gap {'' if gap.is_exact else 'at most '}{number_text(gap.value)}"
     if edges > CROWD:

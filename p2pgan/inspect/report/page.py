@@ -16,10 +16,13 @@ import jinja2
 import msgspec
 from markupsafe import Markup
 
-from p2pgan.config.run import RunConfig, _dataset_text, _names_by_node, partition_of
+from p2pgan.config._sites import dataset_text
+from p2pgan.config.run import RunConfig, partition_of
 from p2pgan.config.scorers import Metric, _shown_metrics, networks_of, titles_of
 from p2pgan.config.toml import RUN_TABLE, flat
 from p2pgan.errors import P2PGanError
+from p2pgan.inspect._named import named, site_names
+from p2pgan.inspect._study import as_trained
 from p2pgan.inspect.report.collected import ReportData, of_the_end, over_time
 from p2pgan.inspect.report.figures import (
     charts,
@@ -174,7 +177,7 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
         RecordError: if the log cannot be read.
         ConfigError: if neither the log nor `run.toml` holds the configuration.
     """
-    collected, vectors = ReportData(), VectorTally()
+    log, collected, vectors = named(log), ReportData(), VectorTally()
     summary = summarise(log, collected, vectors=vectors)
     result, tables = result_of(log), _tables(log) or collected.traffic.config
     stands = verdict(summary, collected.last, now, is_over=bool(result))
@@ -192,8 +195,8 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
         name=summary.run or (log.path if isinstance(log, RunDirectory) else log).resolve().name,
         summary=summary,
         titles=titles_of(summary.scorer) | {"fid": main.title},
-        facts=_facts(summary.settings),
-        sites=_names_by_node(summary.settings.get("dataset"), states),
+        facts=_facts(as_trained(summary.settings, rotates=summary.rotates)),
+        sites=site_names(log).values(),
         verdict=stands,
         states=states,
         now=now,
@@ -226,7 +229,7 @@ def _facts(settings: Mapping[str, Any]) -> dict[str, Any]:
     if "dataset" in facts:
         if "partition" in facts:
             facts["partition"] = partition_of(facts["dataset"], facts["partition"])
-        facts["dataset"] = _dataset_text(facts["dataset"])
+        facts["dataset"] = dataset_text(facts["dataset"])
     return facts
 
 

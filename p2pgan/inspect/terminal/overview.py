@@ -8,9 +8,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
-from p2pgan.config.run import _dataset_text, _names_by_node, partition_of
+from p2pgan.config._sites import dataset_text, names_by_node
+from p2pgan.config.run import partition_of
 from p2pgan.config.scorers import OF_SINGLE, _main_metric, _shown_metrics, networks_of, titles_of
-from p2pgan.inspect._study import sites_text
+from p2pgan.inspect._study import as_trained, sites_text
 from p2pgan.inspect.summary import NodeSummary, RunSummary
 from p2pgan.inspect.terminal.tables import quality_lines, table
 from p2pgan.text.wording import (
@@ -81,7 +82,8 @@ def _head(summary: RunSummary) -> Iterator[str]:
     took = duration_text(summary.wall_s)
     if summary.virtual_s:
         took = f"{duration_text(summary.virtual_s)} of virtual time"
-    yield printable(f"{run}{_settings(summary.settings) or 'nothing on record'}")
+    settings = as_trained(summary.settings, rotates=summary.rotates)
+    yield printable(f"{run}{_settings(settings) or 'nothing on record'}")
     who, study = f"{count_text(len(nodes), 'node')}{part}", summary.study
     if study is not None:
         who = printable(f"site `{study.site}` of {len(study.members)} in study {study.fingerprint}")
@@ -99,7 +101,7 @@ def _settings(settings: Mapping[str, Any]) -> str:
         spread = partition_of(settings.get("dataset"), settings["partition"])
         settings = {**settings, "partition": spread}
     if "dataset" in settings:
-        settings = {**settings, "dataset": _dataset_text(settings["dataset"])}
+        settings = {**settings, "dataset": dataset_text(settings["dataset"])}
     parts = [form.format(settings[name]) for name, form in forms.items() if name in settings]
     return "".join(parts).lstrip(" ,")
 
@@ -167,7 +169,7 @@ def _spread(summary: RunSummary, name: str) -> str:
 
 def _site_names(summary: RunSummary) -> dict[str, str]:
     """Returns the name of each node's site, if the sites have names."""
-    return _names_by_node(summary.settings.get("dataset"), [one.node for one in summary.nodes])
+    return names_by_node(summary.settings.get("dataset"), [one.node for one in summary.nodes])
 
 
 def _ends(

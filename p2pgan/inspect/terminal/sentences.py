@@ -265,8 +265,13 @@ def _of_vector(kind: str, peer: str, fields: Mapping[str, Any]) -> str:
             return f"sent {vector} to `{peer}`, {size}: {exchange}"
         case "vector_received":
             return f"received {vector} from `{peer}`: {exchange}"
+        case "vector_mixed" if "parts" in fields:
+            taken = _parts_text(fields["parts"]) or "no newer part"
+            return f"took {taken} from `{peer}`{_age(fields)}: {exchange}"
         case "vector_mixed":
             weight = f", weight {fields['weight']:.3g}" if "weight" in fields else ""
+            if each := fields.get("weights"):
+                weight = "".join(f", weight {w:.3g} for {printable(n)}" for n, w in each.items())
             return f"mixed {vector} of `{peer}`{weight}{_age(fields)}: {exchange}"
         case "vector_returned":
             return f"took back {vector}, which `{peer}` refused: {exchange}"
@@ -277,6 +282,14 @@ def _of_vector(kind: str, peer: str, fields: Mapping[str, Any]) -> str:
             return f"dropped {vector}, `{peer}` at the other end, {reason}: {exchange}"
         case _:
             return ""
+
+
+def _parts_text(parts: Mapping[str, int]) -> str:
+    """Returns text such as ``the part of `north` (48 iterations)`` for each of the parts."""
+    return " and ".join(
+        f"the part of `{printable(site)}` ({count_text(age, 'iteration')})"
+        for site, age in parts.items()
+    )
 
 
 def _age(fields: Mapping[str, Any]) -> str:
@@ -377,6 +390,8 @@ def _of_round(kind: str, fields: Mapping[str, Any]) -> str:
     """Describes a finished round, or the scores after it."""
     progress = f"round {fields['round']}, {fields['iterations']} iterations"
     metrics = _named_metrics(fields)
+    if kind == "round_finished" and fields.get("parts"):
+        return f"{progress}: trained {_parts_text(fields['parts'])}"
     if kind == "round_finished":
         return f"{progress}: {', '.join(metrics)}" if metrics else progress
     if kind == "evaluated":

@@ -3,9 +3,8 @@
 import re
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import suppress
 from datetime import time
-from itertools import chain, islice
+from itertools import chain
 from pathlib import Path
 from typing import Any, Self
 
@@ -13,11 +12,13 @@ import msgspec
 
 from p2pgan.config.scorers import OF_SINGLE, scorer_of
 from p2pgan.errors import RecordError, unknown_name
+from p2pgan.inspect._named import beginning_of
 from p2pgan.inspect.clock import RecordClock
+from p2pgan.record._retelling import retold
 from p2pgan.record.order import LogMerger
 from p2pgan.record.reader import Follower
-from p2pgan.record.rundir import Log, event_files, records_of, skimmed
-from p2pgan.record.schema import KINDS, Envelope, Record, RoundFinished, RunStarted
+from p2pgan.record.rundir import Log, event_files, records_of
+from p2pgan.record.schema import KINDS, Envelope, Record, RoundFinished
 from p2pgan.text.wording import bytes_text, natural, number_text, printable
 from p2pgan.user_code import is_own
 
@@ -92,9 +93,6 @@ class Since(msgspec.Struct, frozen=True, kw_only=True):
             )
         return cls(of_day=of_day)
 
-
-_HEAD_RECORDS = 100
-"""The number of records at the head of a log among which the run's settings are looked for."""
 
 _ROUND = re.compile(r"round[: ]?([0-9]{1,9})")
 _SECONDS = re.compile(r"([0-9]{1,9}(?:\.[0-9]{1,9})?)([smh])")
@@ -218,7 +216,7 @@ def follow(
         news = order.merge({path: follower.gulps() for path, follower in followers.items()})
         matching: deque[Record] = deque(maxlen=last or None)
         count = 0
-        for count, record in enumerate(chain.from_iterable(news), 1):  # noqa: B007
+        for count, record in enumerate(retold(log, chain.from_iterable(news)), 1):  # noqa: B007
             shown = retell(record)
             if sieve.passes(record) and shown:
                 matching.append(shown)
@@ -248,10 +246,5 @@ def _text(name: str, value: Any) -> str:
 
 def _is_of_built_in_gan(log: Log) -> bool:
     """Returns whether a log is of a built-in GAN, as is assumed if it does not begin by saying."""
-    with suppress(RecordError):  # the log may not exist yet
-        for record in islice(skimmed(log), _HEAD_RECORDS):
-            if isinstance(record.body, RunStarted):
-                settings = record.body.config
-                is_single = scorer_of(settings) in OF_SINGLE
-                return not (is_single or is_own(str(settings.get("model"))))
-    return True
+    settings = beginning_of(log).config
+    return not (scorer_of(settings) in OF_SINGLE or is_own(str(settings.get("model"))))

@@ -14,9 +14,11 @@ import numpy as np
 
 from p2pgan.config.robust import RobustConfig
 from p2pgan.errors import RecordError
+from p2pgan.inspect._named import keeps_newest
 from p2pgan.inspect._study import NO_MIXING, is_study
 from p2pgan.inspect.algorithms import APART, LOG_TRAITS, traits_of
 from p2pgan.inspect.terminal.tables import MATRIX_NODES_MAX, table
+from p2pgan.inspect.vectors._parts import NO_MEANS
 from p2pgan.inspect.vectors.exchanges import DENSE_NODES_MAX
 from p2pgan.inspect.vectors.remix import FOLLOWED, Lineage, Matrix, MixingMode, Remix, Vector
 from p2pgan.overlay.analysis import metropolis_hastings, spectral_gap, steady_distance
@@ -249,6 +251,10 @@ def mixing_of(log: Log, window: range = TRAINING, nets: Sequence[Net] = NETS) ->
         )
     if is_study(log):
         raise RecordError(message=NO_MIXING, at=str(log), hint="see `p2pgan logs exchanges`")
+    if keeps_newest(begun.body.config):
+        hint = "`p2pgan logs mixing` shows how long each site's work took to reach the others"
+        message = f"a `parts-` model has no mixing matrix, because {NO_MEANS}"
+        raise RecordError(message=message, at=str(log), hint=hint)
     _check(begun.body.config, str(log))
     watches = [MixingAnalysis(course, begun.body, window) for course in _courses(log, begun, nets)]
     if not watches:

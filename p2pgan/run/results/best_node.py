@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from p2pgan.config.run import _names_by_node
+from p2pgan.config._sites import names_by_node, node_of
 from p2pgan.config.scorers import samples_of, titles_of
 from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.mixing.algorithms import algorithm
@@ -73,7 +73,8 @@ def taken(run: Run, node: str | None) -> ChosenNode:
         RecordError: if no node has saved networks, or several have and the log has no scores.
         CheckpointError: if all generators have diverged.
     """
-    saved = _saved(run) if node is None else [node]
+    names = names_by_node(run.config.dataset, run.overlay.nodes)
+    saved = _saved(run) if node is None else [node_of(names, node)]
     if run.kept == "personal":
         if len(saved) > 1:
             hint = "choose a node with `--node`"
@@ -96,10 +97,9 @@ def taken(run: Run, node: str | None) -> ChosenNode:
     scorer, at = run.config.scorer, best_at.get(best)
     among = 1 if best in collapsed else len(saved)
     if best in collapsed:
-        run.say(
-            printable(f"warning: the generator of node {best} has collapsed: its images repeat")
-        )
-    site = _names_by_node(run.config.dataset, run.overlay.nodes).get(best)
+        whose = names.get(best, f"node {best}")
+        run.say(printable(f"warning: the generator of {whose} has collapsed: its images repeat"))
+    site = names.get(best)
     if (score := known.get(best)) is None:
         return ChosenNode(best, among, None, None, 0, scorer, best_at=at, _site=site)
     fid, fid_all = score.fid, score.fid_all

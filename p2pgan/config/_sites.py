@@ -1,0 +1,42 @@
+"""The names of sites whose folders are listed one by one, and whose nodes have numbers as ids."""
+
+from collections.abc import Collection, Mapping
+from pathlib import PurePath
+
+from p2pgan.types import COORDINATOR, SITE_SEPARATOR
+
+
+def listed_names(dataset: object) -> list[str]:
+    """Returns the names of the sites that `dataset` lists by their paths, in the nodes' order.
+
+    A name is the last part of the path, or the whole path if two names would be equal.
+    """
+    kind, _, listed = str(dataset).partition(":")
+    if kind != "sites" or not listed.endswith(SITE_SEPARATOR):
+        return []
+    paths = [PurePath(part) for part in listed.split(SITE_SEPARATOR) if part]
+    names = [path.name for path in paths]
+    return names if len(set(names)) == len(names) else [str(path) for path in paths]
+
+
+def dataset_text(dataset: object) -> str:
+    """Returns a data set as users know it: the names of the listed sites, or else the setting."""
+    return ", ".join(listed_names(dataset)) or str(dataset)
+
+
+def names_by_node(dataset: object, nodes: Collection[str]) -> dict[str, str]:
+    """Returns the name of each listed site by node id, if the nodes are numbered as usual.
+
+    If a name is another node's id, as with folders `1`, `2` and `3`, all names begin with `site-`.
+    """
+    names = {str(number): name for number, name in enumerate(listed_names(dataset))}
+    if names.keys() != set(nodes) - {COORDINATOR}:
+        return {}
+    if any(name != node and name in (*names, COORDINATOR) for node, name in names.items()):
+        return {node: f"site-{name}" for node, name in names.items()}
+    return names
+
+
+def node_of(names: Mapping[str, str], given: str) -> str:
+    """Returns the id of the site that is called `given` in `names`, or else `given` itself."""
+    return next((node for node, name in names.items() if name == given), given)

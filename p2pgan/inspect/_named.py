@@ -1,0 +1,155 @@
+"""Reads a log as people should see it, with each site called by its name.
+
+Folders that are listed with `--data` become the nodes `0`, `1`, … A view that is given `named(log)`
+shows the folders' names instead. Output for programs, such as JSON, keeps the ids.
+"""
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from itertools import islice
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from p2pgan.config._model_kind import model_kind
+from p2pgan.config._sites import listed_names, names_by_node, node_of
+from p2pgan.errors import P2PGanError
+from p2pgan.record.rundir import Log, RunDirectory, skimmed
+from p2pgan.record.schema import OverlayChanged, Record, RunStarted, VectorMixed
+
+if TYPE_CHECKING:
+    from p2pgan.overlay.graph import Overlay
+
+Names = Mapping[str, str]
+"""The name of each site, by the id of its node."""
+
+S = TypeVar("S", bound=Struct)
+
+_HEAD_RECORDS: Final = 100
+"""The number of records at the head of a log among which the run's settings are looked for."""
+
+_OF_ONE_NODE: Final = frozenset({"node", "about", "peer", "origin", "relay", "by"})
+_BY_NODE: Final = frozenset({"shards", "distances", "parts"})
+"""The fields of records that hold a node's id, and those whose keys are ids."""
+
+
+class _Retold:
+    """A log whose records are passed through `retell` as they are read (`record/_retelling.py`)."""
+
+    names: Names
+    retell: Callable[[Record], Record]
+
+
+class _RetoldRun(_Retold, RunDirectory):
+    pass
+
+
+class _RetoldFile(_Retold, type(Path())):  # type: ignore[misc]
+    pass
+
+
+def named(log: Log) -> Log:
+    """Returns `log` with site names in place of node ids.
+
+    Older logs of a `parts-` model also lose the weights of means that were never taken.
+    """
+    if isinstance(log, _Retold):
+        return log
+    names, has_parts = site_names(log), keeps_newest(beginning_of(log).config)
+    if not (names or has_parts):
+        return log
+
+    def retell(record: Record) -> Record:
+        return renamed(_without_means(record) if has_parts else record, names)
+
+    retold = _RetoldRun(log.path) if isinstance(log, RunDirectory) else _RetoldFile(log)
+    retold.names, retold.retell = names, retell
+    return retold
+
+
+def beginning_of(log: Log) -> RunStarted:
+    """Returns a log's `run_started` record, or an empty one if the log does not begin with it."""
+    with suppress(P2PGanError):  # the log may not exist yet
+        for record in islice(skimmed(log), _HEAD_RECORDS):
+            if isinstance(record.body, RunStarted):
+                return record.body
+    return RunStarted(config={}, versions={})
+
+
+def keeps_newest(config: Mapping[str, Any]) -> bool:
+    """Returns whether the run with these logged settings merges parts instead of averaging."""
+    virtual = config.get("virtual")
+    is_real = not isinstance(virtual, Mapping) or virtual.get("train", "networks") == "networks"
+    return is_real and model_kind(str(config.get("model"))).merging == "newest"
+
+
+def site_names(log: Log) -> Names:
+    """Returns the names of a run's sites; nothing if its nodes' ids are their names already."""
+    if isinstance(log, _Retold):
+        return log.names
+    begun = beginning_of(log)
+    with suppress(P2PGanError):
+        if isinstance(log, RunDirectory):
+            dataset = (begun.config or log.read_run_toml()).get("dataset")
+            if listed_names(dataset):
+                from p2pgan.overlay.files import read
+
+                return names_by_node(dataset, read(log.overlay_json).nodes)
+    return names_by_node(begun.config.get("dataset"), begun.shards or ())
+
+
+def relabeled(overlay: "Overlay", log: Log) -> "Overlay":
+    """Returns a run's overlay with its nodes called as in the records of `log`."""
+    if not (isinstance(log, _Retold) and log.names):
+        return overlay
+    from p2pgan.overlay.files import from_node_link, to_node_link
+
+    tables = to_node_link(overlay)
+    for row in (*tables["nodes"], *tables["edges"]):
+        for key in row.keys() & {"id", "source", "target"}:
+            row[key] = log.names.get(row[key], row[key])
+    return from_node_link(tables, str(log))
+
+
+def as_in(log: Log, node: str) -> str:
+    """Returns what the records of `log` call a node, given either its id or its site's name."""
+    names = site_names(log)
+    return names.get(node, node) if isinstance(log, _Retold) else node_of(names, node)
+
+
+def renamed(record: Record, names: Names) -> Record:
+    """Returns a record with `names` in place of the ids that it holds."""
+    if not names:
+        return record
+    if record.body is not record:  # type: ignore[comparison-overlap]
+        record = replace(record, body=_with_names(record.body, names))
+    return _with_names(record, names)
+
+
+def _with_names(struct: S, names: Names) -> S:
+    changes: dict[str, Any] = {}
+    for field in struct.__struct_fields__:
+        if not (value := getattr(struct, field)):
+            continue
+        if field in _OF_ONE_NODE:
+            changes[field] = names.get(value, value)
+        elif field in _BY_NODE:
+            changes[field] = {names.get(node, node): each for node, each in value.items()}
+        elif field == "groups":
+            changes[field] = [names.get(node, node) for node in value]
+    return replace(struct, **changes)
+
+
+def _without_means(record: Record) -> Record:
+    """Returns a record without the figures that hold only if generators are averaged."""
+    body: Any = record.body
+    if isinstance(body, VectorMixed) and "G" in body.nets:
+        body = replace(body, weight=None)
+    elif isinstance(body, OverlayChanged):
+        body = replace(body, spectral_gap=None)
+    else:
+        return record
+    is_flat = record.body is record  # type: ignore[comparison-overlap]
+    return body if is_flat else replace(record, body=body)
