@@ -10,7 +10,6 @@ from p2pgan.cli.completion import values_of
 from p2pgan.cli.options import ForceOption, JsonOption, _images_path
 from p2pgan.cli.runs import run_argument
 from p2pgan.cli.terminal import print_json, say
-from p2pgan.config._sites import names_by_node
 from p2pgan.config.training import SAMPLES_MAX
 from p2pgan.errors import ConfigError, unknown_name
 from p2pgan.run.own_code.loading import admit
@@ -325,9 +324,11 @@ def score(
 
 def _with_site_names(document: dict[str, Any], run: "Run") -> dict[str, Any]:
     """Returns the scores with each site's name beside its node id, such as `0 (north)`."""
+    from p2pgan.inspect._named import site_names
+
     if "nodes" not in document:
         return document
-    names = names_by_node(run.config.dataset, run.overlay.nodes)
+    names = site_names(run.directory)
     rows = {
         printable(f"{node} ({names[node]})") if node in names else node: row
         for node, row in document["nodes"].items()

@@ -1,4 +1,4 @@
-"""The names of sites whose folders are listed one by one, and whose nodes have numbers as ids."""
+"""The names of sites whose nodes have numbers as ids."""
 
 from collections.abc import Collection, Mapping
 from pathlib import PurePath
@@ -25,13 +25,16 @@ def dataset_text(dataset: object) -> str:
 
 
 def names_by_node(dataset: object, nodes: Collection[str]) -> dict[str, str]:
-    """Returns the name of each listed site by node id, if the nodes are numbered as usual.
-
-    If a name is another node's id, as with folders `1`, `2` and `3`, all names begin with `site-`.
-    """
+    """Returns the name of each listed site by node id, if the nodes are numbered as usual."""
     names = {str(number): name for number, name in enumerate(listed_names(dataset))}
-    if names.keys() != set(nodes) - {COORDINATOR}:
-        return {}
+    return unlike_ids(names) if names.keys() == set(nodes) - {COORDINATOR} else {}
+
+
+def unlike_ids(names: dict[str, str]) -> dict[str, str]:
+    """Returns the sites' names by node id, so that no name is the id of another node.
+
+    If one is, as with the folders `1`, `2` and `3`, all names begin with `site-`.
+    """
     if any(name != node and name in (*names, COORDINATOR) for node, name in names.items()):
         return {node: f"site-{name}" for node, name in names.items()}
     return names

@@ -1,7 +1,7 @@
 """Reads a log as people should see it, with each site called by its name.
 
-Folders that are listed with `--data` become the nodes `0`, `1`, … A view that is given `named(log)`
-shows the folders' names instead. Output for programs, such as JSON, keeps the ids.
+The sites' folders become the nodes `0`, `1`, … A view that is given `named(log)` shows the folders'
+names instead. Output for programs, such as JSON, keeps the ids.
 """
 
 from collections.abc import Callable, Mapping
@@ -10,11 +10,11 @@ from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from msgspec import Struct
+from msgspec import Struct, ValidationError, convert
 from msgspec.structs import replace
 
 from p2pgan.config._model_kind import model_kind
-from p2pgan.config._sites import listed_names, names_by_node, node_of
+from p2pgan.config._sites import listed_names, names_by_node, node_of, unlike_ids
 from p2pgan.errors import P2PGanError
 from p2pgan.record.rundir import Log, RunDirectory, skimmed
 from p2pgan.record.schema import OverlayChanged, Record, RunStarted, VectorMixed
@@ -33,6 +33,17 @@ _HEAD_RECORDS: Final = 100
 _OF_ONE_NODE: Final = frozenset({"node", "about", "peer", "origin", "relay", "by"})
 _BY_NODE: Final = frozenset({"shards", "distances", "parts"})
 """The fields of records that hold a node's id, and those whose keys are ids."""
+
+
+class _About(Struct, frozen=True):
+    sites: dict[str, str] = {}
+
+
+class _Stored(Struct):
+    """What `run.toml` says about the sites."""
+
+    dataset: str = ""
+    run: _About = _About()
 
 
 class _Retold:
@@ -89,14 +100,16 @@ def site_names(log: Log) -> Names:
     """Returns the names of a run's sites; nothing if its nodes' ids are their names already."""
     if isinstance(log, _Retold):
         return log.names
-    begun = beginning_of(log)
-    with suppress(P2PGanError):
+    with suppress(P2PGanError, ValidationError):
         if isinstance(log, RunDirectory):
-            dataset = (begun.config or log.read_run_toml()).get("dataset")
-            if listed_names(dataset):
+            stored = convert(log.read_run_toml(), _Stored)
+            if stored.run.sites:
+                return unlike_ids(stored.run.sites)
+            if listed_names(stored.dataset):  # older runs store only the paths
                 from p2pgan.overlay.files import read
 
-                return names_by_node(dataset, read(log.overlay_json).nodes)
+                return names_by_node(stored.dataset, read(log.overlay_json).nodes)
+    begun = beginning_of(log)
     return names_by_node(begun.config.get("dataset"), begun.shards or ())
 
 

@@ -10,7 +10,7 @@ from typing import Final
 import numpy as np
 import torch
 
-from p2pgan.config._sites import names_by_node, node_of
+from p2pgan.config._sites import node_of
 from p2pgan.config.training import SAMPLES_MAX
 from p2pgan.config.values import check
 from p2pgan.data.sheets import gif
@@ -22,6 +22,7 @@ from p2pgan.gan.modules._dependence import for_export
 from p2pgan.gan.sampler import Sampler, lacks_text, unknown_classes
 from p2pgan.gan.scoring.quality import Copies
 from p2pgan.gan.sites._parts import shortness
+from p2pgan.inspect._named import site_names
 from p2pgan.inspect.pictures import tiles
 from p2pgan.library.paths import check_free, data_dir
 from p2pgan.mixing.algorithms import algorithm
@@ -67,7 +68,7 @@ def choose(run: Run, node: str | None, *, everybody: bool) -> Choice:
     if node is None and not everybody:
         best = taken(run, None)
         return Choice([best.node], str(best))
-    names = names_by_node(run.config.dataset, run.overlay.nodes)
+    names = site_names(run.directory)
     nodes = ensemble(run) if node is None else [node_of(names, node)]
     first = printable(names.get(nodes[0], f"node {nodes[0]}"))
     text = f"{len(nodes)} nodes together" if nodes[1:] else first

@@ -14,7 +14,7 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
-from p2pgan.config._sites import names_by_node, node_of
+from p2pgan.config._sites import node_of
 from p2pgan.config.scorers import WITHOUT_CLASSES, titles_of, worded
 from p2pgan.config.toml import to_tables
 from p2pgan.config.values import check
@@ -27,6 +27,7 @@ from p2pgan.gan.modules.game import PlainGan
 from p2pgan.gan.modules.task import Task, has
 from p2pgan.gan.modules.task_network import TaskNetwork, _layer_of, _sampled
 from p2pgan.gan.sampler import Sampler
+from p2pgan.inspect._named import site_names
 from p2pgan.inspect.summary import summarise
 from p2pgan.library import generators
 from p2pgan.library.argument_types import Images, ModelLike
@@ -531,8 +532,7 @@ class Run:
 
     def _node(self, node: str | int | None) -> str:
         if node is not None:
-            names = names_by_node(self._saved.config.dataset, self._saved.overlay.nodes)
-            return node_of(names, str(node))
+            return node_of(site_names(self._saved.directory), str(node))
         nodes = self.nodes
         if self._own is not None and nodes != [COORDINATOR]:
             return self._own

@@ -26,6 +26,7 @@ from p2pgan.record.rundir import RunDirectory, write_text_atomic
 from p2pgan.record.schema import FaultInjected, RunStarted, Shard
 from p2pgan.run._guarantee import recorded
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.images import site_names
 from p2pgan.run.plan import RunPlan
 
 SLOW_SCORERS: Final = ("inception", "resnet18", "dinov2")
@@ -58,6 +59,9 @@ def begin(design: RunPlan, out: Path | None, overlay: Overlay, **about: Any) -> 
     }
     if design.model.fingerprint:
         about["fingerprint"] = design.model.fingerprint
+    if isinstance(design, Experiment) and all(map(str.isdigit, design.nodes)):
+        names = site_names(config, design.nodes)
+        about |= {"sites": names} if [*names] != [*names.values()] else {}
     write_text_atomic(directory.run_toml, to_toml(config, **{RUN_TABLE: about}))
     overlay_files.write(overlay, directory.overlay_json)
     if isinstance(design, Experiment):

@@ -107,7 +107,7 @@ def test_exports_for_people_have_the_names():
 
 
 def test_a_name_never_hides_the_id_of_another_node():
-    log = Path("sites/events.jsonl")
+    log = Path("sites/run.toml")
     text = log.read_text()
     for number, name in enumerate(["north", "south", "east"], 1):
         text = text.replace(f"images/{name}", f"images/{number}")

@@ -26,6 +26,7 @@ from p2pgan.daemon.process import ignoring_os_errors
 from p2pgan.daemon.up.forks import UNHEARD, warm_up
 from p2pgan.daemon.up.processes import NodeProcesses, Progress, RestartPolicy
 from p2pgan.errors import P2PGanError, RecordError, TransportError
+from p2pgan.inspect._named import site_names
 from p2pgan.inspect.terminal.sentences import MergedView
 from p2pgan.node.results import sum_up
 from p2pgan.node.roles import check_algorithm, whole_overlay
@@ -175,7 +176,9 @@ def up(
     on_progress, say = ignoring_os_errors(on_progress), ignoring_os_errors(say)
     with gathered(config, data_dir, out, options) as family, _signals(family):
         family.start()
-        family.watch(on_progress, MergedView(say, warnings_only=not options.logs), say)
+        view = MergedView(say, warnings_only=not options.logs)
+        view.names = site_names(family.directory)
+        family.watch(on_progress, view, say)
     directory = family.directory
     if not directory.event_files():
         raise _nothing_logged(family, directory)

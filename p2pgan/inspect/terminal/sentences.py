@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, Literal
 
+from p2pgan.inspect._named import Names, renamed
 from p2pgan.inspect.clock import RecordClock
 from p2pgan.inspect.liveness import Liveness
 from p2pgan.inspect.terminal.tail import fields_of, head_of, plain
@@ -52,7 +53,7 @@ REFUSALS: Final[Mapping[str, str]] = {
     "images": "images of another size or color",
     "classes": "different class names",
     "architecture": "other settings",
-    "scorer": "it uses another scorer for shared statistics",
+    "scorer": "it uses another scorer for shared statistics, maybe for lack of pretrained weights",
     "identity_taken": "another process has that id",
     "own_address": "the address is the node's own",
     "not_neighbor": "they are not neighbors in the overlay",
@@ -596,6 +597,8 @@ class MergedView:
         self._say, self._warnings_only, self._clock = say, warnings_only, clock
         self._teller = Teller(clock)
         self.narrator = Narrator()
+        self.names: Names = {}
+        """What the lines call each node, if not by its id."""
         self._free, self._filled_s = float(LINES_AT_ONCE), clock()
         self._left_out = 0
 
@@ -612,7 +615,7 @@ class MergedView:
                 self._left_out += 1
                 continue
             self._free -= 1
-            self._say(line_in_words(record))
+            self._say(line_in_words(renamed(record, self.names)))
 
     def _fill(self) -> None:
         """Refills the rate limiter's token bucket, and prints how many lines it has suppressed."""

@@ -7,9 +7,10 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from p2pgan.config._sites import names_by_node, node_of
+from p2pgan.config._sites import node_of
 from p2pgan.config.scorers import samples_of, titles_of
 from p2pgan.errors import CheckpointError, ConfigError, RecordError
+from p2pgan.inspect._named import site_names
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.mixing.attacks import attackers
 from p2pgan.record.rundir import skimmed
@@ -73,7 +74,7 @@ def taken(run: Run, node: str | None) -> ChosenNode:
         RecordError: if no node has saved networks, or several have and the log has no scores.
         CheckpointError: if all generators have diverged.
     """
-    names = names_by_node(run.config.dataset, run.overlay.nodes)
+    names = site_names(run.directory)
     saved = _saved(run) if node is None else [node_of(names, node)]
     if run.kept == "personal":
         if len(saved) > 1:

@@ -1,5 +1,7 @@
 """Strip, film, class mix and axes on the real server, while a log grows."""
 
+import re
+
 import numpy as np
 import pytest
 from playwright.sync_api import expect
@@ -69,6 +71,11 @@ def test_named_sites_go_by_their_names(show, tmp_path, say):
         expect(buttons).to_have_text(["north", "<b>"])
         buttons.last.click()
         expect(page.locator("#node-name")).to_have_text("<b>")
+        expect(page.locator("#news .who").first).to_have_text(re.compile("north|<b>"))
+        expect(scrolled_to(page, "matrix").locator("thead th")).to_have_text(["north", "<b>"])
+        assert page.request.get(
+            f"{url.split('?')[0]}api/runs/{run.directory.path.name}/nodes/north"
+        ).ok
 
 
 def test_a_plateau_far_from_real_images_is_amber(show, run):
