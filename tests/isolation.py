@@ -20,6 +20,7 @@ from p2pgan.data import memory
 from p2pgan.data.images import tree
 from p2pgan.gan.losses import OWN_LOSSES
 from p2pgan.gan.models import OWN_MODELS
+from p2pgan.gan.scoring import _hub
 from p2pgan.mixing.algorithms import OWN_ALGORITHMS
 from p2pgan.mixing.robust import OWN_RULES
 from p2pgan.run.own_code import loading
@@ -27,6 +28,7 @@ from p2pgan.run.own_code import loading
 TABLES = (
     os.environ,
     loading._sources,
+    _hub._silent_at_s,
     memory._held,
     tree._KNOWN_MASKS,
     OWN_ALGORITHMS._values,

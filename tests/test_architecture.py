@@ -56,7 +56,7 @@ ONLY_IN: dict[str, tuple[str, ...]] = {
     "rich": ("cli/", "dashboard/", "library/progress.py", "library/grid_progress.py"),
     "networkx": ("overlay/",),
     "safetensors": ("gan/",),
-    "huggingface_hub": ("gan/scoring/resnet.py",),
+    "huggingface_hub": ("gan/scoring/_hub.py",),
     "pydicom": ("data/images/dicom.py",),
     "tifffile": ("data/images/_tiff.py",),
     "PIL": ("data/",),

@@ -37,6 +37,7 @@ from p2pgan.cli.group import group
 from p2pgan.cli.options import _hint_for
 from p2pgan.cli.terminal import say
 from p2pgan.errors import CheckFailed, P2PGanError
+from p2pgan.text._memory import out_of_memory
 
 EXIT_FAILED = 1
 
@@ -113,6 +114,16 @@ def _command_of(words: list[str]) -> Any:
     return command
 
 
+def _run() -> None:
+    """Runs the command. Running out of memory becomes a `P2PGanError`."""
+    try:
+        app(prog_name="p2pgan")  # also when it runs as `python -m p2pgan`
+    except Exception as error:
+        if (worded := out_of_memory(error)) is None:
+            raise
+        raise worded from None
+
+
 def main() -> None:
     """Runs the command line. A `P2PGanError` becomes one line on stderr and exit status 1."""
     # OpenMP threads that busy-wait slow small models down up to a hundredfold when another
@@ -125,7 +136,7 @@ def main() -> None:
         raw, encoding = _Remarks(2, "w", closefd=False), sys.stderr.encoding
         sys.stderr = io.TextIOWrapper(raw, encoding, "backslashreplace", write_through=True)
     try:
-        app(prog_name="p2pgan")  # also when it runs as `python -m p2pgan`
+        _run()
     except P2PGanError as error:
         if isinstance(error, CheckFailed):
             say(error.story)

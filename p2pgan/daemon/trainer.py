@@ -19,6 +19,7 @@ from typing import Final, NamedTuple
 from p2pgan.node.jobs import Job, JobDone, NodeWork, perform, trained
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
+from p2pgan.text._memory import out_of_memory
 
 SLICE_S: Final = 0.5
 """Interval at which training checks for a stop."""
@@ -129,7 +130,8 @@ class Trainer:
                 )
             # Every failure must reach the loop, or the node would answer and never train.
             except BaseException as error:  # noqa: BLE001
-                outcome = JobDone(event=ev.WorkFailed(text=_in_a_line(error)), error=error)
+                failure = out_of_memory(error) or error
+                outcome = JobDone(event=ev.WorkFailed(text=_in_a_line(error)), error=failure)
             self._sign = None
             self._outcomes.put(outcome)
             self._wake()

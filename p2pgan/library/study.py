@@ -49,6 +49,7 @@ from p2pgan.gan.models import (
     as_stored,
     model,
 )
+from p2pgan.gan.scoring import resnet
 from p2pgan.library._resolving import resolved
 from p2pgan.library._study_room import parts_in_a_message, slots_for
 from p2pgan.library._study_terms import ENDED
@@ -415,6 +416,8 @@ def _offer(
         (warnings.append if line.startswith("warning") else say)(line)
 
     plan = _prepared(_config(members, site, sources), site, members, sort)
+    if plan.model.kind.is_pretrained:  # a site without the weights must not use up its ticket
+        resnet.fetched(resnet.WEIGHTS, plan.model.name)
     _guarantee.check_within(_guarantee.promised(plan, site.name), _bound(members))
     lines = described(members, plan, site)
     if plan.config.start_from:

@@ -178,6 +178,9 @@ def sealed_with(streams: Sequence[np.random.Generator], state: bytes) -> bytes:
 
 def identity_of(plan: RunPlan, place: NodePlace) -> Identity:
     """Returns the identity that a node presents in a handshake."""
+    kind = plan.model.kind
+    # Earlier revisions leave it out, so that their recordings replay.
+    is_fallback = kind.is_site_model and not kind.is_pretrained and plan.config.revision > 5
     return Identity(
         node=place.node,
         run=place.run,
@@ -186,6 +189,7 @@ def identity_of(plan: RunPlan, place: NodePlace) -> Identity:
         images=plan.images_told,
         classes=plan.classes_told,
         outline=plan.model.outline,
+        fallback=plan.model.name if is_fallback else "",
         scorer=plan.scorer_name if plan.sums_bytes else "",
     )
 

@@ -249,6 +249,8 @@ class Hello(_Message, frozen=True, kw_only=True, tag="hello"):
     """A short hash of each line that describes the user's code, to locate where nodes differ."""
     circuits: bool | UnsetType = UNSET
     """Whether the transport supports `daemon.network.circuits`. Machines leave this unset."""
+    fallback: Name | UnsetType = UNSET
+    """The node's model, if it is the one that a site without the pretrained weights trains."""
 
 
 class Welcome(_Message, frozen=True, kw_only=True, tag="welcome"):

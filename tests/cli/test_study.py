@@ -80,6 +80,17 @@ def test_a_study_that_cannot_run_is_not_founded(found, more, at):
     assert not Path("a").exists()
 
 
+@pytest.mark.usefixtures("pretrained")
+def test_a_site_without_the_weights_is_told_so_before_it_uses_its_ticket(found, monkeypatch):
+    found("a", "-i 10", "--set model=projected-8-gray --set score.scorer=random")
+    ticket = invited("b")
+    with start("run a"):
+        monkeypatch.setenv("P2PGAN_WEIGHTS_DIR", "nowhere")
+        assert "cannot get the pretrained weights" in refusal(joining("b", ticket))
+        assert [row["name"] for row in status("a")["members"]] == ["a"]
+    assert not Path("b").exists()
+
+
 def test_wrong_tickets_and_a_removed_site_are_refused_on_both_sides(found):
     found("a", "-i 1000000")
     found("other", "-i 10")

@@ -144,7 +144,7 @@ def test_a_failure_reaches_the_loop(trainer: Trainer, work: Any, until: Until) -
     trainer.give(do.Train(iterations=1))
     (done,) = until(trainer.outcomes)
     assert done.event == ev.WorkFailed(text="MemoryError: not enough of it")
-    assert isinstance(done.error, MemoryError)
+    assert "run out of memory" in str(done.error)
 
 
 def test_networks_that_cannot_be_built_reach_the_loop(until: Until) -> None:

@@ -1,5 +1,6 @@
 """Precision, the switches of a GPU, and the cores that a node takes."""
 
+import numpy as np
 import pytest
 import torch
 
@@ -110,3 +111,21 @@ def test_cores_follow_a_containers_quota(tmp_path, monkeypatch, files, count):
     for name, text in files.items():
         (tmp_path / name).write_text(text)
     assert cores(tmp_path) == count
+
+
+@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("version", [1, 2])
+def test_the_lowest_quota_among_the_parents_counts(tmp_path, monkeypatch, version, seed):
+    monkeypatch.setattr(torch, "get_num_threads", lambda: 8)
+    monkeypatch.setattr(hardware, "_MEMBERSHIP", tmp_path / "own")
+    (tmp_path / "own").write_text("0::/a/b/c\n" if version == 2 else "3:cpu,cpuacct:/a/b/c\n0::/\n")
+    quotas = np.random.default_rng(seed).choice([0, 0, 2, 3, 5, 12], 4).tolist()
+    for cgroup, quota in zip(["", "a", "a/b", "a/b/c", "a/other"], [*quotas, 1], strict=True):
+        folder = tmp_path / ("" if version == 2 else "cpu") / cgroup
+        folder.mkdir(parents=True, exist_ok=True)
+        if version == 2:
+            (folder / "cpu.max").write_text(f"{quota * 1000 or 'max'} 1000\n")
+        else:
+            (folder / "cpu.cfs_quota_us").write_text(f"{quota * 1000 or -1}\n")
+            (folder / "cpu.cfs_period_us").write_text("1000\n")
+    assert cores(tmp_path) == min([8, *filter(None, quotas)])

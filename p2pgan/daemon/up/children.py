@@ -31,6 +31,7 @@ from p2pgan.daemon.startup import NodePlan
 from p2pgan.daemon.up.forks import listen
 from p2pgan.errors import P2PGanError
 from p2pgan.run.own_code.loading import admit
+from p2pgan.text._memory import out_of_memory
 
 STOP_EXTRA_S: Final = 10.0
 """Time beyond `daemon.drain_s` for a node to finish a training slice and save before a kill."""
@@ -81,9 +82,12 @@ def run_child(post: ChildPlan) -> None:
     except P2PGanError as error:
         print(f"p2pgan: {error}", file=file)
         status = 1
-    except BaseException:
-        traceback.print_exc(file=file)
-        raise
+    except BaseException as error:
+        if (worded := out_of_memory(error)) is None:
+            traceback.print_exc(file=file)
+            raise
+        print(f"p2pgan: {worded}", file=file)
+        status = 1
     sys.exit(status)
 
 

@@ -22,6 +22,7 @@ from torch import Tensor, nn
 from torch.nn import functional
 
 from p2pgan.errors import CheckpointError, ConfigError
+from p2pgan.gan.scoring._hub import UnavailableError, cached
 
 # --------------------------------------------------------------------------------------------------
 # Pretrained weights, which are downloaded once from a model hub and verified by their hash.
@@ -60,29 +61,21 @@ def fetched(file: HubFile, scorer: str) -> Path:
     folder = os.environ.get(FOLDER_VARIABLE, "").strip()
     path = Path(folder, file.repository, file.name).expanduser()
     try:
-        if folder:
-            path.stat()
-        else:
-            from huggingface_hub import hf_hub_download
-
-            path = Path(hf_hub_download(file.repository, file.name, revision=file.revision))
-    except Exception as error:  # noqa: BLE001 - the client passes on those of what it rests on
+        if not folder:
+            path = cached(file.repository, file.name, file.revision, file.sha256)
+        elif not os.path.exists(path):
+            raise UnavailableError(f"there is no file {path}")
+    except UnavailableError as error:
         command = f"hf download {file.repository} {file.name} --revision {file.revision}"
         raise ConfigError(
-            message=f"cannot get the pretrained weights {file.repository}: "
-            + (f"there is no file {path}" if folder else _reason(error)),
+            message=f"cannot get the pretrained weights {file.repository}: {error}",
             at=f"`{scorer}`",
-            hint=f"run `{command} --local-dir FOLDER/{file.repository}` on a machine with internet "
+            hint=error.remedy
+            or f"run `{command} --local-dir FOLDER/{file.repository}` on a machine with internet "
             f"access, and set `{FOLDER_VARIABLE}=FOLDER` here",
         ) from None
     _check(path, file.sha256)
     return path
-
-
-def _reason(error: Exception) -> str:
-    """Returns the first sentence of the hub client's error, which may fill a page."""
-    lines = str(error).strip().splitlines()
-    return f"`{lines[0].split('. ')[0].rstrip('.') if lines else type(error).__name__}`"
 
 
 def _check(path: Path, sha256: str) -> None:

@@ -33,6 +33,7 @@ from typing import Final
 
 from p2pgan.protocol.messages import (
     MAX_OUTLINE_BYTES,
+    MAX_TEXT_CHARS,
     PROTOCOL_VERSION,
     Hello,
     RefusalCode,
@@ -45,6 +46,7 @@ LINE_HASH_BYTES: Final = 2
 what rejects other networks.
 """
 
+OTHER_MODELS: Final = "the models differ"
 OTHER_NETWORKS: Final = "the networks differ"
 OTHER_VIEWS: Final = "`membership.views` differs"
 """Prefixes of refusal texts that say more than their code, and are therefore logged."""
@@ -159,6 +161,7 @@ class Identity:
     scorer: str = ""
     outline: tuple[str, ...] = ()
     """Lines that describe the user's code: the steps and the tensors of the networks."""
+    fallback: str = ""
 
     @property
     def outline_hashes(self) -> bytes:
@@ -253,6 +256,8 @@ def disagreement(hello: Hello, us: Identity) -> Refusal | None:
     if hello.architecture.endswith(PARTIAL_VIEWS) != us.architecture.endswith(PARTIAL_VIEWS):
         ours = "partial" if us.architecture.endswith(PARTIAL_VIEWS) else "table"
         return Refusal(code="architecture", text=f"{OTHER_VIEWS}: `{us.node}` has `{ours}`")
+    if hello.architecture != us.architecture and bool(hello.fallback) != bool(us.fallback):
+        return Refusal(code="architecture", text=_other_models(hello, us))
     if hello.architecture != us.architecture:
         return Refusal(
             code="architecture",
@@ -270,6 +275,16 @@ def disagreement(hello: Hello, us: Identity) -> Refusal | None:
             "take the same `score.scorer`, or `score.shared=false`",
         )
     return None
+
+
+def _other_models(hello: Hello, us: Identity) -> str:
+    """Returns the text that refuses a peer if only one of the two nodes has the fallback model."""
+    node, model = (hello.node, hello.fallback) if hello.fallback else (us.node, us.fallback)
+    return (
+        f"{OTHER_MODELS}: `{node}` trains `{model}`, as a site does that lacks the pretrained "
+        "weights; copy them there and set `P2PGAN_WEIGHTS_DIR`, or start all nodes with "
+        f"`--model {model}`"
+    )[:MAX_TEXT_CHARS]
 
 
 def _other_networks(hello: Hello, us: Identity) -> str:

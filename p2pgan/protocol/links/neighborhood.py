@@ -12,6 +12,7 @@ from p2pgan.protocol.instructions import Reply, Send
 from p2pgan.protocol.links.charter import closed
 from p2pgan.protocol.links.handshake import (
     MAX_FAULTS,
+    OTHER_MODELS,
     OTHER_NETWORKS,
     OTHER_VIEWS,
     Link,
@@ -245,6 +246,7 @@ class Neighborhood:
             since=own.since,
             scorer=us.scorer or UNSET,
             outline=us.outline_hashes or UNSET,
+            fallback=us.fallback or UNSET,
         )
         self._core.emit(Send(peer=link.peer, message=hello))
 
@@ -475,7 +477,7 @@ class Neighborhood:
         key = (node, code, by)
         if key not in self._recorded and len(self._recorded) < MAX_REFUSALS_RECORDED:
             self._recorded.add(key)
-            detail = text if text.startswith((OTHER_NETWORKS, OTHER_VIEWS)) else None
+            detail = text if text.startswith((OTHER_MODELS, OTHER_NETWORKS, OTHER_VIEWS)) else None
             self._core.log(schema.PeerRefused(peer=node, reason=code, by=by, detail=detail))
 
     def validate(self) -> None:

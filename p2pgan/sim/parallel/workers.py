@@ -32,6 +32,7 @@ from p2pgan.gan.hardware import even, workers
 from p2pgan.gan.layers import Layer
 from p2pgan.run.experiment import Experiment
 from p2pgan.sim.interrupt import ENDING
+from p2pgan.text._memory import out_of_memory
 from p2pgan.types import NETS, Net
 
 DONE: Final = b"\0"
@@ -264,7 +265,10 @@ def _work(
         channel.send_bytes(REFUSED + msgspec.msgpack.encode(error.fields))
     # Every failure must reach the parent, which would otherwise see only an exit status.
     except BaseException as error:  # noqa: BLE001
-        channel.send_bytes(FAILED + f"{type(error).__name__}: {error}".encode())
+        if (worded := out_of_memory(error)) is not None:
+            channel.send_bytes(REFUSED + msgspec.msgpack.encode(worded.fields))
+        else:
+            channel.send_bytes(FAILED + f"{type(error).__name__}: {error}".encode())
 
 
 def _obey(cohort: Cohort, order: int, nodes: Sequence[int], channel: Connection) -> bytes:

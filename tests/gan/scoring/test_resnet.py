@@ -3,8 +3,7 @@ are told."""
 
 import hashlib
 import sys
-import types
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 
@@ -115,18 +114,6 @@ def test_the_hubs_weights_give_the_stored_answer() -> None:
 FILE = HubFile(repository="trial/net", name="a.safetensors", revision="0" * 40, sha256="1" * 64)
 
 
-@pytest.fixture
-def hub(monkeypatch: pytest.MonkeyPatch) -> Callable[[Callable[..., str]], None]:
-    """Has another function in the place of the client's download."""
-
-    def put(download: Callable[..., str]) -> None:
-        module = types.ModuleType("huggingface_hub")
-        module.hf_hub_download = download  # type: ignore[attr-defined]
-        monkeypatch.setitem(sys.modules, "huggingface_hub", module)
-
-    return put
-
-
 def test_a_folder_of_weights_replaces_the_hub(monkeypatch, tmp_path) -> None:
     monkeypatch.setitem(sys.modules, "huggingface_hub", None)
     monkeypatch.setenv("P2PGAN_WEIGHTS_DIR", str(tmp_path))
@@ -141,37 +128,6 @@ def test_a_folder_of_weights_replaces_the_hub(monkeypatch, tmp_path) -> None:
     path.write_bytes(b"weight")
     with pytest.raises(CheckpointError, match="SHA-256"):
         fetched(file, "resnet18")
-
-
-@pytest.mark.parametrize(
-    ("error", "reason"),
-    [
-        (FileNotFoundError("Nothing is there. Please check your connection.\nMore."), "Nothing is"),
-        (RuntimeError(), "RuntimeError"),
-    ],
-)
-def test_without_a_network_it_says_what_to_do(
-    hub: Callable[..., None], error: Exception, reason: str
-) -> None:
-    def fail(*asked: object, **options: object) -> str:
-        raise error
-
-    hub(fail)
-    with pytest.raises(ConfigError) as caught:
-        fetched(FILE, "resnet18")
-    assert f": `{reason}" in caught.value.message
-    assert "\n" not in str(caught.value)
-    assert f"hf download trial/net a.safetensors --revision {FILE.revision}" in str(caught.value)
-
-
-def test_a_file_of_other_contents_is_refused(hub: Callable[..., None], tmp_path: Path) -> None:
-    path = tmp_path / "a.safetensors"
-    hub(lambda *asked, **options: str(path))
-    for prepare in (lambda: None, lambda: path.write_bytes(b"else")):
-        prepare()
-        with pytest.raises(CheckpointError, match="SHA-256") as caught:
-            fetched(FILE, "resnet18")
-        assert caught.value.at == str(path)
 
 
 def test_only_what_is_needed_of_the_file_is_read(tmp_path: Path) -> None:

@@ -125,3 +125,21 @@ def test_a_refusal_names_the_first_line_in_which_networks_differ(ours, theirs, s
     refusal = check_hello(hello(outline=replace(US, outline=theirs).outline_hashes), us, link)
     assert said in refusal.text
     assert len(refusal.text) <= MAX_TEXT_CHARS
+
+
+@pytest.mark.parametrize("lacking", ["A", "B"])
+def test_a_refusal_names_the_site_that_has_fallen_back(lacking: str) -> None:
+    us = replace(US, fallback="pixel-32" if lacking == "A" else "")
+    theirs = {"fallback": "pixel-32"} if lacking == "B" else {}
+    refusal = check_hello(hello(architecture="other", **theirs), us, Link(peer="B"))
+    assert refusal is not None
+    assert f"`{lacking}` trains `pixel-32`" in refusal.text
+    assert "pretrained weights" in refusal.text
+    assert check_hello(hello(**theirs), us, Link(peer="B")) is None
+
+
+def test_the_weights_are_not_blamed_if_both_sites_have_fallen_back() -> None:
+    theirs = hello(architecture="other", fallback="pixel-32")
+    refusal = check_hello(theirs, replace(US, fallback="pixel-32"), Link(peer="B"))
+    assert refusal is not None
+    assert "pretrained" not in refusal.text

@@ -135,14 +135,21 @@ def test_a_worker_that_dies_amid_a_long_round_is_noticed_at_once(
     assert all(map(is_gone, workers))
 
 
-def test_what_goes_wrong_in_a_worker_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(
+    ("error", "kind", "told"),
+    [
+        (ValueError, RankLostError, "ValueError: no room"),
+        (MemoryError, ConfigError, "out of memory"),
+    ],
+)
+def test_what_goes_wrong_in_a_worker_is_told(monkeypatch, error, kind, told) -> None:
     def full(self: ShardBatches, nodes: range, count: int) -> Any:
-        raise MemoryError("no room")
+        raise error("no room")
 
     monkeypatch.setattr(ShardBatches, "__call__", full)
     prepared = experiment()
     pool = WorkerPool(prepared, prepared.nodes, 2)
-    with pytest.raises(RankLostError, match="MemoryError: no room"):
+    with pytest.raises(kind, match=told):
         pool.train(1)
 
 

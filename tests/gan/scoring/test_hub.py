@@ -1,0 +1,130 @@
+"""Fetching pretrained weights from a hub on the loopback interface that is slow, dead or wrong."""
+
+import hashlib
+import threading
+from dataclasses import replace
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import huggingface_hub
+import pytest
+
+from p2pgan.errors import CheckpointError, ConfigError
+from p2pgan.gan.scoring import _hub
+from p2pgan.gan.scoring.resnet import HubFile, fetched
+
+DATA = bytes(range(200))
+FILE = HubFile(
+    repository="trial/net", name="a.bin", revision="0" * 40, sha256=hashlib.sha256(DATA).hexdigest()
+)
+
+
+@pytest.fixture
+def hub(monkeypatch, tmp_path):
+    """A server whose `answer` gets each request. `asked` lists their `Range` headers."""
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self):
+            server.asked.append(self.headers["Range"])
+            server.answer(self)
+
+        def log_message(self, *words):
+            pass
+
+    server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+    server.asked, server.answer, server.over = [], send, threading.Event()
+    threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+    url = f"http://127.0.0.1:{server.server_port}/file"
+    monkeypatch.setattr(huggingface_hub, "hf_hub_url", lambda *names, revision: url)
+    monkeypatch.setattr(huggingface_hub.constants, "HF_HUB_CACHE", str(tmp_path / "cache"))
+    monkeypatch.setattr(huggingface_hub.constants, "HF_HUB_OFFLINE", False)
+    monkeypatch.setattr(_hub, "_silent_at_s", {})
+    monkeypatch.setattr(huggingface_hub.constants, "HF_HOME", str(tmp_path))
+    monkeypatch.delenv("P2PGAN_WEIGHTS_DIR", raising=False)
+    yield server
+    server.over.set()
+    server.shutdown()
+    server.server_close()
+
+
+def send(request, data=DATA, status=200, length=None):
+    request.send_response(status)
+    request.send_header("Content-Length", str(length or len(data)))
+    request.end_headers()
+    request.wfile.write(data)
+
+
+def test_a_download_is_announced_and_made_once(hub, caplog, tmp_path):
+    path = fetched(FILE, "net")
+    assert (fetched(FILE, "net"), path.read_bytes(), hub.asked) == (path, DATA, [None])
+    assert caplog.text.count("fetching the pretrained weights trial/net") == 1
+    found = huggingface_hub.try_to_load_from_cache(
+        FILE.repository, FILE.name, tmp_path / "cache", FILE.revision
+    )
+    assert found == str(path)
+    path.write_bytes(b"damaged")
+    with pytest.raises(CheckpointError, match="SHA-256"):
+        fetched(FILE, "net")
+
+
+@pytest.mark.parametrize("sent", [0, 50])
+def test_a_silent_hub_is_waited_for_once_for_all_files(hub, monkeypatch, caplog, tmp_path, sent):
+    def stall(request):
+        if sent:
+            send(request, DATA[:sent], length=len(DATA))
+        hub.over.wait()
+
+    hub.answer = stall
+    monkeypatch.setattr(_hub, "SILENCE_S", 0.3)
+    for file in FILE, replace(FILE, repository="trial/other"):
+        with pytest.raises(ConfigError, match=r"firewall.*hf download trial/"):
+            fetched(file, "net")
+    assert caplog.text.count("fetching") == 1
+    assert not [path for path in tmp_path.rglob("*") if path.is_file()]
+
+
+def test_every_byte_of_a_slow_download_is_a_sign_of_life(hub, monkeypatch, caplog):
+    """The server sends each byte only after the client has reported the one before."""
+    reported = threading.Semaphore(0)
+
+    def trickle(request):
+        send(request, b"", length=len(DATA))
+        for byte in DATA:
+            reported.acquire(timeout=60)
+            request.wfile.write(bytes([byte]))
+
+    hub.answer = trickle
+    monkeypatch.setattr(_hub, "_PROGRESS_S", -1)
+    monkeypatch.setattr(_hub, "_say", lambda *words: reported.release())
+    assert fetched(FILE, "net").read_bytes() == DATA
+
+
+def test_a_broken_download_resumes(hub):
+    def in_pieces(request):
+        start = int((request.headers["Range"] or "bytes=0-")[6:-1])
+        send(request, DATA[start : start + 80], 206 if start else 200, len(DATA) - start)
+
+    hub.answer = in_pieces
+    assert fetched(FILE, "net").read_bytes() == DATA
+    assert hub.asked == [None, "bytes=80-", "bytes=160-"]
+
+
+@pytest.mark.parametrize(("status", "reason"), [(200, "something else"), (403, "403 Forbidden")])
+def test_the_page_of_a_proxy_is_not_kept(hub, tmp_path, status, reason):
+    hub.answer = lambda request: send(request, b"<html>blocked</html>", status)
+    with pytest.raises(ConfigError, match=reason):
+        fetched(FILE, "net")
+    assert not [path for path in tmp_path.rglob("*") if path.is_file()]
+
+
+def test_a_cache_that_cannot_be_written_names_the_variable(hub, tmp_path):
+    (tmp_path / "cache").write_text("a file in place of the folder stops even root")
+    with pytest.raises(ConfigError, match="HF_HOME"):
+        fetched(FILE, "net")
+    assert not hub.asked
+
+
+def test_offline_nothing_is_asked(hub, monkeypatch):
+    monkeypatch.setattr(huggingface_hub.constants, "HF_HUB_OFFLINE", True)
+    with pytest.raises(ConfigError, match="HF_HUB_OFFLINE"):
+        fetched(FILE, "net")
+    assert not hub.asked
