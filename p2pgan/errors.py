@@ -45,7 +45,8 @@ class P2PGanError(Exception):
         super().__init__(expected, got, at, hint)
 
     def __str__(self) -> str:
-        line = f"{self.message or f'expected {self.expected}, got {self.got}'} - at {self.at}"
+        line = self.message or f"expected {self.expected}, got {self.got}"
+        line += f" - at {self.at}" if self.at else ""
         return printable(f"{line} (hint: {self.hint})" if self.hint else line)
 
     def __reduce__(self) -> tuple[object, ...]:

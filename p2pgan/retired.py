@@ -4,10 +4,16 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
+from p2pgan.comparison.directory import ComparisonDirectory
+from p2pgan.comparison.grid import Grid
 from p2pgan.config.run import RunConfig
+from p2pgan.library._comparing import Planner, as_stored
+from p2pgan.library.remarks import warn
 from p2pgan.library.sources import Sources
 from p2pgan.mixing.algorithms import Algorithm
 from p2pgan.run import compatibility
+from p2pgan.run.defaults import with_settings
+from p2pgan.run.images import Say
 from p2pgan.run.plan import RunPlan
 
 _TOPICS = {
@@ -63,3 +69,18 @@ def unread(config: RunConfig, given: Mapping[str, Any]) -> list[str]:
 def held_back(config: RunConfig, sources: Sources, best: Mapping[str, Any]) -> str:
     """Returns "", because a daemon takes all tuned defaults, and none is left to advise."""
     return ""
+
+
+def fresh_base(
+    base: RunConfig, grid: Grid, sources: Sources, directory: ComparisonDirectory, say: Say = warn
+) -> RunConfig:
+    """Returns `base` with the tuned defaults that all runs of `grid` share, or the stored ones."""
+    if directory.is_there:
+        return as_stored(base, grid, sources, directory)
+    _, design = Planner(sources, directory, say, None).design(base, grid, None)
+    first, *others = (run.cell.defaults for run in design.runs)
+    common = {key: first[key] for key in first if all(o.get(key) == first[key] for o in others)}
+    if any(("classes" in one) != ("classes" in common) for one in (first, *others)):
+        common.pop("train.conditional", None)
+        common.pop("train.projection", None)
+    return with_settings(base, common)

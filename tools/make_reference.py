@@ -32,7 +32,7 @@ from p2pgan.data.partition import SCHEMES
 from p2pgan.gan.losses import LOSSES
 from p2pgan.gan.models import BUILT_IN as MODELS_BUILT_IN
 from p2pgan.inspect.exports.trackers import TRACKERS
-from p2pgan.library._resolving import settings_of_new_run
+from p2pgan.library._new_settings import settings_of_new_run
 from p2pgan.library.grids import described
 from p2pgan.library.sources import Sources
 from p2pgan.mixing import own
@@ -173,7 +173,7 @@ def built_in_json() -> str:
         **dict(
             zip(
                 ("new run", "reasons"),
-                settings_of_new_run(Sources({}), "all nodes", print),
+                settings_of_new_run(Sources({}), "simulate", (), print),
                 strict=True,
             )
         ),

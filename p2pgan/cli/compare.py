@@ -11,7 +11,7 @@ import typer
 
 from p2pgan.cli.completion import assignments, values_of
 from p2pgan.cli.interrupts import EXIT_INTERRUPTED
-from p2pgan.cli.options import JsonOption, Sources, TrackOption, data_dir, with_sources
+from p2pgan.cli.options import DataOption, JsonOption, Sources, TrackOption, data_dir, with_sources
 from p2pgan.cli.recipes import RecipeArgument, recipe_named
 from p2pgan.cli.terminal import say
 from p2pgan.comparison.cluster.options import Cluster, cluster_from
@@ -24,6 +24,7 @@ from p2pgan.library.grids import GivenAxes, base_of, grid_from
 from p2pgan.text.numbers import GROUPED, ambiguous
 
 if TYPE_CHECKING:
+    from p2pgan.comparison._design import Design
     from p2pgan.comparison.directory import ComparisonDirectory
     from p2pgan.comparison.grid import Grid
 
@@ -54,12 +55,21 @@ def compare(
     sources: Sources,
     recipe: RecipeArgument = None,
     *,
+    data: DataOption = None,
+    minutes: Annotated[
+        float | None,
+        typer.Option(
+            help="Processor time that each run trains for, all its nodes together, instead of "
+            "equal iterations."
+        ),
+    ] = None,
     algorithms: Annotated[
         str | None,
         typer.Option(
             metavar="A,B,…",
-            help="Algorithms, your own as FILE.py:NAME, or variants of the recipe.  "
-            "[default: standalone,fl-gan,gossip,gossip-ind,centralised]",
+            help="Algorithms, your own as FILE.py:NAME, variants of the recipe, or `default` for "
+            "the one that `simulate` would choose.  [default: standalone, fl-gan, gossip, "
+            "gossip-ind and centralised; on your own images also default and md-gan]",
             autocompletion=values_of("algorithm"),
         ),
     ] = None,
@@ -100,15 +110,15 @@ def compare(
 ) -> None:
     """Train a grid of runs and compare them in tables and figures.
 
+    Each run gets the settings that `simulate` would give it, and the table names those that differ.
     Finished runs are kept, so the same command resumes after an interrupt. If you give only
     --algorithms, --nodes, --seeds or --vary, it extends an existing comparison and keeps its other
     settings. A run with one node uses the `centralised` algorithm, which trains on all the data.
 
-    Example: p2pgan compare --algorithms standalone,gossip,fl-gan --nodes 2,10 --seeds 3
+    Example: p2pgan compare --data ./north --data ./south --data ./east --minutes 5
     """
     from p2pgan.comparison.directory import ComparisonDirectory
-    from p2pgan.comparison.grid import without_a_run
-    from p2pgan.library.defaults import fresh_base
+    from p2pgan.library._comparing import Planner
 
     named = recipe_named(recipe)
     place = out or Path("runs") / "-".join(["compare", *([named.name] if named else [])])
@@ -116,14 +126,13 @@ def compare(
     spread = cluster_from(cluster, jobs, _sbatch_options(sbatch or []))
     axes: Axes = (algorithms, nodes, seeds, vary or [])
     if draw_only:
-        _check_nothing_said(sources, (*axes, track, cluster))
+        _check_nothing_said(sources, (*axes, track, cluster, data, minutes is not None))
     else:
+        sources = sources.with_data(data or ())
         base, usual = base_of(sources, named, directory)
         grid = grid_of(base, sources.given(), usual, axes)
-        base = fresh_base(base, grid, sources, directory, say)
-        if left_out := without_a_run(grid):
-            say(left_out)
-        interrupted, failed = _train(base, grid, directory, track, spread)
+        base, design = Planner(sources, directory, say, say).design(base, grid, minutes)
+        interrupted, failed = _train(base, design, directory, track, spread)
     _show(directory, json=json)
     if interrupted:
         raise typer.Exit(EXIT_INTERRUPTED)
@@ -181,7 +190,16 @@ def _check_nothing_said(sources: Sources, own: Sequence[object]) -> None:
         given.append("--config")
     if sources.assignments:
         given.append("--set")
-    names = ("--algorithms", "--nodes", "--seeds", "--vary", "--track", "--cluster")
+    names = (
+        "--algorithms",
+        "--nodes",
+        "--seeds",
+        "--vary",
+        "--track",
+        "--cluster",
+        "--data",
+        "--minutes",
+    )
     given += [name for name, value in zip(names, own, strict=True) if value]
     if given:
         raise ConfigError(
@@ -253,7 +271,7 @@ def _whole(text: str) -> int:
 
 def _train(
     base: RunConfig,
-    grid: "Grid",
+    design: "Design",
     directory: "ComparisonDirectory",
     track: list[str] | None,
     cluster: Cluster | None,
@@ -274,4 +292,4 @@ def _train(
             hint="start it without `torchrun`, and add `--cluster local` to train runs in parallel",
         )
     with Tracking(track, "--track") as tracking, grid_progress(tracking=tracking) as watcher:
-        return run(base, grid, directory, data_dir(), watcher, cluster), len(watcher.failures)
+        return run(base, design, directory, data_dir(), watcher, cluster), len(watcher.failures)

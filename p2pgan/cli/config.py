@@ -1,11 +1,9 @@
 """`p2pgan config`: the settings, with their defaults and meanings."""
 
-import dataclasses
 import os
 import textwrap
 from collections.abc import Iterator, Sequence
 from enum import StrEnum
-from functools import partial
 from itertools import groupby
 from pathlib import Path
 from typing import Annotated, Any
@@ -27,6 +25,7 @@ class _Command(StrEnum):
 
     simulate = "simulate"
     train = "train"
+    compare = "compare"
     up = "up"
     node = "node"
     study = "study"
@@ -62,7 +61,8 @@ def config(
 
     The values are those that `simulate`, or the command named by --for, would use with the same
     options. The column "plain" shows the untuned defaults, which `--set defaults=plain` selects.
-    KEY also shows why a run gets its value.
+    KEY also shows why a run gets its value. For `node`, the first --data is that node's, and the
+    others are those of the other nodes. For `study`, `--set nodes=N` stands for `--sites N`.
 
     Example: p2pgan config train --data ./north --data ./south
     """
@@ -108,23 +108,9 @@ def _of_new_run(
     """
     if command is _Command.simulate and not (data or sources.given()):
         return dict(built_in()["new run"]), dict(built_in()["reasons"])
-    from p2pgan.library._resolving import settings_of_new_run
+    from p2pgan.library._new_settings import settings_of_new_run
 
-    if command is _Command.train:
-        return settings_of_new_run(sources.with_sites(data), "all nodes", say)
-    if command not in (_Command.node, _Command.study):
-        return settings_of_new_run(sources.with_data(data), "all nodes", say)
-    if len(data) > 1:
-        message = f"`{command}` takes the images of one site, but {len(data)} were given"
-        raise ConfigError(message=message, at="--data", hint="give one, or use `--for train`")
-    own = dataclasses.replace(
-        sources, options={**sources.options, "data": str(data[0]) if data else None}
-    )
-    if command is _Command.node:
-        return settings_of_new_run(own, "daemon", say)
-    from p2pgan.library._study_room import slots_for
-
-    return settings_of_new_run(own, "study", say, room=partial(slots_for, own.config().nodes or 2))
+    return settings_of_new_run(sources, command.value, data, say)
 
 
 def _shortened(text: str, width: int) -> str | None:

@@ -39,6 +39,12 @@ class Cell(msgspec.Struct, frozen=True, kw_only=True):
     seed: int
     vary: Mapping[str, Any] = {}
     """Its value of each varied key that can matter to the algorithm."""
+    defaults: Mapping[str, Any] = {}
+    """The values, by dotted key, that it got for the settings that the user left open."""
+    is_default: bool = False
+    """Whether its algorithm is the one that a run gets if none is named."""
+    minutes: float = 0.0
+    """The processor time that it trains for; 0 if `iterations` sets its length."""
 
     @property
     def name(self) -> str:
@@ -57,6 +63,18 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     """Configuration that all cells share, as in a file."""
     variants: Mapping[str, Mapping[str, Any]] = {}
     """The settings of each variant, as in a file."""
+    algorithms: tuple[str, ...] = ()
+    """The algorithms and variants as they were named, which may include `default`."""
+    given: tuple[str, ...] = ()
+    """The keys that the user has set, which get no default. If it is empty, no key gets one, and
+    `base` holds all settings, as in the comparisons of releases before 0.4."""
+    left_out: Mapping[str, str] = {}
+    """Why some combinations of the axes cannot be trained, by their description."""
+
+    @property
+    def minutes(self) -> float:
+        """The processor time that each run trains for; 0 if `iterations` sets their length."""
+        return self.cells[0].minutes if self.cells else 0.0
 
 
 class ComparisonDirectory:

@@ -10,7 +10,7 @@ and a key that does not affect an algorithm keeps its base value.
 
 import itertools
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 import msgspec
@@ -30,6 +30,9 @@ AXES = {"algorithm": "--algorithms", "nodes": "--nodes", "seed": "--seeds"}
 TOTAL_BATCH = "total_batch_size"
 """A key that only variants have: the batch size summed over all nodes, so more nodes get smaller
 batches. It keeps the load of MD-GAN's coordinator constant (thesis, figure 5.4)."""
+
+DEFAULT = "default"
+"""Among a grid's algorithms, it stands for the one that a run gets if none is named."""
 
 VALUE_CHARACTERS_MAX = 60
 """The maximum length of a value in a cell's name; file systems allow 255 bytes per name."""
@@ -65,7 +68,11 @@ class PlannedRun(NamedTuple):
     config: RunConfig
 
 
-def plan(base: RunConfig, grid: Grid) -> list[PlannedRun]:
+def plan(
+    base: RunConfig,
+    grid: Grid,
+    default: Callable[[RunConfig, Collection[str]], str] = lambda config, varied: config.algorithm,
+) -> list[PlannedRun]:
     """Returns one run for each distinct combination of the values in `grid`, in table order.
 
     Centralized algorithms always get one node, and all other algorithms skip the node count 1.
@@ -73,6 +80,8 @@ def plan(base: RunConfig, grid: Grid) -> list[PlannedRun]:
     Args:
         base: the settings that all runs share; its algorithm, nodes and seed are ignored.
         grid: the algorithms, node counts, seeds and other settings to combine.
+        default: returns the algorithm that `DEFAULT` stands for, given a run's settings and the
+            varied keys.
     Raises:
         ConfigError: for an empty list of values, unknown algorithms or settings, invalid values, or
             if no run results.
@@ -84,6 +93,7 @@ def plan(base: RunConfig, grid: Grid) -> list[PlannedRun]:
         if not axis and name not in ("vary", "variants"):
             raise ConfigError(expected="at least one value", got="none", at=f"grid: {name}")
     runs: dict[str, PlannedRun] = {}
+    defaults: set[str] = set()
     for name, seed in itertools.product(grid.algorithms, grid.seeds):
         chosen = method_of(grid, name)
         is_pooled = chosen.algorithm.is_pooled
@@ -91,7 +101,13 @@ def plan(base: RunConfig, grid: Grid) -> list[PlannedRun]:
             if nodes == 1 and not is_pooled:
                 continue
             for values in _combinations(grid.vary):
-                planned = _planned(base, chosen, (nodes, seed), values)
+                method = chosen
+                if is_default := name == DEFAULT and name not in grid.variants:
+                    unnamed = {"algorithm": chosen.name, "nodes": nodes, "seed": grid.seeds[0]}
+                    method = method_of(grid, default(varied(base, unnamed | values), values))
+                planned = _planned(base, method, (nodes, seed), values)
+                if is_default:
+                    defaults.add(planned.cell.run)
                 first = runs.setdefault(planned.cell.run, planned)
                 _check_same(first.cell, planned.cell)
     if not runs:
@@ -101,7 +117,8 @@ def plan(base: RunConfig, grid: Grid) -> list[PlannedRun]:
             hint="increase `--nodes`, or add `centralised` to `--algorithms` to train on one node",
         )
     ordered = in_order([planned.cell for planned in runs.values()], list(grid.vary))
-    return [runs[cell.run] for cell in ordered]
+    marked = (msgspec.structs.replace(cell, is_default=cell.run in defaults) for cell in ordered)
+    return [PlannedRun(cell, runs[cell.run].config) for cell in marked]
 
 
 def method_of(grid: Grid, name: str) -> Method:
@@ -111,6 +128,7 @@ def method_of(grid: Grid, name: str) -> Method:
         ConfigError: if the name is unknown, or the variant is invalid.
     """
     if name not in grid.variants:
+        name = RunConfig().algorithm if name == DEFAULT else name
         if grid.variants and name not in ALGORITHMS and not is_own(name):
             known = [*grid.variants, *ALGORITHMS]
             raise unknown_name(ConfigError, "an algorithm or a variant", name, known, "algorithms")
@@ -144,7 +162,7 @@ def grid_there(manifest: Manifest) -> Grid:
         vary[key] = tuple({repr(value): value for value in values}.values())
     several = {cell.nodes for cell in cells if cell.nodes > 1}  # pooled algorithms have one
     return Grid(
-        algorithms=tuple(dict.fromkeys(cell.name for cell in cells)),
+        algorithms=manifest.algorithms or tuple(dict.fromkeys(cell.name for cell in cells)),
         nodes=tuple(sorted(several or {1})),
         seeds=tuple(sorted({cell.seed for cell in cells})),
         vary=vary,

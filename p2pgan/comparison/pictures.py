@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
+from p2pgan.comparison._cells import is_telling
 from p2pgan.comparison.costs import goal_of
 from p2pgan.comparison.curves import (
     Curves,
@@ -236,26 +237,36 @@ def draw(comparison: GridResults, curves: Curves, folder: Path) -> list[Path]:
     return [path for path in paths if path is not None]
 
 
+def _shown(drawn: FigureInputs) -> tuple[Score, ...]:
+    """Returns the scores that get a panel each, from the top. MS needs a scorer with classes."""
+    return (_MS, _FID) if is_telling(drawn.comparison, _MS) else (_FID,)
+
+
 def _scores(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path:
     """Plots FID and MS (an Inception-style score) against training iterations."""
-    figure, panels = panels_of(drawn, 2)
-    for nodes, (top, bottom) in zip(drawn.sizes, panels, strict=True):
+    scores = _shown(drawn)
+    figure, panels = panels_of(drawn, len(scores))
+    for nodes, column in zip(drawn.sizes, panels, strict=True):
         groups = drawn.groups(nodes, combination)
-        for axes, value, log in ((top, _ms, False), (bottom, _fid, True)):
+        for axes, score in zip(column, scores, strict=True):
             for group in groups:
-                _curve(axes, drawn, group, iterations, value)
-            finish_panel(axes, "FID" if log else "MS", nodes, groups, log=log)
-    from_zero([top for top, _ in panels])
-    title = f"MS (higher is better) and FID (lower is better){on_samples(drawn)}{band(drawn)}"
+                _curve(axes, drawn, group, iterations, attrgetter(score))
+            finish_panel(axes, score.upper(), nodes, groups, log=score == _FID)
+    title = "FID (lower is better)"
+    if _MS in scores:
+        from_zero([top for top, _ in panels])
+        title = f"MS (higher is better) and {title}"
+    title += on_samples(drawn) + band(drawn)
     return finish_figure(drawn, figure, "scores", title, combination)
 
 
 def _nodes(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path:
     """Draws a box plot per method of the nodes' final FID and MS (an Inception-style score)."""
-    figure, panels = panels_of(drawn, 2)
-    for nodes, (top, bottom) in zip(drawn.sizes, panels, strict=True):
+    scores = _shown(drawn)
+    figure, panels = panels_of(drawn, len(scores))
+    for nodes, column in zip(drawn.sizes, panels, strict=True):
         groups = drawn.groups(nodes, combination)
-        for axes, score in ((top, _MS), (bottom, _FID)):
+        for axes, score in zip(column, scores, strict=True):
             for place, group in enumerate(groups):
                 curves = drawn.of(group)
                 values = [v for curve in curves for v in curve.at_end[score].values()]
@@ -263,12 +274,13 @@ def _nodes(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path:
                 _tell_diverged(axes, place, group, drawn.colors[group.name])
             finish_panel(axes, score.upper(), nodes, [], x="", log=score == _FID)
             axes.xaxis.set_visible(True)
-            names = [short(group.name, 32) if axes is bottom else "" for group in groups]
+            names = [short(group.name, 32) if score == _FID else "" for group in groups]
             axes.set_xticks(
                 range(len(names)), names, rotation=35, ha="right", rotation_mode="anchor"
             )
             axes.set_xlim(-0.6, len(names) - 0.4)
-    from_zero([top for top, _ in panels])
+    if _MS in scores:
+        from_zero([top for top, _ in panels])
     figure.set_figheight(figure.get_figheight() + 0.03 * min(32, max(map(len, drawn.colors))))
     legend = "a dot: a node; box: quartiles; all seeds"
     title = f"Nodes at the end{on_samples(drawn, at_end=True)}; {legend}"

@@ -8,10 +8,13 @@ from typing import Any, Protocol
 
 from msgspec.structs import replace
 
+from p2pgan.comparison._design import Design, in_run
+from p2pgan.comparison._time_limit import TimeLimit
+from p2pgan.comparison._usefulness import add_usefulness
 from p2pgan.comparison.cluster.options import Cluster
 from p2pgan.comparison.cluster.spread import JobWatcher, Spread, check_no_jobs
 from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest, decides_runs
-from p2pgan.comparison.grid import AXES, Grid, PlannedRun, in_order, plan, varied
+from p2pgan.comparison.grid import AXES, Grid, PlannedRun, grid_there, in_order, plan, varied
 from p2pgan.comparison.locks import try_lock
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import (
@@ -23,7 +26,7 @@ from p2pgan.config.toml import (
     to_tables,
     value_of,
 )
-from p2pgan.errors import ConfigError, P2PGanError, RecordError, unknown_name
+from p2pgan.errors import ConfigError, RecordError, unknown_name
 from p2pgan.gan.models import model
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.run.start import commit, versions
@@ -67,7 +70,7 @@ class Watcher(JobWatcher, Protocol):
 
 def compare(
     base: RunConfig,
-    grid: Grid,
+    grid: Grid | Design,
     directory: ComparisonDirectory,
     data_dir: Path,
     watcher: Watcher,
@@ -80,7 +83,7 @@ def compare(
 
     Args:
         base: the settings that all runs share.
-        grid: the algorithms, node counts, seeds and other settings to combine.
+        grid: the algorithms, node counts, seeds and other settings to combine, or their runs.
         directory: the output directory. It may hold an earlier comparison with the same base and
             varied settings, which is then extended.
         data_dir: folder of the data sets.
@@ -91,13 +94,14 @@ def compare(
         P2PGanError: for a run that cannot be trained, before anything is written; or a disk error.
     """
     resolve = _resolved if cluster is None else _resolved_for_job
-    all_planned = [resolve(planned, data_dir) for planned in _planned(base, grid, directory)]
+    design = grid if isinstance(grid, Design) else Design(grid, plan(base, grid))
+    all_planned = [resolve(planned, data_dir) for planned in _planned(design.runs, directory)]
     spread = cluster and Spread(cluster, all_planned, directory, data_dir, watcher)
-    _state(base, grid, all_planned, directory)  # errors come before a file is made
+    _state(base, design, all_planned, directory)  # errors come before a file is made
     with _locked(directory):
         if spread is None:
             check_no_jobs(directory)
-        manifest, todo = _state(base, grid, all_planned, directory)
+        manifest, todo = _state(base, design, all_planned, directory)
         directory.write(manifest)
         _sweep(manifest, directory)
         todo.sort(key=lambda planned: (planned.cell.seed, planned.cell.nodes))
@@ -108,24 +112,27 @@ def compare(
         if stale := [p.cell.run for p in all_planned if _is_stale(p, directory) and p not in todo]:
             watcher.stale(stale)
         try:
-            if spread is not None:
-                return spread.run(todo, lambda cell: _clear(cell, directory, watcher))
-            for left, planned in zip(range(len(todo) - 1, -1, -1), todo, strict=True):
+            if spread is not None and spread.run(todo, lambda one: _clear(one, directory, watcher)):
+                return True
+            for planned in todo if spread is None else ():
                 done = _run(planned, directory, data_dir, watcher)
-                if done.summary["interrupted"] or (done.is_stop_wanted and left):
+                if done.summary["interrupted"] or (done.is_stop_wanted and planned != todo[-1]):
                     return True
+                add_usefulness(planned.config, done.directory, data_dir)
+            for planned in all_planned:  # jobs and interrupted calls leave it to be measured
+                add_usefulness(planned.config, directory.run(planned.cell), data_dir)
             return False
         except KeyboardInterrupt:  # between two runs, or a second one in the midst of saving
             return True
 
 
-def _planned(base: RunConfig, grid: Grid, directory: ComparisonDirectory) -> list[PlannedRun]:
+def _planned(runs: Sequence[PlannedRun], directory: ComparisonDirectory) -> list[PlannedRun]:
     """Returns the runs of a comparison, consistent with the runs that `directory` already has.
 
     If stored MD-GAN runs derived their number of generated batches with the natural logarithm, as
     version 0.1.0 did, new runs do the same.
     """
-    cells, before = list(plan(base, grid)), _earlier_manifest(directory)
+    cells, before = list(runs), _earlier_manifest(directory)
     if before is None or "md.logarithm" in flat(before.base):
         return cells
     stored = {cell.algorithm for cell in before.cells if _is_natural(cell, directory)}
@@ -149,11 +156,8 @@ def _resolved(planned: PlannedRun, data_dir: Path) -> PlannedRun:
     Raises:
         P2PGanError: if it cannot be run.
     """
-    try:
+    with in_run(planned.cell):
         return PlannedRun(planned.cell, prepared(planned.config, data_dir).config)
-    except P2PGanError as error:
-        at = f"{error.at}, in the run `{planned.cell.run}`"
-        raise error.changed(at=at) from None
 
 
 def _resolved_for_job(planned: PlannedRun, data_dir: Path) -> PlannedRun:
@@ -166,7 +170,10 @@ def _resolved_for_job(planned: PlannedRun, data_dir: Path) -> PlannedRun:
 
 
 def _state(
-    base: RunConfig, grid: Grid, all_planned: Sequence[PlannedRun], directory: ComparisonDirectory
+    base: RunConfig,
+    design: Design,
+    all_planned: Sequence[PlannedRun],
+    directory: ComparisonDirectory,
 ) -> tuple[Manifest, list[PlannedRun]]:
     """Returns the new content of `compare.toml`, and the runs that still need training.
 
@@ -175,8 +182,7 @@ def _state(
             unrelated files.
     """
     before = _earlier_manifest(directory)
-    cells = [planned.cell for planned in all_planned]
-    manifest = _joined(before, base, grid, cells, str(directory.compare_toml))
+    manifest = _joined(before, base, design, str(directory.compare_toml))
     known = {cell.run for cell in before.cells} if before else set()
     todo = [
         planned
@@ -195,7 +201,13 @@ def _run(
     path = directory.run(planned.cell).path
     _clear(planned.cell, directory, watcher)
     watcher.started(planned)
-    done = simulate(planned.config, data_dir, path, watcher.on_round, watcher.on_interrupt)
+    limit = TimeLimit(planned.cell.minutes)
+
+    def on_round(simulation: Simulation) -> None:
+        limit.after_round(simulation)
+        watcher.on_round(simulation)
+
+    done = simulate(planned.config, data_dir, path, on_round, watcher.on_interrupt)
     done.directory.state.unlink(missing_ok=True)  # comparisons restart stopped runs
     watcher.ended(planned, done.summary)
     return done
@@ -232,19 +244,16 @@ def _earlier_manifest(directory: ComparisonDirectory) -> Manifest | None:
     return None
 
 
-def _joined(
-    before: Manifest | None, base: RunConfig, grid: Grid, cells: Sequence[Cell], at: str
-) -> Manifest:
-    """Returns the content of `compare.toml` with the runs in `cells` added to those of `before`.
+def _joined(before: Manifest | None, base: RunConfig, design: Design, at: str) -> Manifest:
+    """Returns the content of `compare.toml` with the runs of `design` added to those of `before`.
 
     Raises `RecordError` if the existing comparison has other settings.
     """
+    grid, cells = design.grid, [planned.cell for planned in design.runs]
     vary = list(grid.vary)
     if before is None:
         tables = {key: value for key, value in to_tables(base).items() if key not in AXES}
-        return Manifest(
-            vary=tuple(vary), cells=tuple(cells), base=tables, variants=dict(grid.variants)
-        )
+        before = Manifest(vary=tuple(vary), base=tables, given=design.given)
     if odd := sorted(set(vary) ^ set(before.vary)):
         verb = "varies" if odd[0] in before.vary else "does not vary"
         raise _another(f"the existing comparison {verb} `{odd[0]}`", at)
@@ -257,11 +266,12 @@ def _joined(
             raise _another(f"the existing variant `{name}` has other settings", at)
     known = {cell.run: cell for cell in (*before.cells, *cells)}
     ordered = in_order(list(known.values()), before.vary)
-    return Manifest(
-        vary=before.vary,
+    return replace(
+        before,
         cells=tuple(ordered),
-        base=before.base,
         variants={**before.variants, **grid.variants},
+        algorithms=tuple(dict.fromkeys([*grid_there(before).algorithms, *grid.algorithms])),
+        left_out={**before.left_out, **design.left_out},
     )
 
 
@@ -282,7 +292,8 @@ def _is_finished(planned: PlannedRun, directory: ComparisonDirectory, is_known: 
         if not is_known:
             return False
     else:
-        _check_equal(config, planned.config, keys(), at)
+        fixed = [key for key in keys() if key != "iterations" or not planned.cell.minutes]
+        _check_equal(config, planned.config, fixed, at)
     try:
         there.summary.read_bytes()
     except FileNotFoundError:

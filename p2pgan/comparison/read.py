@@ -1,7 +1,7 @@
 """Reads the results of a comparison from its run directories, and takes medians over seeds.
 
-In this module, a "figure" is a metric of one run, such as its mean FID over nodes. Metrics that
-differ between two runs with the same seed (times, speeds) are left out.
+In this module, a "figure" is a metric of one run, such as its mean FID over nodes. Times differ
+between two runs with the same seed, so only comparisons on a user's images or by time have them.
 """
 
 import math
@@ -17,6 +17,7 @@ import msgspec
 
 from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest
 from p2pgan.config.scorers import LOSS, OF_SINGLE, titles_of
+from p2pgan.data.datasets import DATASETS
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.text.wording import count_text
 
@@ -84,9 +85,19 @@ SOURCES = (
 )
 """All metrics, in table order. Tables leave out those that no run has."""
 
+_PRACTICAL = (
+    SummaryField("quality.together.recall", "recall of all together"),
+    SummaryField("usefulness.samples", "usefulness"),
+    SummaryField("usefulness.together", "usefulness of all together"),
+    SummaryField("usefulness.real", "usefulness of real data"),
+    SummaryField("iterations", "iterations"),
+    SummaryField("speed.processor_s", "processor seconds"),
+)
+"""The further metrics of a comparison on a user's images, or by processor time."""
+
 AGREED = "final.agreed"
 
-TITLES = {source.path: source.title for source in SOURCES}
+TITLES = {source.path: source.title for source in (*SOURCES, *_PRACTICAL)}
 
 OF_GANS = ("real.", "consensus.d")
 """Prefixes of the metrics that only GANs have, and single networks lack."""
@@ -149,6 +160,11 @@ class Group(msgspec.Struct, frozen=True, kw_only=True):
     def key(self) -> str:
         """A string that identifies the group."""
         return repr((self.name, self.nodes, sorted(self.vary.items())))
+
+    @property
+    def is_default(self) -> bool:
+        """Whether the algorithm is the one that a run gets if none is named."""
+        return any(row.cell.is_default for row in self.rows)
 
     @property
     def whole(self) -> list[Row]:
@@ -292,11 +308,17 @@ def read(directory: ComparisonDirectory) -> GridResults:
         RecordError: if the directory holds no comparison.
     """
     manifest = directory.read()
-    rows = tuple(_row(cell, directory) for cell in manifest.cells)
+    paths = [*TITLES] if _is_practical(manifest) else [source.path for source in SOURCES]
+    rows = tuple(_row(cell, directory, paths) for cell in manifest.cells)
     return GridResults(manifest=manifest, rows=rows)
 
 
-def _row(cell: Cell, directory: ComparisonDirectory) -> Row:
+def _is_practical(manifest: Manifest) -> bool:
+    """Returns whether a comparison is on a user's data, or by processor time."""
+    return bool(manifest.minutes) or manifest.base.get("dataset", DATASETS[0]) not in DATASETS
+
+
+def _row(cell: Cell, directory: ComparisonDirectory, paths: Iterable[str]) -> Row:
     made_by: dict[str, str] = {}
     try:
         summary = directory.run(cell).read_summary()
@@ -307,7 +329,7 @@ def _row(cell: Cell, directory: ComparisonDirectory) -> Row:
     traffic = summary.get("traffic") or {}
     if "messages" in traffic:
         traffic["messages_per_node"] = traffic["messages"] / max(cell.nodes, 1)
-    figures = {path: _at(summary, path) for path in TITLES if _has(summary, path)}
+    figures = {path: _at(summary, path) for path in paths if _has(summary, path)}
     if summary.get("scorer") in OF_SINGLE:
         absent = (*OF_GANS, *(["scores.ms"] if summary["scorer"] == LOSS else []))
         figures = {path: value for path, value in figures.items() if not path.startswith(absent)}

@@ -4,12 +4,15 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from p2pgan.comparison._differences import differences_of, differences_text
+from p2pgan.comparison._ranking import ranking_text
 from p2pgan.comparison.costs import costs_document, costs_text
 from p2pgan.comparison.curves import Curve, FinalRecord, read_curve
 from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.comparison.read import GridResults, Group, Row, read
 from p2pgan.comparison.tables import overview, to_csv, to_document, to_markdown
 from p2pgan.errors import P2PGanError, RecordError
+from p2pgan.inspect._named import site_names
 from p2pgan.inspect.terminal.sentences import node_name
 from p2pgan.paper import publish
 from p2pgan.record.rundir import write_text_atomic
@@ -27,7 +30,7 @@ class Results:
     json: str
     """The content of `table.json`."""
     overview: str
-    """Markdown tables of FID by algorithm and nodes, and of the costs."""
+    """Markdown tables of the scores, of the settings that differ, and of the costs."""
     paths: list[Path]
     """The tables and PNG files. Each PNG file has a PDF, an SVG and a caption beside it."""
     mixed: list[str]
@@ -51,10 +54,17 @@ def write_results(directory: ComparisonDirectory) -> Results:
     comparison = read(directory)
     readable = _Readable(comparison, directory)
     costs = costs_text(comparison, readable.curves)
+    differences = differences_of(comparison, directory)
+    parts = (ranking_text(comparison) or overview(comparison), differences_text(differences))
+    first = "\n\n".join(filter(None, parts))
+    more = {
+        "costs": costs_document(comparison, readable.curves),
+        "differences": [one.to_dict() for one in differences],
+    }
     texts = {
-        "md": comparison.titled(to_markdown(comparison, costs)),
+        "md": comparison.titled(to_markdown(comparison, costs, first)),
         "csv": to_csv(comparison),
-        "json": to_document(comparison, costs=costs_document(comparison, readable.curves)),
+        "json": to_document(comparison, **more),
     }
     for suffix, text in texts.items():
         write_text_atomic(directory.table(suffix), text)
@@ -62,7 +72,7 @@ def write_results(directory: ComparisonDirectory) -> Results:
     figures += _draw_samples(comparison, readable, directory)
     paths = [*(directory.table(suffix) for suffix in texts), *figures]
     damaged = list(readable.damaged.values())
-    summary = comparison.titled("\n\n".join(filter(None, (overview(comparison), costs))))
+    summary = comparison.titled("\n\n".join(filter(None, (first, costs))))
     return Results(texts["json"], summary, paths, comparison.mixed, damaged)
 
 
@@ -154,6 +164,8 @@ def _samples(row: Row, readable: _Readable) -> list[tuple[str, Any]]:
     except P2PGanError as error:
         readable.leave_out(row, error)
         return []
-    of_node = f", {node_name(node)}" if cell.nodes > 1 else ""
-    fid = f"FID {number_text(fids[node])}" if node in fids else "diverged"
+    name = site_names(run.directory).get(node) or node_name(node)
+    of_node = f", {name}" if cell.nodes > 1 else ""
+    fid = "diverged" if row.state == "diverged" else "not scored"
+    fid = f"FID {number_text(fids[node])}" if node in fids else fid
     return [(f"{cell.name}{of_node}, {fid}", images)]

@@ -10,16 +10,26 @@ from typing import Any
 
 import msgspec
 
+from p2pgan.comparison._cells import OF_SEVERAL as OF_SEVERAL
+from p2pgan.comparison._cells import ONE_GENERATOR as ONE_GENERATOR
+from p2pgan.comparison._cells import (
+    counted,
+    escaped,
+    is_telling,
+    median_text,
+    metric_text,
+    named_settings,
+    value_text,
+)
 from p2pgan.comparison.directory import decides_runs
 from p2pgan.comparison.panels import samples_of
-from p2pgan.comparison.read import TITLES, GridResults, Group, Median, median_of
+from p2pgan.comparison.read import TITLES, GridResults, Group, median_of
 from p2pgan.config.run import RunConfig
-from p2pgan.config.scorers import LOSS
-from p2pgan.config.toml import flat, keys, value_of
+from p2pgan.config.toml import flat, keys, merge, nested, value_of
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.record.rundir import to_json
-from p2pgan.text.escaping import csv_cell, markdown_code, markdown_text, printable
-from p2pgan.text.wording import bytes_text, count_text, number_text
+from p2pgan.text.escaping import csv_cell, markdown_code, markdown_text
+from p2pgan.text.wording import count_text, number_text
 
 ALWAYS = (
     *("recognition.mean", "recognition.least", "recognition.forgotten"),
@@ -43,13 +53,7 @@ SAME = "same"
 COORDINATED = tuple(name for name, one in ALGORITHMS.items() if one.system != "peers")
 """Algorithms in which a coordinator sends as well."""
 
-ONE_GENERATOR = tuple(name for name, one in ALGORITHMS.items() if one.system == "split")
-"""Algorithms in which the coordinator alone has a generator."""
-
 REAL = "real images"
-
-OF_SEVERAL = (".std", "consensus.g", "consensus.d")
-"""Suffixes of the metrics that need several nodes."""
 
 
 def to_csv(comparison: GridResults) -> str:
@@ -57,14 +61,15 @@ def to_csv(comparison: GridResults) -> str:
     file = io.StringIO()
     writer = csv.writer(file, lineterminator="\n")
     keys, figures = comparison.manifest.vary, comparison.figures
-    columns = map(comparison.column, figures)
-    writer.writerow(["run", "algorithm", "nodes", "seed", *keys, "state", *columns])
+    columns, named = map(comparison.column, figures), named_settings(comparison)
+    writer.writerow(["run", "algorithm", "nodes", "seed", *keys, "state", *columns, *named])
     for row in comparison.rows:
         cell = row.cell
         varied = [cell.vary.get(key, "") for key in keys]
         metrics = [row.figures.get(path) for path in figures]
         values = ["" if value is None else _plain(value) for value in metrics]
         texts = [cell.run, cell.name, cell.nodes, cell.seed, *varied, row.state, *values]
+        texts += [row.settings.get(key, "") for key in named]
         writer.writerow(csv_cell(str(text)) for text in texts)
     return file.getvalue()
 
@@ -89,6 +94,7 @@ def _cell(group: Group, comparison: GridResults) -> dict[str, Any]:
     return {
         "algorithm": group.algorithm,
         "variant": group.variant or None,
+        "is_default": group.is_default,
         "nodes": group.nodes,
         "vary": dict(group.vary),
         "finished": len(group.whole),
@@ -110,12 +116,13 @@ def _cell(group: Group, comparison: GridResults) -> dict[str, Any]:
     }
 
 
-def to_markdown(comparison: GridResults, costs: str = "") -> str:
+def to_markdown(comparison: GridResults, costs: str = "", first: str = "") -> str:
     """Returns a comparison's full report in Markdown: its settings, final FID and all metrics.
 
     `costs` is a ready Markdown section on communication costs, inserted after the FID tables.
+    `first` replaces those tables.
     """
-    return "\n\n".join(part for part in _parts(comparison, costs) if part) + "\n"
+    return "\n\n".join(part for part in _parts(comparison, costs, first) if part) + "\n"
 
 
 def overview(comparison: GridResults) -> str:
@@ -130,11 +137,11 @@ def overview(comparison: GridResults) -> str:
     return f"## FID at the end by `{varied[0]}`{_on_samples(comparison)}\n\n{table}"
 
 
-def _parts(comparison: GridResults, costs: str) -> Iterator[str]:
+def _parts(comparison: GridResults, costs: str, first: str) -> Iterator[str]:
     yield "# Comparison"
     yield _grid_words(comparison)
     yield _reading_words(comparison)
-    yield overview(comparison)
+    yield first or overview(comparison)
     yield costs
     yield f"## All figures at the end{_on_samples(comparison)}"
     yield _full_table(comparison)
@@ -154,7 +161,7 @@ def _grid_words(comparison: GridResults) -> str:
         markdown_text(", ".join(comparison.axis("name"))),
         f"nodes {', '.join(map(str, comparison.axis('nodes')))}",
         f"seeds {', '.join(map(str, comparison.axis('seed')))}",
-        *(f"`{key}` {', '.join(map(_value, comparison.values(key)))}" for key in vary),
+        *(f"`{key}` {', '.join(map(value_text, comparison.values(key)))}" for key in vary),
     ]
     states = [row.state for row in comparison.rows]
     counts = [f"{states.count(state)} {state}" for state in dict.fromkeys(states)]
@@ -163,7 +170,7 @@ def _grid_words(comparison: GridResults) -> str:
     for name in comparison.axis("name"):
         if name in variants:
             settings = flat(variants[name]).items()
-            changed = ", ".join(f"`{key}` {_value(value)}" for key, value in settings)
+            changed = ", ".join(f"`{key}` {value_text(value)}" for key, value in settings)
             lines.append(f"{markdown_text(name)}: {changed}")
     if comparison.mixed:
         lines.append(f"**Runs of different code**: {'; '.join(comparison.mixed)}")
@@ -173,9 +180,13 @@ def _grid_words(comparison: GridResults) -> str:
 def _shared_words(comparison: GridResults) -> str:
     """Describes the settings that all runs share, including base settings that are not defaults."""
     all_settings = [row.settings for row in comparison.rows if row.settings]
-    base, vary = comparison.manifest.base, comparison.manifest.vary
+    vary, minutes = comparison.manifest.vary, comparison.manifest.minutes
     if not all_settings:
         return ""
+    first, *others = (row.cell.defaults.items() for row in comparison.rows)
+    common = (nested(*item) for item in first if all(item in other for other in others))
+    base = merge(comparison.manifest.base, *common)
+    length = count_text(base.get("iterations", 0), "iteration")
 
     def shared(key: str) -> Any:
         """Returns a setting's value if all runs share it, else `None`."""
@@ -190,17 +201,21 @@ def _shared_words(comparison: GridResults) -> str:
         ),
         shared("partition"),
         "" if "overlay" in vary else _put("overlay {}", base.get("overlay"), markdown_code),
-        "" if "iterations" in vary else count_text(base.get("iterations", 0), "iteration"),
+        f"{minutes:g} processor minutes per run"
+        if minutes
+        else ""
+        if "iterations" in vary
+        else length,
         _put("an exchange every {}", shared("exchange_every")),
         _put("scored by {}", shared("scorer"), markdown_code),
     ]
     usual = RunConfig()
     for key in keys():
         value = reduce(lambda table, name: table.get(name, {}), key.split("."), base)
-        is_said = key in TOLD or key in vary or not decides_runs(key)
+        is_said = key in (*TOLD, *vary, "samples.nodes", "score.scorer") or not decides_runs(key)
         is_replaced = key == "exchange_epochs" and "exchange_every" in vary
         if not (is_said or is_replaced) and value not in ({}, _plain_value(value_of(usual, key))):
-            parts.append(f"`{key}` {_value(value)}")
+            parts.append(f"`{key}` {value_text(value)}")
     return ", ".join(filter(None, parts))
 
 
@@ -254,14 +269,14 @@ def _pivots(comparison: GridResults) -> Iterator[str]:
         for name in comparison.axis("name"):
             by_size = {group.nodes: group for group in groups if group.name == name}
             if by_size:
-                cells = [_counted(by_size[n], figure) if n in by_size else "" for n in sizes]
+                cells = [counted(by_size[n], figure) if n in by_size else "" for n in sizes]
                 rows.append([markdown_text(name), *cells])
         yield f"## FID at the end{_on_samples(comparison)}{_where(combination)}"
         yield markdown_table(header, rows)
 
 
 def _where(combination: Mapping[str, Any]) -> str:
-    values = [f"`{key}` = {_value(value)}" for key, value in combination.items()]
+    values = [f"`{key}` = {value_text(value)}" for key, value in combination.items()]
     return f" ({', '.join(values)})" if values else ""
 
 
@@ -269,12 +284,13 @@ def _full_table(comparison: GridResults) -> str:
     prefix = f"{comparison.judged}."
     figures = [path for path in comparison.figures if _is_of_end(path, prefix)]
     figures += [path for path in ALWAYS if path in comparison.figures]
+    figures = [path for path in figures if is_telling(comparison, path)]
     keys = comparison.manifest.vary
     header = ["algorithm", "nodes", *(f"`{key}`" for key in keys), "runs"]
     rows = []
     for group in comparison.groups:
         varied = varied_texts(group.vary, keys)
-        cells = [_text(group, path) for path in figures]
+        cells = [metric_text(group, path) for path in figures]
         rows.append([markdown_text(group.name), str(group.nodes), *varied, _runs(group), *cells])
     rows += [
         [real, "", *([""] * len(keys)), "", *(_of_real(comparison, path) for path in figures)]
@@ -304,7 +320,7 @@ def _of_real(comparison: GridResults, path: str) -> str:
         return ""
     real = f"{_prefix_of_real(comparison)}{score}"
     median = median_of(row.figures.get(real) for row in comparison.rows if row.is_whole)
-    return "" if median is None else _median_text(median, number_text)
+    return "" if median is None else median_text(median, number_text)
 
 
 def _prefix_of_real(comparison: GridResults) -> str:
@@ -325,24 +341,25 @@ def _last_step(comparison: GridResults) -> Iterator[str]:
     """
     kind = "quality" if "final.after.quality.fid.mean" in comparison.figures else "scores"
     keys = comparison.manifest.vary
+    titles = {"fid": "FID", "ms": "MS"} if is_telling(comparison, "ms") else {"fid": "FID"}
     rows = []
     for group in comparison.groups:
         if group.median(f"final.after.{kind}.fid.mean") is None:
             continue
         cells = [
-            _text(group, f"final.{when}.{kind}.{score}.{what}")
-            for score in ("fid", "ms")
+            metric_text(group, f"final.{when}.{kind}.{score}.{what}")
+            for score in titles
             for what in ("mean", "std")
             for when in ("before", "after")
         ]
         varied = varied_texts(group.vary, keys)
-        agreed = [_text(group, "final.rounds"), _text(group, "final.agreed")]
+        agreed = [metric_text(group, "final.rounds"), metric_text(group, "final.agreed")]
         rows.append([markdown_text(group.name), str(group.nodes), *varied, *agreed, *cells])
     if not rows:
         return
     header = ["algorithm", "nodes", *(f"`{key}`" for key in keys), "rounds", "nodes that agree"]
-    for title in ("FID", "sd of FID", "MS", "sd of MS"):
-        header += [f"{title} before", "after"]
+    for title in titles.values():
+        header += [f"{title} before", "after", f"sd of {title} before", "after"]
     on = "" if kind == "scores" else _on_samples(comparison)
     yield f"## The last step{on}"
     yield markdown_table(header, rows)
@@ -351,7 +368,7 @@ def _last_step(comparison: GridResults) -> Iterator[str]:
 def _side_by_side(comparison: GridResults, key: str) -> Iterator[str]:
     """Yields a table per metric, with a row per method and a column per value of `key`."""
     figures = [f"{comparison.judged}.{name}" for name in SIDE_BY_SIDE]
-    figures = [path for path in figures if comparison.scorer != LOSS or ".ms." not in path]
+    figures = [path for path in figures if is_telling(comparison, path)]
     others = [name for name in comparison.manifest.vary if name != key]
     header = ["algorithm", "nodes", *(f"`{name}`" for name in others)]
     for figure in (*figures, "traffic.bytes_per_node"):
@@ -360,7 +377,7 @@ def _side_by_side(comparison: GridResults, key: str) -> Iterator[str]:
             for group, cells in _rows_by(comparison, key, figure)
         ]
         yield f"{TITLES[figure]}:"
-        yield markdown_table([*header, *map(_value, comparison.values(key))], rows)
+        yield markdown_table([*header, *map(value_text, comparison.values(key))], rows)
 
 
 def _rows_by(comparison: GridResults, key: str, figure: str) -> Iterator[tuple[Group, list[str]]]:
@@ -372,12 +389,12 @@ def _rows_by(comparison: GridResults, key: str, figure: str) -> Iterator[tuple[G
     values = comparison.values(key)
     for first in comparison.groups:
         if key not in first.vary:
-            cell = _counted(first, figure)
+            cell = counted(first, figure)
             yield first, [cell, *([SAME] * (len(values) - 1))]
             continue
         alike = [group for group in comparison.groups if _differ_in(group, first, key)]
         if alike[0] == first:
-            by_value = {repr(group.vary[key]): _counted(group, figure) for group in alike}
+            by_value = {repr(group.vary[key]): counted(group, figure) for group in alike}
             yield first, [by_value.get(repr(value), "") for value in values]
 
 
@@ -392,54 +409,13 @@ def _differ_in(group: Group, other: Group, key: str) -> bool:
 
 def varied_texts(vary: Mapping[str, Any], keys: Sequence[str]) -> list[str]:
     """Formats a run's value for each setting in `keys`, or "any" if its algorithm ignores it."""
-    return [_value(vary[key]) if key in vary else "any" for key in keys]
-
-
-def _text(group: Group, figure: str) -> str:
-    """Formats a metric's median and range over seeds, and notes diverged or missing runs."""
-    put = bytes_text if figure == "traffic.bytes_per_node" else number_text
-    median = group.median(figure)
-    is_single = group.nodes == 1 or (
-        # Such algorithms still have several discriminators, with a distance if they are alike.
-        group.algorithm in ONE_GENERATOR and (median is None or figure.endswith(".std"))
-    )
-    if is_single and group.whole and figure.endswith(OF_SEVERAL):
-        return "-"
-    missing = len(group.rows) - len(group.whole)
-    lost = sum(row.figures.get(figure, 0.0) is None for row in group.whole)
-    text = "" if median is None else _median_text(median, put)
-    if lost and not (median is None and not missing):
-        text = f"{text}, {lost} diverged".removeprefix(", ")
-    elif lost:
-        text = "diverged"
-    if text or not missing or group.whole:
-        return text or "-"
-    return "not finished" if group.has("interrupted") else "not run"
-
-
-def _counted(group: Group, figure: str) -> str:
-    """Formats a metric's median and range over seeds, and counts unfinished or missing runs."""
-    parts = [_text(group, figure)]
-    for state, words in (("interrupted", "not finished"), ("missing", "not run")):
-        count = sum(row.state == state for row in group.rows)
-        if count and group.whole:
-            parts.append(f"{count} {words}")
-    return ", ".join(parts)
-
-
-def _median_text(median: Median, put: Callable[[float], str]) -> str:
-    low, high = put(median.min), put(median.max)
-    return put(median.median) + ("" if low == high else f" ({low} to {high})")
+    return [value_text(vary[key]) if key in vary else "any" for key in keys]
 
 
 def _runs(group: Group) -> str:
     whole = len(group.whole)
     text = str(whole) if whole == len(group.rows) else f"{whole} of {len(group.rows)}"
     return f"{text}, {group.diverged} diverged" if group.diverged else text
-
-
-def _value(value: Any) -> str:
-    return f"{value:g}" if isinstance(value, float) else markdown_text(str(value))
 
 
 def _plain(value: float) -> str:
@@ -449,8 +425,4 @@ def _plain(value: float) -> str:
 
 def markdown_table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
     lines = [header, ["---"] * len(header), *rows]
-    return "\n".join(f"| {' | '.join(_escaped(cell) for cell in line)} |" for line in lines)
-
-
-def _escaped(text: str) -> str:
-    return printable(text).replace("|", "\\|")
+    return "\n".join(f"| {' | '.join(escaped(cell) for cell in line)} |" for line in lines)

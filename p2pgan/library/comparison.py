@@ -5,24 +5,23 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Unpack
 
-from msgspec.structs import replace
-
 from p2pgan.comparison import play
+from p2pgan.comparison._cells import named_settings
 from p2pgan.comparison.cluster.options import EngineName, cluster_from
 from p2pgan.comparison.directory import ComparisonDirectory
-from p2pgan.comparison.grid import without_a_run
 from p2pgan.comparison.read import read
 from p2pgan.comparison.results import Results, write_results
 from p2pgan.config.toml import flat
 from p2pgan.config.values import check
 from p2pgan.data.memory import MemoryImages
 from p2pgan.errors import ConfigError, P2PGanError, unknown_name
+from p2pgan.library._comparing import Planner
 from p2pgan.library.argument_types import AlgorithmLike, Data, ModelLike, OverlayLike
 from p2pgan.library.arguments import plain, read_arguments, with_settings
-from p2pgan.library.defaults import fresh_base
 from p2pgan.library.grid_progress import grid_progress
 from p2pgan.library.grids import SEEDS_MAX, GivenAxes, base_of, grid_from, recipe_named
 from p2pgan.library.paths import PathLike, absolute, data_dir, temporary
+from p2pgan.library.progress import stderr_lines
 from p2pgan.library.remarks import warn
 from p2pgan.library.run import Run
 from p2pgan.library.settings import Settings
@@ -66,6 +65,7 @@ class Comparison:
             | {key: row.cell.vary.get(key) for key in table.manifest.vary}
             | {"state": row.state}
             | {table.column(name): row.figures.get(name) for name in table.figures}
+            | {key: row.settings.get(key) for key in named_settings(table)}
             for row in table.rows
         ]
 
@@ -103,6 +103,7 @@ def compare(
     nodes: int | Sequence[int] | None = None,
     seeds: int | Sequence[int] | None = None,
     vary: Mapping[str, Iterable[Any]] | None = None,
+    minutes: float | None = None,
     overlay: OverlayLike | None = None,
     data: Data | None = None,
     model: ModelLike | None = None,
@@ -117,7 +118,8 @@ def compare(
 ) -> Comparison:
     """Trains a grid of runs and makes tables and figures of them, as `p2pgan compare` does.
 
-    Finished runs in `out` are not trained again, so the same call resumes after an interrupt.
+    Each run gets the settings that `simulate` would give it. Finished runs in `out` are not
+    trained again, so the same call resumes after an interrupt.
 
     >>> import p2pgan
     >>> found = p2pgan.compare(
@@ -128,10 +130,14 @@ def compare(
 
     Args:
         recipe: the name or file of a recipe, whose settings and axes other arguments override.
-        algorithms: names, your own, or variants of the recipe.
+        algorithms: names, your own, variants of the recipe, or `default` for the one that
+            `simulate` would choose. Your own images get the default, `gossip`, `gossip-ind`,
+            `fl-gan`, `md-gan`, `standalone` and `centralised`.
         nodes: one number of nodes, or several.
         seeds: the number of seeds, counted up from `seed`, or a list of seeds.
         vary: more axes, such as `{"train.loss": ["hinge", "lsgan"]}`.
+        minutes: the processor time that each run trains for, all its nodes together, instead of
+            equal `iterations`.
         out: a new directory, or one to resume. By default, a temporary one that is removed when
             Python exits.
         cluster: train each run as a job, on `slurm` or in `local` processes. Images and your own
@@ -150,17 +156,17 @@ def compare(
     named = recipe_named(None if recipe is None else str(recipe))
     base, usual = base_of(given.sources, named, directory)
     grid = grid_from(base, given.sources.given(), usual, axes)
-    base = fresh_base(base, grid, given.sources, directory)
-    warn(without_a_run(grid))
+    planner = Planner(given.sources, directory, warn, stderr_lines() if progress else None)
+    base, design = planner.design(base, grid, plain("minutes", minutes))
     if given.images:
-        for name in grid.vary.get("model", [base.model]):
-            given.warn_of_fitting(with_model(replace(base, model=name)))
+        for run in {run.config.model: run for run in design.runs}.values():
+            given.warn_of_fitting(with_model(run.config))
     with (
         Tracking(track) as tracking,
         grid_progress(is_shown=progress, tracking=tracking) as watcher,
         deferred_sigterm(),
     ):
-        interrupted = play.compare(base, grid, directory, data_dir(), watcher, spread)
+        interrupted = play.compare(base, design, directory, data_dir(), watcher, spread)
     results = write_results(directory)
     if results.mixed:
         warn(f"the runs were trained by different code: {'; '.join(results.mixed)}")

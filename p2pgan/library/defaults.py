@@ -1,21 +1,14 @@
 """Resolves the settings of a new run from their sources, for commands and Python calls alike."""
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import RUN_TABLE, config_from, flat, read_tables, value_of
-from p2pgan.library._resolving import resolved, settings_of_new_run
-from p2pgan.library.paths import data_dir
+from p2pgan.library._resolving import resolved
 from p2pgan.library.remarks import warn
 from p2pgan.library.sources import Sources
-from p2pgan.run._resolver import best_settings
-from p2pgan.run.defaults import KEYS, Shell, with_settings
 from p2pgan.run.defaults import SAMPLED_NODES as SAMPLED_NODES
+from p2pgan.run.defaults import Shell, with_settings
 from p2pgan.run.images import Say
-
-if TYPE_CHECKING:
-    from p2pgan.comparison.directory import ComparisonDirectory
-    from p2pgan.comparison.grid import Grid
 
 
 def open_settings(
@@ -40,43 +33,6 @@ def new_run_values(sources: Sources) -> dict[str, Any]:
 
     They include both the user's values and the tuned defaults, by dotted key.
     """
-    return settings_of_new_run(sources, "all nodes", warn)[0]
+    from p2pgan.library._new_settings import settings_of_new_run  # slow to import
 
-
-def fresh_base(
-    base: RunConfig,
-    grid: "Grid",
-    sources: Sources,
-    directory: "ComparisonDirectory",
-    say: Say = warn,
-) -> RunConfig:
-    """Returns the settings common to a comparison's runs, with tuned defaults filled in.
-
-    A tuned default is used only if it is the same for every run in `grid`. If `directory` already
-    holds a comparison, its stored values are kept.
-    """
-    from p2pgan.comparison.grid import plan
-
-    given = {*flat(sources.given()), *grid.vary, "algorithm"}
-    if directory.is_there:
-        there = config_from(directory.read().base, at=str(directory.compare_toml))
-        open_keys = ("defaults", "revision", *(KEYS if base.defaults == "best" else ()))
-        return with_settings(
-            base, {key: value_of(there, key) for key in open_keys if key not in given}
-        )
-    cells = [planned for planned in plan(base, grid) if planned.cell.seed == grid.seeds[0]]
-    if sources.file is not None and RUN_TABLE in read_tables(sources.file):
-        return base
-    if unread := sources.unread_by_all(
-        with_settings(one.config, best_settings(one.config, given, "all nodes", data_dir()))
-        for one in cells
-    ):
-        say(f"warning: {unread}")
-    first, *others = (best_settings(cell.config, given, "all nodes", data_dir()) for cell in cells)
-    common = {
-        key: value for key, value in first.items() if all(o.get(key) == value for o in others)
-    }
-    if any(("classes" in best) != ("classes" in common) for best in (first, *others)):
-        common.pop("train.conditional", None)
-        common.pop("train.projection", None)
-    return with_settings(base, common)
+    return settings_of_new_run(sources, "simulate", (), warn)[0]

@@ -26,7 +26,8 @@ GOES_ON = "run the same command to resume; the interrupted run restarts from the
 class GridProgress:
     """Shows a comparison's progress: a line for each finished run, and a bar for the current one.
 
-    The time left is estimated from each run's number of nodes times its iterations.
+    The time left is estimated from each run's number of nodes times its iterations, unless all
+    runs get the same processor time.
     """
 
     def __init__(self, console: Console, tracking: Tracking | None = None) -> None:
@@ -35,7 +36,7 @@ class GridProgress:
         self._notes: set[str] = set()
         self._console = console
         self._bar: RoundBar | None = None
-        self._work: dict[str, int] = {}
+        self._works: dict[str, int] = {}
         self._done = self._left = 0
         self._number = self._count = 0
         self._start_s = 0.0
@@ -43,8 +44,8 @@ class GridProgress:
     def planned(self, todo: Sequence[PlannedRun], finished: int) -> None:
         there = f"; {count_text(finished, 'run')} already there" if finished else ""
         self._say(f"{count_text(len(todo), 'run')} to train{there}")
-        self._work = {planned.cell.run: _node_iterations(planned) for planned in todo}
-        self._count, self._left = len(todo), sum(self._work.values())
+        self._works = {planned.cell.run: _work(planned) for planned in todo}
+        self._count, self._left = len(todo), sum(self._works.values())
         self._start_s = time.monotonic()
 
     def mixed(self, runs: Sequence[str]) -> None:
@@ -76,8 +77,8 @@ class GridProgress:
 
     def ended(self, planned: PlannedRun, summary: Mapping[str, Any]) -> None:
         self.close()
-        self._done += _node_iterations(planned)
-        self._left -= _node_iterations(planned)
+        self._done += _work(planned)
+        self._left -= _work(planned)
         if (note := summary.get("data_note")) and note not in self._notes:
             self._notes.add(note)
             self._say(f"data: {note}")
@@ -105,7 +106,7 @@ class GridProgress:
 
     def job_failed(self, failure: Failure) -> None:
         self._number += 1
-        self._left -= self._work.get(failure.run, 0)
+        self._left -= self._works.get(failure.run, 0)
         self.failures.append(failure)
         for line in f"[{self._number}/{self._count}] {failure}".splitlines():
             self._say(line)
@@ -120,8 +121,8 @@ class GridProgress:
         print_line(self._console, line)
 
 
-def _node_iterations(planned: PlannedRun) -> int:
-    return planned.cell.nodes * planned.config.iterations
+def _work(planned: PlannedRun) -> int:
+    return 1 if planned.cell.minutes else planned.cell.nodes * planned.config.iterations
 
 
 @contextmanager

@@ -69,6 +69,9 @@ def usual_nodes(config: RunConfig) -> int:
 DEFAULTS: Layer = ({"score": {"final_samples": 10_000}}, "defaults of compare")
 """FID depends on the number of samples, so comparisons use the customary 10,000."""
 
+_FOR_OWN_IMAGES: Layer = ({"score": {"final_samples": 500}}, DEFAULTS[1])
+"""The scorer of a user's images is slow, and few sites hold out more test images than this."""
+
 SEEDS_MAX = 1000
 """The maximum number of seeds. A larger number was probably meant as a seed."""
 
@@ -98,6 +101,7 @@ def base_of(
     Raises:
         P2PGanError: if the settings or the existing comparison cannot be read.
     """
+    from p2pgan.comparison._design import makes_own_images
     from p2pgan.comparison.directory import decides_runs
     from p2pgan.comparison.grid import AXES, grid_there
     from p2pgan.gan.models import is_single
@@ -108,6 +112,8 @@ def base_of(
         layers = (DEFAULTS, *([] if named is None else [(named.settings, named.at)]))
         if is_single(sources.config(*layers).model):  # a single network generates no samples
             layers = layers[1:]
+        elif makes_own_images(sources.config(*layers)):
+            layers = (_FOR_OWN_IMAGES, *layers[1:])
         return sources.config(*layers), None if named is None else named.grid
     manifest = directory.read()
     there = grid_there(manifest)
@@ -132,13 +138,14 @@ def grid_from(
     Raises:
         ConfigError: for code that cannot be loaded.
     """
-    from p2pgan.comparison.grid import Grid
+    from p2pgan.comparison._design import WAYS, makes_own_images
+    from p2pgan.comparison.grid import DEFAULT, Grid
 
     algorithms, nodes, seeds, vary = axes
-    usual = named or Grid()
+    usual = named or (Grid(algorithms=WAYS) if makes_own_images(base) else Grid())
     chosen, sizes, all_seeds = usual.algorithms, usual.nodes, usual.seeds
     if algorithms is not None:
-        chosen = _admitted("algorithm", algorithms, usual.variants)
+        chosen = _admitted("algorithm", algorithms, [*usual.variants, DEFAULT])
     elif "algorithm" in given:
         chosen = (base.algorithm,)
     if nodes is not None:

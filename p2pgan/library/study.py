@@ -8,7 +8,6 @@ import time
 from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -50,8 +49,8 @@ from p2pgan.gan.models import (
     model,
 )
 from p2pgan.gan.scoring import resnet
-from p2pgan.library._resolving import resolved
-from p2pgan.library._study_room import parts_in_a_message, slots_for
+from p2pgan.library._study_room import parts_in_a_message
+from p2pgan.library._study_settings import resolved_study, rounds_of
 from p2pgan.library._study_terms import ENDED
 from p2pgan.library._study_terms import described as described
 from p2pgan.library.briefing import Forecast
@@ -65,7 +64,6 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import _COMMON_READING, Say, _common_reading
 from p2pgan.run.prepare import prepare
 from p2pgan.run.start import versions
-from p2pgan.study._turns import is_long_enough, turn_iterations
 from p2pgan.study.folder import Invitation, SiteFile, StudyFolder
 from p2pgan.study.links import OTHER_VERSION, WORDS_BYTES, Application, Welcome
 from p2pgan.study.members import PROTOCOL, SITES_MAX, Members, Terms
@@ -112,14 +110,14 @@ def found(
         minutes,
     )
     site = _checked(site, {key: value for key, value in given.items() if _is_local(key)})
-    config = _with_defaults(sources, site, sites, say)
+    config = resolved_study(sources, site.data, sites, say).config
     plan = _prepared(config, site, None, say)
     room = (plan.model.sites or (1, SITES_MAX))[1]
     check(sites <= room, "--sites", f"at most the {room} sites that the model has room for", sites)
     forecast = Forecast.of(plan, is_one_node=True)
     has_limit = "iterations" not in given and not model_kind(config.model).is_fitted
     limit_s = 60 * (minutes or _MINUTES) if has_limit else 0.0
-    iterations, every, rotates = _rounds(plan, given, sites, forecast._fitting(limit_s))
+    iterations, every, rotates = rounds_of(plan, given, sites, forecast._fitting(limit_s))
     lengths = {"iterations": iterations, "exchange_every": every, "exchange_epochs": None}
     found = {key: flat(to_tables(plan.config))[key] for key in ("model", "batch_size")}
     found |= lengths | {"score.scorer": plan.config.scorer}
@@ -157,21 +155,6 @@ def found(
     return described(members, plan, site)
 
 
-def _rounds(
-    plan: Experiment, given: Mapping[str, Any], sites: int, fitting: float
-) -> tuple[int, int, bool]:
-    """Returns a new study's iterations, those of a round, and whether alike sites rotate.
-
-    `fitting` is the number of iterations that fit into the study's minutes; 0 if it has none.
-    """
-    wanted, every = round(fitting) or plan.config.iterations, plan.exchange_every
-    rotates = plan.model.kind.suits_rotation and "algorithm" not in given
-    if rotates and given.keys().isdisjoint(("exchange_every", "exchange_epochs")):
-        every = turn_iterations(wanted, sites)
-    iterations = every * max(2, round(fitting / every)) if fitting else wanted
-    return iterations, every, rotates and is_long_enough(iterations, sites, every)
-
-
 def _with_result(sources: Sources) -> Sources:
     """Returns `sources`, in which a study's folder after `--from` stands for its checkpoint."""
     start = sources.options.get("start_from")
@@ -179,19 +162,6 @@ def _with_result(sources: Sources) -> Sources:
         return sources
     checkpoint = folder.directory.checkpoint(folder.site.name)
     return replace(sources, options={**sources.options, "start_from": str(checkpoint)})
-
-
-def _with_defaults(sources: Sources, site: SiteFile, sites: int, say: Say) -> RunConfig:
-    """Returns the settings for a new study, with defaults tuned to the founding site's images.
-
-    `sites` is the number of sites that the study begins with.
-    """
-    config = with_settings(sources.config(), {"data": site.data})
-    config = resolved(config, sources, "study", say, room=partial(slots_for, sites)).config
-    config = with_settings(config, {"score.shared": False})
-    if line := sources.unread(config, "study"):
-        say(line)
-    return config
 
 
 def invite(path: Path, name: str, days: float, *, is_steward: bool) -> Ticket:

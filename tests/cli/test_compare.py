@@ -22,7 +22,7 @@ FEW = ["--set", "score.final_samples=20"]
 SMALL = [*TINY, *FEW, *GRID]
 
 OWN = {"--track", "--algorithms", "--nodes", "--seeds", "--vary", "--out", "--json", "--draw-only"}
-OWN |= {"--cluster", "--jobs", "--sbatch"}
+OWN |= {"--cluster", "--jobs", "--sbatch", "--data", "--minutes"}
 """Beyond the options of `simulate`, of which `--algorithm` and `--nodes` are left out."""
 
 
@@ -148,7 +148,7 @@ def test_a_setting_beside_the_axes_is_of_another_comparison(
 ) -> None:
     run(app, *SMALL)
     told = complaint(app, "--out", "here", "--seeds", "2", "-i", "8")
-    assert "`iterations` from `4` to `8` and `score.final_samples` from `20`" in told
+    assert "cannot change `iterations` from `4` to `8` in an" in told
     assert "at here/compare.toml" in told
     assert "`exchange_every` from `2`" in complaint(app, "--out", "here", "--exchange-every", "3")
     assert "to extend" in told

@@ -77,6 +77,9 @@ def test_a_guide_works_as_written(guide, monkeypatch):
     if guide in ("README", "own-images", "release"):
         for site, shade in (("north", "dark"), ("south", "light"), ("east", "dark")):
             write_shaded(Path(site), shade)
+    if guide == "comparing":
+        for site, shade in (("north", "dark"), ("south", "light"), ("east", "dark")):
+            write_shaded(Path(site), shade, side=8)
     if guide in ("README", "own-images"):
         monkeypatch.setenv("P2PGAN_BATCH_SIZE", "2")
     printed = follow(guide)

@@ -9,10 +9,11 @@ from p2pgan.comparison.grid import Grid
 from p2pgan.comparison.recipes import names, recipe
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import to_toml
-from p2pgan.library.defaults import fresh, fresh_base
+from p2pgan.library.defaults import fresh
 from p2pgan.library.node_options import NodeOptions, Role
 from p2pgan.library.node_plan import _plan
 from p2pgan.library.sources import Sources
+from p2pgan.retired import fresh_base
 from tests.sites import write_shaded
 
 NOTHING = Sources({})
@@ -35,13 +36,12 @@ def test_recipes_stay_as_they_are_but_the_quick_start():
     assert changed == ["quickstart"]
 
 
-def test_a_comparison_takes_what_is_best_for_all_its_runs(tmp_path):
+def test_fresh_base_has_the_defaults_that_all_runs_share(tmp_path):
     def base(**axes):
         return fresh_base(RunConfig(), Grid(**axes), NOTHING, ComparisonDirectory(tmp_path))
 
     assert (base().train.loss, base().train.ema) == ("hinge", 0)
-    ten = Sources({"samples": {"nodes": 10}})
-    assert base(algorithms=("gossip", "centralised")) == fresh(RunConfig(), ten, "all nodes")
+    assert base(algorithms=("gossip", "centralised")) == fresh(RunConfig(), NOTHING, "all nodes")
     mixed = base(algorithms=("gossip", "gossip-feedback")).train
     assert (mixed.loss, mixed.conditional, mixed.learning_rate_g) == ("hinge", False, 3e-3)
     assert not base(vary={"partition": ("iid", "by-class")}).train.conditional

@@ -3,16 +3,22 @@
 import json
 import socket
 from concurrent.futures import ThreadPoolExecutor
+from unittest.mock import patch
 
 import pytest
 from typer.testing import CliRunner
 
 import p2pgan
 from p2pgan.cli.app import app
+from p2pgan.comparison._design import WAYS
+from p2pgan.comparison.directory import ComparisonDirectory
+from p2pgan.comparison.grid import Grid
 from p2pgan.config.toml import flat, read_settings, to_tables
+from p2pgan.daemon.up.processes import NodeProcesses
 from p2pgan.errors import ConfigError
 from p2pgan.gan.models import model
 from p2pgan.library import briefing
+from p2pgan.library._comparing import Planner
 from p2pgan.library._resolving import resolved
 from p2pgan.library._study_room import slots_for
 from p2pgan.library.node_options import NodeOptions, Role
@@ -49,6 +55,12 @@ def no_trial(monkeypatch):
     monkeypatch.setattr(briefing, "_TRIAL_S", 1e-4)
 
 
+def assert_fits(name, kind):
+    channels, side, _ = model(name).image_shape
+    assert channels == FOLDERS[kind]
+    assert 24 <= side <= 32
+
+
 @pytest.mark.parametrize("kind", FOLDERS)
 @pytest.mark.parametrize("algorithm", [None, *ALGORITHMS])
 @pytest.mark.parametrize("way", ["all nodes", "daemon", "study"])
@@ -61,13 +73,25 @@ def test_the_model_fits_the_images(sites, way, algorithm, kind):
     room = {"room": lambda kind: slots_for(2, kind)} if way == "study" else {}
     said = []
     result = resolved(sources.config(), sources, way, said.append, **room)
-    channels, side, _ = model(result.config.model).image_shape
-    assert channels == FOLDERS[kind]
-    assert 24 <= side <= 32
+    assert_fits(result.config.model, kind)
     assert result.reasons.keys() == result.values.keys()
     compatibility.check(result.config, None)
     is_best = result.reasons["model"].startswith(("the best model for", "the model that a rot"))
     assert bool(said) != is_best
+
+
+@pytest.mark.parametrize("kind", FOLDERS)
+def test_each_run_of_a_comparison_gets_the_settings_of_a_simulation(sites, tmp_path, kind):
+    sources = Sources({}).with_sites(sites[kind])
+    planner = Planner(sources, ComparisonDirectory(tmp_path), print, None)
+    grid = Grid(algorithms=("default", *ALGORITHMS) if kind == "labeled" else WAYS, nodes=(2,))
+    runs = planner.design(sources.config(), grid, None)[1].runs
+    assert {cell.algorithm for cell, _ in runs} >= {*grid.algorithms} - {"default"}
+    (default,) = (run for run in runs if run.cell.is_default)
+    for name, config in [(None, default.config), *((c.algorithm, config) for c, config in runs)]:
+        alone = Sources({"algorithm": name, "nodes": config.nodes}).with_sites(sites[kind])
+        assert config == resolved(alone.config(), alone, "all nodes", print).config
+        assert_fits(config.model, kind)
 
 
 def shown_by_config(*words):
@@ -76,36 +100,98 @@ def shown_by_config(*words):
     return {one["key"]: one["value"] for one in json.loads(answer.stdout)}
 
 
-def assert_stores(run, shown, but=()):
-    stored = json.loads(json.dumps(flat(read_settings(run / "run.toml"))))
-    assert {key: shown[key] for key in stored if key not in but} == {
-        key: value for key, value in stored.items() if key not in but
-    }
+def assignments(settings):
+    return [word for key, value in flat(settings).items() for word in ("--set", f"{key}={value}")]
 
 
-def assignments(**settings):
-    values = flat({"score": QUICK, "iterations": 2, **settings})
-    return [word for key, value in values.items() for word in ("--set", f"{key}={value}")]
+def data_options(paths):
+    return [word for path in paths for word in ("--data", str(path))]
+
+
+def by_simulate(paths, settings, out):
+    p2pgan.simulate(data=paths, out=out, progress=False, **settings)
+    return out, data_options(paths), {"dataset"}
+
+
+def by_train(paths, settings, out):
+    p2pgan.train(*paths, out=out, progress=False, **settings)
+    return out, ["--for", "train", *data_options(paths)], set()
+
+
+def by_compare(paths, settings, out):
+    named = ["--algorithms", settings.get("algorithm", "default"), "--out", str(out)]
+    others = {key: value for key, value in settings.items() if key != "algorithm"}
+    with patch("p2pgan.cli.compare._show"):
+        done("compare", *data_options(paths), *named, *assignments(others))
+    (run,) = (out / "runs").iterdir()
+    return run, ["--for", "compare", *data_options(paths)], set()
+
+
+def by_up(paths, settings, out):
+    """Stops where the daemons would start, after the run directory has been written."""
+    with patch.object(NodeProcesses, "start", side_effect=KeyboardInterrupt):
+        words = ["up", *data_options(paths), *assignments(settings), "--out", str(out)]
+        assert CliRunner().invoke(app, words).exit_code == 130
+    return out, ["--for", "up", *data_options(paths)], set()
+
+
+def by_node_start(paths, settings, out):
+    out.mkdir()
+    folders = dict(zip("ab", map(str, paths), strict=True))
+    if ALGORITHMS[settings.get("algorithm", "gossip")].has_coordinator:
+        folders["coordinator"] = None
+    overlay = write_overlay(out / "overlay.json", [*folders])
+
+    def start(node):
+        own = {} if folders[node] else {"dataset": "own"}
+        return planned(out, overlay, node, folders[node], **settings, **own)
+
+    with ThreadPoolExecutor(3) as pool:
+        [*pool.map(start, folders)]
+    return out / "a", ["--for", "node", *data_options(paths), "--set", f"overlay={overlay}"], set()
+
+
+def by_study_new(paths, settings, out):
+    own = ["--data", str(paths[0])]
+    done("study", "new", str(out), *own, "--address", "none", *assignments(settings))
+    return out, ["--for", "study", *own], {"overlay"}  # a file in the folder
+
+
+def done(*words):
+    answer = CliRunner().invoke(app, words)
+    assert answer.exit_code == 0, (answer.output, answer.exception)
+
+
+CASES = [("gray", "fl-gan"), ("color", "md-gan"), ("labeled", None), ("labeled", "gossip-ind")]
+STORED = {
+    by_simulate: CASES,
+    by_train: [("color", None)],
+    by_compare: [("gray", "standalone"), ("color", "md-gan"), ("labeled", None)],
+    by_up: [*CASES, ("gray", None)],
+    by_node_start: [*CASES, ("gray", None)],
+    by_study_new: [*((kind, None) for kind in FOLDERS), ("gray", "gossip")],
+}
+"""Each way starts a run, and returns its folder, the options of `config`, and keys to pass over."""
 
 
 @pytest.mark.parametrize(
-    ("kind", "algorithm"),
-    [("gray", "fl-gan"), ("color", "md-gan"), ("labeled", None), ("labeled", "gossip-ind")],
+    ("way", "kind", "algorithm"), [(way, *case) for way in STORED for case in STORED[way]]
 )
-def test_config_shows_what_a_simulation_stores(sites, tmp_path, kind, algorithm):
-    named = {"algorithm": algorithm} if algorithm else {}
-    p2pgan.simulate(data=sites[kind], iterations=2, score=QUICK, out=tmp_path / "run", **named)
-    data = [word for site in sites[kind] for word in ("--data", site)]
-    assert_stores(tmp_path / "run", shown_by_config(*data, *assignments(**named)), but={"dataset"})
+def test_config_shows_what_a_run_stores(sites, tmp_path, way, kind, algorithm):
+    settings = {"iterations": 2, "score": QUICK} | ({"algorithm": algorithm} if algorithm else {})
+    run, words, passed_over = way(sites[kind], settings, tmp_path / "run")
+    stored = json.loads(json.dumps(flat(read_settings(run / "run.toml"))))
+    shown = shown_by_config(*words, *assignments(settings))
+    assert_fits(stored["model"], kind)
+    differing = {key for key, value in shown.items() if value != stored.get(key)}
+    assert {key: (shown[key], stored.get(key)) for key in differing - passed_over} == {}
 
 
-def test_train_prepares_its_run_once_and_stores_what_config_shows(sites, tmp_path, monkeypatch):
+def test_train_prepares_its_run_once(sites, tmp_path, monkeypatch):
     calls, real = [], prepare.prepare
     monkeypatch.setattr(prepare, "prepare", lambda *a, **k: calls.append(1) or real(*a, **k))
     p2pgan.train(*sites["color"], iterations=2, score=QUICK, out=tmp_path / "run", progress=False)
     assert len(calls) == 1
-    data = [word for site in sites["color"] for word in ("--data", site)]
-    assert_stores(tmp_path / "run", shown_by_config("--for", "train", *data, *assignments()))
 
 
 def write_overlay(path, nodes):

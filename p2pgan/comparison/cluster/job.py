@@ -15,6 +15,7 @@ from typing import Final
 import msgspec
 import torch
 
+from p2pgan.comparison._time_limit import TimeLimit
 from p2pgan.comparison.grid import PlannedRun
 from p2pgan.comparison.locks import try_lock
 from p2pgan.config.run import RunConfig
@@ -54,6 +55,8 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     """The working directory, for relative paths in the settings."""
     is_local: bool
     """Whether the job holds a lock while it lives, and stops when its order is deleted."""
+    minutes: float = 0.0
+    """The processor time that the run trains for; 0 if `iterations` sets its length."""
 
     @property
     def threads(self) -> int:
@@ -89,6 +92,7 @@ def order_of(planned: PlannedRun, out: Path, data_dir: Path, *, is_local: bool) 
         data_dir=str(data_dir.absolute()),
         folder=str(Path.cwd()),
         is_local=is_local,
+        minutes=planned.cell.minutes,
     )
 
 
@@ -123,11 +127,13 @@ def main(path: str) -> int:
 
 
 def _train(path: Path) -> bool:
-    def check_wanted(_: Simulation) -> None:
+    def on_round(simulation: Simulation) -> None:
+        limit.after_round(simulation)
         if order.is_local and not path.exists():
             raise KeyboardInterrupt
 
     order = _read(path)
+    limit = TimeLimit(order.minutes)
     with ExitStack() as stack:
         if order.is_local:
             is_ours = try_lock(stack.enter_context(lock_of(path).open("wb")))
@@ -142,7 +148,7 @@ def _train(path: Path) -> bool:
                     message="this file has changed since the job was submitted", at=code.source
                 )
             admit(code.key, code.source)
-        done = simulate(order.config, Path(order.data_dir), Path(order.out), check_wanted)
+        done = simulate(order.config, Path(order.data_dir), Path(order.out), on_round)
         done.directory.state.unlink(missing_ok=True)  # comparisons restart stopped runs
     return not done.summary["interrupted"]
 

@@ -23,6 +23,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.daemon.directory import name_of, node_lock, resumed_config
 from p2pgan.daemon.network.keys import provide
 from p2pgan.daemon.process import ignoring_os_errors
+from p2pgan.daemon.up._one_machine import among_neighbors
 from p2pgan.daemon.up.forks import UNHEARD, warm_up
 from p2pgan.daemon.up.processes import NodeProcesses, Progress, RestartPolicy
 from p2pgan.errors import P2PGanError, RecordError, TransportError
@@ -242,15 +243,6 @@ def gathered(
             reserved.close()
 
 
-def _among_neighbors(config: RunConfig) -> RunConfig:
-    """Returns `config` with failure detection tuned for one machine, unless a preset was chosen."""
-    membership = config.membership
-    if membership.preset != "auto":
-        return config
-    local = msgspec.structs.replace(membership, preset="local")
-    return msgspec.structs.replace(config, membership=local)
-
-
 def _begun(
     config: RunConfig | Experiment, data_dir: Path, out: Path | None, held: list[socket.socket]
 ) -> tuple[Experiment, RunDirectory]:
@@ -259,7 +251,7 @@ def _begun(
     The sockets that reserve the ports are appended to `held`; the caller must close them.
     """
     experiment = prepare_all(config, data_dir)
-    experiment = replace(experiment, config=_among_neighbors(experiment.config))
+    experiment = replace(experiment, config=among_neighbors(experiment.config))
     check_algorithm(experiment)
     overlay = whole_overlay(experiment)
     addresses = {}

@@ -94,6 +94,8 @@ class Costs:
     """Scores and consensus distances."""
     log_s: float = 0.0
     """Writing records and checkpoints."""
+    processor_s: float = field(default=0.0, compare=False)
+    """The processor time of training and exchanging, over all threads and worker processes."""
 
 
 NodeScores = Sequence[tuple[float | None, float | None]]

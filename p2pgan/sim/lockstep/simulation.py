@@ -29,6 +29,7 @@ from p2pgan.run.results.summary import Costs, LastStep, Standing, consensus_reco
 from p2pgan.run.scoring import as_logged, scores_record
 from p2pgan.run.start import attacks
 from p2pgan.seeds import EVERYONE
+from p2pgan.sim._processor_time import processor_s
 from p2pgan.sim.output import save_node_samples, with_relative_path
 from p2pgan.sim.parallel.collectives import RankNodes
 from p2pgan.types import Net
@@ -160,14 +161,16 @@ class Simulation(ABC):
         except NotImplementedError:  # a subclass that shows no generator is taken to be sound
             return [torch.zeros(1)]
 
-    def replan(self, rounds: int) -> None:
+    def replan(self, rounds: int, iterations: int | None = None) -> None:
         """Changes the run's total length to `rounds`, and saves that in the run's settings file.
 
-        `rounds` must be more than the number of rounds already finished.
+        `rounds` must be more than the number of rounds already finished. A total of `iterations`
+        makes the last round a shorter one.
         """
         assert rounds > self.round
         old = self.experiment
-        config = msgspec.structs.replace(old.config, iterations=rounds * old.exchange_every)
+        total = iterations or rounds * old.exchange_every
+        config = msgspec.structs.replace(old.config, iterations=total)
         self.experiment = replace(old, config=config)
         vars(self.experiment)["scoring"] = old.scoring  # it keeps the statistics of real images
         resume.store(config, self.directory, ["iterations"])
@@ -377,9 +380,11 @@ class Simulation(ABC):
     @contextmanager
     def _timed(self, part: Literal["train_s", "exchange_s", "score_s", "log_s"]) -> Iterator[None]:
         """Adds the duration of the `with` block to the field of `self.costs` named `part`."""
-        start_s = self.time_s()
+        is_busy = part in ("train_s", "exchange_s")
+        start_s, used_s = self.time_s(), processor_s() if is_busy else 0.0
         yield
         if self.experiment.device.type == "cuda":
             torch.cuda.synchronize(self.experiment.device)  # queued GPU work belongs to this part
         parts = asdict(self.costs)
+        parts["processor_s"] += processor_s() - used_s if is_busy else 0.0
         self.costs = Costs(**parts | {part: parts[part] + self.time_s() - start_s})

@@ -57,8 +57,10 @@ def test_a_job_gets_own_code_and_images_and_equals_a_local_run_to_the_bit(slurm)
     assert states(there) == ["finished"]
     networks = [file.relative_to(here.path) for file in here.path.rglob("*.safetensors")]
     assert len(networks) >= 2
-    for name in (*networks, "table.csv"):
+    for name in networks:
         assert (there.path / name).read_bytes() == (here.path / name).read_bytes(), name
+    timeless = {"speed.processor_s": None}
+    assert there.scores[0] | timeless == here.scores[0] | timeless
     assert not list(there.path.rglob("*.pkl"))
 
 

@@ -1,0 +1,215 @@
+"""Plans the runs of a comparison, each with the settings that `simulate` would give it."""
+
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from p2pgan.comparison._design import (
+    WAYS,
+    Design,
+    in_run,
+    label_of,
+    makes_own_images,
+    with_defaults,
+)
+from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest
+from p2pgan.comparison.grid import AXES, TOTAL_BATCH, Grid, PlannedRun, plan, without_a_run
+from p2pgan.config.run import RunConfig
+from p2pgan.config.scorers import RANDOM
+from p2pgan.config.toml import config_from, flat, value_of
+from p2pgan.errors import ConfigError
+from p2pgan.library._comparing_time import checked_minutes, length_line, timed
+from p2pgan.library._resolving import is_stored, resolved
+from p2pgan.library.paths import data_dir
+from p2pgan.library.sources import Sources
+from p2pgan.run import compatibility
+from p2pgan.run.defaults import KEYS, with_settings
+from p2pgan.run.images import Say, unheard
+from p2pgan.run.prepare import prepare_all, with_model
+
+_SCORING: Final = {
+    "score.scorer": RANDOM,
+    "score.samples": RunConfig().score.samples,
+    "score.all_sites": False,
+}
+"""The keys in which runs on the same images must agree, with their values without a default."""
+
+_KEPT: Final = ("defaults", "revision", "score.final_samples")
+"""Keys besides the tuned ones whose defaults differ between releases."""
+
+Groups = dict[str, PlannedRun]
+"""One run for each group of runs that differ in their seed only, by `_group_of`."""
+
+
+def as_stored(
+    base: RunConfig, grid: Grid, sources: Sources, directory: ComparisonDirectory
+) -> RunConfig:
+    """Returns `base` with an existing comparison's values for the defaults that the user left."""
+    if not directory.is_there:
+        return base
+    given = {*flat(sources.given()), *grid.vary, "algorithm"}
+    there = config_from(directory.read().base, at=str(directory.compare_toml))
+    keys = (*_KEPT, *(KEYS if base.defaults == "best" else ()))
+    return with_settings(base, {key: value_of(there, key) for key in keys if key not in given})
+
+
+@dataclass(frozen=True)
+class Planner:
+    """Turns a grid into runs. Those that the directory lists already keep their stored defaults."""
+
+    sources: Sources
+    directory: ComparisonDirectory
+    warn: Say
+    say: Say | None
+    """Is told how the user's images are read, and how long a new comparison of them will take."""
+
+    def design(
+        self, base: RunConfig, grid: Grid, minutes: float | None
+    ) -> tuple[RunConfig, Design]:
+        """Returns the settings that all runs start from, and the runs.
+
+        Args:
+            minutes: the processor time of each run; `None`: as stored, or else iterations count.
+        Raises:
+            P2PGanError: for settings that cannot be run, or that differ from the stored ones.
+        """
+        base = as_stored(base, grid, self.sources, self.directory)
+        of_variants = [key for name in grid.algorithms for key in grid.variants.get(name, ())]
+        named = {*self.sources.given(), *grid.vary, *of_variants}
+        minutes = checked_minutes(minutes, self._stored, named)
+        if grid.algorithms == WAYS and not self._given:  # no single model trains in all these ways
+            grid = replace(grid, algorithms=Grid().algorithms)
+        runs = plan(base, grid, self._default_algorithm)
+        cells = {_group_of(cell): cell for cell in self._stored.cells}
+        new: Groups = {}
+        for run in runs:
+            if (group := _group_of(run.cell)) not in cells and group not in new:
+                new[group] = self._tuned(run, grid)
+        new, left_out = self._scored_alike(new), dict[str, str]()
+        if makes_own_images(base):
+            new, left_out = _possible(new, [*cells.values()], grid)
+        self._tell([*new.values()], grid, left_out, minutes)
+        for group, run in new.items():
+            cells[group] = timed(run, minutes).cell if minutes else run.cell
+        runs = [self._like(run, cell) for run in runs if (cell := cells.get(_group_of(run.cell)))]
+        return base, Design(grid, runs, self._given, left_out)
+
+    @cached_property
+    def _stored(self) -> Manifest:
+        """The existing comparison, which has no runs if the directory is new."""
+        return self.directory.read() if self.directory.is_there else Manifest()
+
+    @cached_property
+    def _given(self) -> tuple[str, ...]:
+        """The keys that get no default; empty if no key gets one. See `Manifest.given`."""
+        if (self._stored.cells and not self._stored.given) or is_stored(self.sources):
+            return ()
+        return tuple(dict.fromkeys([*AXES, *self._stored.given, *flat(self.sources.given())]))
+
+    def _default_algorithm(self, config: RunConfig, varied: Collection[str]) -> str:
+        """Returns the algorithm of a run that names none, but sets the `varied` keys."""
+        for cell in self._stored.cells:
+            is_alike = all(value_of(config, key) == value for key, value in cell.vary.items())
+            if cell.is_default and cell.nodes == config.nodes and is_alike:
+                return cell.algorithm
+        if not self._given:
+            return config.algorithm
+        given = {*self._given, *varied} - {"algorithm"}
+        return resolved(config, self.sources, "all nodes", unheard, given=given).config.algorithm
+
+    def _tuned(self, run: PlannedRun, grid: Grid) -> PlannedRun:
+        """Returns a new run with the resolver's defaults."""
+        if not self._given:
+            return run
+        given = {*self._given, *run.cell.vary, *flat(grid.variants.get(run.cell.variant, {}))}
+        if TOTAL_BATCH in given:
+            given.add("batch_size")
+
+        def warn(line: str) -> None:
+            self.warn(line.replace("this run", label_of(run.cell), 1))
+
+        with in_run(run.cell):
+            found = resolved(run.config, self.sources, "all nodes", warn, given=given)
+        return with_defaults(run, found.values)
+
+    def _scored_alike(self, new: Groups) -> Groups:
+        """Gives all runs on a user's images the scoring of the stored ones, or else the best."""
+        cells = self._stored.cells or [run.cell for run in new.values()]
+        keys = ("score.scorer", "score.all_sites")
+        best = next((one.defaults for key in keys for one in cells if key in one.defaults), None)
+        if best is None:
+            return new
+
+        def changes(cell: Cell) -> dict[str, Any]:
+            return {
+                key: best.get(key, plain)
+                for key, plain in _SCORING.items()
+                if best.get(key, plain) != cell.defaults.get(key, plain) and key not in cell.vary
+            }
+
+        return {
+            group: with_defaults(run, changes(run.cell)) if makes_own_images(run.config) else run
+            for group, run in new.items()
+        }
+
+    def _like(self, run: PlannedRun, known: Cell) -> PlannedRun:
+        """Returns the run with the defaults of `known`, which differs in its seed at most."""
+        is_default = run.cell.is_default or known.is_default
+        cell = replace(run.cell, is_default=is_default, minutes=known.minutes)
+        defaults = {key: value for key, value in known.defaults.items() if key not in self._given}
+        return with_defaults(PlannedRun(cell, run.config), defaults)
+
+    def _tell(
+        self, new: list[PlannedRun], grid: Grid, left_out: Mapping[str, str], minutes: float
+    ) -> None:
+        """Warns of runs and settings that are left out, and briefs a user with own images."""
+        if line := without_a_run(grid):
+            self.warn(line)
+        for label, why in left_out.items():
+            self.warn(f"warning: {label} is left out: {why}")
+        if self._stored.cells:
+            return
+        if unread := self.sources.unread_by_all(run.config for run in new):
+            self.warn(f"warning: {unread}")
+        shown = max(new, key=lambda run: (run.cell.is_default, run.cell.nodes))
+        if self.say is not None and makes_own_images(shown.config):
+            with in_run(shown.cell):
+                prepare_all(shown.config, data_dir(), self.say)
+            if minutes or "iterations" not in {*self._given, *grid.vary}:
+                self.say(length_line(new, len(grid.seeds), minutes))
+
+
+def _group_of(cell: Cell) -> str:
+    """Returns the name of a run without its seed."""
+    return cell.run.removesuffix(f"-s{cell.seed}")
+
+
+def _possible(new: Groups, stored: Iterable[Cell], grid: Grid) -> tuple[Groups, dict[str, str]]:
+    """Returns the runs whose algorithm takes their settings, and why the others are left out.
+
+    Raises:
+        ConfigError: if that leaves no run for an algorithm or a value that the user has named.
+    """
+    errors: dict[str, ConfigError] = {}
+    for group, run in new.items():
+        config = with_model(run.config)
+        try:
+            compatibility.check(config, "lockstep")
+        except ConfigError as error:
+            errors[group] = error
+    kept = {group: run for group, run in new.items() if group not in errors}
+    cells = [*stored, *(run.cell for run in kept.values())]
+    unnamed = WAYS if {*WAYS} <= {*grid.algorithms} else ()
+    left_out = {}
+    for group, conflict in errors.items():
+        cell = new[group].cell
+        has_method = cell.name in (*unnamed, *(one.name for one in cells)) or cell.is_default
+        has_values = all(any(v in one.vary.items() for one in cells) for v in cell.vary.items())
+        if not (cells and has_method and has_values):
+            with in_run(cell):
+                raise conflict
+        left_out[label_of(cell)] = str(conflict.changed(at="", hint=""))
+    return kept, left_out

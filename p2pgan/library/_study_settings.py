@@ -1,0 +1,44 @@
+"""The settings of a new study, for `study new` and for `config`, which shows them."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from p2pgan.library._resolving import resolved
+from p2pgan.library._study_room import slots_for
+from p2pgan.library.sources import Sources
+from p2pgan.run._resolver import Resolved
+from p2pgan.run.defaults import with_settings
+from p2pgan.run.experiment import Experiment
+from p2pgan.run.images import Say
+from p2pgan.study._turns import is_long_enough, turn_iterations
+
+
+def resolved_study(sources: Sources, data: str | None, sites: int, say: Say) -> Resolved:
+    """Returns the settings for a new study, with defaults tuned to the founding site's `data`.
+
+    `sites` is the number of sites that the study begins with.
+    """
+    config = with_settings(sources.config(), {"data": data})
+    result = resolved(config, sources, "study", say, room=partial(slots_for, sites))
+    result.run = replace(result.run, config=with_settings(result.config, {"score.shared": False}))
+    result.reasons["score.shared"] = "the sites of a study share no statistics of their images"
+    if line := sources.unread(result.config, "study"):
+        say(line)
+    return result
+
+
+def rounds_of(
+    plan: Experiment, given: Mapping[str, Any], sites: int, fitting: float
+) -> tuple[int, int, bool]:
+    """Returns a new study's iterations, those of a round, and whether alike sites rotate.
+
+    `fitting` is the number of iterations that fit into the study's minutes; 0 if it has none.
+    """
+    wanted, every = round(fitting) or plan.config.iterations, plan.exchange_every
+    rotates = plan.model.kind.suits_rotation and "algorithm" not in given
+    if rotates and given.keys().isdisjoint(("exchange_every", "exchange_epochs")):
+        every = turn_iterations(wanted, sites)
+    iterations = every * max(2, round(fitting / every)) if fitting else wanted
+    return iterations, every, rotates and is_long_enough(iterations, sites, every)
