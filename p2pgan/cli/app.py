@@ -32,9 +32,9 @@ from p2pgan.cli import (
     train,
     up,
 )
+from p2pgan.cli._advice import for_command
 from p2pgan.cli.completion import rejoined
 from p2pgan.cli.group import group
-from p2pgan.cli.options import _hint_for
 from p2pgan.cli.terminal import say
 from p2pgan.errors import CheckFailed, P2PGanError
 from p2pgan.text._memory import out_of_memory
@@ -140,8 +140,7 @@ def main() -> None:
     except P2PGanError as error:
         if isinstance(error, CheckFailed):
             say(error.story)
-        error.hint = _hint_for(_command_of(sys.argv[1:]), error.hint)
-        say(f"p2pgan: {error}")
+        say(for_command(_command_of(sys.argv[1:]), f"p2pgan: {error}"))
         sys.exit(EXIT_FAILED)
     except UnicodeEncodeError as error:
         say(

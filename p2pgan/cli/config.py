@@ -54,8 +54,9 @@ def config(
         list[str] | None, typer.Option("--set", metavar="KEY=VALUE", help="Any other setting.")
     ] = None,
     command: Annotated[
-        _Command, typer.Option("--for", help="The command whose settings to show.")
-    ] = _Command.simulate,
+        _Command | None,
+        typer.Option("--for", help="The command whose settings to show.  [default: simulate]"),
+    ] = None,
 ) -> None:
     """List all settings and their defaults, or explain those matching KEY.
 
@@ -71,7 +72,7 @@ def config(
     shown = described_settings() if word is None else _matching(word)
     options = {"dataset": dataset, "algorithm": algorithm, "model": model}
     sources = Sources(options, file, assignments or (), os.environ)
-    changed, reasons = _of_new_run(sources, data or [], command)
+    changed, reasons = _of_new_run(sources, data or [], command or _Command.simulate)
     shown = [
         replace(one, value=changed.get(one.key, one.default), reason=reasons.get(one.key, ""))
         for one in shown

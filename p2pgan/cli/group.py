@@ -8,7 +8,9 @@ from typing import Any
 import typer
 from typer.core import TyperGroup
 
+from p2pgan.cli._advice import for_command
 from p2pgan.errors import ConfigError, nearest
+from p2pgan.text._advice import REWORDING
 from p2pgan.text.numbers import GROUPED, ambiguous
 
 _MISTAKEN = {
@@ -45,11 +47,14 @@ class CommandGroup(TyperGroup):
         name, command, words = super().resolve_command(ctx, args)
         if command is None or ctx.resilient_parsing:
             return name, command, words
+        ctx.call_on_close(partial(REWORDING.reset, REWORDING.set(partial(for_command, command))))
         options: dict[str, Any] = {flag: one for one in command.params for flag in one.opts}
         flags, own = [word.partition("=")[0] for word in words], type(ctx)(command, ctx, name)
         for flag in flags:
             if flag in _MISTAKEN and flag not in options and {"--set", "-i"} <= options.keys():
                 own.fail(f"No such option: {flag} (hint: {_MISTAKEN[flag]})")
+            if name == "run" and flag in ("--iterations", "-i", "--minutes"):
+                own.fail(f"No such option: {flag} (hint: `p2pgan study extend` takes it)")
         if flags.count("--labels") > 1:
             own.fail(
                 "--labels takes one table (hint: start each row's path with its site's folder, or "

@@ -49,5 +49,5 @@ def new(
         typer.echo(f"{node}  {public}")
     say(
         f"copy the contents of {out / AUTHORIZED} to all other nodes, and start this one with "
-        f"`--keys {shell_word(out)}`"
+        f"`p2pgan node start --keys {shell_word(out)}`"
     )

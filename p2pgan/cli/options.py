@@ -9,7 +9,6 @@ priority, such as a recipe.
 import functools
 import inspect
 import os
-import re
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Annotated, Any, Literal
@@ -131,25 +130,6 @@ TrackOption = Annotated[
         metavar="TRACKER", help=f"Log live to {TRACKERS_HELP}", autocompletion=values_of("tracker")
     ),
 ]
-
-
-def _hint_for(command: Any, hint: str) -> str:
-    """Rewrites each run option in a hint as `--set KEY=VALUE`, if `command` offers only that form.
-
-    The code that raises an error does not know which command has called it.
-    """
-    offered = {flag for parameter in command.params for flag in parameter.opts}
-    if "--set" not in offered or "`p2pgan " in hint:  # the options may be those of another command
-        return hint
-
-    def rewritten(match: re.Match[str]) -> str:
-        key = match[1].removeprefix("--").replace("-", "_")
-        if match[1] in offered or key not in RUN_OPTIONS or key == "labels":
-            return match[0]
-        value = match[2] or ("true" if key == "allow_disconnected" else "…")
-        return f"`--set {key}={value}`"
-
-    return re.sub(r"`(--[a-z-]+)(?: ([^` ]+))?`", rewritten, hint)
 
 
 def with_run_options(command: Callable[..., None]) -> Callable[..., None]:

@@ -7,6 +7,7 @@ from statistics import fmean
 from typing import Any, Final
 
 import typer
+from msgspec.structs import replace
 from rich.console import Console
 from rich.table import Table
 from rich.text import Text
@@ -14,6 +15,7 @@ from rich.text import Text
 from p2pgan.cli.terminal import print_json, print_whole
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config._sites import dataset_text, names_by_node
+from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import (
     DINO,
     OF_SINGLE,
@@ -35,10 +37,13 @@ from p2pgan.library.progress import STOPPING as STOPPING
 from p2pgan.library.progress import RoundBar as RoundBar
 from p2pgan.library.progress import print_line, split_line
 from p2pgan.library.progress import round_progress as round_progress
+from p2pgan.mixing.algorithms import algorithm
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.verdict import RunVerdict
+from p2pgan.run.compatibility import conflicts
 from p2pgan.run.plan import DISTANCE
 from p2pgan.run.results.saved import Run
+from p2pgan.run.resume import stored_config
 from p2pgan.text.wording import bytes_text, count_text, duration_text, printable
 
 QUALITY_TITLES = {
@@ -79,7 +84,7 @@ def print_results(
         console.print(_scores_table(summary))
         for line in (
             *_together_lines(summary["together"], summary["scorer"]),
-            *_apart_lines(summary),
+            *_apart_lines(summary, directory),
             *_unheld_lines(summary),
             *_hostile_lines(summary),
             *_scorer_lines(summary),
@@ -211,7 +216,7 @@ def _verdict_lines(summary: Mapping[str, Any]) -> list[str]:
     )
 
 
-def _apart_lines(summary: Mapping[str, Any]) -> list[str]:
+def _apart_lines(summary: Mapping[str, Any], directory: RunDirectory) -> list[str]:
     """Returns a line of advice if each node's generator has learned little beyond its own data."""
     together, each = (summary["together"] or {}).get("fid"), summary["scores"]["fid"]["mean"]
     is_apart = None not in (together, each) and together < APART * each
@@ -219,8 +224,14 @@ def _apart_lines(summary: Mapping[str, Any]) -> list[str]:
         return []
     if summary["algorithm"] == "gossip-sites" or summary.get("verdict", {}).get("remedy"):
         return []
-    names = " or ".join(f"`--set algorithm={name}`" for name in FOR_UNEVEN)
-    return [f"nodes have learned little from each other; for shards that differ, try {names}"]
+    config = stored_config(directory) if directory.run_toml.is_file() else RunConfig()
+    names = " or ".join(
+        f"`--set algorithm={name}`"
+        for name in FOR_UNEVEN
+        if not conflicts(replace(config, algorithm=name), None, algorithm(name))
+    )
+    advice = names and f"; for shards that differ, try {names} in a new run"
+    return [f"nodes have learned little from each other{advice}"]
 
 
 def _unheld_lines(summary: Mapping[str, Any]) -> list[str]:
@@ -427,7 +438,7 @@ def print_personal(document: Mapping[str, Any], *, as_json: bool) -> None:
         ["node", *(f"{titles_of(scorer)[name]}, {whose}" for whose, name in columns)],
         ([title, *(cell(of, *column) for column in columns)] for title, of in rows),
         f"on held-out data, before and after {count_text(document['iterations'], 'iteration')}; "
-        "`--checkpoint personal` takes these networks",
+        "`p2pgan sample --checkpoint personal` takes these networks",
     )
 
 

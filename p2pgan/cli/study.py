@@ -15,7 +15,7 @@ from p2pgan.cli.group import group
 from p2pgan.cli.interrupts import EXIT_INTERRUPTED, ended_by_interrupt
 from p2pgan.cli.options import RUN_OPTIONS, JsonOption, Sources, with_sources
 from p2pgan.cli.terminal import print_columns, print_json, say
-from p2pgan.config.toml import CODE_KEYS
+from p2pgan.config.toml import CODE_KEYS, tables_of
 from p2pgan.errors import ConfigError
 from p2pgan.text.escaping import printable, shell_word
 from p2pgan.text.wording import figure_text
@@ -121,13 +121,19 @@ def invite(
     Example: p2pgan study invite chest north
     """
     from p2pgan.library import study
-    from p2pgan.library._study_terms import ENDED
+    from p2pgan.library._study_terms import ENDED, own_code_keys
+    from p2pgan.study.folder import StudyFolder
 
     typer.echo(str(study.invite(path, name, days, is_steward=steward)))
+    keys = own_code_keys(tables_of(StudyFolder.open(path).members().terms.settings, str(path)))
+    options = ("--model " if key == "model" else f"--set {key}=" for key in keys)
+    code = "".join(f" {option}FILE.py:NAME" for option in options)
     say(
         f"send this ticket to `{name}` privately. While this site runs, they join with: "
-        "p2pgan study join DIR TICKET --data IMAGES"
+        f"p2pgan study join DIR TICKET --data IMAGES{code}"
     )
+    if code:
+        say("this study runs your own code, which the ticket lacks: send them the same file too")
     if study.status(path)["digest"]:
         say(f"warning: {ENDED}")
 

@@ -10,6 +10,7 @@ import msgspec
 import typer
 
 from p2pgan.inspect.clock import RecordClock
+from p2pgan.text._advice import reworded
 from p2pgan.text.escaping import printable
 
 if TYPE_CHECKING:
@@ -30,7 +31,7 @@ STYLES: Final[dict["Weight", str]] = {
 
 def say(line: str) -> None:
     """Prints a line on stderr, where it does not mix with a command's results."""
-    typer.echo(line, err=True)
+    typer.echo(reworded(line), err=True)
 
 
 def print_json(document: Any) -> None:

@@ -4,6 +4,12 @@ import math
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
+COMMON_READING: Final = (
+    *("site.plan", "site.window", "site.axis", "site.fit"),
+    *("site.channels", "site.keep_blank"),
+)
+"""The settings that must be equal for sites to read their images alike."""
+
 
 class Window(NamedTuple):
     """The pixel values that become black and white."""

@@ -190,7 +190,7 @@ def _lacks_others(plan: NodePlan, experiment: Experiment, log: Log, say: Say) ->
         say("warning: no neighbor ever connected, so the generator learned only this node's images")
         return True
     if log.is_site and plan.config.final == "none" and experiment.algorithm.mixed:
-        say("each site's generator differs a little; `--final average` makes them equal")
+        say("each site's generator differs a little; `--final average` at all nodes avoids that")
     if log.is_site:
         for line in log.absences.warnings():
             say(f"warning: {line}")
@@ -324,7 +324,7 @@ def _status(ended: Ended, plan: NodePlan, say: Say) -> int:
     if ended.reason == _DIVERGED:
         hint = (
             "start again with a lower `train.learning_rate`, "
-            "or sample from this run with `--checkpoint best`"
+            "or use this run's best networks with `p2pgan sample --checkpoint best`"
         )
         raise P2PGanError(message="the training has diverged", at=at, hint=hint)
     if ended.reason in ("interrupted", "terminated"):

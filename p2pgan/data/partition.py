@@ -70,8 +70,7 @@ def check_shards(shards: Sequence[Indices], batch_size: int, nodes: Sequence[str
         raise DataError(
             message=f"a node gets {sizes[smallest]} images, fewer than one batch of {batch_size}",
             at=f"node {nodes[smallest]}, the smallest of {len(shards)} shards",
-            hint="use fewer nodes, a smaller `--batch-size` or a more even `--partition`, or give "
-            "the node its own images with `--data PATH`",
+            hint="use fewer nodes, a smaller `--batch-size` or a more even `--partition`",
         )
 
 

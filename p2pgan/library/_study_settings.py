@@ -1,10 +1,11 @@
-"""The settings of a new study, for `study new` and for `config`, which shows them."""
+"""The settings of a study: those that a new one gets, and those that each site chooses."""
 
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
+from p2pgan.config._windows import COMMON_READING
 from p2pgan.library._resolving import resolved
 from p2pgan.library._study_room import slots_for
 from p2pgan.library.sources import Sources
@@ -13,6 +14,20 @@ from p2pgan.run.defaults import with_settings
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import Say
 from p2pgan.study._turns import is_long_enough, turn_iterations
+
+OF_MACHINES: Final = ("data", "device", "daemon", "engine", "log", "site", "start_from")
+"""Keys and tables that every site decides for itself."""
+
+
+def is_local(key: str) -> bool:
+    """Returns whether a site stores the setting for itself."""
+    is_of_site = key.partition(".")[0] in (*OF_MACHINES, "privacy") or key == "train.precision"
+    return is_of_site and key != "data"
+
+
+def is_free(key: str) -> bool:
+    """Returns whether a site can choose the setting, whatever the terms of its study are."""
+    return is_local(key) and key not in COMMON_READING
 
 
 def resolved_study(sources: Sources, data: str | None, sites: int, say: Say) -> Resolved:

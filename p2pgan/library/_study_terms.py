@@ -1,6 +1,6 @@
 """Words the terms that a site accepts when it founds or joins a study."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from p2pgan.config._model_kind import model_kind
@@ -94,12 +94,17 @@ def _model_lines(plan: Experiment, iterations: int) -> Iterator[str]:
                 "founder names all sites' classes with `study new --set classes=A,B`"
             )
         yield line
-    settings = flat(to_tables(config))
-    if own := [key for key in CODE_KEYS if is_own(str(settings.get(key)))]:
+    if own := own_code_keys(to_tables(config)):
         yield (
             f"own code: {names_text(own)}. It is not sent: every site needs the same file, and "
             "names it when it joins and whenever it runs"
         )
+
+
+def own_code_keys(tables: Mapping[str, Any]) -> list[str]:
+    """Returns the keys of a study's settings that name the founder's own code."""
+    settings = flat(tables)
+    return [key for key in CODE_KEYS if is_own(str(settings.get(key)))]
 
 
 def _sent(plan: Experiment, site: SiteFile, *, rotates: bool) -> Iterator[str]:

@@ -24,6 +24,7 @@ from p2pgan.library.tracking import Tracking
 from p2pgan.record import schema
 from p2pgan.record.scores import mean_fid
 from p2pgan.sim.lockstep.simulation import Simulation
+from p2pgan.text._advice import reworded
 from p2pgan.text.wording import printable
 
 if TYPE_CHECKING:
@@ -275,7 +276,8 @@ def stderr_lines(*, is_shown: bool = True) -> Callable[[str], None]:
 
 def print_line(console: Console, line: str) -> None:
     """Prints without markup or wrapping."""
-    console.print(printable(line), soft_wrap=True, highlight=False, markup=False, emoji=False)
+    line = printable(reworded(line))
+    console.print(line, soft_wrap=True, highlight=False, markup=False, emoji=False)
 
 
 def split_line(costs: Mapping[str, float]) -> str:

@@ -15,6 +15,7 @@ import msgspec
 import tomli_w
 
 from p2pgan.config._model_kind import model_kind
+from p2pgan.config._windows import COMMON_READING
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import (
     CODE_KEYS,
@@ -50,7 +51,7 @@ from p2pgan.gan.models import (
 )
 from p2pgan.gan.scoring import resnet
 from p2pgan.library._study_room import parts_in_a_message
-from p2pgan.library._study_settings import resolved_study, rounds_of
+from p2pgan.library._study_settings import OF_MACHINES, is_local, resolved_study, rounds_of
 from p2pgan.library._study_terms import ENDED
 from p2pgan.library._study_terms import described as described
 from p2pgan.library.briefing import Forecast
@@ -61,7 +62,7 @@ from p2pgan.overlay.addresses import address_at
 from p2pgan.run import _guarantee
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.images import _COMMON_READING, Say, _common_reading
+from p2pgan.run.images import Say, _common_reading
 from p2pgan.run.prepare import prepare
 from p2pgan.run.start import versions
 from p2pgan.study.folder import Invitation, SiteFile, StudyFolder
@@ -73,10 +74,7 @@ from p2pgan.study.training import _first_contribution, codec_of
 from p2pgan.text.wording import names_text
 from p2pgan.user_code import identity
 
-_OF_MACHINES: Final = ("data", "device", "daemon", "engine", "log", "site", "start_from")
-"""Keys and tables that every site decides for itself."""
-
-_NOT_CARRIED: Final = (*_OF_MACHINES, "keys", "overlay", "nodes", "gate", "membership", "virtual")
+_NOT_CARRIED: Final = (*OF_MACHINES, "keys", "overlay", "nodes", "gate", "membership", "virtual")
 
 _MINUTES: Final = 10.0
 _WAIT_MIN_S: Final = 120.0
@@ -109,7 +107,7 @@ def found(
         "`--minutes` or `iterations`, not both",
         minutes,
     )
-    site = _checked(site, {key: value for key, value in given.items() if _is_local(key)})
+    site = _checked(site, {key: value for key, value in given.items() if is_local(key)})
     config = resolved_study(sources, site.data, sites, say).config
     plan = _prepared(config, site, None, say)
     room = (plan.model.sites or (1, SITES_MAX))[1]
@@ -349,7 +347,7 @@ def join(
         return True
     sources = _with_result(sources)
     site = _checked(
-        site, {key: value for key, value in flat(sources.given()).items() if _is_local(key)}
+        site, {key: value for key, value in flat(sources.given()).items() if is_local(key)}
     )
     accepted = [ticket.study.hex(), ticket.name]
     # Equal if an earlier attempt was interrupted after the user agreed.
@@ -470,7 +468,7 @@ def resumed(
     `changes` has new values for fields of `site.json`, such as the address, which are saved.
     """
     folder = StudyFolder.open(path)
-    local = {key: value for key, value in flat(sources.given()).items() if _is_local(key)}
+    local = {key: value for key, value in flat(sources.given()).items() if is_local(key)}
     site = msgspec.structs.replace(folder.site, **{"address": "", **changes})
     site = _checked(site, flat(folder.site.settings) | local)
     if "address" not in changes:  # it stays, even if a new one of its form would be refused
@@ -535,11 +533,6 @@ def _name(name: str, at: str) -> str:
     raise ConfigError(expected=expected, got=f"`{name}`", at=at)
 
 
-def _is_local(key: str) -> bool:
-    is_of_site = key.partition(".")[0] in (*_OF_MACHINES, "privacy") or key == "train.precision"
-    return is_of_site and key != "data"
-
-
 def _checked(site: SiteFile, local: Mapping[str, Any]) -> SiteFile:
     """Validates a site's name and address, and returns the site in the form that is saved.
 
@@ -569,7 +562,7 @@ def _address(text: str, at: str) -> str:
 def _common(members: Members) -> dict[str, Any]:
     """Returns the tables of the settings that a study's terms fix for all sites."""
     tables = tables_of(members.terms.settings, f"study {members.fingerprint}")
-    reading = (nested(key, value) for key, value in flat(tables).items() if key in _COMMON_READING)
+    reading = (nested(key, value) for key, value in flat(tables).items() if key in COMMON_READING)
     return merge({key: tables[key] for key in tables if key not in _NOT_CARRIED}, *reading)
 
 
@@ -593,10 +586,12 @@ def _config(members: Members, site: SiteFile, sources: Sources) -> RunConfig:
         given["model"] = as_stored(given["model"], fixed.get("model"))
     for key, value in given.items():
         is_code = key in CODE_KEYS and identity(str(value)) == identity(str(fixed.get(key)))
-        is_free = _is_local(key) and not (key in _COMMON_READING and key in fixed)
+        is_free = is_local(key) and not (key in COMMON_READING and key in fixed)
         if not (is_free or is_code or value == fixed.get(key)):
-            own = names_text([*_OF_MACHINES[1:-1], "privacy"], 9)
+            own = names_text([*OF_MACHINES[1:-1], "privacy"], 9)
             hint = f"a site can set only {own}, except how images are read"
+            if key == "iterations" and not _is_private(common):
+                hint = "to train a finished study further, use `p2pgan study extend DIR -i MORE`"
             raise ConfigError(
                 message=f"`{key}` is fixed by the study and cannot be changed", at=key, hint=hint
             )

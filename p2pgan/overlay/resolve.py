@@ -147,7 +147,9 @@ def _found(spec: str, nodes: int | None, rng: np.random.Generator) -> Overlay:
         try:
             return generate.generate(spec, count, rng)
         except OverlayError as error:
-            hint = error.hint or "change the parameters or the kind of graph in `--overlay`"
+            hint = (
+                error.hint or "change the graph or its parameters; a run takes them as `--overlay`"
+            )
             raise error.changed(hint=hint) from None
     ready, spec = files.ready(), file_of(spec)
     if spec not in ready and not files.is_overlay_file(spec):

@@ -7,6 +7,8 @@ from typing import Any, Final, Literal
 import msgspec
 import numpy as np
 
+from p2pgan.config._model_kind import model_kind
+from p2pgan.config.scorers import OF_SINGLE, scorer_of
 from p2pgan.record.schema import Shard
 from p2pgan.record.scores import Spread
 
@@ -180,9 +182,12 @@ def remedy(
         return "attackers take part: try `gossip` with `--set robust.generator=clipped-gossip`"
     if tendency in ("diverged", "worse"):
         return (
-            "try a lower `train.learning_rate`; `--checkpoint best` has any earlier good networks"
+            "try a lower `train.learning_rate`; `p2pgan sample --checkpoint best` uses any earlier "
+            "good networks"
         )
-    if settings.get("algorithm") not in _FOR_UNEVEN and are_uneven(shards):
+    is_plain_gan = model_kind(str(settings.get("model"))).family in ("dense", "convolutional")
+    can_swap = is_plain_gan and scorer_of(settings) not in OF_SINGLE
+    if can_swap and settings.get("algorithm") not in _FOR_UNEVEN and are_uneven(shards):
         return SWAP_HINT
     if tendency in ("learning", "unknown"):
         return "train longer, with more `--iterations`"

@@ -17,7 +17,7 @@ import msgspec
 import numpy as np
 
 from p2pgan import optional
-from p2pgan.config._windows import plan_of, window_of
+from p2pgan.config._windows import COMMON_READING, plan_of, window_of
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import OF_SINGLE
 from p2pgan.config.toml import value_of
@@ -46,12 +46,6 @@ from p2pgan.user_code import is_own
 BY_HEART: Final = 200
 """With fewer training images than this, a discriminator reveals them: in three of four pairs, it
 rates one above an unseen image of the same class (`tools/studies/sites.py`)."""
-
-_COMMON_READING: Final = (
-    *("site.plan", "site.window", "site.axis", "site.fit"),
-    *("site.channels", "site.keep_blank"),
-)
-"""The settings that must be equal for sites to read their images alike."""
 
 _UNITS: Final = ("image", "file", "patient")
 """The values of `Dataset.unit`, from the weakest on."""
@@ -335,7 +329,7 @@ def _with_plan(config: RunConfig, images: RunImages) -> RunConfig:
 
 def _common_reading(config: RunConfig) -> dict[str, Any]:
     """Returns the settings of a prepared run that make other sites read their images alike."""
-    values = {key: value_of(config, key) for key in _COMMON_READING}
+    values = {key: value_of(config, key) for key in COMMON_READING}
     if channels := values.pop("site.channels"):  # or else a site with many may choose its own
         values["site.channels"] = list(channels)
     return values | {"site.plan": config.site.plan or ""}

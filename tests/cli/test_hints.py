@@ -5,8 +5,9 @@ import sys
 
 import pytest
 
+from p2pgan.cli._advice import for_command
 from p2pgan.cli.app import main
-from p2pgan.cli.options import RUN_OPTIONS, _hint_for
+from p2pgan.cli.options import RUN_OPTIONS
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
 from tests.docs.parsing import leaf_commands
@@ -22,9 +23,11 @@ def test_a_hint_names_only_options_of_the_command(name):
     for key in RUN_OPTIONS.keys() - {"labels", "start_from"}:
         assert key in RunConfig.__struct_fields__
         flag = f"--{key.replace('_', '-')}"
-        hint = _hint_for(leaf_commands()[name], f"lower `{flag}`, or use `{flag} 3`")
+        hint = for_command(leaf_commands()[name], f"lower `{flag}`, or use `{flag} 3`")
         assert set(re.findall("--[a-z-]+", hint)) <= FLAGS[name]
-        assert f"`{flag} 3`" in hint or f"`--set {key}=3`" in hint
+        is_fixed = name.startswith("study ") and name != "study new"
+        setting = f"`{key}=3` in a new study" if is_fixed else f"`--set {key}=3`"
+        assert (f"`{flag} 3`" if flag in FLAGS[name] else setting) in hint
 
 
 def test_train_prints_the_rewritten_hint(monkeypatch, capsys):

@@ -244,7 +244,7 @@ def misfits(reading: Reading, shape: tuple[int, int, int]) -> list[str]:
         )
     if rules.window != "auto" and not found.levels:
         lines.append("`site.window` has no effect, as no image has more than 8 bits")
-    lines += _window_misfits(found)
+    lines += _window_misfits(found) + _float_misfits(reading)
     if rules.axis != "auto" and not (found.planes or found.slice_planes):
         lines.append("`site.axis` has no effect, as no file is a volume or declares its plane")
     if rules.channels and not found.with_channels:
@@ -270,6 +270,22 @@ def _window_misfits(found: Findings) -> list[str]:
     shifted = Window(window.black + _CT_SHIFT, window.white + _CT_SHIFT)
     remedy = f"if they are CT with {_CT_SHIFT} added, set `site.window={shifted}`"
     return [f"the window `{name}` is in Hounsfield units, but {some} are not; {remedy}"]
+
+
+def _float_misfits(reading: Reading) -> list[str]:
+    """Returns a line if floats up to 1 get a window of their own, but may share the others' units.
+
+    Next to floats on the scale of 8 bits or more, they have evidently been normalized.
+    """
+    small, large = (reading.derived.windows.get(kind) for kind in ("fractions", "floats"))
+    if small is None or large is None or large.white >= _levels.WHITES[0]:
+        return []
+    common = Window(min(small.black, large.black), large.white)
+    line = (
+        f"some files' floats are white at {small.white:g} and others' at {large.white:g}, so equal "
+        f"values get different grays; if they share their units, use `--set site.window={common}`"
+    )
+    return [line]
 
 
 def _is_outside(levels: _levels.Levels, window: Window) -> bool:

@@ -296,7 +296,7 @@ def recognition_text(recognitions: Recognitions) -> str:
     """Formats how well each discriminator recognizes each class, at the end and over time."""
     last, looks = recognitions.last, recognitions.looks
     if not last:
-        return "nothing on record; run with `--set score.discriminators=true` to measure it"
+        return "nothing on record; `p2pgan simulate --set score.discriminators=true` measures it"
     classes = range(max(map(len, last.values())))
     rows = [
         [node, *map(_recognition_cell, known), _forgotten(known)] for node, known in last.items()

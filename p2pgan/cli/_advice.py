@@ -1,0 +1,56 @@
+"""Rewrites the run options that a message advises into the form that a command accepts."""
+
+import re
+from typing import Any, Final
+
+from p2pgan.cli.options import RUN_OPTIONS
+
+_KEYS: Final = {f"--{key.replace('_', '-')}": key for key in RUN_OPTIONS} | {
+    "--from": "start_from",
+    "--labels": "site.labels",
+    "-i": "iterations",
+}
+"""The setting that each run option stands for."""
+
+_OF_RUNS: Final = ("sample", "score", "audit", "export", "personalise")
+"""The commands that use the stored settings of a run."""
+
+_OF_STUDIES: Final = ("join", "run", "end", "extend")
+"""The commands that use the terms of a study, and can set only what concerns one site."""
+
+_ADVICE: Final = re.compile(r"`(?:--set ([a-z_.]+)=([^`]*)|(--?[a-z-]+)(?: ([^` ]+))?)`")
+_PLACE: Final = re.compile(r"(?<= - at )--[a-z-]+(?:, --[a-z-]+)*")
+_OTHER_COMMAND: Final = re.compile(r"`(p2pgan|study) |new run")
+
+
+def for_command(command: Any, text: str) -> str:
+    """Returns `text` with each run option or setting in it as `command` can take it.
+
+    An option that the command lacks becomes `--set KEY=VALUE`, or its key as the place of an error.
+    A setting that the command cannot change is said to need a new run or study.
+    """
+    offered = {flag for parameter in command.params for flag in parameter.opts}
+
+    def place(match: re.Match[str]) -> str:
+        flags = match[0].split(", ")
+        return ", ".join(flag if flag in offered else _KEYS.get(flag, flag) for flag in flags)
+
+    def rewritten(match: re.Match[str]) -> str:
+        key, value = match[1] or _KEYS.get(match[3]), match[2] or match[4]
+        if key is None or match[3] in offered:
+            return match[0]
+        value = value or ("true" if key == "allow_disconnected" else "…")
+        if command.name in _OF_RUNS:
+            return f"`{key}={value}` in a new run"
+        if command.name in _OF_STUDIES and not _is_of_site(key):
+            return f"`{key}={value}` in a new study"
+        return f"`--set {key}={value}`" if "--set" in offered else match[0]
+
+    text = _PLACE.sub(place, text)
+    return text if _OTHER_COMMAND.search(text) else _ADVICE.sub(rewritten, text)
+
+
+def _is_of_site(key: str) -> bool:
+    from p2pgan.library._study_settings import is_free  # slow to import
+
+    return is_free(key)
