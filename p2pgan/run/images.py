@@ -124,6 +124,7 @@ def _reading(config: RunConfig) -> Iterator[None]:
         plan=None if site.plan is None else plan_of(site.plan),
         is_private=has_secrets(config),
         has_whole_files=site._names_groups,
+        is_by_names=config.revision < 6,
     )
     with ExitStack() as stack:
         stack.callback(rules.RULES.reset, rules.RULES.set(chosen))

@@ -56,6 +56,8 @@ class Rules(NamedTuple):
     """Whether nothing about how one image is read may depend on another image."""
     has_whole_files: bool = False
     """Whether privacy protects groups of whole files, so that a volume may be read as one."""
+    is_by_names: bool = False
+    """Whether to know splits, masks and tables by their names alone, as revision 5 did."""
 
     @property
     def is_planned(self) -> bool:
@@ -63,10 +65,16 @@ class Rules(NamedTuple):
         return not (self.is_old or self.is_before_plans)
 
     @property
+    def is_by_structure(self) -> bool:
+        """Whether the roles of files follow from their structure, as they do from revision 6 on."""
+        return self.is_planned and not self.is_by_names
+
+    @property
     def decoding(self) -> str:
         """A short digest of the rules that decide a decoded file's pixels and notes."""
         rules = (self.window, self.axis, self.channels, str(self.plan or ""))
         about = repr((*rules, self.is_private and not self.has_whole_files))
+        about += " by structure" if self.is_by_structure else ""
         return hashlib.sha256(about.encode()).hexdigest()[:8]
 
 

@@ -5,6 +5,7 @@ Pillow reads all other TIFF files, because it has more decoders and applies the 
 
 import math
 import re
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import cache
@@ -27,6 +28,15 @@ _PLAIN_TYPES: Final = ("bool", "uint8", "uint16", "int16", "int32", "float32")
 
 _CHANNELS: Final = re.compile(r'(?m)^channels=(?!1$)|SizeC="(?!1")')
 """Matches the description of an ImageJ or OME file that has several channels."""
+
+_SHAPED: Final = re.compile(r'\{"shape": \[([0-9]+(?:, [0-9]+)*)\]')
+"""Matches the shape of the array that tifffile wrote."""
+
+_ASIDE: Final = r"(label|macro|overview|thumbnail|preview|mask)s?( image)?"
+"""The names of series that go with a scan. A slide's label often names the patient."""
+
+_BANDS_MAX: Final = 16
+"""A last axis of up to this length holds channels rather than the columns of narrow pages."""
 
 _DESCRIPTION, _RGB, _GRAY = 270, 2, 1
 """TIFF's description tag, and two values of its photometric tag."""
@@ -58,7 +68,9 @@ def frames(file: IO[bytes]) -> list[DicomFrame] | None:
     try:
         with tifffile.TiffFile(file, name="image.tif", _multifile=False) as tiff:
             stacks = [one for one in tiff.series if not one.keyframe.is_reduced]
-            stacks = stacks if problem or any(map(_is_scientific, stacks)) else []
+            scans = [one for one in stacks if not _is_aside(one)] or stacks
+            is_needed = problem or len(scans) < len(stacks) or any(map(_is_scientific, scans))
+            stacks = scans if is_needed else []
             return [frame for one in stacks for frame in _frames(one, file)] or None
     except (UnreadableError, MemoryError):
         raise
@@ -76,8 +88,9 @@ def _pillow_problem(file: IO[bytes]) -> str:
     try:
         with Image.open(file) as opened:
             about = str(getattr(opened, "tag_v2", {}).get(_DESCRIPTION, ""))
-            has_channels = len(opened.getbands()) == 1 and _CHANNELS.search(about)
-            return "a TIFF file whose pages are channels" if has_channels else ""
+            if len(opened.getbands()) == 1 and _CHANNELS.search(about):
+                return "a TIFF file whose pages are channels"
+            return _not_pages(about, opened.width)
     except UnidentifiedImageError:
         return "a kind of TIFF file that needs tifffile"
     except Image.DecompressionBombError:  # reading the file reports it
@@ -86,9 +99,44 @@ def _pillow_problem(file: IO[bytes]) -> str:
         file.seek(0)
 
 
+def _not_pages(description: str, page_width: int) -> str:
+    """Returns why the pages of a file with this description are not its images, or ""."""
+    if not RULES.get().is_by_structure:
+        return ""
+    if re.search(rf'<(\w+:)?Image [^>]*Name="{_ASIDE}"', description, re.IGNORECASE):
+        return "a TIFF file with a label or an overview beside the scan"
+    shaped = _SHAPED.match(description)
+    shape = [int(size) for size in shaped[1].split(",")] if shaped else []
+    if _ends_in_bands(shape) and shape[-1] == page_width:
+        return "a TIFF file whose last axis holds channels"
+    return ""
+
+
+def _is_aside(stack: Any) -> bool:
+    return RULES.get().is_by_structure and bool(re.fullmatch(_ASIDE, stack.name, re.IGNORECASE))
+
+
+def _axes(stack: Any) -> str:
+    """Returns the axes of a series, with tifffile's letters.
+
+    Given an array of height, width and bands, its writer makes a narrow page of each row.
+    """
+    axes: str = stack.axes
+    is_open = axes.endswith(("QYX", "IYX", "CYX")) and RULES.get().is_by_structure
+    if is_open and _ends_in_bands(stack.shape):
+        return "Q" * (len(axes) - 3) + "YXC"
+    return axes
+
+
+def _ends_in_bands(shape: Sequence[int]) -> bool:
+    height, width, bands = (0, 0, 0, *shape)[-3:]
+    return 0 < 2 * bands <= min(height, width) and (bands <= _BANDS_MAX or height == width)
+
+
 def _is_scientific(stack: Any) -> bool:
-    page = stack.keyframe
-    if "C" in stack.axes or stack.is_truncated:
+    page, axes = stack.keyframe, _axes(stack)
+    is_turned = RULES.get().is_by_structure and _sides(stack) != (page.imagelength, page.imagewidth)
+    if "C" in axes or stack.is_truncated or is_turned:
         return True
     if page.samplesperpixel == 1:
         return stack.dtype.name not in _PLAIN_TYPES
@@ -96,19 +144,27 @@ def _is_scientific(stack: Any) -> bool:
     return bool(has_bands or stack.dtype != np.uint8 or page.samplesperpixel > 4)
 
 
+def _sides(stack: Any) -> tuple[int, int]:
+    """Returns the height and width of the images of a series, which need not be its pages."""
+    axes, page = _axes(stack), stack.keyframe
+    if RULES.get().is_by_structure and {*"YX"} <= {*axes}:
+        return stack.shape[axes.index("Y")], stack.shape[axes.index("X")]
+    return page.imagelength, page.imagewidth
+
+
 def _frames(stack: Any, file: IO[bytes]) -> list[DicomFrame]:
-    page = stack.keyframe
-    if page.imagelength * page.imagewidth > FRAME_PIXELS_MAX or stack.nbytes > _SERIES_BYTES_MAX:
+    page, axes, sides = stack.keyframe, _axes(stack), _sides(stack)
+    if math.prod(sides) > FRAME_PIXELS_MAX or stack.nbytes > _SERIES_BYTES_MAX:
         got = f"a stack of more than 4 GiB, or of more than {FRAME_PIXELS_MAX:,} pixels a page"
         raise UnreadableError(got, "cut it into tiles")
     if stack.dtype.kind not in "buif":
         raise UnreadableError(f"pixels of the type {stack.dtype}", "save their magnitude instead")
-    last = [stack.axes.index(axis) for axis in "YXCS" if axis in stack.axes]
+    last = [axes.index(axis) for axis in "YXCS" if axis in axes]
     values = np.moveaxis(_decoded(stack, file), last, range(-len(last), 0))
     channels = math.prod(stack.shape[axis] for axis in last[2:])
-    images = values.reshape(-1, page.imagelength, page.imagewidth, channels)
+    images = values.reshape(-1, *sides, channels)
     notes: tuple[str, ...] = ()
-    if page.photometric == _RGB and "C" not in stack.axes and not RULES.get().channels:
+    if page.photometric == _RGB and "C" not in axes and not RULES.get().channels:
         images = images[..., :3]
     elif images.shape[3] > 1:
         images, notes = _chosen_channels(images), ("channels",)
@@ -130,9 +186,13 @@ def _decoded(stack: Any, file: IO[bytes]) -> Values:
     try:
         return np.asarray(stack.asarray(maxworkers=1))
     except (ValueError, KeyError):
-        if stack.keyframe.samplesperpixel == 1 and stack.dtype.name in _PLAIN_TYPES:
-            with suppress(OSError, ValueError), Image.open(file) as opened:
-                pages = [np.array(page) for page in ImageSequence.Iterator(opened)]
+        page, is_by_structure = stack.keyframe, RULES.get().is_by_structure
+        is_rgb = is_by_structure and page.axes == "YXS" and stack.dtype == np.uint8
+        if is_rgb or (page.samplesperpixel == 1 and stack.dtype.name in _PLAIN_TYPES):
+            with suppress(OSError, ValueError, IndexError), Image.open(file) as opened:
+                every = ImageSequence.Iterator(opened)
+                own = (every[one.index] for one in stack.pages) if is_by_structure else every
+                pages = [np.array(one) for one in own]
                 return np.stack(pages).reshape(stack.shape)
         raise
 

@@ -3,7 +3,8 @@
 Of a patient's tags only the id is read, and only its digest is kept. pydicom's messages are never
 passed on, since they may quote a tag.
 
-Source: DICOM PS3.3, C.11.1 (modality LUT) and C.11.2 (VOI LUT).
+Source: DICOM PS3.3, C.11.1 (modality LUT), C.11.2 (VOI LUT), C.8.5.5 (ultrasound regions) and
+C.7.6.11 (display shutter).
 """
 
 import hashlib
@@ -47,6 +48,13 @@ _SCREEN: Final = re.compile(
     re.IGNORECASE,
 )
 
+_SHUTTER: Final = (
+    *("ShutterLeftVerticalEdge", "ShutterUpperHorizontalEdge"),
+    *("ShutterRightVerticalEdge", "ShutterLowerHorizontalEdge"),
+)
+_REGION: Final = tuple(f"RegionLocation{end}" for end in ("MinX0", "MinY0", "MaxX1", "MaxY1"))
+"""The left, top, right and bottom of a display shutter, and of an ultrasound region."""
+
 _TAGS: Final = (
     *_PIXELS,
     *_SPACINGS,
@@ -57,7 +65,7 @@ _TAGS: Final = (
     *("RescaleSlope", "RescaleIntercept", "ModalityLUTSequence", "PixelPaddingValue"),
     *("WindowCenter", "WindowWidth", "VOILUTFunction", "VOILUTSequence"),
     *("SharedFunctionalGroupsSequence", "PerFrameFunctionalGroupsSequence"),
-    "ImageOrientationPatient",
+    *("ImageOrientationPatient", "SequenceOfUltrasoundRegions", "ShutterShape", *_SHUTTER),
     *(
         keyword.format(f"{colour}PaletteColorLookupTable")
         for colour in ("Red", "Green", "Blue")
@@ -70,6 +78,13 @@ _MAPS: Final = ("SEG", "RTDOSE")
 
 _SLICED: Final = ("CT", "MR", "PT")
 """Modalities whose images are the slices of a volume."""
+
+_FILMED: Final = ("US", "IVUS", "BDUS", "XA", "RF", "ES", "XC", "OP")
+"""Modalities whose devices often write text into the pixels: ultrasound, angiography, fluoroscopy,
+endoscopy and photography."""
+
+_ULTRASOUND: Final = ("1.2.840.10008.5.1.4.1.1.3", "1.2.840.10008.5.1.4.1.1.6")
+"""The storage classes of ultrasound, without their last `.1`."""
 
 Values = npt.NDArray[Any]
 
@@ -162,8 +177,10 @@ def frames(file: IO[bytes]) -> Iterator[DicomFrame]:
         tags = _read(file)
         _check(tags)
         notes, patient = _about(tags)
-        for number, frame in enumerate(_frames(tags)):
-            own = (*frame.notes, *notes, *_slice_notes(tags, number, frame))
+        region, text = _scan_region(tags)
+        for number, whole in enumerate(_frames(tags)):
+            frame = replace(whole, values=whole.values[region])
+            own = (*frame.notes, *notes, *text, *_slice_notes(tags, number, frame))
             yield replace(frame, aspect=_aspect(tags, number), notes=own, patient=patient)
     except (PassedOverError, UnreadableError, MemoryError):
         raise
@@ -216,6 +233,40 @@ def _about(tags: "Dataset") -> tuple[tuple[str, ...], str]:
         notes.append("localizer")
     digest = hashlib.sha256(patient.encode(errors="replace")).hexdigest()[:16]
     return tuple(notes), prefix + digest if patient else ""
+
+
+def _scan_region(tags: "Dataset") -> tuple[tuple[slice, ...], tuple[str, ...]]:
+    """Returns the rows and columns to keep of a scan that may show text, and notes for the user."""
+    is_ultrasound = str(_value(tags, "SOPClassUID")).removesuffix(".1") in _ULTRASOUND
+    if not (RULES.get().is_by_structure and (is_ultrasound or tags.get("Modality") in _FILMED)):
+        return (), ()
+    is_clean = tags.get("BurnedInAnnotation") == "NO"
+    with suppress(ValueError, TypeError):
+        boxes = np.array(_declared_boxes(tags), int).reshape(-1, 4)
+        (left, top), (right, bottom) = boxes[:, :2].min(axis=0), boxes[:, 2:].max(axis=0)
+        # An image that was scaled down often keeps the regions of its former size.
+        is_scaled = right > tags.Columns and bottom > tags.Rows
+        is_inside = 0 <= left < min(right, tags.Columns) and 0 <= top < min(bottom, tags.Rows)
+        if is_inside and not is_scaled:
+            region = slice(top, bottom + 1), slice(left, right + 1)
+            return region, ("region",) if is_clean else ("text in region",)
+    return (), () if is_clean else ("text",)
+
+
+def _declared_boxes(tags: "Dataset") -> list[list[int]]:
+    """Returns the first and last pixels of a file's ultrasound images, or else of its shutter.
+
+    Other ultrasound regions hold spectra, traces and scales.
+    """
+    regions = tags.get("SequenceOfUltrasoundRegions") or ()
+    images = [
+        one
+        for one in regions
+        if one.get("RegionSpatialFormat", 1) == 1 and one.get("RegionDataType", 1) in (0, 1, 2)
+    ]
+    if not images and "RECTANGULAR" in (tags.get("ShutterShape") or ""):
+        return [[max(0, tags.get(edge) - 1) for edge in _SHUTTER]]  # it counts from 1
+    return [[one.get(end) for end in _REGION] for one in images]
 
 
 def _slice_notes(tags: "Dataset", number: int, frame: DicomFrame) -> list[str]:

@@ -53,6 +53,12 @@ _NOTES: Final = {
     "cropped": "warning: {} lose over a quarter to cropping; `--set site.fit=pad` keeps all",
     "mask": "warning: {} have at most four shades, as masks do",
     "capture": "warning: {} are secondary captures or screens, which may show a patient's name",
+    "text": "warning: {} are ultrasound or other scans that often show a patient's name or number "
+    "as text, and have no usable scan region to crop to; a model learns such text, so "
+    "check the images for it",
+    "text in region": "warning: {} are cropped to the scan region that they declare, but text that "
+    "identifies a patient may lie within it; `p2pgan data check` shows them",
+    "region": "{} are cropped to the scan region that they declare",
     "localizer": "warning: {} are localizers, and are trained on unless you move them away",
     "volumes": "warning: {} are from files with several volumes, of which the first is read",
     "not axial": "{} are coronal or sagittal, because their volumes are thickest that way",
@@ -110,6 +116,26 @@ class FittedImages:
     """Slices that are not trained on, by kind."""
     examples: Mapping[str, ImagesU8] = field(default_factory=dict)
     """A few slices of each kind in `left_out`."""
+
+    def without(self, skipped: Mapping[str, Sequence[int]]) -> "FittedImages":
+        """Removes the images at some places, given by kind, and counts them. It reuses `pixels`."""
+        if not (gone := {place for places in skipped.values() for place in places}):
+            return self
+        kept = [place for place in range(len(self.files)) if place not in gone]
+        examples = {kind: self.pixels[_spread(some, _SHOWN_MAX)] for kind, some in skipped.items()}
+        for row, place in enumerate(kept):
+            self.pixels[row] = self.pixels[place]
+        fields = ("files", "keys", "digests", "whites", "notes", "patients")
+        rest: dict[str, Any] = {
+            name: [values[n] for n in kept] for name in fields if (values := getattr(self, name))
+        }
+        return replace(
+            self,
+            pixels=self.pixels[: len(kept)],
+            left_out=self.left_out + Counter({kind: len(some) for kind, some in skipped.items()}),
+            examples={**self.examples, **examples},
+            **rest,
+        )
 
     @property
     def remarks(self) -> list[str]:
@@ -218,24 +244,10 @@ def _without_skipped(images: FittedImages) -> FittedImages:
     if rules.axis in PLANES:
         kinds |= {plane: f"{plane} slices" for plane in PLANES if plane != rules.axis}
     skipped: dict[str, list[int]] = {}
-    kept = []
     for place, notes in enumerate(images.notes):
         if kind := next((kinds[key] for key in notes if key in kinds), ""):
             skipped.setdefault(kind, []).append(place)
-        else:
-            kept.append(place)
-    if not skipped:
-        return images
-    examples = {
-        kind: images.pixels[_spread(places, _SHOWN_MAX)] for kind, places in skipped.items()
-    }
-    for row, place in enumerate(kept):
-        images.pixels[row] = images.pixels[place]
-    fields = ("files", "keys", "digests", "whites", "notes", "patients")
-    rest: dict[str, Any] = {name: [getattr(images, name)[n] for n in kept] for name in fields}
-    left_out = Counter({kind: len(places) for kind, places in skipped.items()})
-    pixels = images.pixels[: len(kept)]
-    return replace(images, pixels=pixels, left_out=left_out, examples=examples, **rest)
+    return images.without(skipped)
 
 
 def _spread(items: Sequence[_Item], most: int) -> list[_Item]:
