@@ -182,11 +182,10 @@ def without_places(config: RunConfig) -> RunConfig:
         config = msgspec.structs.replace(config, start_from=Path(config.start_from).name)
     if config.dataset != "own":
         return config
-    if config.site.labels:
-        site = msgspec.structs.replace(config.site, labels=Path(config.site.labels).name)
-        config = msgspec.structs.replace(config, site=site)
+    labels = config.site.labels and Path(config.site.labels).name
+    site = msgspec.structs.replace(config.site, labels=labels, skip=())
     names = {key: Path(getattr(config, key)).name for key in ("keys", "overlay")}
-    return msgspec.structs.replace(config, data=None, **names)
+    return msgspec.structs.replace(config, data=None, site=site, **names)
 
 
 def flat(tables: Mapping[str, Any]) -> dict[str, Any]:

@@ -34,18 +34,22 @@ class SiteConfig(Table, frozen=True, kw_only=True):
     frames or slices of each file. `none`: no groups.
     """
     labels: str | None = None
-    """A table that gives each image's class and patient (`--labels`). `None`: a `metadata.csv`,
-    `metadata.jsonl`, `labels.csv` or `dataset.json` among the images."""
+    """A table that gives each image's class and patient (`--labels`). `None`: the tables among
+    the images that name them."""
     label_column: str | None = None
     """The column of `site.labels` that holds the class. `None`: one with a common name, such as
-    `label`."""
+    `label`, or else the one whose values look like classes."""
     patient_column: str | None = None
     """The column of `site.labels` that holds the patient. `None`: one with a common name, such as
     `patient_id`."""
     fit: Literal["crop", "pad"] = "crop"
     """How images are made square: `crop` keeps the center, and `pad` adds black borders."""
     keep_masks: bool = False
-    """Also train on files that, by name and content, seem to be segmentation masks."""
+    """Also train on files that seem to be segmentation masks, by their content and by their names
+    or the images that they are paired with."""
+    skip: tuple[str, ...] = ()
+    """Files and folders to leave out, such as `previews` or `*_edges.png`. A pattern with a `/` is
+    a path from the top of the folder, and any other matches a name at any depth."""
     keep_blank: bool = False
     """Also train on the slices of CT, MRI and PET scans that show nothing."""
     color: Literal["auto", "gray", "color"] = "auto"
@@ -65,8 +69,9 @@ class SiteConfig(Table, frozen=True, kw_only=True):
     """The windows and the plane that `auto` stands for, such as `ct=-160..240 slices=axial`. A run
     derives and stores them. Give the same value to nodes that start on their own."""
     split: str = "auto"
-    """Where the test images come from. `auto`: the folders, arrays or table column that mark them,
-    if there are any. `none`: they are always chosen by content. Any other value names a column."""
+    """Where the test images come from. `auto`: the folders, lists, arrays or table column that mark
+    them, if there are any. `none`: they are always chosen by content. Any other value names their
+    folder, or a column."""
     test_share: Annotated[float, INSIDE_ONE] = 0.1
     """Fraction of the images that is held out for scoring."""
     share_classes: bool = False

@@ -8,7 +8,7 @@ import numpy as np
 
 from p2pgan.config._windows import PLANES
 from p2pgan.data.images._plan import Reading, misfits, pixel_lines, why_no_classes
-from p2pgan.data.images.sources import _is_id
+from p2pgan.data.images._words import is_id
 from p2pgan.data.own import OwnImages
 from p2pgan.text.wording import names_text
 
@@ -83,7 +83,7 @@ def _classes(sites: Mapping[str, OwnImages], are_used: bool) -> tuple[str, list[
     names = {name for own in sites.values() for name in own.classes}
     if are_used:
         return names_text(names), []
-    if len(names) > 1 and all(map(_is_id, names)):
+    if len(names) > 1 and all(map(is_id, names)):
         return "none, as the subfolders are named like patients or storage", []
     if not (reason := why_no_classes(counts)):
         return f"{len(names)} are found, but the model is not conditional", []

@@ -20,8 +20,10 @@ import numpy.typing as npt
 from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.examples import Examples, digests, read_examples
 from p2pgan.data.images import _patients
+from p2pgan.data.images._copies import copied_tests
 from p2pgan.data.images._plan import unless_planned
 from p2pgan.data.images._rules import RULES, changed_rules, unless_unused
+from p2pgan.data.images._words import MASK
 from p2pgan.data.images.archive import archive_of, archive_stem
 from p2pgan.data.images.arrays import SUFFIXES as ARRAYS
 from p2pgan.data.images.arrays import ArrayPart
@@ -47,7 +49,6 @@ from p2pgan.data.images.sources import (
     labelled,
 )
 from p2pgan.data.images.tree import (
-    _MASK,
     DICOM,
     ImageTree,
     is_hidden,
@@ -156,6 +157,8 @@ DAMAGED_SHARE: Final = 0.05
 
 NAMED_MAX: Final = 10
 """The maximum number of damaged files or classes that a message lists."""
+
+_COPIES: Final = "copies of training images"
 
 _SCREEN: Final = re.compile(r"screen.?(shot|cap)|bildschirmfoto|capture d.écran", re.IGNORECASE)
 
@@ -270,12 +273,15 @@ def _parted(
         raise _too_few(path, len(found.files))
     names = wanted.classes or _sorted({file.label for file in found.files})
     places = {name: place for place, name in enumerate(names)}
-    labels = np.array([places.get(file.label, 0) for file in found.files], dtype=np.int64)
     groups = _patients.grouped(path, found, wanted.together, say)
     wanted = replace(wanted, together=groups.together)
     # Stored runs group patients in their own way, so they keep their own record of the split.
-    name = "split" if RULES.get().is_planned else "parts"
+    rules = RULES.get()
+    name = "held-out" if rules.is_by_structure else "split" if rules.is_planned else "parts"
     ledger = None if kept is None or wanted.is_shared else kept / name
+    if copies := _copies(found, groups.names, say):
+        found, groups = found.without({_COPIES: copies}), groups.without({*copies})
+    labels = np.array([places.get(file.label, 0) for file in found.files], dtype=np.int64)
     (is_test, origin), remarks = _cut(found, wanted, groups.names, ledger, say), found.remarks
     _patients.tell(groups, is_test.tolist(), say)
     if wanted.is_shared and wanted.together == "none" and not (is_test.any() or APART.get()):
@@ -319,7 +325,7 @@ def _read(path: Path, wanted: ImageSpec, kept: Path | None, say: Say) -> FittedI
             say('warning: its groups stay together only with `site.together = "folder"`')
         return _fitted_parts(path, tree.parts, wanted, say)
     cache = None if kept is None else kept / shape_name(wanted.shape)
-    listed, notes = tree, list[str]()
+    listed, notes = tree, [*tree.remarks]
     try:
         tree = _described(tree, wanted.classes, notes)
         for line in (*notes, *_doubts(tree)):
@@ -346,7 +352,8 @@ def _with_skipped(
     images: FittedImages, listed: ImageTree, used: ImageTree, wanted: ImageSpec
 ) -> FittedImages:
     """Adds the skipped files to the counts of `images`, and a few of them to its examples."""
-    files = {"masks": listed.masks, "unlabeled images": _missing_from(used, listed)}
+    unlabeled = _missing_from(replace(used, files=used.files + used.strays), listed)
+    files = {"masks": listed.masks, "unlabeled images": unlabeled, "stray images": used.strays}
     counts = Counter({kind: len(some) for kind, some in files.items()})
     counts["unreadable files"] = len(images.damaged)
     counts["other files"] = used.passed_over.total() - len(listed.masks)
@@ -378,7 +385,8 @@ def _doubts(tree: ImageTree) -> list[str]:
             f"warning: {len(screens):,} files, such as `{screens[0]}`, are named as screen "
             "captures, which may show a patient's name"
         )
-    masks = [path for file in tree.files if _MASK.search(path := "/".join(file.stored))]
+    named = () if RULES.get().is_by_structure else tree.files  # new runs warn only of pairs
+    masks = [path for file in named if MASK.search(path := "/".join(file.stored))]
     if 0 < len(masks) < len(tree.files) and not RULES.get().keep_masks:
         lines.append(
             f"warning: {len(masks):,} files, such as `{masks[0]}`, are named as masks, but have "
@@ -494,6 +502,26 @@ def site_places(path: Path) -> list[tuple[str, Path]]:
     return sorted(places, key=lambda each: natural(each[0]))
 
 
+def _copies(found: FittedImages, groups: Sequence[str], say: Say) -> list[int]:
+    """Returns the places of the marked test images to leave out as copies of training images."""
+    rules, is_test = RULES.get(), np.array([bool(file.is_test) for file in found.files])
+    if not (rules.is_by_structure and rules.split != "none" and is_test.any()):
+        return []
+    is_copy = copied_tests(found.pixels, found.digests, is_test)
+    if not is_copy.any():
+        return []
+    copies: list[int] = np.flatnonzero(is_copy).tolist()
+    name = "/".join(found.files[copies[0]].stored)
+    some = f"{len(copies):,} of {is_test.sum():,} test images, such as `{name}`,"
+    units = {groups[place] or place for place in np.flatnonzero(is_test & ~is_copy).tolist()}
+    # To hold out others in their place would let one image change several training images.
+    if rules.is_private and len(units) < TEST_MIN:
+        say(f"warning: {some} are {_COPIES}; `site.split=none` holds out others")
+        return []
+    say(f"warning: {some} are {_COPIES}, and are left out")
+    return copies
+
+
 def _cut(
     found: FittedImages, wanted: ImageSpec, groups: list[str], ledger: Path | None, say: Say
 ) -> tuple[np.ndarray, str]:
@@ -525,7 +553,7 @@ def _cut(
     if not is_given:
         return is_test | _by_content(found, wanted, groups, ledger, say), by_content
     if unmarked := marks.count(None):
-        say(f"warning: {unmarked:,} images are in no split of the table, and are trained on")
+        say(f"warning: {unmarked:,} images are in none of the given splits, and are trained on")
     tests = {found.digests[place] for place in np.flatnonzero(is_test).tolist()}
     if copies := sum(found.digests[place] in tests for place in np.flatnonzero(~is_test).tolist()):
         say(f"{copies:,} training images are also test images")

@@ -11,8 +11,8 @@ import numpy as np
 
 from p2pgan.config.toml import flat
 from p2pgan.data._briefing import is_of_plan
+from p2pgan.data.images._words import is_id
 from p2pgan.data.images.fitting import _spread, reading_progress
-from p2pgan.data.images.sources import _is_id
 from p2pgan.data.own import OwnImages
 from p2pgan.gan.models import model
 from p2pgan.inspect.pictures import image_rows
@@ -111,7 +111,7 @@ def _counted(rows: Sequence[_Row]) -> dict[str, int]:
 
 def _are_classes(names: Collection[str]) -> bool:
     """Returns whether labels that the run does not use are still worth a row each."""
-    return len(names) <= _LISTED_MAX and not all(map(_is_id, names))
+    return len(names) <= _LISTED_MAX and not all(map(is_id, names))
 
 
 def _draw(sites: Mapping[str, OwnImages], sheet: Path, *, by_class: bool, say: Say) -> None:

@@ -264,18 +264,22 @@ class SiteSettings(TypedDict, total=False):
     frames or slices of each file. `none`: no groups.
     """
     labels: str | None
-    """A table that gives each image's class and patient (`--labels`). `None`: a `metadata.csv`,
-    `metadata.jsonl`, `labels.csv` or `dataset.json` among the images."""
+    """A table that gives each image's class and patient (`--labels`). `None`: the tables among
+    the images that name them."""
     label_column: str | None
     """The column of `site.labels` that holds the class. `None`: one with a common name, such as
-    `label`."""
+    `label`, or else the one whose values look like classes."""
     patient_column: str | None
     """The column of `site.labels` that holds the patient. `None`: one with a common name, such as
     `patient_id`."""
     fit: Literal["crop", "pad"]
     """How images are made square: `crop` keeps the center, and `pad` adds black borders."""
     keep_masks: bool
-    """Also train on files that, by name and content, seem to be segmentation masks."""
+    """Also train on files that seem to be segmentation masks, by their content and by their names
+    or the images that they are paired with."""
+    skip: list[str] | tuple[str, ...]
+    """Files and folders to leave out, such as `previews` or `*_edges.png`. A pattern with a `/` is
+    a path from the top of the folder, and any other matches a name at any depth."""
     keep_blank: bool
     """Also train on the slices of CT, MRI and PET scans that show nothing."""
     color: Literal["auto", "gray", "color"]
@@ -295,8 +299,9 @@ class SiteSettings(TypedDict, total=False):
     """The windows and the plane that `auto` stands for, such as `ct=-160..240 slices=axial`. A run
     derives and stores them. Give the same value to nodes that start on their own."""
     split: str
-    """Where the test images come from. `auto`: the folders, arrays or table column that mark them,
-    if there are any. `none`: they are always chosen by content. Any other value names a column."""
+    """Where the test images come from. `auto`: the folders, lists, arrays or table column that mark
+    them, if there are any. `none`: they are always chosen by content. Any other value names their
+    folder, or a column."""
     test_share: float
     """Fraction of the images that is held out for scoring."""
     share_classes: bool

@@ -125,6 +125,7 @@ def _reading(config: RunConfig) -> Iterator[None]:
         is_private=has_secrets(config),
         has_whole_files=site._names_groups,
         is_by_names=config.revision < 6,
+        skip=site.skip,
     )
     with ExitStack() as stack:
         stack.callback(rules.RULES.reset, rules.RULES.set(chosen))

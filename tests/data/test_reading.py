@@ -265,7 +265,7 @@ def test_a_table_gives_the_classes(scans, head, row, encoding):
         ("file,label\n0.png,a,b", "more cells than the header"),
         ("file,label\n0.png,Covid\n1.png,covid", "`Covid` and `covid`"),
         ("file,label\nother.png,a", "no column of the table holds"),
-        ("a,b\n0,1\n1,0", "`column 1` and `column 2`"),
+        ("0,1\n1,0", "`column 1` and `column 2`"),
     ],
 )
 def test_an_ambiguous_table_is_refused_with_its_cause(scans, text, cause):

@@ -2,14 +2,15 @@
 
 import re
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from p2pgan.data.images._rules import RULES
+from p2pgan.data.images._words import is_id
 from p2pgan.data.images.decode import APART
 from p2pgan.data.images.fitting import FittedImages
-from p2pgan.data.images.sources import TEST_MIN, _is_id
+from p2pgan.data.images.sources import TEST_MIN
 from p2pgan.data.images.tree import ImageEntry, plain
 from p2pgan.data.types import Say
 from p2pgan.errors import DataError
@@ -43,6 +44,11 @@ class Groups(NamedTuple):
     """Where each image's patient id comes from; empty if it has no certain id."""
     unit: str = "image"
     """The largest unit that is certain to lie in one group: `image`, `file` or `patient`."""
+
+    def without(self, places: Collection[int]) -> "Groups":
+        kept = [place for place in range(len(self.names)) if place not in places]
+        names, sources = ([values[n] for n in kept] for values in (self.names, self.sources))
+        return self._replace(names=names, sources=sources)
 
     @property
     def text(self) -> str:
@@ -145,7 +151,7 @@ def _group(file: ImageEntry, together: str) -> str:
     if together == "folder":
         rules = RULES.get()
         is_top = not (rules.is_old or rules.needs_labels) and file.label in file.inside[:-1]
-        if is_top and _is_id(file.label):
+        if is_top and is_id(file.label):
             return file.label
         return plain(file.others[0]) if file.others else ""
     if together == "file":

@@ -58,6 +58,7 @@ class Rules(NamedTuple):
     """Whether privacy protects groups of whole files, so that a volume may be read as one."""
     is_by_names: bool = False
     """Whether to know splits, masks and tables by their names alone, as revision 5 did."""
+    skip: tuple[str, ...] = ()
 
     @property
     def is_planned(self) -> bool:

@@ -1,97 +1,188 @@
-"""Reads classes, patients and splits from a table: CSV as spreadsheets save it, or JSON."""
+"""Parses a table, as CSV that spreadsheets save or as JSON, and matches its rows to images."""
 
 import json
 import re
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
+from functools import cached_property
 from pathlib import Path
 from typing import Final
 
-from p2pgan.data.images._rules import RULES, ChoiceError, unless_unused
-from p2pgan.data.images.tree import TESTS, TRAINING, ImageEntry, ImageTree, plain
-from p2pgan.errors import DataError, unknown_name
+from p2pgan.data.images._columns import FILE, LABEL, PATIENT, column_key, number
+from p2pgan.data.images._pointers import refuse_pointer
+from p2pgan.data.images._rules import RULES, ChoiceError
+from p2pgan.data.images._words import side_of, split_words
+from p2pgan.data.images.tree import ImageEntry, ImageTree, plain
+from p2pgan.errors import DataError
 from p2pgan.text.decoding import decode
-from p2pgan.text.table import Row, column_name, table_of
+from p2pgan.text.table import Row, table_of
 from p2pgan.text.wording import names_text
 
-_FILE: Final = re.compile(r"(file|image|img)(name|path|file|filename|id|index)?|path|datei(name)?")
-_LABEL: Final = re.compile(r"(class|label|category|diagnosis|dx|target|findinglabel)(s|name|id)?")
-_PATIENT: Final = re.compile(
-    r"(patient(en)?|subject|participant|person|case|pat)(id|no|nr|number)?|patientname|pid|mrn"
-)
-_SPLIT: Final = re.compile(
-    r"(data|train(val)?test)?(split|set|subset|partition|usage|phase)(name)?"
-)
-_FLAG: Final = re.compile(r"is(train|training|test|val|valid|validation)(?:ing)?(?:set|image)?")
-"""Patterns for column headers, matched in lower case without spaces or punctuation."""
+Inside = tuple[str, ...]
 
-_SIDES: Final = {
-    **dict.fromkeys(TRAINING, False),
-    **dict.fromkeys((*TESTS, "validate", "holdout"), True),
-}
-"""Whether each word of a split column marks a test image."""
-
-_MISSING: Final = re.compile(r"|n/?a|nan|null|\?|#(n/a|nv|.*[!?])", re.IGNORECASE)
 _SUFFIX: Final = re.compile(r"\.(nii\.gz|[a-z][a-z0-9]{1,4})$")
 
+_PROBE_LINES: Final = 500
+"""A file is a table of the images only if this many of its first lines name one."""
 
-class _UnrelatedError(DataError):
+
+class UnrelatedError(DataError):
     """A table (such as a CSV file) that was read for labels names none of the images."""
 
 
-def with_tables(tree: ImageTree, notes: list[str]) -> dict[tuple[str, ...], ImageEntry] | None:
-    """Reads each image's class and patient from label tables, such as a `metadata.csv`.
+@dataclass
+class Table:
+    """The rows of a table file, or of several with one header, and the images that they name."""
 
-    Returns the listed images by their path, or `None` if no table applies. Messages for the user
-    are appended to `notes`.
+    files: list[Inside]
+    at: str
+    header: list[str]
+    columns: list[list[str]]
+    place: int
+    """The index of the column of file names."""
+    lines: list[str]
+    """The file and line of each row, for errors."""
+    images: list[list[ImageEntry]]
+    """The images that each row may mean."""
+    remarks: list[str]
+    is_flat: bool
+    """Whether all images that it could name lie in one folder."""
+    is_found: bool = False
+    """Whether only its content, and neither its name nor a setting, says that it has labels."""
 
-    Raises:
-        DataError: if a table cannot be read, names no image, or is ambiguous.
-    """
-    entries: dict[tuple[str, ...], ImageEntry] | None = None
-    for inside, content in _chosen(tree):
-        at, folder = str(tree.root.joinpath(*inside)), inside[:-1]
-        text = decode(content, at, DataError)
-        if inside[-1].lower().endswith(".json"):
-            if (rows := _json_rows(text, at)) is None:
-                continue
-        elif inside[-1].lower().endswith(".jsonl"):
+    def __add__(self, other: "Table") -> "Table":
+        return replace(
+            self,
+            files=self.files + other.files,
+            columns=[one + more for one, more in zip(self.columns, other.columns, strict=True)],
+            lines=self.lines + other.lines,
+            images=self.images + other.images,
+            remarks=self.remarks + other.remarks,
+        )
+
+    @cached_property
+    def named(self) -> set[Inside]:
+        """The paths of the images that it names without doubt."""
+        return {files[0].inside for files in self.images if len(files) == 1}
+
+    @property
+    def others(self) -> dict[int, str]:
+        """The headers of the columns that hold something other than file names, by index."""
+        return {n: s for n, s in enumerate(self.header) if n != self.place and any(self.columns[n])}
+
+    @property
+    def name(self) -> str:
+        return Path(self.at).name
+
+    @property
+    def title(self) -> str:
+        if len(self.files) == 1:
+            return f"`{self.name}`"
+        return names_text(("/".join(inside) for inside in self.files), 3)
+
+
+class TableReader:
+    """Reads the tables of one folder of images."""
+
+    def __init__(self, tree: ImageTree) -> None:
+        self._root, self._files = tree.root, (*tree.files, *tree.strays)
+        self._names: dict[tuple[Inside, str], _Names] = {}
+
+    def read(self, inside: Inside, content: bytes) -> Table | None:
+        """Returns the table in the file at `inside`, or `None` for JSON of another tool.
+
+        Raises:
+            DataError: if it cannot be read, or names no image.
+        """
+        at, suffix = str(self._root.joinpath(*inside)), Path(inside[-1]).suffix.lower()
+        refuse_pointer(content, at)
+        text, scopes = decode(content, at, DataError), [*self._scopes(inside)]
+        if suffix == ".json":
+            rows = _json_rows(text, at)
+        elif suffix == ".jsonl":
             rows = _json_lines(text, at)
         else:
-            rows = table_of(text.split("\n"), at, DataError).rows
-        files = [file for file in tree.files if file.inside[: len(folder)] == folder]
-        names = _Names(files, tree.root.name)
+            rows = self._list(text, inside) or table_of(text.split("\n"), at, DataError).rows
+        if rows is None:
+            return None
+        for scope in scopes[:-1]:
+            with suppress(UnrelatedError):
+                return _matched(rows, self._names_in(*scope), inside, at)
+        return _matched(rows, self._names_in(*scopes[-1]), inside, at)
+
+    def find(self, inside: Inside, content: bytes) -> Table | None:
+        """Returns the table in a file that may be about anything, if it names the images."""
+        lines, table = content.split(b"\n", _PROBE_LINES), None
         try:
-            entries = (entries or {}) | _listed(rows, names, at, notes)
-        except _UnrelatedError as error:
-            if RULES.get().labels or names.are_flat:
-                raise
-            notes.append(f"warning: the table is ignored, and subfolders are used: {error}")
-    if entries is None and (column := RULES.get().split) not in ("auto", "none"):
-        hint = "name the table with `--labels FILE`, or leave the setting out"
-        raise ChoiceError(message=f"no table has a column `{column}`", at="site.split", hint=hint)
-    return entries
+            if len(lines) > _PROBE_LINES:
+                self.read(inside, b"\n".join(lines[:-1]))
+        except UnrelatedError:
+            return None
+        except DataError:  # the cut may lie within a cell
+            pass
+        with suppress(DataError):
+            table = self.read(inside, content)
+        if table is None:
+            return None
+        # Any column of small numbers would name images such as `7.png`.
+        key, cells = column_key(table.header[table.place]), table.columns[table.place]
+        is_meant = FILE.fullmatch(key) or key.endswith("id") or side_of(inside[-1]) is not None
+        has_names = any(
+            f and not number(c).isdecimal() for c, f in zip(cells, table.images, strict=True)
+        )
+        return replace(table, is_found=True) if is_meant or has_names else None
+
+    def has_folders(self, inside: Inside) -> bool:
+        """Returns whether the images that a table could name are not all in one folder."""
+        return not self._names_in(*[*self._scopes(inside)][-1]).are_flat
+
+    def _scopes(self, inside: Inside) -> Iterator[tuple[Inside, str]]:
+        """Yields the folders in which a table's names are looked up, from the nearest on.
+
+        `val.csv` is first tried on the images of a folder such as `valid`.
+        """
+        if not RULES.get().is_by_structure:
+            yield inside[:-1], ""
+            return
+        for depth in reversed(range(len(inside))):
+            yield from ((inside[:depth], word[:3]) for word in split_words(Path(inside[-1]).name))
+            yield inside[:depth], ""
+
+    def _names_in(self, folder: Inside, split: str) -> "_Names":
+        if (folder, split) not in self._names:
+            files = [file for file in self._files if file.inside[: len(folder)] == folder]
+            if split:
+                below = {name for file in files for name in file.inside[len(folder) : -1]}
+                own = {n for n in below if any(word[:3] == split for word in split_words(n))}
+                files = [file for file in files if not own.isdisjoint(file.inside[:-1])]
+            depth = len(folder) if RULES.get().is_by_structure else 0
+            self._names[folder, split] = _Names(files, self._root.name, depth)
+        return self._names[folder, split]
+
+    def _list(self, text: str, inside: Inside) -> list[Row]:
+        """Returns the rows of a split's list of bare file names, which may hold spaces."""
+        if not RULES.get().is_by_structure or side_of(Path(inside[-1]).name) is None:
+            return []
+        lines = [(n, line.strip()) for n, line in enumerate(text.split("\n"), 1) if line.strip()]
+        names = self._names_in((), "")
+        if 2 * sum(bool(names.find(line)) for _, line in lines[:20]) < len(lines[:20]):
+            return []
+        return [Row(0, ["file"]), *(Row(n, [line]) for n, line in lines)]
 
 
-def _chosen(tree: ImageTree) -> Sequence[tuple[tuple[str, ...], bytes]]:
-    """Returns the path and content of each label table to read.
-
-    That is the file named by the setting `site.labels`, or else the tables in the image folder.
-    """
-    if (name := RULES.get().labels) is None:
-        folders = [inside[:-1] for inside, _ in tree.tables]
-        if twice := [one for one, _ in tree.tables if folders.count(one[:-1]) > 1]:
-            message = f"found several label tables: {names_text('/'.join(one) for one in twice)}"
-            raise DataError(message=message, at=str(tree.root), hint="choose one with `--labels`")
-        return tree.tables
-    path = Path(name).expanduser()
-    path = (tree.root / path if (tree.root / path).is_file() else path).absolute()
-    try:
-        return [((str(path),), path.read_bytes())]
-    except OSError as error:
-        raise DataError(message=f"cannot read the labels: {error.strerror}", at=str(path)) from None
+def _matched(rows: list[Row], names: "_Names", inside: Inside, at: str) -> Table:
+    """Finds the header of some rows, and the images that they name."""
+    width = max((len(row.cells) for row in rows), default=0)
+    header, rows = _header(rows, width, names, at)
+    columns = [[(row.cells[n:] or [""])[0] for row in rows] for n in range(width)]
+    place, remarks = _file_column(header, columns, names, at), list[str]()
+    are_foreign = _foreign_rows(columns[place], names, remarks)
+    found = zip(map(names.find, columns[place]), are_foreign, strict=True)
+    images = [[] if is_foreign and len(files) == 1 else files for files, is_foreign in found]
+    lines = [f"{at}: line {row.line}" for row in rows]
+    return Table([inside], at, header, columns, place, lines, images, remarks, names.are_flat)
 
 
 def _json_rows(text: str, at: str) -> list[Row] | None:
@@ -141,11 +232,13 @@ def _cell(value: object) -> str:
 class _Names:
     """Matches the file names in a label table to image files.
 
-    A name still matches if its leading folders or its file extension differ.
+    A name still matches if its leading folders or its file extension differ. `depth` is the number
+    of folders above the table, which its paths need not repeat.
     """
 
-    def __init__(self, files: Sequence[ImageEntry], site: str) -> None:
-        self.site = plain(site).casefold()
+    def __init__(self, files: Sequence[ImageEntry], site: str, depth: int) -> None:
+        self.site, self._depth = plain(site).casefold(), depth
+        self._found: dict[str, list[ImageEntry]] = {}
         self._ends: dict[str, list[ImageEntry]] = defaultdict(list)
         self.are_flat = len({file.inside[:-1] for file in files}) == 1
         for file in files:
@@ -161,15 +254,20 @@ class _Names:
         """
         whole = plain(path).casefold().replace("\\", "/")
         stem = _SUFFIX.sub("", whole)
-        forms = [form.split("/") for form in (whole, stem, _number(stem))]
+        forms = [form.split("/") for form in (whole, stem, number(stem))]
         return [["/".join(parts[first:]) for first in range(len(parts))] for parts in forms]
 
     def find(self, cell: str) -> list[ImageEntry]:
+        if cell not in self._found:
+            self._found[cell] = self._search(cell)
+        return self._found[cell]
+
+    def _search(self, cell: str) -> list[ImageEntry]:
         for keys in self._keys(cell):
             for key in keys:
-                files = self._ends.get(key, [])
+                files, most = self._ends.get(key, []), self._depth + key.count("/") + 1
                 if key != keys[0] and not self.are_flat:  # `test/1.png` is not `train/1.png`
-                    files = [file for file in files if len(file.inside) == key.count("/") + 1]
+                    files = [file for file in files if len(file.inside) <= most]
                 if files:
                     return files
         return []
@@ -182,84 +280,6 @@ class _Names:
         parts, files = plain(cell).casefold().replace("\\", "/").split("/"), self.find(cell)
         above = parts[: -len(files[0].inside)] if files else []
         return above[-1] if above and above[-1] != "." else None
-
-
-def _number(cell: str) -> str:
-    """Normalizes a whole number that a spreadsheet may have reformatted (`007`, `7.0`) to `7`."""
-    return re.sub(r"(?<![^/])0*([0-9]+)([.,]0+)?$", r"\1", cell)
-
-
-def _listed(
-    rows: list[Row], names: _Names, at: str, notes: list[str]
-) -> dict[tuple[str, ...], ImageEntry]:
-    rules, width = RULES.get(), max((len(row.cells) for row in rows), default=0)
-    header, rows = _header(rows, width, at)
-    columns = [[(row.cells[n:] or [""])[0] for row in rows] for n in range(width)]
-    place = _file_column(header, columns, names, at)
-    others = {n: name for n, name in enumerate(header) if n != place and any(columns[n])}
-    try:
-        patient = _column(others, _PATIENT, rules.patient_column, "site.patient_column", at)
-    except DataError as error:
-        raise _error_kind(_split_column(others, columns, at, notes))(**error.fields) from None
-    split = _split_column(others, columns, at, notes)
-    refusal = _error_kind(split)
-    others, label = {n: name for n, name in others.items() if n not in (patient, split)}, None
-    with unless_unused(notes):
-        label = _column(others, _LABEL, rules.label_column, "site.label_column", at)
-        if label is None and patient is None and others and (names.are_flat or rules.labels):
-            if classes := _one_hot(others, columns):
-                label = len(columns)
-                header = [*header, ", ".join(others.values())]
-                columns.append(classes)
-            else:
-                label = _only_column(others, at, notes)
-    entries: dict[tuple[str, ...], ImageEntry] = {}
-    strangers, conflict = [], None
-    are_foreign = _foreign_rows(columns[place], names, notes)
-    for number, row in enumerate(rows):
-        cell, line = columns[place][number], f"{at}: line {row.line}"
-        cells = ["" if n is None else columns[n][number] for n in (label, patient)]
-        kind, who = ("" if _MISSING.fullmatch(one) else one for one in cells)
-        kind, who = re.sub(r"^(-?[0-9]+)[.,]0+(E\+00)?$", r"\1", kind), _number(who.casefold())
-        if len(files := names.find(cell)) > 1:
-            some = names_text(("/".join(f.stored) for f in files), 3)
-            message = f"`{cell}` matches several images: {some}"
-            raise refusal(message=message, at=line, hint="give the full path and file extension")
-        if not files or are_foreign[number]:
-            strangers.append(cell)
-            continue
-        is_test = None if split is None else _SIDES.get(columns[split][number].casefold())
-        entry = replace(files[0], label=kind, patient=who, is_test=is_test)
-        if (earlier := entries.setdefault(entry.inside, entry)) != entry:
-            message = f"`{cell}` is listed twice, with different classes, patients or splits"
-            conflict = refusal(message=message, at=line, hint="keep one row for each image")
-            if (earlier.patient, earlier.is_test) != (who, is_test) or rules.needs_labels:
-                raise conflict
-    if conflict:  # the patients are still valid
-        notes.append(f"warning: the images are read without classes: {conflict}")
-        entries, label = {key: replace(one, label="") for key, one in entries.items()}, None
-    kinds = {file.label for file in entries.values()}
-    if odd := sorted(
-        one for one in kinds if (same := _number(one.rstrip("."))) != one and same in kinds
-    ):
-        notes.append(f"warning: the class `{odd[0]}` may be a misspelling of another class")
-    used = {"files": place, "classes": label, "patients": patient}
-    if split is not None:
-        used["the split"] = split
-    taken = (f"no {k}" if n is None else f"{k} in `{header[n]}`" for k, n in used.items())
-    level = "warning: " if (label, patient, split) == (None, None, None) else ""
-    notes.append(f"{level}`{Path(at).name}` lists {len(entries):,} images: {', '.join(taken)}")
-    if strangers:
-        notes.append(f"{len(strangers):,} of its rows name no image here, such as `{strangers[0]}`")
-    return entries
-
-
-def _error_kind(split: int | None) -> type[DataError]:
-    """Returns the error for a faulty table, given the index of its split column.
-
-    A run without classes can ignore such a table, unless it would then train on test images.
-    """
-    return DataError if split is None or RULES.get().split == "none" else ChoiceError
 
 
 def _foreign_rows(paths: list[str], names: _Names, notes: list[str]) -> list[bool]:
@@ -275,105 +295,27 @@ def _foreign_rows(paths: list[str], names: _Names, notes: list[str]) -> list[boo
     return [folder in foreign for folder in above]
 
 
-def _one_hot(header: dict[int, str], columns: list[list[str]]) -> list[str]:
-    """Returns each row's class if these columns hold one 1 a row and else 0, or an empty list."""
-    if len(header) < 2 or not RULES.get().is_planned:
-        return []
-    classes = []
-    for row in zip(*(columns[n] for n in header), strict=True):
-        flags = [*map(_number, row)]
-        if flags.count("1") != 1 or flags.count("0") != len(flags) - 1:
-            return []
-        classes.append([*header.values()][flags.index("1")])
-    return classes
-
-
-def _only_column(header: dict[int, str], at: str, notes: list[str]) -> int:
-    """Returns the one column that is left to hold the classes."""
-    if len(header) > 1:
-        message = f"cannot tell which column holds the classes: {names_text(header.values())}"
-        raise DataError(message=message, at=at, hint="set `site.label_column` to its name")
-    notes.append(f"warning: `{header[min(header)]}`, the only other column, is taken as classes")
-    return min(header)
-
-
-def _side(cell: str, marked: str) -> str:
-    """Converts a cell of a column such as `is_test` to `train` or `test`."""
-    other = "test" if marked in TRAINING else "train"
-    sides = dict.fromkeys(("true", "yes", "1"), marked) | dict.fromkeys(("false", "no", "0"), other)
-    return sides.get(_number(cell.casefold()), cell)
-
-
-def _split_column(
-    header: dict[int, str], columns: list[list[str]], at: str, notes: list[str]
-) -> int | None:
-    """Returns the column that marks images as `train` or `test`, whatever its name, or `None`.
-
-    A column of flags, such as `is_test`, is rewritten in those words.
-    """
-    rules = RULES.get()
-    if not rules.is_planned:
-        return None
-    for n, name in header.items():
-        if flag := _FLAG.fullmatch(_key(name)):
-            columns[n] = [_side(cell, flag[1]) for cell in columns[n]]
-    words = {
-        n: {cell.casefold() for cell in columns[n] if not _MISSING.fullmatch(cell)} for n in header
-    }
-    if rules.split not in ("auto", "none"):
-        places = [n for n in header if _key(header[n]) == _key(rules.split)]
-        if not places:
-            raise unknown_name(ChoiceError, "a column", rules.split, header.values(), "site.split")
-    else:
-        named = [n for n in header if any(p.fullmatch(_key(header[n])) for p in (_SPLIT, _FLAG))]
-        places = [n for n in named if words[n] & _SIDES.keys()]
-        taken = _key(rules.label_column or "")
-        places = places or [
-            n
-            for n, name in header.items()
-            if len(words[n]) > 1 and words[n] <= _SIDES.keys() and _key(name) != taken
-        ]
-        if named and not places and rules.split == "auto":
-            notes.append(
-                f"warning: the column `{header[named[0]]}` is not used as a split, since "
-                "it holds neither `train` nor `test`"
-            )
-    if not places or rules.split == "none":
-        return places[0] if places else None
-    if len(places) > 1:
-        message = f"several columns give a split: {names_text(header[n] for n in places)}"
-        raise ChoiceError(message=message, at=at, hint="set `site.split` to one of them")
-    if odd := words[places[0]] - _SIDES.keys():
-        raise ChoiceError(
-            expected=f"`train`, `val` or `test` in the column `{header[places[0]]}`",
-            got=names_text(odd, 3),
-            at=at,
-            hint="rename these values, or set `site.split=none` to choose test images by content",
-        )
-    return places[0]
-
-
-def _key(cell: str) -> str:
-    return column_name(cell).replace("_", "")
-
-
-def _header(rows: list[Row], width: int, at: str) -> tuple[list[str], list[Row]]:
+def _header(rows: list[Row], width: int, names: _Names, at: str) -> tuple[list[str], list[Row]]:
     """Returns the column names and the data rows. Rows above the header are ignored."""
-    given = {_key(name) for name in (RULES.get().label_column, RULES.get().patient_column) if name}
+    given = {
+        column_key(name) for name in (RULES.get().label_column, RULES.get().patient_column) if name
+    }
 
     def known(row: Row) -> int:
-        keys = [*map(_key, row.cells)] if len(row.cells) > 1 else []
-        kinds = sum(any(map(kind.fullmatch, keys)) for kind in (_FILE, _LABEL, _PATIENT))
+        keys = [*map(column_key, row.cells)] if len(row.cells) > 1 else []
+        kinds = sum(any(map(kind.fullmatch, keys)) for kind in (FILE, LABEL, PATIENT))
         return kinds + len(given.intersection(keys))
 
     first = max(rows[:20], key=lambda row: (known(row), len(row.cells)), default=None)
+    if first == Row(0, ["file"]):  # it is a list
+        return first.cells, rows[1:]
     if first is None or width < 2:
-        raise _UnrelatedError(
+        raise UnrelatedError(
             message="the label table has fewer than two columns",
             at=at,
             hint="give it one column of file names and one column of classes",
         )
-    if not known(first):
+    if not (known(first) or (RULES.get().is_by_structure and _is_header(first, rows, names))):
         return [f"column {n + 1}" for n in range(width)], rows
     rows = [row for row in rows if row.line >= first.line and row.cells != first.cells]
     if wide := next((row for row in rows if len(row.cells) > len(first.cells)), None):
@@ -381,6 +323,14 @@ def _header(rows: list[Row], width: int, at: str) -> tuple[list[str], list[Row]]
         hint = "name every column, and put quotes around a cell that holds the separator"
         raise DataError(message=message, at=f"{at}: line {wide.line}", hint=hint)
     return first.cells, rows
+
+
+def _is_header(first: Row, rows: list[Row], names: _Names) -> bool:
+    """Returns whether a row of unusual words is a header: it is unlike all rows below it."""
+    if any(names.find(cell) or number(cell).isdecimal() for cell in first.cells):
+        return False
+    below = {cell for row in rows if row.line > first.line for cell in row.cells}
+    return below.isdisjoint(first.cells) and not any(map(_SUFFIX.search, first.cells))
 
 
 def _file_column(header: list[str], columns: list[list[str]], names: _Names, at: str) -> int:
@@ -391,33 +341,12 @@ def _file_column(header: list[str], columns: list[list[str]], names: _Names, at:
     ranks = []
     for name, cells in zip(header, columns, strict=False):
         count = sum(bool(names.find(cell)) for cell in {*cells})
-        ranks.append((bool(count and _FILE.fullmatch(_key(name))), count))
+        ranks.append((bool(count and FILE.fullmatch(column_key(name))), count))
     best = [n for n, rank in enumerate(ranks) if rank == max(ranks)]
     if not max(ranks)[1]:
-        raise _UnrelatedError(message="no column of the table holds the images' file names", at=at)
+        raise UnrelatedError(message="no column of the table holds the images' file names", at=at)
     meant = ([*map(names.find, columns[n])] for n in best)
     if len(best) > 1 and (first := next(meant)) and any(one != first for one in meant):
         message = f"several columns hold image file names: {names_text(header[n] for n in best)}"
         raise DataError(message=message, at=at, hint="rename the right column to `file`")
     return best[0]
-
-
-def _column(
-    header: dict[int, str], kind: re.Pattern[str], given: str | None, key: str, at: str
-) -> int | None:
-    """Returns the index of the table column named `given`.
-
-    If no name is given, it returns the column whose header matches the pattern `kind`, or `None`.
-    `key` is the setting that names the column, for error hints.
-    """
-    keys = {n: _key(name) for n, name in header.items()}
-    matches = [n for n in keys if (keys[n] == _key(given) if given else kind.fullmatch(keys[n]))]
-    if len(matches) > 1:
-        message = (
-            f"cannot tell which of these columns to use: {names_text(header[n] for n in matches)}"
-        )
-        raise DataError(message=message, at=at, hint=f"set `{key}` to the right column's name")
-    if given and not matches:
-        message = f"column `{given}` is missing or empty; found {names_text(header.values(), 20)}"
-        raise DataError(message=message, at=at, hint=f"set `{key}` to one of these columns")
-    return matches[0] if matches else None

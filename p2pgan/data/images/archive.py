@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Final, Self
 
+from p2pgan.data.images._pointers import refuse_pointer_file
 from p2pgan.errors import DataError
 
 SUFFIXES: Final = (".zip", ".tar", ".tgz", ".tar.gz", ".tar.bz2", ".tar.xz")
@@ -75,6 +76,7 @@ class Archive:
         self._lock = threading.Lock()
         self._bytes = 0
         self._unpacked: tarfile.TarFile | None = None
+        refuse_pointer_file(path)
         with ExitStack() as files, self._reading(()):
             self._stat = path.stat()
             if path.suffix.lower() == ".zip":

@@ -18,6 +18,7 @@ import numpy.typing as npt
 
 from p2pgan.config._windows import Plan, Window
 from p2pgan.data.images import _levels
+from p2pgan.data.images._pointers import refuse_pointer_file
 from p2pgan.data.images._rules import RULES, changed_rules, room_for, unless_unused
 from p2pgan.data.images.decode import APART, WHITES
 from p2pgan.data.images.tree import TESTS, TRAINING
@@ -204,6 +205,7 @@ def _by_plan(part: ArrayPart) -> tuple[ImagesU8, list[tuple[str, ...]]]:
 
 def arrays_of(path: Path) -> dict[str, npt.NDArray[Any]]:
     """Reads all arrays of a file by name, without unpickling."""
+    refuse_pointer_file(path)
     try:
         if path.suffix.lower() == ".npy":
             if RULES.get().scratch:  # the images are copied there, so the file may change later

@@ -18,6 +18,7 @@ from p2pgan.data.images import _levels, _nifti, _tiff, dicom
 from p2pgan.data.images._levels import FLOAT_WHITES as FLOAT_WHITES
 from p2pgan.data.images._levels import OVERSHOOT as OVERSHOOT
 from p2pgan.data.images._levels import WHITES as WHITES
+from p2pgan.data.images._pointers import refuse_pointer
 from p2pgan.data.images._rules import RULES
 from p2pgan.data.images.archive import HEAD_BYTES
 from p2pgan.data.types import ImagesU8
@@ -175,6 +176,8 @@ def read_image(path: Path, shape: tuple[int, int, int], content: bytes | None = 
     try:
         with path.open("rb") if content is None else io.BytesIO(content) as file:
             digest = hashlib.file_digest(file, "sha256").digest()[:DIGEST_BYTES]
+            file.seek(0)
+            refuse_pointer(file.read(HEAD_BYTES), path)
             return ImageFile(digest, _pages(path, file, shape, digest.hex()))
     except dicom.UnreadableError as error:
         got, hint = error.args

@@ -1,6 +1,5 @@
 """Detects the image source at a path: a folder, an archive, arrays, or a published data set."""
 
-import re
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
@@ -11,8 +10,11 @@ from typing import Final, NamedTuple
 from p2pgan.data.benchmarks.catalog import LABELS
 from p2pgan.data.benchmarks.read import MissingDataError, files_at, published_in, read_published
 from p2pgan.data.images import _survey
+from p2pgan.data.images._labels import with_tables
+from p2pgan.data.images._layout import check_shared_classes, placed, without_common_folders
+from p2pgan.data.images._masks import without_masks
 from p2pgan.data.images._rules import RULES, changed_rules, unless_unused
-from p2pgan.data.images._tables import with_tables
+from p2pgan.data.images._words import is_id
 from p2pgan.data.images.arrays import SUFFIXES as ARRAYS
 from p2pgan.data.images.arrays import ArrayPart, read_arrays
 from p2pgan.data.images.cache import private_folder
@@ -37,17 +39,6 @@ TEST_MIN = 2
 """Fewest test images: FID needs a covariance."""
 
 IMAGES_MIN = 2 * TEST_MIN
-
-_ID: Final = re.compile(
-    r"(patient|person|sub(j|ject|set)?|case|pat|p|id|study|series|part|batch|shard|chunk|fold(er)?"
-    r"|dis[ck]|images?|export)[-_ ]?[0-9]+|imagesT[rs]"
-    r"|.*[0-9]{4}[-_.0-9]*|[0-9]{3}[a-z_]{5}|(.*[-_])?0[0-9]{2}",
-    re.IGNORECASE,
-)
-"""Matches folder names such as `patient7`, `part_2`, `00003`, `2024-05-01` and `100CANON`."""
-
-_SUBJECT: Final = re.compile(r"sub-[a-zA-Z0-9]+|derivatives|sourcedata")
-"""Matches the folder of a BIDS subject, and those that lie beside it."""
 
 
 @dataclass(frozen=True)
@@ -76,7 +67,7 @@ def images_at(path: Path) -> ImageTree | Arrays:
         _refuse_split_column(path)
         beside = f"passed over: {len(tree.files)} image files" if tree.files else ""
         return Arrays(_published_parts(*published), beside)
-    return tree
+    return without_masks(tree) if RULES.get().is_by_structure else tree
 
 
 def _refuse_split_column(path: Path) -> None:
@@ -98,10 +89,19 @@ def _described(tree: ImageTree, agreed: Sequence[str], notes: list[str]) -> Imag
         DataError: if the run needs classes, and they are ambiguous.
     """
     labeled = None
+    if RULES.get().is_by_structure:
+        tree = placed(tree, agreed, notes)
     with unless_unused(notes):
-        if tree.files and (listed := with_tables(tree, notes)):
-            tree = replace(tree, files=tuple(listed.get(file.inside, file) for file in tree.files))
-        labeled = (_of_tables if tree.names else classified)(tree, agreed)
+        if tree.files:
+            tree = with_tables(tree, agreed, notes)
+        if tree.is_placed and tree.names:
+            tree = without_common_folders(tree)
+        labeled = (_of_tables if tree.names else _of_folders)(tree, agreed)
+    if tree.strays:
+        notes.append(
+            f"warning: {len(tree.strays):,} images, such as `{'/'.join(tree.strays[0].stored)}`, "
+            "lie outside the folders of the splits or classes, and are left out"
+        )
     if labeled and (bare := len(tree.files) - len(labeled.files)):
         name = "/".join(_missing_from(labeled, tree)[0].stored)
         notes.append(f"warning: {bare:,} images, such as `{name}`, have no class and are left out")
@@ -113,6 +113,13 @@ def _described(tree: ImageTree, agreed: Sequence[str], notes: list[str]) -> Imag
 def _missing_from(part: ImageTree, whole: ImageTree) -> list[ImageEntry]:
     kept = {file.inside for file in part.files}
     return [file for file in whole.files if file.inside not in kept]
+
+
+def _of_folders(tree: ImageTree, agreed: Sequence[str]) -> ImageTree:
+    labeled = classified(tree, agreed)
+    if tree.is_placed and not agreed:
+        check_shared_classes(labeled)
+    return labeled
 
 
 def _of_tables(tree: ImageTree, agreed: Sequence[str]) -> ImageTree:
@@ -131,13 +138,9 @@ def _of_tables(tree: ImageTree, agreed: Sequence[str]) -> ImageTree:
 def _are_ids(tree: ImageTree) -> bool:
     """Returns whether the class subfolders are named like patients, dates or storage folders."""
     names = tree.names
-    if len(names) < 2 or not all(map(_is_id, names)):
+    if len(names) < 2 or not all(map(is_id, names)):
         return False
     return all(file.label in map(plain, file.inside) for file in tree.files)
-
-
-def _is_id(name: str) -> bool:
-    return bool(_ID.fullmatch(name) or (RULES.get().is_planned and _SUBJECT.fullmatch(name)))
 
 
 def _published_parts(name: str, place: Path) -> list[ArrayPart]:
@@ -243,6 +246,9 @@ def _findings(
 ) -> _survey.Findings:
     if isinstance(source, Arrays):
         return _survey.of_arrays(source.parts)
+    if RULES.get().is_by_structure:
+        with suppress(DataError):  # a stray picture has no say in the plan
+            source = placed(source, (), [])
     kept = kept_folder(store, source.root, lambda _: None)
     return _survey.of_files(source, kept, counts_color=counts_color)
 

@@ -1,6 +1,7 @@
 """Lists the images of a folder or archive, and reads class, split and group from subfolders.
 
-Skipped files are counted, and ambiguous folder structures are errors.
+Skipped files are counted, and ambiguous folder structures are errors. The split is found here only
+for stored runs up to revision 5; `_layout` finds it for new runs, and `_masks` finds further masks.
 """
 
 import io
@@ -11,6 +12,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from fnmatch import fnmatchcase
 from functools import partial
 from itertools import takewhile
 from pathlib import Path
@@ -20,7 +22,9 @@ import numpy as np
 from PIL import Image
 
 from p2pgan.data.images import _nifti, dicom
+from p2pgan.data.images._pointers import FETCH, POINTER, is_pointer
 from p2pgan.data.images._rules import RULES
+from p2pgan.data.images._words import MASK, is_list_name
 from p2pgan.data.images.archive import HEAD_BYTES, Archive, archive_of, archive_stem
 from p2pgan.data.images.archive import SUFFIXES as ARCHIVES
 from p2pgan.data.images.decode import _UNREADABLE, SUFFIXES
@@ -42,11 +46,13 @@ CONTACT_SHEET: Final = "contact-sheet.png"
 
 _TABLE: Final = re.compile(r"(metadata|labels)\.[ct]sv|dataset\.json", re.IGNORECASE)
 
-_MASK: Final = re.compile(
-    r"(?<![a-z])(masks?|segs?|segmentations?(class|object)?|gt|ground.?truths?|annotations?"
-    r"|labels?(tr|ts|ids)?(?=[./]))(?![a-z])",
-    re.IGNORECASE,
-)
+_TABLE_SUFFIXES: Final = (".csv", ".tsv", ".jsonl")
+
+_TABLES_MAX: Final = 200
+_TABLE_BYTES_MAX: Final = 1 << 27
+"""More or larger files are not searched for labels, unless they have a name for it."""
+
+_SKIPPED: Final = "that `site.skip` matches"
 
 _LABEL_MAP: Final = re.compile(
     r"(?<![a-z])(aseg|aparc|wmparc|parc(ellation)?|atlas|rois?|lesions?|labels?(map)?|truth)(?![a-z])"
@@ -94,6 +100,7 @@ ADVICE: Final = {
     ".csv": "`--labels FILE` reads classes and patients from a table",
     **dict.fromkeys(_nifti.SUFFIXES, _nifti.INSTALL),
     DICOM: dicom.INSTALL,
+    f"{POINTER}s": FETCH,
     DISC: "the folders beside it are not classes unless `classes` names them",
     ".heic": "libheif's `heif-convert` turns it into JPEG, which is read",
     **_UNREAD,
@@ -150,6 +157,14 @@ class ImageTree:
     """The path and content of each table of labels."""
     masks: tuple[ImageEntry, ...] = ()
     """The files that are skipped as masks."""
+    other_tables: tuple[tuple[tuple[str, ...], bytes], ...] = ()
+    """The path and content of files whose names do not say whether they describe the images."""
+    strays: tuple[ImageEntry, ...] = ()
+    """The images that are skipped because they lie outside the splits or classes."""
+    is_placed: bool = False
+    """Whether the splits and the `others` of its files are already known."""
+    remarks: tuple[str, ...] = ()
+    """Messages for the user about the listing."""
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -177,6 +192,11 @@ class _Listing:
     """Folders with a `DISC`."""
     tables: list[tuple[tuple[str, ...], bytes]] = field(default_factory=list)
     masks: list[ImageEntry] = field(default_factory=list)
+    texts: list[tuple[ImageEntry, Callable[[], bytes]]] = field(default_factory=list)
+    """Files that may be tables, each with the function that reads it."""
+    other_tables: list[tuple[tuple[str, ...], bytes]] = field(default_factory=list)
+    matched: set[str] = field(default_factory=set)
+    """The patterns of `site.skip` that a file has matched."""
 
     def add(self, file: ImageEntry, head: Callable[[], bytes], read: Callable[[], bytes]) -> None:
         """Adds a file as an image or a label table, or counts it as skipped.
@@ -187,7 +207,10 @@ class _Listing:
         name = file.inside[-1]
         suffix, rules = _suffix(name), RULES.get()
         is_volume = suffix in _nifti.SUFFIXES and not rules.is_old and _nifti.is_installed()
-        if name == CONTACT_SHEET:
+        if patterns := {one for one in rules.skip if _matches(file.inside, one)}:
+            self.matched |= patterns
+            self.others[_SKIPPED] += 1
+        elif name == CONTACT_SHEET:
             self.others["contact sheet"] += 1
         elif (_TABLE.fullmatch(name) and not rules.is_old) or (
             name.lower() == "metadata.jsonl" and rules.is_planned
@@ -201,7 +224,14 @@ class _Listing:
             self.others[DISC] += 1
         elif is_volume or suffix in SUFFIXES:
             self.files.append(file)
-        elif not dicom.is_dicom(head()):
+        elif is_pointer(start := head()) and rules.is_by_structure:
+            if suffix in dicom.SUFFIXES:
+                self.files.append(file)  # it counts as an image that cannot be read
+            else:
+                self.others[f"{POINTER}s"] += 1
+        elif not dicom.is_dicom(start):
+            if suffix in _TABLE_SUFFIXES or (suffix == ".txt" and is_list_name(name)):
+                self.texts.append((file, read))
             self.others[
                 f"{suffix} not in DICOM's format" if suffix in dicom.SUFFIXES else suffix
             ] += 1
@@ -209,6 +239,22 @@ class _Listing:
             self.files.append(file)
         else:
             self.others[DICOM] += 1
+
+    def read_tables(self) -> None:
+        """Reads the files that may describe the images, but none that goes with a single image."""
+        if not (self.texts and RULES.get().is_by_structure):
+            return
+        stems = {Path(file.inside[-1]).stem for file in self.files}
+        texts = [
+            (file, read)
+            for file, read in self.texts
+            if Path(file.inside[-1]).stem not in stems
+            and file.stamp[0] <= _TABLE_BYTES_MAX
+            and "submission" not in file.inside[-1].lower()  # its labels are placeholders
+        ]
+        for file, read in texts if len(texts) <= _TABLES_MAX else ():
+            with suppress(OSError):
+                self.other_tables.append((file.inside, read()))
 
     def tree(self, root: Path, *, is_archive: bool) -> ImageTree:
         """Returns the collected images as an `ImageTree`.
@@ -220,8 +266,11 @@ class _Listing:
         discs = self.discs if self.others[DICOM] else {d for f in scans for d in self._discs_of(f)}
         files = []
         for file in self.files:
-            suffix = _suffix(file.inside[-1])
-            if suffix in SUFFIXES and self._discs_of(file) & discs:
+            if (
+                discs
+                and (suffix := _suffix(file.inside[-1])) in SUFFIXES
+                and self._discs_of(file) & discs
+            ):
                 self.others[f"{suffix} beside a {DISC}"] += 1
             else:
                 files.append(file)
@@ -230,11 +279,30 @@ class _Listing:
         wrapping = tuple(takewhile(lambda name: is_archive and name == common[0], common))
         is_disc = bool({(), wrapping} & discs)
         wrapping = common if is_disc else wrapping
-        tables, masks = tuple(self.tables), tuple(self.masks)
-        return ImageTree(root, tuple(files), self.others, wrapping, is_disc, tables, masks)
+        idle = (one for one in RULES.get().skip if one not in self.matched)
+        return ImageTree(
+            root,
+            tuple(files),
+            self.others,
+            wrapping,
+            is_disc,
+            tables=tuple(self.tables),
+            masks=tuple(self.masks),
+            other_tables=tuple(self.other_tables),
+            remarks=tuple(f"warning: `{one}` in `site.skip` matches no file" for one in idle),
+        )
 
     def _discs_of(self, file: ImageEntry) -> set[tuple[str, ...]]:
         return self.discs & {file.inside[:depth] for depth in range(len(file.inside))}
+
+
+def _matches(inside: tuple[str, ...], pattern: str) -> bool:
+    """Returns whether a pattern of `site.skip` matches a file or one of its folders."""
+    names, pattern = [*map(plain, inside)], plain(pattern).rstrip("/")
+    if "/" not in pattern:
+        return any(fnmatchcase(name, pattern) for name in names)
+    parts = pattern.removeprefix(".").removeprefix("/").split("/")
+    return len(parts) <= len(names) and all(map(fnmatchcase, names, parts))
 
 
 def _is_mask(file: ImageEntry, read: Callable[[], bytes]) -> bool:
@@ -251,11 +319,11 @@ def _is_mask(file: ImageEntry, read: Callable[[], bytes]) -> bool:
         path.lower().endswith(_nifti.SUFFIXES),
         (file.inside, file.stamp, rules.is_planned),
     )
-    if not (_MASK.search(path) or (is_volume and rules.is_planned and _LABEL_MAP.search(path))):
+    if not (MASK.search(path) or (is_volume and rules.is_planned and _LABEL_MAP.search(path))):
         return False
     if is_volume and rules.is_planned and rules.is_private and not rules.has_whole_files:
         # One slice must not decide about the others, so the name alone does.
-        return bool(_MASK.search("/".join(file.inside[-2:])) or _LABEL_MAP.search(file.inside[-1]))
+        return bool(MASK.search("/".join(file.inside[-2:])) or _LABEL_MAP.search(file.inside[-1]))
     if key not in _KNOWN_MASKS:
         _KNOWN_MASKS[key] = is_volume and _nifti.is_mask(read)
         with suppress(*_UNREADABLE), Image.open(io.BytesIO(read())) as image:
@@ -281,6 +349,7 @@ def images_below(root: Path) -> ImageTree:
         _collect_members(archive, root.relative_to(archive).parts, listing)
     elif root.is_dir():
         _collect(root, (), listing, frozenset())
+        listing.read_tables()
     elif root.is_file():
         is_packed = root.suffix.lower() in (".7z", ".rar", ".zst", ".iso")
         hint = _UNREAD.get(root.suffix.lower(), "give the folder that holds the images")
@@ -307,6 +376,8 @@ def _common(paths: set[tuple[str, ...]]) -> tuple[str, ...]:
 
 
 def _suffix(name: str) -> str:
+    if (suffix := os.path.splitext(name)[1].lower()) in SUFFIXES:
+        return suffix
     if name.lower().endswith(".nii.gz"):
         return ".nii.gz"
     return name.removeprefix(archive_stem(name) or os.path.splitext(name)[0]).lower()
@@ -325,6 +396,7 @@ def _collect_members(path: Path, folder: tuple[str, ...], listing: _Listing) -> 
             file = ImageEntry(inside[len(folder) :], archive.members[inside].stamp)
             if not any(map(is_hidden, file.inside)):
                 listing.add(file, partial(archive.head, inside), partial(archive.read, inside))
+        listing.read_tables()
         if archive.links:
             listing.others["links in the archive"] = archive.links
 
@@ -411,11 +483,13 @@ def classified(tree: ImageTree, agreed: Sequence[str] = ()) -> ImageTree:
         raise DataError(
             message="the folder has class subfolders, but also images outside them",
             at=f"{tree.root.joinpath(*beside[0].inside)}, beside `{min(tops)}`",
-            hint="move every image into the subfolder of its class",
+            hint="move every image into the subfolder of its class, or leave it out with "
+            "`site.skip`",
         )
     if not tops:
         return replace(tree, files=tuple(files))
-    _check_one_folder(tree.root.joinpath(*tree.wrapping), tops, files)
+    if not tree.is_placed:
+        _check_one_folder(tree.root.joinpath(*tree.wrapping), tops, files)
     spelled = spellings(tree.root, sorted(tops))
     files = [replace(file, label=spelled[file.others[0]], others=file.others[1:]) for file in files]
     return replace(tree, files=tuple(files))
@@ -469,6 +543,8 @@ def _parted(tree: ImageTree, agreed: Sequence[str]) -> list[ImageEntry]:
     The file's remaining subfolders are stored in its field `others`. Folders that have one of the
     class names in `agreed` are never taken as splits.
     """
+    if tree.is_placed:
+        return list(tree.files)
     names = set(map(plain, agreed))
     depth = len(list(takewhile(lambda folder: plain(folder) not in names, tree.wrapping)))
     files = [replace(file, others=file.inside[depth:-1]) for file in tree.files]

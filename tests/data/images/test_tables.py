@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pgan.data.images import _tables
+from p2pgan.data.images import _columns, _tables
 from p2pgan.errors import DataError
 
 
@@ -11,7 +11,7 @@ from p2pgan.errors import DataError
     [("007", "7"), ("7.0", "7"), ("7,00", "7"), ("a/007", "a/7"), ("a007", "a007"), ("7.5", "7.5")],
 )
 def test_a_number_that_a_spreadsheet_reformatted_is_restored(cell, expected):
-    assert _tables._number(cell) == expected
+    assert _columns.number(cell) == expected
 
 
 def test_stylegan_labels_become_rows():

@@ -1,0 +1,417 @@
+"""Chooses the tables that describe a folder's images, and takes classes, patients and splits."""
+
+import re
+from collections import Counter
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from p2pgan.data.images import _columns
+from p2pgan.data.images._columns import LABEL, MISSING, PATIENT, SIDES, Header, column_key, number
+from p2pgan.data.images._layout import folder_classes
+from p2pgan.data.images._rules import RULES, ChoiceError, changed_rules, unless_unused
+from p2pgan.data.images._tables import Inside, Table, TableReader, UnrelatedError
+from p2pgan.data.images._words import is_id, is_list_name, side_of, split_words
+from p2pgan.data.images.tree import ImageEntry, ImageTree, loose, plain
+from p2pgan.errors import DataError
+from p2pgan.text.wording import names_text
+
+_Entries = dict[Inside, ImageEntry]
+
+_ELSEWHERE: Final = "name the table with `--labels FILE`, or leave the setting out"
+
+
+class _Roles(NamedTuple):
+    """The indices of a table's columns, by what they hold."""
+
+    label: int | None
+    patient: int | None
+    split: int | None
+    is_filling: bool = False
+    """Whether `label` only gives test images the classes that training images have by folder."""
+
+
+@dataclass
+class _Known:
+    """What is known of a data set when the columns of one of its tables are chosen."""
+
+    classes: Collection[str] = ()
+    """The run's class names, if it sets any."""
+    folders: Collection[str] = ()
+    """The top folders of the training images, if there are several."""
+    columns: Collection[str] = ()
+    """The headers of all tables."""
+    source: Table | None = None
+    """The first table that gave classes."""
+    disputed: ImageEntry | None = None
+    """An image to which two tables give different classes."""
+    has_test_folder: bool = False
+    """Whether `site.split` names a folder."""
+
+    def is_elsewhere(self, column: str | None, header: Header) -> bool:
+        """Returns whether a column that a setting names is only in another table."""
+        key = column_key(column or "")
+        return bool(key) and key in self.columns and key not in map(column_key, header.values())
+
+
+def with_tables(tree: ImageTree, agreed: Sequence[str], notes: list[str]) -> ImageTree:
+    """Returns `tree` with the classes, patients and splits that its tables give.
+
+    `agreed` holds the run's class names, if it sets any. Messages are appended to `notes`.
+
+    Raises:
+        DataError: if a table cannot be read, names no image, or is ambiguous.
+    """
+    rules, reader = RULES.get(), TableReader(tree)
+    if rules.is_by_structure:
+        return _by_structure(tree, reader, agreed, notes)
+    entries: _Entries = {}
+    is_read = False
+    for table in _declared(tree, reader, notes):
+        entries |= _listed(table, _roles(table, _Known(), notes), notes)
+        is_read = True
+    if not is_read and rules.split not in ("auto", "none"):
+        message = f"no table has a column `{rules.split}`"
+        raise ChoiceError(message=message, at="site.split", hint=_ELSEWHERE)
+    return replace(tree, files=tuple(entries.get(file.inside, file) for file in tree.files))
+
+
+def _declared(tree: ImageTree, reader: TableReader, notes: list[str]) -> Iterator[Table]:
+    """Yields the table that `site.labels` names, or else those with names like `labels.csv`."""
+    rules, chosen = RULES.get(), tree.tables
+    folders = [inside[:-1] for inside, _ in chosen]
+    if rules.labels is not None:
+        chosen = (_given(tree.root, rules.labels),)
+    elif not rules.is_by_structure and (
+        twice := [one for one, _ in chosen if folders.count(one[:-1]) > 1]
+    ):
+        message = f"found several label tables: {names_text('/'.join(one) for one in twice)}"
+        raise DataError(message=message, at=str(tree.root), hint="choose one with `--labels`")
+    for inside, content in chosen:
+        try:
+            if table := reader.read(inside, content):
+                yield table
+        except UnrelatedError as error:
+            if rules.labels or not reader.has_folders(inside):
+                raise
+            notes.append(f"warning: the table is ignored, and subfolders are used: {error}")
+
+
+def _given(root: Path, name: str) -> tuple[Inside, bytes]:
+    """Returns the path and content of the table that `site.labels` names."""
+    path = Path(name).expanduser()
+    path = (root / path if (root / path).is_file() else path).absolute()
+    try:
+        inside: Inside = (str(path),)
+        if RULES.get().is_by_structure and path.resolve().is_relative_to(root.resolve()):
+            inside = path.resolve().relative_to(root.resolve()).parts
+        return inside, path.read_bytes()
+    except OSError as error:
+        raise DataError(message=f"cannot read the labels: {error.strerror}", at=str(path)) from None
+
+
+def _by_structure(
+    tree: ImageTree, reader: TableReader, agreed: Sequence[str], notes: list[str]
+) -> ImageTree:
+    """Applies all tables that name the images, whatever their own names are."""
+    rules, declared = RULES.get(), [*_declared(tree, reader, notes)]
+    taken = {table.files[0] for table in declared}
+    others = [*tree.other_tables, *(tree.tables if rules.labels else ())]
+    found = [
+        one for inside, text in others if inside not in taken and (one := reader.find(inside, text))
+    ]
+    files = {file.inside: file for file in (*tree.files, *tree.strays)}
+    used = _mark_by_lists(files, [*declared, *found], notes) if rules.split == "auto" else set()
+    if rules.labels:
+        found = [replace(one, is_found=False) for one in found if _continues(declared[0], one)]
+    training = {file.inside for file in tree.files if not files[file.inside].is_test}
+    tables = _ordered([*declared, *found], training)
+    headers = {column_key(name) for table in tables for name in table.header}
+    known = _Known({*map(plain, agreed)}, folder_classes(tree), headers)
+    known.has_test_folder = any(rules.split in file.inside[:-1] for file in tree.files)
+    if not (tables or known.has_test_folder or rules.split in ("auto", "none")):
+        message = f"no table has a column `{rules.split}`, and no folder has that name"
+        raise ChoiceError(message=message, at="site.split", hint=_ELSEWHERE)
+    for table in tables:
+        if _applied(table, files, known, training, notes):
+            used |= {*table.files}
+    if known.disputed:
+        files = {inside: replace(file, label="") for inside, file in files.items()}
+        with unless_unused(notes):
+            message = f"the tables give `{'/'.join(known.disputed.stored)}` different classes"
+            raise DataError(message=message, at=str(tree.root), hint="choose one with `--labels`")
+    read = Counter(Path(one[-1]).suffix.lower() for one, _ in tree.other_tables if one in used)
+    strays = {file.inside for file in tree.strays if not files[file.inside].label}
+    return replace(
+        tree,
+        files=tuple(file for file in files.values() if file.inside not in strays),
+        strays=tuple(file for file in tree.strays if file.inside in strays),
+        passed_over=tree.passed_over - read,
+    )
+
+
+def _continues(given: Table, other: Table) -> bool:
+    """Returns whether a table is like the given one, but for the images of another split."""
+    is_named = other.name == given.name or side_of(other.name) is not None
+    return is_named and other.header == given.header and given.named.isdisjoint(other.named)
+
+
+def _mark_by_lists(files: _Entries, tables: Sequence[Table], notes: list[str]) -> set[Inside]:
+    """Marks the images that tables such as `test.txt` list, and returns the paths of those."""
+    sides = [(table, side_of(table.name)) for table in tables]
+    has_both = {side for _, side in sides} >= {False, True}
+    tests, training, used = set[Inside](), set[Inside](), dict[Inside, bool]()
+    for table, side in sides:
+        if side is not None and (has_both or is_list_name(table.name)):
+            used[table.files[0]] = side
+            if side:
+                tests |= table.named
+            elif not any("val" in word for word in split_words(table.name)):
+                training |= table.named
+    if 2 * len(tests & training) > len(training):
+        lists = names_text(("/".join(inside) for inside in used), 4)
+        raise ChoiceError(
+            message=f"most training images are also listed as test images: {lists}",
+            at=tables[0].at,
+            hint="leave out the lists of all splits but one with `site.skip`, or set "
+            "`site.split=none`",
+        )
+    moved = sum(not files[inside].is_test for inside in tests)
+    for table in (table for table in tables if table.files[0] in used):
+        for inside in table.named:
+            is_test = files[inside].is_test or inside in tests
+            files[inside] = replace(files[inside], is_test=is_test)
+    if moved:
+        lists = names_text(("/".join(inside) for inside, side in used.items() if side), 3)
+        notes.append(f"{moved:,} test images are listed in {lists}")
+    return {*used}
+
+
+def _ordered(tables: Sequence[Table], training: set[Inside]) -> list[Table]:
+    """Joins tables with equal headers, and puts those first that most surely give the classes.
+
+    A table that was only found must describe most training images, or none.
+    """
+    joined: dict[tuple[object, ...], Table] = {}
+    for table in tables:
+        key = (table.is_found, table.place, *table.header)
+        joined[key] = joined[key] + table if key in joined else table
+    useful = [
+        table
+        for table in joined.values()
+        if not (table.is_found and 0 < 2 * len(table.named & training) < len(training))
+    ]
+
+    def rank(table: Table) -> tuple[bool, bool, bool]:
+        has_header = any(LABEL.fullmatch(column_key(name)) for name in table.header)
+        is_certain = has_header or _columns.one_hot(_flags(table.others, table), table.columns)
+        return table.named.isdisjoint(training), table.is_found, not is_certain
+
+    return sorted(useful, key=rank) if len(useful) > 1 else useful
+
+
+def _applied(
+    table: Table, files: _Entries, known: _Known, training: set[Inside], notes: list[str]
+) -> bool:
+    """Adds what a table says to `files`, and returns whether it says anything."""
+    try:
+        roles = _roles(table, known, notes)
+        is_of_tests = table.named.isdisjoint(training)
+        if table.is_found and is_of_tests and not (known.source or roles.is_filling):
+            roles = roles._replace(label=None)  # the training images would have no class
+        if table.is_found and roles[:3] == (None, None, None):
+            return False
+        entries = _listed(table, roles, notes)
+    except DataError as error:
+        if not table.is_found or isinstance(error, ChoiceError) or RULES.get().label_column:
+            raise
+        notes.append(f"warning: the table is ignored: {error}")
+        return False
+    folders = {number(name): name for name in known.folders}
+    is_outranked = table.is_found and known.source and not known.source.is_found
+    for inside, entry in entries.items():
+        file = files[inside]
+        if roles.is_filling:
+            if entry.label and file.is_test and not folders.keys() & map(number, file.others):
+                file = replace(file, others=(folders[number(entry.label)], *file.others))
+            entry = replace(entry, label="")
+        if file.label and entry.label not in ("", file.label) and not is_outranked:
+            known.disputed = file
+        files[inside] = replace(
+            file,
+            label=file.label or entry.label,
+            patient=file.patient or entry.patient,
+            is_test=file.is_test if entry.is_test is None else entry.is_test,
+        )
+    if roles.label is not None and not roles.is_filling:
+        known.source = known.source or table
+    return True
+
+
+def _roles(table: Table, known: _Known, notes: list[str]) -> _Roles:
+    """Chooses the columns of a table. One that it derives from several is appended to the table."""
+    rules, others, patient = RULES.get(), table.others, None
+    has_split = not (known.has_test_folder or known.is_elsewhere(rules.split, others))
+    with changed_rules(split=rules.split if has_split else "none"):
+        split = _columns.split_column(others, table.columns, table.at, notes)
+    try:
+        if not known.is_elsewhere(given := rules.patient_column, others):
+            patient = _columns.named_column(others, PATIENT, given, "site.patient_column", table.at)
+    except DataError as error:
+        raise _error_kind(split)(**error.fields) from None
+    others = {n: name for n, name in others.items() if n not in (patient, split)}
+    roles = _Roles(None, patient, split if has_split else None)
+    with unless_unused(notes):
+        if not rules.is_by_structure:
+            roles = roles._replace(label=_label_by_name(table, others, patient, notes))
+        elif (filling := _filling(table, others, known)) is not None:
+            roles = roles._replace(label=filling, is_filling=True)
+        elif not known.is_elsewhere(rules.label_column, others):
+            roles = roles._replace(label=_label(table, others, patient, known, notes))
+    return roles
+
+
+def _label_by_name(
+    table: Table, others: Header, patient: int | None, notes: list[str]
+) -> int | None:
+    """Returns the column of classes as stored runs up to revision 5 chose it."""
+    rules = RULES.get()
+    label = _columns.named_column(others, LABEL, rules.label_column, "site.label_column", table.at)
+    if label is None and patient is None and others and (table.is_flat or rules.labels):
+        label = _of_flags(table, others)
+        return _columns.only_column(others, table.at, notes) if label is None else label
+    return label
+
+
+def _filling(table: Table, others: Header, known: _Known) -> int | None:
+    """Returns the column that puts test images into the class folders of the training images."""
+    images = [files[0] for files in table.images if len(files) == 1]
+    is_free = table.is_found or all(file.is_test for file in images)
+    folders = {*map(number, known.folders)}
+    lacks = any(file.is_test and not folders & {*map(number, file.others)} for file in images)
+    if folders and is_free and lacks and not RULES.get().label_column:
+        return _columns.naming(others, table.columns, known.folders)
+    return None
+
+
+def _label(
+    table: Table, others: Header, patient: int | None, known: _Known, notes: list[str]
+) -> int | None:
+    """Returns the column of classes, by its header or else by its values."""
+    rules, columns, at = RULES.get(), table.columns, table.at
+    if rules.label_column:
+        return _columns.named_column(others, LABEL, rules.label_column, "site.label_column", at)
+    named = [n for n in others if LABEL.fullmatch(column_key(others[n]))]
+    patients = set() if patient is None else {loose(number(cell)) for cell in columns[patient]}
+    has_folders = not all(is_id(one) or loose(number(one)) in patients for one in known.folders)
+    has_folders |= bool(known.classes) and all(
+        any(plain(name) in known.classes for name in files[0].others)
+        for files in table.images
+        if files
+    )
+    if has_folders and (table.is_found or not (named or (rules.labels and patient is None))):
+        _tell_unused(
+            table, named if table.is_found else _columns.class_like(others, columns), notes
+        )
+        return None
+    if named:
+        header = {n: others[n] for n in _columns.distinct(named, columns)}
+        return _columns.named_column(header, LABEL, None, "site.label_column", at)
+    if (label := _of_flags(table, _flags(others, table))) is not None or known.source:
+        return label
+    if (label := _columns.naming(others, columns, known.classes)) is not None:
+        return label
+    # A table with nothing else to offer must be about classes.
+    must_have = patient is None and not table.is_found and (rules.labels or not known.folders)
+    if must_have and others and (len(others) == 1 or not _columns.class_like(others, columns)):
+        return _columns.only_column(others, at, notes)
+    try:
+        return _columns.by_values(others, columns, at, notes)
+    except DataError as error:
+        if must_have:
+            raise
+        notes.append(f"warning: the table gives no classes: {error}")
+        return None
+
+
+def _tell_unused(table: Table, places: Sequence[int], notes: list[str]) -> None:
+    """Warns of a column that may hold classes, if it groups the images unlike their folders."""
+    rows = [(row, files[0].others[:1]) for row, files in enumerate(table.images) if files]
+    for n in places:
+        pairs = {(table.columns[n][row], folder) for row, folder in rows if folder}
+        cells, folders = ({pair[side] for pair in pairs} for side in (0, 1))
+        is_other = len(cells) > 1 and len(pairs) > min(len(cells), len(folders))
+        if is_other and not _columns.is_attribute(name := table.header[n]):
+            notes.append(
+                f"warning: the subfolders are taken as classes, not the column `{name}` of "
+                f"{table.title}; `site.label_column={name}` uses that"
+            )
+            return
+
+
+def _flags(header: Header, table: Table) -> Header:
+    """Returns the columns that hold only 0 and 1."""
+    return {n: header[n] for n in header if _columns.values_of(table.columns[n]) <= {"0", "1"}}
+
+
+def _of_flags(table: Table, header: Header) -> int | None:
+    """Appends the classes of one-hot columns to a table, and returns the index of that column."""
+    if not (classes := _columns.one_hot(header, table.columns)):
+        return None
+    table.header = [*table.header, ", ".join(header.values())]
+    table.columns.append(classes)
+    return len(table.columns) - 1
+
+
+def _listed(table: Table, roles: _Roles, notes: list[str]) -> _Entries:
+    """Returns the images that a table lists, with its class, patient and split for each."""
+    (label, patient, split, _), columns = roles, table.columns
+    entries: _Entries = {}
+    strangers, conflict, refusal = [], None, _error_kind(split)
+    notes += table.remarks
+    for row, (line, files) in enumerate(zip(table.lines, table.images, strict=True)):
+        cell = columns[table.place][row]
+        cells = ["" if n is None else columns[n][row] for n in (label, patient)]
+        kind, who = ("" if MISSING.fullmatch(one) else one for one in cells)
+        kind, who = re.sub(r"^(-?[0-9]+)[.,]0+(E\+00)?$", r"\1", kind), number(who.casefold())
+        if len(files) > 1:
+            some = names_text(("/".join(f.stored) for f in files), 3)
+            message = f"`{cell}` matches several images: {some}"
+            raise refusal(message=message, at=line, hint="give the full path and file extension")
+        if not files:
+            strangers.append(cell)
+            continue
+        is_test = None if split is None else SIDES.get(columns[split][row].casefold())
+        entry = replace(files[0], label=kind, patient=who, is_test=is_test)
+        if (earlier := entries.setdefault(entry.inside, entry)) != entry:
+            message = f"`{cell}` is listed twice, with different classes, patients or splits"
+            conflict = refusal(message=message, at=line, hint="keep one row for each image")
+            if (earlier.patient, earlier.is_test) != (who, is_test) or RULES.get().needs_labels:
+                raise conflict
+    if conflict:  # the patients are still valid
+        notes.append(f"warning: the images are read without classes: {conflict}")
+        entries, label = {key: replace(one, label="") for key, one in entries.items()}, None
+    kinds = {file.label for file in entries.values()}
+    if odd := sorted(
+        one for one in kinds if (same := number(one.rstrip("."))) != one and same in kinds
+    ):
+        notes.append(f"warning: the class `{odd[0]}` may be a misspelling of another class")
+    used = {"files": table.place, "classes": label, "patients": patient}
+    if split is not None:
+        used["the split"] = split
+    taken = (f"no {k}" if n is None else f"{k} in `{table.header[n]}`" for k, n in used.items())
+    level = "warning: " if (label, patient, split) == (None, None, None) else ""
+    verb = "lists" if len(table.files) == 1 else "list"
+    notes.append(f"{level}{table.title} {verb} {len(entries):,} images: {', '.join(taken)}")
+    if strangers:
+        notes.append(f"{len(strangers):,} of its rows name no image here, such as `{strangers[0]}`")
+    return entries
+
+
+def _error_kind(split: int | None) -> type[DataError]:
+    """Returns the error for a faulty table, given the index of its split column.
+
+    A run without classes can ignore such a table, unless it would then train on test images.
+    """
+    return DataError if split is None or RULES.get().split == "none" else ChoiceError
