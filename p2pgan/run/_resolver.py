@@ -13,7 +13,7 @@ from typing import Any, Final
 from p2pgan import optional
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
-from p2pgan.config.scorers import DINO
+from p2pgan.config.scorers import DINO, RANDOM
 from p2pgan.config.toml import RUN_TABLE, flat, read_tables, value_of
 from p2pgan.data.datasets import FOLDER, SITES, kind_of
 from p2pgan.errors import ConfigError, P2PGanError
@@ -134,7 +134,7 @@ def _by_table(run: Situation, fetch: Fetch | None = None) -> Resolved:
         del resolved.values["model"]
         resolved.take({"model": name}, resolved.reasons["model"])
     if run.config.privacy.is_on:
-        _take_private(resolved)
+        _take_private(resolved, fetch)
     elif run.config.md.asynchronous and (small := resolved.run.small_model_name()):
         resolved.take({"model": small}, "it fits your images")
     is_tuned = not _is_untuned(run.config) or is_single(resolved.config.model)
@@ -178,15 +178,20 @@ def _apply(
         if not (values and has_its_loss) or model_kind(values.get("model")).family in held:
             return
         _check_conflicts(config, changed)
-        if fetch is not None and model_kind(values.get("model")).is_pretrained:
-            fetch(resnet.WEIGHTS, values["model"])
-        if fetch is not None and values.get("score.scorer") == DINO:
-            fetch(dino.WEIGHTS, DINO)
+        _fetch_weights(values, fetch)
     except ConfigError as error:
         for key in _NEEDY.keys() & values.keys():
             resolved.obstacles.setdefault(key, str(error))
     else:
         resolved.take(values, why)
+
+
+def _fetch_weights(values: Mapping[str, Any], fetch: Fetch | None) -> None:
+    """Gets the pretrained weights of the model and scorer in `values`, or raises `ConfigError`."""
+    if fetch is not None and model_kind(values.get("model")).is_pretrained:
+        fetch(resnet.WEIGHTS, values["model"])
+    if fetch is not None and values.get("score.scorer") == DINO:
+        fetch(dino.WEIGHTS, DINO)
 
 
 def _check_conflicts(before: RunConfig, changed: RunConfig) -> None:
@@ -215,11 +220,17 @@ def _gains_from_rotation(resolved: Resolved) -> bool:
     return False
 
 
-def _take_private(resolved: Resolved) -> None:
+def _take_private(resolved: Resolved, fetch: Fetch | None) -> None:
     """Takes the defaults of a private run, and notes which of them came from the images."""
     config, sites, before = resolved.config, resolved.run.sites, {*resolved.values}
     if config.privacy.epsilon and not resolved.run.is_earlier_daemon:
-        resolved.take(_for_mixture(resolved), "the best model under differential privacy")
+        values = _for_mixture(resolved)
+        try:
+            _fetch_weights(values, fetch)
+        except ConfigError as error:  # only the scorer is pretrained
+            resolved.obstacles["score.scorer"] = str(error)
+            resolved.take({"score.scorer": RANDOM}, "it needs no pretrained weights")
+        resolved.take(values, "the best model under differential privacy")
     if resolved.config.model is None:
         is_photographs = config.dataset == "cifar10" and not has_own_images(config)
         name = "cnn-cifar10-small" if is_photographs else resolved.run.small_model_name()
