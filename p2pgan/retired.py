@@ -7,6 +7,9 @@ from typing import Any
 from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.comparison.grid import Grid
 from p2pgan.config.run import RunConfig
+from p2pgan.data.images import _labels
+from p2pgan.data.images._rules import changed_rules
+from p2pgan.data.images.tree import ImageEntry, ImageTree
 from p2pgan.library._comparing import Planner, as_stored
 from p2pgan.library.remarks import warn
 from p2pgan.library.sources import Sources
@@ -84,3 +87,11 @@ def fresh_base(
         common.pop("train.conditional", None)
         common.pop("train.projection", None)
     return with_settings(base, common)
+
+
+def with_tables(tree: ImageTree, notes: list[str]) -> dict[tuple[str, ...], ImageEntry] | None:
+    """Returns the images that tables such as `labels.csv` list, by path, or `None` without any."""
+    with changed_rules(is_by_names=True):
+        described = _labels.with_tables(tree, (), notes)
+    pairs = zip(tree.files, described.files, strict=True)
+    return {after.inside: after for before, after in pairs if after is not before} or None
