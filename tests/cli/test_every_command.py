@@ -66,7 +66,7 @@ def test_commands_that_train_and_use_a_generator(terminal, monkeypatch):
     assert "1 (south)" in terminal.run("p2pgan score run")
     assert "north, south (by site)" in terminal.run("p2pgan logs summary run")
     terminal.run("p2pgan logs report run")
-    assert "1 (south)" in Path("run/report.html").read_text()
+    assert '<th scope="row">south</th>' in Path("run/report.html").read_text()
     terminal.run("p2pgan audit run")
     outcome = json.loads(Path("audit.json").read_text())["outcome"]
     terminal.run("p2pgan export run --out generator.safetensors")

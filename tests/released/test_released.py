@@ -206,17 +206,29 @@ def test_networks_and_handshakes_are_the_same(version: str) -> None:
         assert found == released["experiments"][name], name
 
 
-@pytest.mark.parametrize("version", LATER)
-def test_a_new_node_pairs_with_an_old_one_of_the_same_options(
-    version: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.fixture
+def node_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     # Timing the training for the forecast takes long, and has no part in the handshake.
     monkeypatch.setattr(Forecast, "of", lambda experiment, **_: Forecast(experiment, 1.0))
     make_released.write_node_files()
-    options = RELEASED[version]["node_options"]
-    nodes = {name: make_released.node_handshake(given) for name, given in options.items()}
+
+
+@pytest.mark.usefixtures("node_files")
+@pytest.mark.parametrize("version", LATER)
+def test_a_new_node_pairs_with_an_old_one_of_the_same_options(version: str) -> None:
+    """`--set revision=5` gives it the defaults of the old node."""
+    nodes = {
+        name: make_released.node_handshake(given | {"set": [*given.get("set", ()), "revision=5"]})
+        for name, given in RELEASED[version]["node_options"].items()
+    }
     assert nodes == RELEASED[version]["nodes"]
+
+
+@pytest.mark.usefixtures("node_files")
+def test_a_new_node_that_trains_as_an_old_one_pairs_with_it_at_any_revision() -> None:
+    unconditional = {"set": ["train.conditional=false"]}
+    assert make_released.node_handshake(unconditional) == RELEASED["0.3.0"]["nodes"]["gossip"]
 
 
 def test_settings_and_networks_of_stored_runs_open(stored: Path) -> None:

@@ -9,6 +9,7 @@ import torch
 
 from p2pgan.compression.codec import Codec
 from p2pgan.compression.formats import words
+from p2pgan.config._model_kind import model_kind
 from p2pgan.errors import ConfigError, RemoteProtocolError
 from p2pgan.gan.models import model
 from p2pgan.run._guarantee import Guarantee
@@ -43,7 +44,7 @@ def plan_of(*, sites=(), is_private=False):
         privacy=SimpleNamespace(is_on=is_private),
         score=SimpleNamespace(every=None, times=3),
     )
-    pair = SimpleNamespace(name="plain", generator=generator, sites=sites)
+    pair = SimpleNamespace(name="plain", kind=model_kind("plain"), generator=generator, sites=sites)
     return SimpleNamespace(model=pair, config=config, size_table=None, exchange_every=4)
 
 

@@ -34,6 +34,7 @@ TABLES = (PartsGenerator.ROW + 2) * GROUPS
 """The values of a site's routes, codes and sizes."""
 TINY = SimpleNamespace(
     name=model(f"parts-8-gray-x{SLOTS}").name,
+    kind=model(f"parts-8-gray-x{SLOTS}").kind,
     sites=(1, SLOTS, GROUPS),
     generator=SimpleNamespace(parameters=SLOTS * SLOTS, size=SLOTS * (SLOTS + 2 + TABLES)),
     discriminator=SimpleNamespace(parameters=2 * SLOTS + 1),
