@@ -85,6 +85,7 @@ from p2pgan.run import single as single
 from p2pgan.run import own_step as own_step
 from p2pgan.run import _task_trial as task_trial
 from p2pgan.gan.modules import task_network as task_network
+from p2pgan.gan.modules import _local_state as local_state
 from p2pgan.data import streams as streams
 from p2pgan.gan.modules import game as module_game
 
@@ -126,6 +127,7 @@ __all__ = [
     "last_step",
     "last_step_lockstep",
     "last_step_machine",
+    "local_state",
     "md_lockstep",
     "md_parties",
     "md_rules",

@@ -289,6 +289,28 @@ def functions_take_few_parameters(source: Source) -> Breaches:
             yield function.lineno, f"{function.name}: {len(names)} parameters"
 
 
+def private_names_stay_in_their_module(source: Source) -> Breaches:
+    """A helper that modules share has a plain name, and its module has the underscore."""
+    modules = {f"optional.{feature}" for feature in optional.MODULES}
+    for node in source.nodes:
+        if isinstance(node, ast.Import):
+            modules |= {one.asname or one.name for one in node.names if part_of(one.name)}
+        elif isinstance(node, ast.ImportFrom) and part_of(module := node.module or ""):
+            for alias in node.names:
+                if _imported(module, alias.name) != module:
+                    modules.add(alias.asname or alias.name)
+                elif _is_private(alias.name):
+                    yield alias.lineno, f"imports {module}.{alias.name}"
+    for name, line in source.names:
+        owner, _, last = name.rpartition(".")
+        if owner in modules and _is_private(last):
+            yield line, f"uses {name}"
+
+
+def _is_private(name: str) -> bool:
+    return name.startswith("_") and not name.endswith("__")
+
+
 RULES: dict[Callable[[Source], Breaches], list[tuple[str, str]]] = {
     arrows_point_down: [
         ("mixing/averaging.py", "from p2pgan.gan.models import model"),
@@ -333,6 +355,14 @@ RULES: dict[Callable[[Source], Breaches], list[tuple[str, str]]] = {
         ("gan/models.py", "def f(a, b, c, d, e, /, f, *, g): ..."),
         ("gan/models.py", "class A:\n    def f(self, a, b, c, d, e, f, g): ..."),
     ],
+    private_names_stay_in_their_module: [
+        ("run/plan.py", "from p2pgan.gan.models import model, _hidden"),
+        ("run/plan.py", "def f():\n    from p2pgan.run._resolver import _HIDDEN as SHOWN"),
+        ("run/plan.py", "from p2pgan.gan import models\nmodels._hidden()"),
+        ("run/plan.py", "from p2pgan.run import _resolver as other\nother._hidden()"),
+        ("run/plan.py", "import p2pgan.gan.models\np2pgan.gan.models._hidden()"),
+        ("run/plan.py", "from p2pgan import optional\noptional.robust._hidden()"),
+    ],
 }
 """Every rule, with breaches that it has to see: a path inside the package and a text."""
 
@@ -349,6 +379,9 @@ KEPT: list[tuple[Callable[[Source], Breaches], str, str]] = [
     (randomness_is_handed_in, "seeds.py", "np.random.Generator(np.random.PCG64(1))"),
     (functions_take_few_parameters, "cli/options.py", "def f(a, b, c, d, e, f, g): ..."),
     (functions_take_few_parameters, "gan/a.py", "class A:\n def f(self, a, b, c, d, e, f): ..."),
+    (private_names_stay_in_their_module, "run/a.py", "from p2pgan.run._resolver import resolve"),
+    (private_names_stay_in_their_module, "run/a.py", "from p2pgan.run import _resolver"),
+    (private_names_stay_in_their_module, "run/a.py", "from p2pgan import __version__"),
 ]
 """What looks like a breach and is none."""
 
@@ -433,7 +466,7 @@ def test_help_waits_for_nothing_slow() -> None:
 CORE = """
     __init__ errors files moved optional pixels seeds types user_code text.* config.*
     compression.codec compression.formats data.batches data.datasets data.partition data.sheets
-    data.types gan.* gan.scoring.* gan.sites.* mixing.* node.* node.work.* overlay.*
+    data._places data.types gan.* gan.scoring.* gan.sites.* mixing.* node.* node.work.* overlay.*
     overlay.formats.nodelink protocol.* protocol.gossip.* protocol.links.* protocol.membership.*
     protocol.vectors.* record.* run.* run.results.* sim.* sim.lockstep.* sim.parallel.* daemon.*
     daemon.network.*

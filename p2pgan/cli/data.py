@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from p2pgan.cli._paths import images_path
 from p2pgan.cli.completion import values_of
 from p2pgan.cli.group import group
 from p2pgan.cli.options import (
@@ -16,7 +17,6 @@ from p2pgan.cli.options import (
     ForceOption,
     JsonOption,
     Sources,
-    _images_path,
     check_free,
     data_dir,
     with_sources,
@@ -44,11 +44,11 @@ def check(
     sources: Sources,
     path: Annotated[
         Path,
-        typer.Argument(metavar="PATH", parser=_images_path, help="A folder, archive or array."),
+        typer.Argument(metavar="PATH", parser=images_path, help="A folder, archive or array."),
     ],
     others: Annotated[
         list[Path] | None,
-        typer.Argument(metavar="[PATH]...", parser=_images_path, help="Those of further sites."),
+        typer.Argument(metavar="[PATH]...", parser=images_path, help="Those of further sites."),
     ] = None,
     *,
     size: Annotated[

@@ -118,8 +118,9 @@ def tail(
     Example: p2pgan logs tail runs/demo --kind vector_dropped --last 50
     """
     from p2pgan.inspect._named import as_in
+    from p2pgan.inspect.terminal._other_models import is_of_built_in_gan
     from p2pgan.inspect.terminal.sentences import Narrator
-    from p2pgan.inspect.terminal.tail import Filter, Since, _is_of_built_in_gan, last_records
+    from p2pgan.inspect.terminal.tail import Filter, Since, last_records
     from p2pgan.inspect.terminal.tail import follow as following
 
     log = _opened(run, is_raw=plain or as_json)
@@ -130,7 +131,7 @@ def tail(
         exchange=exchange,
         since=None if since is None else Since.parsed(since),
     )
-    printer = RecordPrinter(plain=plain, as_json=as_json, is_gan=_is_of_built_in_gan(log))
+    printer = RecordPrinter(plain=plain, as_json=as_json, is_gan=is_of_built_in_gan(log))
     is_each = plain or as_json or node or kind or peer
     retell = (lambda record: record) if is_each else Narrator().retell
     if not follow:

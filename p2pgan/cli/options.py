@@ -15,6 +15,7 @@ from typing import Annotated, Any, Literal
 
 import typer
 
+from p2pgan.cli._paths import images_path
 from p2pgan.cli.completion import assignments, values, values_of
 from p2pgan.library.paths import absolute
 from p2pgan.library.paths import check_free as check_free
@@ -33,12 +34,6 @@ def _option(kind: Any, help: str, *names: str, default: str = "") -> Any:
     """
     ending = f"  [default: {default}]" if default else ""
     return Annotated[kind | None, typer.Option(*names, help=help + ending)]
-
-
-def _images_path(text: str) -> Path:
-    """Parses a path. It refuses an empty one, which `Path` would take for the working directory."""
-    absolute(text)
-    return Path(text)
 
 
 def _named(key: str, help: str, default: str) -> Any:
@@ -109,7 +104,7 @@ DataOption = Annotated[
     list[Path] | None,
     typer.Option(
         metavar="PATH",
-        parser=_images_path,
+        parser=images_path,
         help="Your own images. One path is split into shards; with several, each path is a site.",
     ),
 ]

@@ -6,8 +6,9 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from p2pgan.cli._paths import images_path
 from p2pgan.cli.completion import values_of
-from p2pgan.cli.options import ForceOption, JsonOption, _images_path
+from p2pgan.cli.options import ForceOption, JsonOption
 from p2pgan.cli.runs import run_argument
 from p2pgan.cli.terminal import print_json, say
 from p2pgan.config.training import SAMPLES_MAX
@@ -352,7 +353,7 @@ def export(
         Path | None,
         typer.Option(
             metavar="PATH",
-            parser=_images_path,
+            parser=images_path,
             help="The node's own images, to look for copies of them.  [default: as in the run]",
         ),
     ] = None,

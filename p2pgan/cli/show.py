@@ -13,6 +13,7 @@ from rich.table import Table
 from rich.text import Text
 
 from p2pgan.cli.terminal import print_json, print_whole
+from p2pgan.config._metrics import main_metric, shown_metrics
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config._sites import dataset_text, names_by_node
 from p2pgan.config.run import RunConfig
@@ -22,8 +23,6 @@ from p2pgan.config.scorers import (
     RANDOM,
     RESNET,
     SCORERS,
-    _main_metric,
-    _shown_metrics,
     metrics_of,
     networks_of,
     samples_of,
@@ -165,7 +164,7 @@ def says(figure: str, scorer: str) -> bool:
 
 def _scores_table(summary: Mapping[str, Any]) -> Table:
     scorer, own_metrics = summary["scorer"], summary.get("metrics", {})
-    titles = {key: one.label for key, one in _shown_metrics(scorer, own_metrics).items()}
+    titles = {key: one.label for key, one in shown_metrics(scorer, own_metrics).items()}
     if "fid_all" in summary["scores"]:
         own = {"fid": "FID, own test images", "fid_all": "FID, those of all nodes"}
         titles = own | titles | own
@@ -174,7 +173,7 @@ def _scores_table(summary: Mapping[str, Any]) -> Table:
     real = summary["real"] if samples_of(scorer) == "samples" else None
     table = _spread_table(titles, summary["scores"], real, _form(scorer))
     for name, row in own_metrics.items():
-        if scorer not in OF_SINGLE or name != _main_metric(own_metrics):
+        if scorer not in OF_SINGLE or name != main_metric(own_metrics):
             figures = (fixed_text(row[key], "{:#.3g}") for key in ("mean", "std", "min", "max"))
             table.add_row(Text(printable(name)), *figures)
     return table
@@ -203,7 +202,7 @@ def _best_lines(summary: Mapping[str, Any]) -> list[str]:
     if not (best := summary.get("best")) or summary["privacy"] is not None:
         return []
     iterations = count_text(best["iterations"], "iteration")
-    main = _shown_metrics(summary["scorer"], summary.get("metrics"))["fid"]
+    main = shown_metrics(summary["scorer"], summary.get("metrics"))["fid"]
     score = f"{main.title} {_form(summary['scorer']).format(best['fid'])}"
     return [f"best networks: {score} after {iterations}, in {best['path']}"]
 
@@ -316,7 +315,7 @@ def _final_lines(summary: Mapping[str, Any]) -> list[str]:
     if final is None or (final["step"] == "average" and _is_of_sites(summary)):
         return []
     rounds = f"`{final['step']}` took {count_text(final['rounds'], 'round')}"
-    shown = _shown_metrics(summary["scorer"], summary.get("metrics"))
+    shown = shown_metrics(summary["scorer"], summary.get("metrics"))
     titles, form = {key: one.title for key, one in shown.items()}, _form(summary["scorer"])
     means = ", ".join(
         f"{titles.get(key, key.upper())} {fixed_text(row['mean'], form)}, "

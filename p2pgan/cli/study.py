@@ -327,10 +327,11 @@ def _run(
     with ended_by_interrupt():
         from p2pgan.daemon.process import leave_process
         from p2pgan.library import study
+        from p2pgan.library._study_end import withdraw_end
         from p2pgan.run.images import unheard
         from p2pgan.study.site import run_site
 
-        if not is_ending and study._withdraw_end(path):
+        if not is_ending and withdraw_end(path):
             _say("an earlier `p2pgan study end` stopped before it took effect; the study goes on")
         changes = {key: value for key, value in changes.items() if value is not None}
         folder, plan = study.resumed(path, sources, changes, unheard if is_read else _say)
@@ -386,7 +387,7 @@ def _print_status(report: Mapping[str, Any]) -> None:
     import msgspec
 
     from p2pgan.run._guarantee import Guarantee
-    from p2pgan.study.report import _status_warnings
+    from p2pgan.study._warnings import status_warnings
 
     is_over = report["is_running"] or report["state"] in ("finished", "removed", "not started")
     state = report["state"] if is_over else "not running"
@@ -396,7 +397,7 @@ def _print_status(report: Mapping[str, Any]) -> None:
     lines.append(f"digest: {report['digest'] or 'no result yet'}")
     if report.get("guarantee"):
         lines.append(msgspec.convert(report["guarantee"], Guarantee).text)
-    lines += [f"warning: {line}" for line in _status_warnings(report)]
+    lines += [f"warning: {line}" for line in status_warnings(report)]
     typer.echo("\n".join(map(printable, lines)))
     score = report.get("score", "FID")
     rows: list[tuple[object, ...]] = [("site", "role", "iterations", "share", score, "state")]

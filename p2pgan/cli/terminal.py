@@ -119,7 +119,8 @@ class RecordPrinter:
 
     def show(self, records: Iterable["Record"], clock: "RecordClock") -> None:
         """Prints records, using `clock` to format their times."""
-        from p2pgan.inspect.terminal.sentences import _line_about_model, line_in_words, weigh
+        from p2pgan.inspect.terminal._other_models import line_about_model
+        from p2pgan.inspect.terminal.sentences import line_in_words, weigh
         from p2pgan.inspect.terminal.tail import line_of
         from p2pgan.record.schema import encode
 
@@ -130,5 +131,5 @@ class RecordPrinter:
         elif self._plain:
             print_lines((line_of(record, clock), weigh(record)) for record in records)
         else:
-            line = line_in_words if self._is_gan else _line_about_model
+            line = line_in_words if self._is_gan else line_about_model
             print_lines((line(record, clock), weigh(record)) for record in records)

@@ -6,6 +6,7 @@ from typing import Annotated
 
 import typer
 
+from p2pgan.cli._paths import images_path
 from p2pgan.cli.ending import second_interrupt_exits
 from p2pgan.cli.interrupts import EXIT_INTERRUPTED
 from p2pgan.cli.options import (
@@ -14,7 +15,6 @@ from p2pgan.cli.options import (
     NewRunOption,
     Sources,
     TrackOption,
-    _images_path,
     with_sources,
 )
 from p2pgan.cli.runs import run_option
@@ -31,7 +31,7 @@ def train(
         list[Path] | None,
         typer.Argument(
             metavar="PATH",
-            parser=_images_path,
+            parser=images_path,
             help="Each site's images: a folder, archive or array.",
         ),
     ] = None,

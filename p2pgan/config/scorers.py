@@ -8,8 +8,6 @@ has.
 from collections.abc import Mapping
 from typing import Any, Final, Literal, NamedTuple
 
-from p2pgan.text.wording import printable
-
 TRAINED: Final = ("digits", "mnist", "cifar10")
 """Data sets that have a trained scorer of the same name."""
 
@@ -99,24 +97,6 @@ def metrics_of(scorer: str) -> dict[str, Metric]:
     """
     both = _OF_SINGLE if scorer in OF_SINGLE else _OF_GANS
     return {one.key: one for one in both[: 1 if scorer in (*WITHOUT_CLASSES, DISTANCE) else 2]}
-
-
-def _main_metric(metrics: Mapping[str, object] | None) -> str:
-    """Returns which metric ranks a task without images: `loss`, or else its first."""
-    return next(iter(metrics)) if metrics and LOSS not in metrics else LOSS
-
-
-def _shown_metrics(scorer: str, metrics: Mapping[str, object] | None) -> dict[str, Metric]:
-    """Like `metrics_of`, but the main score has its name among a task's own `metrics`."""
-    shown = metrics_of(scorer)
-    if scorer in OF_SINGLE:
-        shown["fid"] = shown["fid"]._replace(title=printable(_main_metric(metrics)))
-    return shown
-
-
-def _own_title(scorer: str, metrics: Mapping[str, object] | None) -> str:
-    """Returns a task's own name for the main score, or an empty string if it has none."""
-    return _shown_metrics(scorer, metrics)["fid"].title if metrics else ""
 
 
 def networks_of(scorer: str) -> dict[str, str]:

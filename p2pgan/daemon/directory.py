@@ -68,27 +68,13 @@ def node_lock(directory: RunDirectory, node: str) -> Iterator[None]:
             os.close(held)
 
 
-def _is_locked(directory: RunDirectory, node: str) -> bool:
-    """Returns whether a process holds `node_lock`. Asking does not keep any from taking it."""
-    if fcntl is not None:
-        try:
-            folder = os.open(directory.node_events(node).parent, os.O_RDONLY)
-            try:
-                fcntl.flock(folder, fcntl.LOCK_SH | fcntl.LOCK_NB)
-            finally:
-                os.close(folder)
-        except OSError as error:
-            return isinstance(error, BlockingIOError)
-    return False
-
-
 def _lock(held: int, directory: RunDirectory, node: str) -> None:
     try:
         while True:
             with suppress(BlockingIOError):
                 fcntl.flock(held, fcntl.LOCK_EX | fcntl.LOCK_NB)
                 return
-            # A shared lock can be had if the holder is only asking, as `_is_locked` does.
+            # A shared lock can be had if the holder is only asking, as `is_locked` does.
             fcntl.flock(held, fcntl.LOCK_SH | fcntl.LOCK_NB)
             fcntl.flock(held, fcntl.LOCK_UN)
             time.sleep(0.01)

@@ -15,6 +15,8 @@ import numpy as np
 import numpy.typing as npt
 
 from p2pgan import optional
+from p2pgan.data._places import existing_folder
+from p2pgan.data._places import folder_at as folder_at
 from p2pgan.data.types import ImagesU8, Labels
 from p2pgan.errors import DataError, unknown_name
 from p2pgan.pixels import scaled as scaled
@@ -254,7 +256,7 @@ def _folder(
     seed: int,
     reading: "optional.folders.ReadOptions",
 ) -> Dataset:
-    place, note = _existing_folder(path, data_dir)
+    place, note = existing_folder(path, data_dir)
     if wanted := reading.wanted:
         own = optional.own_images.read_own(place, wanted, store=reading.store, say=reading.say)
         return replace(own.dataset, name=FOLDER, note=note, class_names=own.classes)
@@ -272,30 +274,6 @@ def _folder(
         note=note,
         class_names=folder.names,
     )
-
-
-def _existing_folder(path: str, data_dir: Path) -> tuple[Path, str]:
-    """Returns where `folder:PATH` lies, and a note if it could lie in two places."""
-    place = folder_at(path, data_dir)
-    if not place.exists() and not optional.archives.archive_of(place):
-        raise optional.benchmarks.MissingDataError(
-            message="no such folder",
-            got="no such folder",
-            at=path,
-            hint=""
-            if Path(path).expanduser().is_absolute()
-            else f"check the path; it is in neither the working directory nor `{data_dir}`",
-        )
-    note = ""
-    if not Path(path).is_absolute() and Path(path).exists() and (data_dir / path).exists():
-        note = "the folder in the working directory, not the one among the data sets"
-    return place, note
-
-
-def folder_at(path: str, data_dir: Path) -> Path:
-    """Resolves a path in the working directory if it exists there, else in `data_dir`."""
-    here = Path(path).expanduser()
-    return here if here.exists() or optional.archives.archive_of(here) else data_dir / here
 
 
 _LOADERS: dict[str, Callable[[Path], Dataset]] = {

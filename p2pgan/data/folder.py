@@ -9,6 +9,7 @@ from pathlib import Path
 
 import numpy as np
 
+from p2pgan.data.images._classes import with_classes
 from p2pgan.data.images._plan import unless_planned
 from p2pgan.data.images._rules import RULES
 from p2pgan.data.images.cache import forget_withdrawn, shape_name
@@ -19,7 +20,6 @@ from p2pgan.data.images.sources import (
     IMAGES_MIN,
     TEST_MIN,
     Arrays,
-    _described,
     images_at,
     kept_folder,
     labelled,
@@ -135,7 +135,7 @@ def class_names(path: Path) -> list[str]:
         return []
     if RULES.get().is_old:
         return sorted(classified(source, _flat(source)).names)
-    return list(_described(source, (), []).names)
+    return list(with_classes(source, (), []).names)
 
 
 def _fitted(tree: ImageTree, shape: tuple[int, int, int], reading: ReadOptions) -> FittedImages:

@@ -20,7 +20,9 @@ import numpy.typing as npt
 from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.examples import Examples, digests, read_examples
 from p2pgan.data.images import _patients
+from p2pgan.data.images._classes import are_ids, missing_from, with_classes
 from p2pgan.data.images._copies import copied_tests
+from p2pgan.data.images._examples import SHOWN_MAX, evenly_spaced
 from p2pgan.data.images._plan import unless_planned
 from p2pgan.data.images._rules import RULES, changed_rules, unless_unused
 from p2pgan.data.images._words import MASK
@@ -29,21 +31,11 @@ from p2pgan.data.images.arrays import SUFFIXES as ARRAYS
 from p2pgan.data.images.arrays import ArrayPart
 from p2pgan.data.images.cache import forget_withdrawn, private, shape_name
 from p2pgan.data.images.decode import APART, SUFFIXES
-from p2pgan.data.images.fitting import (
-    _SHOWN_MAX,
-    FittedImages,
-    _spread,
-    fitted,
-    fitted_arrays,
-    tests_first,
-)
+from p2pgan.data.images.fitting import FittedImages, fitted, fitted_arrays, tests_first
 from p2pgan.data.images.sources import (
     IMAGES_MIN,
     TEST_MIN,
     Arrays,
-    _are_ids,
-    _described,
-    _missing_from,
     images_at,
     kept_folder,
     labelled,
@@ -327,7 +319,7 @@ def _read(path: Path, wanted: ImageSpec, kept: Path | None, say: Say) -> FittedI
     cache = None if kept is None else kept / shape_name(wanted.shape)
     listed, notes = tree, [*tree.remarks]
     try:
-        tree = _described(tree, wanted.classes, notes)
+        tree = with_classes(tree, wanted.classes, notes)
         for line in (*notes, *_doubts(tree)):
             say(line)
         if not tree.files:
@@ -352,7 +344,7 @@ def _with_skipped(
     images: FittedImages, listed: ImageTree, used: ImageTree, wanted: ImageSpec
 ) -> FittedImages:
     """Adds the skipped files to the counts of `images`, and a few of them to its examples."""
-    unlabeled = _missing_from(replace(used, files=used.files + used.strays), listed)
+    unlabeled = missing_from(replace(used, files=used.files + used.strays), listed)
     files = {"masks": listed.masks, "unlabeled images": unlabeled, "stray images": used.strays}
     counts = Counter({kind: len(some) for kind, some in files.items()})
     counts["unreadable files"] = len(images.damaged)
@@ -360,7 +352,7 @@ def _with_skipped(
     examples = dict(images.examples)
     for kind, some in files.items():
         if some and wanted.shows_skipped:
-            few = replace(listed, files=tuple(_spread(some, _SHOWN_MAX)))
+            few = replace(listed, files=tuple(evenly_spaced(some, SHOWN_MAX)))
             with changed_rules(
                 **({"window": "each", "keep_blank": True} if kind == "masks" else {})
             ):
@@ -370,7 +362,7 @@ def _with_skipped(
                 pixels = (pixels * (255 / pixels.max(axis=(1, 2, 3), keepdims=True))).astype(
                     np.uint8
                 )
-            examples[kind] = pixels[_spread(range(len(pixels)), _SHOWN_MAX)]
+            examples[kind] = pixels[evenly_spaced(range(len(pixels)), SHOWN_MAX)]
     return replace(images, left_out=images.left_out + counts, examples=examples)
 
 
@@ -392,7 +384,7 @@ def _doubts(tree: ImageTree) -> list[str]:
             f"warning: {len(masks):,} files, such as `{masks[0]}`, are named as masks, but have "
             "many shades and are trained on; move them away if they are masks"
         )
-    if _are_ids(tree):
+    if are_ids(tree):
         some = f"subfolders such as `{tree.names[0]}` look like patients or storage"
         if RULES.get().needs_labels:
             lines.append(f"warning: {some}, but are taken as classes")

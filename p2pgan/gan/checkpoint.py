@@ -85,7 +85,7 @@ class Checkpoint:
 
 def with_local(model: Model, local: bytes) -> Model:
     """Returns the model that samples and is scored with a task's `local` state, if there is any."""
-    return optional.task_network._with_state(model, local) if local else model
+    return optional.local_state.with_state(model, local) if local else model
 
 
 def diverged(at: str) -> CheckpointError:

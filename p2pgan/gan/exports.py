@@ -16,6 +16,7 @@ import torch
 from torch import Tensor, nn
 
 from p2pgan.errors import ConfigError
+from p2pgan.gan._unit_range import UnitRange
 from p2pgan.gan.checkpoint import diverged
 from p2pgan.gan.convolutions import Conv, Deconv
 from p2pgan.gan.layers import (
@@ -27,7 +28,6 @@ from p2pgan.gan.layers import (
     MaxPool,
     Reshape,
     Residual,
-    _UnitRange,
 )
 from p2pgan.gan.mixture.generator import MixtureGenerator
 from p2pgan.gan.models import Model
@@ -280,7 +280,7 @@ def _translated(layer: Layer, *, is_image: bool) -> TorchLayer:
         case Residual():
             branch = tuple(_translated(inner, is_image=is_image) for inner in layer.branch)
             return TorchLayer(Skip.__name__, branch=branch)
-        case _UnitRange():
+        case UnitRange():
             return TorchLayer(_ToUnitRange.__name__)
         case MaxPool():
             return TorchLayer("MaxPool2d", (2,))

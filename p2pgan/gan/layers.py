@@ -295,22 +295,6 @@ class Reshape(Layer):
 
 
 @dataclass(frozen=True)
-class _UnitRange(Layer):
-    """Maps pixels from [-1, 1], the range of all images in p2pgan, to [0, 1]."""
-
-    def apply(self, tensors: Sequence[Tensor], x: Tensor, *, training: bool) -> Tensor:
-        return (x + 1) / 2
-
-    def vjp(self, tensors: Sequence[Tensor], x: Tensor) -> tuple[Tensor, Pullback]:
-        def pullback(
-            gradient: Tensor, *, inputs: bool, parameters: bool
-        ) -> tuple[Tensor | None, Sequence[Tensor]]:
-            return gradient / 2, ()
-
-        return self.apply(tensors, x, training=True), pullback
-
-
-@dataclass(frozen=True)
 class MaxPool(Layer):
     """Applies 2 x 2 max pooling."""
 

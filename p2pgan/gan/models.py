@@ -17,6 +17,7 @@ from torch import nn
 from p2pgan import optional
 from p2pgan.config._model_kind import TRAITS, Family, ModelKind, family_of, model_kind, pattern_of
 from p2pgan.errors import ConfigError, unknown_name
+from p2pgan.gan._unit_range import UnitRange
 from p2pgan.gan.convolutions import Conv, Deconv
 from p2pgan.gan.layers import (
     BatchNorm,
@@ -26,7 +27,6 @@ from p2pgan.gan.layers import (
     MinibatchDiscrimination,
     Reshape,
     Residual,
-    _UnitRange,
     leaky_relu,
     relu,
     tanh,
@@ -34,15 +34,10 @@ from p2pgan.gan.layers import (
 from p2pgan.gan.networks import Network
 from p2pgan.gan.objective import Objective
 from p2pgan.gan.scoring import resnet
+from p2pgan.gan.sites._discriminator import PartsDiscriminator
 from p2pgan.gan.sites._generator import PartsGenerator, new_parts
 from p2pgan.gan.sites._parcel import Parcel
-from p2pgan.gan.sites.networks import (
-    SiteDiscriminator,
-    SiteGenerator,
-    _PartsDiscriminator,
-    new_generator,
-    views_of,
-)
+from p2pgan.gan.sites.networks import SiteDiscriminator, SiteGenerator, new_generator, views_of
 from p2pgan.types import Net
 from p2pgan.user_code import Registry, identity, is_own
 
@@ -433,7 +428,7 @@ def _classifier(name: str, side: int, widths: tuple[int, ...], filters: int = 0)
     The first layer maps pixels to [0, 1], so that a black background has no gradient. At -1 it
     would weigh as much as the ink, and fill the largest values that a sparse update keeps.
     """
-    layers: list[Layer] = [_UnitRange()]
+    layers: list[Layer] = [UnitRange()]
     if filters:
         for channels in (1, filters):
             layers += [Conv(channels, filters, 3, 1, 1), relu(), MaxPool()]
@@ -442,31 +437,6 @@ def _classifier(name: str, side: int, widths: tuple[int, ...], filters: int = 0)
         layers += [Linear(inputs, outputs), relu()]
     objective = Objective(outputs=widths[-1:])
     return single(Network(tuple(layers[:-1])), (1, side, side), objective, name=name)
-
-
-def _before_revision_5(current: Model) -> Model:
-    """Returns a model as stored runs of revision 4 or less have it.
-
-    Their classifiers keep pixels in [-1, 1], and all other models are the same.
-    """
-    if current.name not in CLASSIFIERS:
-        return current
-    return replace(current, generator=Network(current.generator.layers[1:]))
-
-
-def _for_unit_range(classifier: Model, vector_P: torch.Tensor) -> torch.Tensor:
-    """Converts the weights of a classifier of revision 4 or less to pixels in [0, 1].
-
-    An MLP then computes the same outputs. The CNN's differ through the image's border, because
-    its first convolution now pads with black instead of gray.
-    """
-    converted_P = vector_P.clone()
-    weight, bias, *_ = classifier.generator.views(converted_P[None])
-    is_kernel = weight.dim() == 5
-    sums = weight.sum((2, 3, 4)) if is_kernel else weight.sum(1)
-    bias -= sums.view_as(bias)
-    weight *= 2
-    return converted_P
 
 
 PROJECTED, PIXEL = "projected-", "pixel-"
@@ -528,7 +498,7 @@ def _parts_model(kind: ModelKind, classes: int) -> Model:
 
     def heads() -> nn.Module:
         parcel = Parcel(PartsGenerator(*shape))
-        return _PartsDiscriminator(views_of(side), parcel, is_deep=kind.is_deep)
+        return PartsDiscriminator(views_of(side), parcel, is_deep=kind.is_deep)
 
     return Model(
         name=name,

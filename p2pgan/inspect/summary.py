@@ -8,7 +8,8 @@ from typing import Any, Protocol
 
 import msgspec
 
-from p2pgan.config.scorers import _own_title, metrics_of, scorer_of
+from p2pgan.config._metrics import own_title
+from p2pgan.config.scorers import metrics_of, scorer_of
 from p2pgan.errors import P2PGanError
 from p2pgan.inspect._study import has_rotated
 from p2pgan.inspect.troubles import NodeTroubles, Troubles
@@ -427,7 +428,7 @@ class _Collected:
                 scores=history.points(),
                 consensus=self._consensus_curve(),
                 scorer=scorer_of(self.config),
-                metric=_own_title(scorer_of(self.config), history._task_metrics()),
+                metric=own_title(scorer_of(self.config), history._task_metrics()),
             ),
             warnings=list(self._warnings(nodes, last_scores, loose)),
             metrics=history._task_metrics(),

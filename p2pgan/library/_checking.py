@@ -11,17 +11,19 @@ import numpy as np
 
 from p2pgan.config.toml import flat
 from p2pgan.data._briefing import is_of_plan
+from p2pgan.data.images._examples import evenly_spaced
 from p2pgan.data.images._words import is_id
-from p2pgan.data.images.fitting import _spread, reading_progress
+from p2pgan.data.images.fitting import reading_progress
 from p2pgan.data.own import OwnImages
 from p2pgan.gan.models import model
 from p2pgan.inspect.pictures import image_rows
 from p2pgan.library.paths import absolute, data_dir
 from p2pgan.library.sources import Sources
 from p2pgan.pixels import to_float
+from p2pgan.run._reading import read_sites, wanted_shape
 from p2pgan.run._resolver import best_settings
 from p2pgan.run.defaults import with_settings
-from p2pgan.run.images import Say, _read_sites, _wanted
+from p2pgan.run.images import Say
 
 _COLUMNS: Final = 10
 _ROWS_MIN, _ROWS_MAX = 4, 24
@@ -45,10 +47,10 @@ def checked(sources: Sources, path: Path | Sequence[Path], sheet: Path, say: Say
         with reading_progress(say):
             best = best_settings(config, flat(sources.given()), "all nodes", data_dir())
             config = with_settings(config, best)
-            wanted = _wanted(config, model(config.model or "mlp-digits").image_shape)
+            wanted = wanted_shape(config, model(config.model or "mlp-digits").image_shape)
             wanted = replace(wanted, is_shared=True, shows_skipped=True)
             only = absolute(paths[0]) if len(paths) == 1 else None
-            sites, plan = _read_sites(config, wanted, said.append, only)
+            sites, plan = read_sites(config, wanted, said.append, only)
     finally:
         lines = [line for line in said if is_of_plan(line)]
         remarks = [line for line in said if line not in lines]
@@ -128,16 +130,16 @@ def _draw(sites: Mapping[str, OwnImages], sheet: Path, *, by_class: bool, say: S
     if len(kinds) > _ROWS_MAX:
         say(f"the contact sheet shows {_ROWS_MAX} of {len(kinds):,} sites and classes")
     rows, most = {}, _COLUMNS * -(-_ROWS_MIN // len(kinds))
-    for name in _spread([*kinds], _ROWS_MAX):
+    for name in evenly_spaced([*kinds], _ROWS_MAX):
         own, places = kinds[name]
-        chosen = _spread(places.tolist(), most)
+        chosen = evenly_spaced(places.tolist(), most)
         for row, first in enumerate(range(0, len(chosen), _COLUMNS)):
             title = f"{name} ({row + 1})" if row else name
             rows[title] = to_float(own.dataset.images[chosen[first : first + _COLUMNS]])
     for kind in dict.fromkeys(kind for own in sites.values() for kind in own.examples):
         images = [one for own in sites.values() for one in own.examples.get(kind, ())]
         if images:
-            rows[f"skipped: {kind}"] = to_float(np.stack(_spread(images, _COLUMNS)))
+            rows[f"skipped: {kind}"] = to_float(np.stack(evenly_spaced(images, _COLUMNS)))
     image_rows(rows, sheet)
 
 

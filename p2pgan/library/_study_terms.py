@@ -6,12 +6,12 @@ from typing import Any, Final
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.toml import CODE_KEYS, flat, to_tables
 from p2pgan.inspect.progress import left_text
+from p2pgan.run._reading import reading_terms
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.images import _reading_terms
 from p2pgan.run.privacy_notice import notice
+from p2pgan.study._contributions import codec_under
 from p2pgan.study.folder import SiteFile
 from p2pgan.study.members import SITES_MAX, Members
-from p2pgan.study.training import _codec_under
 from p2pgan.text.wording import bytes_text, names_text
 from p2pgan.user_code import is_own
 
@@ -83,7 +83,7 @@ def _model_lines(plan: Experiment, iterations: int) -> Iterator[str]:
         images = f", for {width} x {height} {'gray' if channels == 1 else 'color'} images"
     yield f"model: {config.model}{images}; {iterations:,} iterations at each site"
     if images and config.revision > 4:
-        yield from _reading_terms(config)
+        yield from reading_terms(config)
     if config.classes:
         yield f"classes: {names_text(config.classes, 100)}; every site numbers them alike"
     elif plan.model.objective is None and not config.train.conditional:
@@ -144,7 +144,7 @@ def _traffic_line(members: Members, plan: Experiment, site: SiteFile) -> str:
     an extended study fetches the earlier result too.
     """
     sites = max(members.terms.sites, len({*members.current, site.name}))
-    codec = _codec_under(members.terms, plan)
+    codec = codec_under(members.terms, plan)
     rounds = -(-_iterations(members, plan, site) // plan.exchange_every)
     member = 4 * codec.values + (rounds - 1) * codec.bytes
     founder = member + codec.bytes + 4 * plan.model.generator.size

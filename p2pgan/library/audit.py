@@ -32,9 +32,10 @@ from p2pgan.record import schema
 from p2pgan.record.rundir import records_of, to_json
 from p2pgan.run.results._audit_answers import answers
 from p2pgan.run.results._audited_sites import Subject, audited_sites
+from p2pgan.run.results._stored_privacy import audit_of, guarantee_here
 from p2pgan.run.results._worth import Worth, known_classes
 from p2pgan.run.results.audit import Auditor, Row, attack_on_discriminator
-from p2pgan.run.results.export import _audit_of, _guarantee_here, digest_of, privacy_of
+from p2pgan.run.results.export import digest_of, privacy_of
 from p2pgan.run.results.saved import Run
 from p2pgan.run.scoring import spread_out
 from p2pgan.sim.lockstep import snapshot
@@ -104,7 +105,7 @@ def audit(evaluation: Evaluation, out: Path, *, shows_real: bool = False) -> dic
         "digest": digest_of(run.checkpoint(node).generator),
         "scope": "all sites" if subject.is_complete else "one site",
     }
-    data, here = subject.data, _guarantee_here(run)
+    data, here = subject.data, guarantee_here(run)
     worth, worth_by_site = _worth(sampler, subject)
     document: dict[str, Any] = {
         **verdict,
@@ -162,7 +163,7 @@ def _store(run: Run, node: str, verdict: Row) -> None:
 
     One about a single site replaces no leak, and replaces one about all sites only with a leak.
     """
-    before = _audit_of(run, node, verdict["digest"]) or {}
+    before = audit_of(run, node, verdict["digest"]) or {}
     if verdict["scope"] == "one site" and "scope" in before:
         is_wider = before["scope"] == "all sites" and verdict["outcome"] != "leak"
         if is_wider or before.get("outcome") == "leak":

@@ -13,18 +13,19 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 import numpy.typing as npt
 import torch
-from torch.utils.data import DataLoader, Dataset, IterableDataset, Subset
+from torch.utils.data import DataLoader, Dataset, IterableDataset
 
 from p2pgan.data.datasets import DATASETS, FOLDER, OWN, SITES, load
 from p2pgan.data.examples import NAMES, Examples, examples_of, read_examples
 from p2pgan.data.images import _levels, arrays
-from p2pgan.data.images.arrays import IMAGES, LABELS
+from p2pgan.data.images.arrays import IMAGES, LABELS, scaled_part
 from p2pgan.data.images.decode import OVERSHOOT
 from p2pgan.data.images.fitting import DARK
 from p2pgan.data.memory import MemoryImages, Site, hold, place_of
 from p2pgan.data.own import CLASSES_MAX
 from p2pgan.errors import DataError, unknown_name
 from p2pgan.gan.modules.state import seeded
+from p2pgan.library._torch_classes import class_names
 from p2pgan.library.paths import absolute, data_dir
 from p2pgan.library.remarks import warn
 from p2pgan.pixels import to_float
@@ -106,7 +107,7 @@ def _of_dataset(dataset: Any, at: str) -> Stack:
             warn(f"the random transforms of {at} are drawn once; a `p2pgan.Task` redraws them")
     if not labels:
         return Stack(np.stack(images))
-    return Stack(np.stack(images), np.stack(labels), _class_names(dataset))
+    return Stack(np.stack(images), np.stack(labels), class_names(dataset))
 
 
 def _parts(item: Any, at: str) -> list[Any]:
@@ -121,20 +122,6 @@ def _parts(item: Any, at: str) -> list[Any]:
             expected="dict items with one `image` and at most one `label`", got=got, at=at
         )
     return images + labels
-
-
-def _class_names(dataset: Any) -> tuple[str, ...]:
-    """Returns a data set's class names from its `classes` attribute, as in torchvision.
-
-    The result is empty if it has no valid names, or a `target_transform` changes the labels.
-    """
-    if isinstance(dataset, Subset):
-        return _class_names(dataset.dataset)
-    names = getattr(dataset, "classes", None)
-    if not isinstance(names, list | tuple) or getattr(dataset, "target_transform", None):
-        return ()
-    are_names = all(isinstance(name, str) and name for name in names)
-    return tuple(names) if are_names and len({*names}) == len(names) else ()
 
 
 PALE: Final = -0.5
@@ -299,7 +286,7 @@ def _common_ends(stacks: Mapping[str, Stack]) -> dict[str, tuple[float, float]]:
 def _range(images: npt.NDArray[Any], ends: tuple[float, float], at: str) -> tuple[float, ...]:
     """Returns the values of black and white, and rejects images that seem to be normalized."""
     try:
-        part, kind = arrays._scaled_part(images, ends, at), images.dtype
+        part, kind = scaled_part(images, ends, at), images.dtype
     except DataError as error:
         raise error.changed(at=at, hint=SCALE_HINT) from None
     if kind != np.uint8 and 1 + OVERSHOOT < ends[1] < DARK:
@@ -313,7 +300,7 @@ def _range(images: npt.NDArray[Any], ends: tuple[float, float], at: str) -> tupl
 
 def _part(stack: Stack, ends: tuple[float, float], at: str) -> arrays.ArrayPart:
     # The user may change that array later.
-    part = arrays._scaled_part(stack.images.copy(), ends, at)
+    part = scaled_part(stack.images.copy(), ends, at)
     pixels = part.images
     _warn_of_dark(int(pixels.max()), at)
     if stack.labels is None:

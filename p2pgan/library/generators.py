@@ -21,11 +21,10 @@ from p2pgan.gan.exports import KINDS, TENSORS, endings
 from p2pgan.gan.modules._dependence import for_export
 from p2pgan.gan.sampler import Sampler, lacks_text, unknown_classes
 from p2pgan.gan.scoring.quality import Copies
-from p2pgan.gan.sites._parts import shortness
 from p2pgan.inspect._named import site_names
 from p2pgan.inspect.pictures import tiles
+from p2pgan.library._unfinished import warn_if_unfinished
 from p2pgan.library.paths import check_free, data_dir
-from p2pgan.mixing.algorithms import algorithm
 from p2pgan.pixels import Floats
 from p2pgan.run.images import Say
 from p2pgan.run.results.best_node import ensemble, taken
@@ -73,15 +72,6 @@ def choose(run: Run, node: str | None, *, everybody: bool) -> Choice:
     first = printable(names.get(nodes[0], f"node {nodes[0]}"))
     text = f"{len(nodes)} nodes together" if nodes[1:] else first
     return Choice(nodes, text if run.kept == "last" else f"{text}, {run.kept} checkpoint")
-
-
-def _warn_if_unfinished(run: Run, node: str, say: Say) -> None:
-    """Warns if a node's generator lacks the part of a site, or has trained too briefly."""
-    if run.model.kind.has_parts:
-        is_shared = algorithm(run.config.algorithm).groups and run.kept != "personal"
-        sites = len(run.overlay.nodes) if is_shared else 1
-        if short := shortness(run.model, run.checkpoint(node).generator, sites):
-            say(f"warning: {short}")
 
 
 def check_count(name: str, count: object, least: int = 1) -> None:
@@ -198,7 +188,7 @@ def write_export(run: Run, node: str | None, out: Path, data: Path | None, say: 
     copies = None if run.is_single else _compared(run, chosen.node, data, say)
     if lacking := unknown_classes(run.model, run.checkpoint(chosen.node).generator):
         say(f"{lacks_text(run.class_names, lacking)}; the export gives wrong images for them")
-    _warn_if_unfinished(run, chosen.node, say)
+    warn_if_unfinished(run, chosen.node, say)
     noun = "network" if run.is_single else "generator"
     if run.model.step == "own":
         saved, noun = run.checkpoint(chosen.node), "task"

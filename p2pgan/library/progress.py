@@ -15,7 +15,8 @@ from rich.console import Console, RenderableType
 from rich.progress import BarColumn, Progress, TextColumn
 from rich.text import Text
 
-from p2pgan.config.scorers import OF_SINGLE, WITHOUT_CLASSES, _main_metric
+from p2pgan.config._metrics import main_metric
+from p2pgan.config.scorers import OF_SINGLE, WITHOUT_CLASSES
 from p2pgan.data.images.fitting import reading_progress
 from p2pgan.files import waiting_for_room
 from p2pgan.gan.scoring.scores import Scores
@@ -206,7 +207,7 @@ def scores_text(
     spread = f" ({min(fids):{form}} to {max(fids):{form}})" if is_spread else ""
     ms = sum(one.ms or math.nan for one in scores) / len(scores)
     if is_single:
-        name = printable(_main_metric(scores[0].metrics))
+        name = printable(main_metric(scores[0].metrics))
         return _joined(f"{name} {fid:{form}}{spread}", f"accuracy {ms:.3f}" if ms > 0 else "")
     has_ms = has_ms and math.isfinite(ms) and ms != 1  # 1: the scorer knows no classes
     return _joined(f"FID {fid:.1f}{spread}", f"MS {ms:.2f}" if has_ms else "")

@@ -23,9 +23,11 @@ from p2pgan.errors import ConfigError, RecordError
 from p2pgan.gan.checkpoint import Checkpoint, diverged, with_local
 from p2pgan.gan.exports import plain_discriminator
 from p2pgan.gan.models import OWN_MODELS
+from p2pgan.gan.modules._local_state import layer_of
+from p2pgan.gan.modules._task_calls import task_samples
 from p2pgan.gan.modules.game import PlainGan
 from p2pgan.gan.modules.task import Task, has
-from p2pgan.gan.modules.task_network import TaskNetwork, _layer_of, _sampled
+from p2pgan.gan.modules.task_network import TaskNetwork
 from p2pgan.gan.sampler import Sampler
 from p2pgan.inspect._named import site_names
 from p2pgan.inspect.summary import summarise
@@ -275,7 +277,7 @@ class Run:
         """
         generators.check_count("count", count := plain("count", count))
         model = self._saved.model if self._saved.is_single else None
-        if model is not None and model.step == "own" and has(_layer_of(model).task, "sample"):
+        if model is not None and model.step == "own" and has(layer_of(model).task, "sample"):
             options = everybody, label, truncation
             check(
                 options == (False, None, 1),
@@ -284,7 +286,7 @@ class Run:
                 options,
             )
             task = self._task(self._saved._for_samples(self._node(node)))
-            samples = _sampled(task, count, plain("seed", seed), model.place)
+            samples = task_samples(task, count, plain("seed", seed), model.place)
             if samples.isnan().any():
                 raise diverged(str(self.path))
             return samples
@@ -474,7 +476,7 @@ class Run:
     @property
     def _is_plain_gan(self) -> bool:
         model = self._saved.model
-        return model.step == "own" and isinstance(_layer_of(model).task, PlainGan)
+        return model.step == "own" and isinstance(layer_of(model).task, PlainGan)
 
     def _worded(self, document: dict[str, Any]) -> dict[str, Any]:
         return dict(worded(document, self._saved.config.scorer))

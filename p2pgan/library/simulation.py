@@ -5,6 +5,7 @@ from typing import Literal, Unpack
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.values import check
+from p2pgan.library._run_warnings import with_warnings
 from p2pgan.library.argument_types import AlgorithmLike, Data, ModelLike, OverlayLike
 from p2pgan.library.arguments import read_arguments, with_settings
 from p2pgan.library.briefing import brief
@@ -99,12 +100,4 @@ def simulate(
             (run_virtual if clock == "virtual" else run_lockstep)(
                 wanted, target, tracking, progress
             )
-    return _with_warnings(Run(saved.Run.open(path), given.images))
-
-
-def _with_warnings(run: Run) -> Run:
-    """Issues the warnings of a run that has just ended, and returns the run."""
-    warn("; ".join(run.summary["warnings"]))
-    if run.interrupted:
-        warn(f"interrupted; what was trained so far is in {run.path}")
-    return run
+    return with_warnings(Run(saved.Run.open(path), given.images))

@@ -21,7 +21,7 @@ from p2pgan.gan.models import Model
 from p2pgan.gan.modules.state import CPU
 from p2pgan.gan.modules.stepping import own_randomness
 from p2pgan.gan.modules.task_network import TaskNetwork
-from p2pgan.library.data import _class_names
+from p2pgan.library._torch_classes import class_names
 from p2pgan.pixels import to_uint8
 from p2pgan.user_code import blamed
 
@@ -50,7 +50,7 @@ def streamed(data: object, model: Model, *, is_own: bool) -> tuple[dict[str, str
     for node, one in given.items():
         source = _source(one, place_of(str(node)))
         examples = source.dataset if isinstance(source, DataLoader) else source
-        streams[str(node)] = Stream(source, classes=_class_names(examples))
+        streams[str(node)] = Stream(source, classes=class_names(examples))
     sites = {node: _stand_in(one, model, place_of(node)) for node, one in streams.items()}
     held = hold(sites, (), streams)
     name = held.name if "" in streams else f"{SITES}:{held.name}"

@@ -29,7 +29,8 @@ from p2pgan.config.toml import (
     to_toml,
 )
 from p2pgan.config.values import check
-from p2pgan.daemon.directory import _is_locked, node_lock
+from p2pgan.daemon._lock import is_locked
+from p2pgan.daemon.directory import node_lock
 from p2pgan.daemon.network import keys
 from p2pgan.daemon.network.calls import MESSAGE_BYTES_MAX, Line, RebuffError, pair_of, raw
 from p2pgan.daemon.network.names import is_wildcard
@@ -60,17 +61,19 @@ from p2pgan.library.sources import Sources
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.addresses import address_at
 from p2pgan.run import _guarantee
+from p2pgan.run._reading import common_reading
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.images import Say, _common_reading
+from p2pgan.run.images import Say
 from p2pgan.run.prepare import prepare
 from p2pgan.run.start import versions
+from p2pgan.study._contributions import first_contribution
 from p2pgan.study.folder import Invitation, SiteFile, StudyFolder
 from p2pgan.study.links import OTHER_VERSION, WORDS_BYTES, Application, Welcome
 from p2pgan.study.members import PROTOCOL, SITES_MAX, Members, Terms
 from p2pgan.study.report import listed_report
 from p2pgan.study.signing import Name, Signer, Ticket, decoded, digest_of
-from p2pgan.study.training import _first_contribution, codec_of
+from p2pgan.study.training import codec_of
 from p2pgan.text.wording import names_text
 from p2pgan.user_code import identity
 
@@ -124,7 +127,7 @@ def found(
     plan = replace(plan, config=with_settings(plan.config, lengths))
     tables = to_tables(with_settings(config, found))
     tables = {key: tables[key] for key in tables if key not in _NOT_CARRIED}
-    reading = _common_reading(plan.config).items()
+    reading = common_reading(plan.config).items()
     tables = merge(tables, *(nested(key, value) for key, value in reading if value is not None))
     pair = keys.create(StudyFolder(path).directory.keys, site.name)
     terms = Terms(
@@ -142,7 +145,7 @@ def found(
     signer, folder = Signer(raw(pair.secret)), StudyFolder(path)
     members = Members(signer.sign(terms, ""))
     replica = folder.replica(members, signer, plan, say)
-    replica.contribute(_first_contribution(terms, plan, site.name), 0, is_exact=True)
+    replica.contribute(first_contribution(terms, plan, site.name), 0, is_exact=True)
     if terms.continues:
         say(
             "warning: `--from` carries over this site's part; each other site brings its own with "
@@ -248,15 +251,6 @@ def end(path: Path) -> None:
         hint = "begin with fewer sites with `p2pgan study start`, or just stop this site"
         raise ConfigError(message=message, at=str(path), hint=hint)
     folder.write("end.json", True)
-
-
-def _withdraw_end(path: Path) -> bool:
-    """Drops a request of `end` that no process is there to sign; returns whether there was one."""
-    folder = StudyFolder.open(path)
-    if not folder.read("end.json", bool, False) or status(path)["is_running"]:
-        return False
-    folder.discard("end.json")
-    return True
 
 
 def extend(path: Path, minutes: float | None = None, iterations: int | None = None) -> int:
@@ -365,7 +359,7 @@ def join(
     plan = _prepared(_config(members, site, sources), site, members)
     if plan.config.start_from:
         replica = folder.replica(members, Signer(raw(pair.secret)), plan, say)
-        replica.contribute(_first_contribution(members.terms, plan, site.name), 0, is_exact=True)
+        replica.contribute(first_contribution(members.terms, plan, site.name), 0, is_exact=True)
     _create(folder, members, site, plan)
     return True
 
@@ -501,7 +495,7 @@ def resumed(
 def status(path: Path) -> dict[str, Any]:
     """Returns a site's last known status of its study, whether or not it is running."""
     folder = StudyFolder.open(path)
-    members, is_running = folder.members(), _is_locked(folder.directory, folder.site.name)
+    members, is_running = folder.members(), is_locked(folder.directory, folder.site.name)
     last = folder.read("status.json", dict[str, Any], {"state": "not started", "digest": None})
     online = {} if is_running else {"is_online": False}
     report = listed_report(

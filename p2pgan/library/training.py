@@ -12,16 +12,16 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.values import check
 from p2pgan.errors import ConfigError
 from p2pgan.gan.models import is_single
+from p2pgan.library._run_warnings import with_warnings
+from p2pgan.library._unfinished import warn_if_unfinished
 from p2pgan.library.arguments import read_arguments, with_settings
 from p2pgan.library.briefing import Forecast, survey_run
-from p2pgan.library.generators import _warn_if_unfinished
 from p2pgan.library.paths import PathLike, absolute, temporary
 from p2pgan.library.progress import stderr_lines
 from p2pgan.library.remarks import warn
 from p2pgan.library.resuming import resumed
 from p2pgan.library.run import Run
 from p2pgan.library.settings import Settings
-from p2pgan.library.simulation import _with_warnings
 from p2pgan.library.sources import Sources
 from p2pgan.library.starting import new_config, run_lockstep
 from p2pgan.library.tracking import Tracking
@@ -69,7 +69,7 @@ def train(
     with deferred_sigterm():
         place = new or (None if old else temporary("train"))
         directory = train_sites(sources, minutes, place, old, is_shown=progress)
-    return _with_warnings(Run(saved.Run.open(directory.path)))
+    return with_warnings(Run(saved.Run.open(directory.path)))
 
 
 def train_sites(
@@ -144,7 +144,7 @@ def train_sites(
     sheets.draw_comparison(forecast.experiment, finished.directory)
     if model_kind(config.model).has_parts:
         run = saved.Run.open(finished.directory.path)
-        _warn_if_unfinished(run, run.saved_nodes[0], say if is_shown else warn)
+        warn_if_unfinished(run, run.saved_nodes[0], say if is_shown else warn)
     return finished.directory
 
 

@@ -9,7 +9,8 @@ from typing import Any, Final
 
 from msgspec.structs import asdict, replace
 
-from p2pgan.config.scorers import _shown_metrics, scorer_of
+from p2pgan.config._metrics import shown_metrics
+from p2pgan.config.scorers import scorer_of
 from p2pgan.record import schema, verdict
 from p2pgan.record.rundir import Log, skimmed
 from p2pgan.record.schema import VECTORS, Record, RunStarted, Scores, Shard
@@ -199,7 +200,7 @@ class RunHistory:
         has_sound = bool(sound) and COORDINATOR not in last
         title = verdict.trend_text(trend, is_over=standing != "running", has_sound=has_sound)
         way = " → ".join(map(figure_text, [*fids[:1], *fids[1:][-1:]]))
-        main = _shown_metrics(scorer_of(self.settings), self._task_metrics())["fid"]
+        main = shown_metrics(scorer_of(self.settings), self._task_metrics())["fid"]
         detail = f"{main.title} {way}"
         has_floor = real_fid is not None and math.isfinite(real_fid)
         detail += f"; real images score {figure_text(real_fid)}" if has_floor else ""

@@ -22,7 +22,8 @@ from p2pgan.errors import ConfigError, OverlayError
 from p2pgan.gan.models import Model, fitting_model, fitting_site_model, is_single, model
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay.schedules import schedule_of
-from p2pgan.run.images import _reading, held_images
+from p2pgan.run._reading import reading_rules
+from p2pgan.run.images import held_images
 from p2pgan.run.prepare import with_model
 from p2pgan.run.systems import system_of
 
@@ -146,7 +147,7 @@ class Situation:
             return sorted({name for site in self.sites for name in site.labels})
         if config.data is not None or kind_of(config.dataset) != FOLDER:
             return None
-        with _reading(config):
+        with reading_rules(config):
             return class_names(folder_at(config.dataset.partition(":")[2], self.data_dir))
 
 
@@ -167,8 +168,8 @@ def surveys_of(config: RunConfig, data_dir: Path) -> list[Survey]:
     else:
         places = [folder_at(path, data_dir)] if kind == FOLDER else []
     images = [place for place in places if not isinstance(place, Examples)]
-    with _reading(config):
-        return sources._surveys(images)
+    with reading_rules(config):
+        return sources.survey_sites(images)
 
 
 def _has_other_draw(config: RunConfig) -> bool:

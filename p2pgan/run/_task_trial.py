@@ -20,20 +20,23 @@ from torch.utils._pytree import tree_map_only
 from p2pgan.data.datasets import OWN, SITES, kind_of
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.modules import _dependence
+from p2pgan.gan.modules._local_state import layer_of, local_state_of
 from p2pgan.gan.modules._randomness import reseed
 from p2pgan.gan.modules._retrial import on_examples
 from p2pgan.gan.modules._shared import moved, values_in
+from p2pgan.gan.modules._task_calls import warn_of_lost
 from p2pgan.gan.modules.copies import copy_of, in_training
-from p2pgan.gan.modules.stepping import _local_state, on_device, own_randomness
+from p2pgan.gan.modules.stepping import on_device, own_randomness
 from p2pgan.gan.modules.task import Task, has
-from p2pgan.gan.modules.task_network import TaskLayer, _layer_of, _warn_of_lost, numbers_of
+from p2pgan.gan.modules.task_network import TaskLayer, numbers_of
 from p2pgan.gan.serialisation import packed
 from p2pgan.pixels import as_inputs
+from p2pgan.run._task_batches import example_batches
 from p2pgan.run.components import Clock
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import Say
 from p2pgan.run.own_code._outside import watched
-from p2pgan.run.own_step import _batches, as_started
+from p2pgan.run.own_step import as_started
 from p2pgan.run.single import with_own_targets
 from p2pgan.run.validation import check_privacy
 from p2pgan.text.wording import names_text
@@ -71,12 +74,12 @@ def tried(plan: Experiment, clock: Clock | None, say: Say) -> Experiment:
     with (
         torch.inference_mode(False),
         own_randomness(plan.device) as seed,
-        watched(_layer_of(plan.model).task, place),
+        watched(layer_of(plan.model).task, place),
     ):
         seed(plan.config.seed, "trial")
         with blamed("data that can be read", place):
             count = plan.config.batch_size or 1
-            first = islice(_batches(plan, node, count, is_held_out=False), 1)
+            first = islice(example_batches(plan, node, count, is_held_out=False), 1)
             batch = next((one.filled() if one.filled else one.own for one in first), None)
         trial = _Trial(plan, node, batch, seed)
         if plan.model.completion is not None:
@@ -128,7 +131,7 @@ class _Trial:
 
     @property
     def _layer(self) -> TaskLayer:
-        return _layer_of(self.plan.model)
+        return layer_of(self.plan.model)
 
     def _call(self, task: Task, method: str, wrap: Any = None) -> dict[str, float]:
         """Returns the metrics of `step` or `evaluate`; `wrap` replaces the batch's tensors."""
@@ -175,7 +178,7 @@ class _Trial:
             task = self._trained(self.node, with_round=has_coordinator)
         place = self._layer.place
         values = [one.clone() for one in values_in(task, self._layer.entries, place)]
-        layer = replace(self._layer, state=packed(_local_state(self._layer, task)))
+        layer = replace(self._layer, state=packed(local_state_of(self._layer, task)))
         again, lost = layer._rebuilt(values, is_strict=True)
         if lost and self._future(task) != self._future(again):
             raise ConfigError(
@@ -184,7 +187,7 @@ class _Trial:
                 hint="create modules, optimizers and other objects in `__init__`, and keep what "
                 "changes in tensors, numbers, containers or a `state_dict`",
             )
-        _warn_of_lost(lost, place)
+        warn_of_lost(lost, place)
         if has_coordinator:
             self._check_shared_suffices(layer, values)
 

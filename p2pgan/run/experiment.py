@@ -23,17 +23,12 @@ from p2pgan.data.batches import BatchSampler
 from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.partition import poisoned
 from p2pgan.errors import CheckpointError
+from p2pgan.gan._old_classifiers import before_revision_5, for_unit_range
 from p2pgan.gan.checkpoint import about_of, load
 from p2pgan.gan.cohort import Cohort, Inputs, game_of
 from p2pgan.gan.hardware import Hardware
 from p2pgan.gan.latents import LatentSource, LatentStreams
-from p2pgan.gan.models import (
-    CLASSIFIERS,
-    Model,
-    _before_revision_5,
-    _for_unit_range,
-    model,
-)
+from p2pgan.gan.models import CLASSIFIERS, Model, model
 from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.gan.sites._parts import Parts
 from p2pgan.gan.stores import Store, Stores, StoreSettings, origin_of
@@ -176,7 +171,7 @@ class Experiment(RunPlan):
         """
         about = about_of(Path(self.config.start_from or "").expanduser())
         older = (
-            _before_revision_5(model(self.model.name)) if self.model.name in CLASSIFIERS else None
+            before_revision_5(model(self.model.name)) if self.model.name in CLASSIFIERS else None
         )
         if about is not None and older is not None and about.layout == older.digest():
             return older
@@ -208,7 +203,7 @@ class Experiment(RunPlan):
             raise error.changed(at=f"--from {path}", hint=hint) from None
         vectors: dict[Net, Tensor] = {**saved.vectors, "G": saved.generator}
         if self.model.name in CLASSIFIERS and self._given_model.digest() != self.model.digest():
-            vectors["G"] = _for_unit_range(self.model, vectors["G"])
+            vectors["G"] = for_unit_range(self.model, vectors["G"])
         # The sites of the earlier run are not those of this one.
         if self.size_table is not None and not self.model.kind.has_parts:
             self.size_table.view(vectors["G"]).zero_()

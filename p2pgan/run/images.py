@@ -5,32 +5,26 @@ subfolders of `sites:PATH`. Both give a node the same shard, test images and lab
 """
 
 import hashlib
-import math
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar
 
 import msgspec
 import numpy as np
 
 from p2pgan import optional
-from p2pgan.config._windows import COMMON_READING, plan_of, window_of
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import OF_SINGLE
-from p2pgan.config.toml import value_of
 from p2pgan.config.values import check
+from p2pgan.data._places import existing_folder
 from p2pgan.data.datasets import (
     DATASETS,
     FOLDER,
-    FOLDER_SHAPE,
     MEMORY,
     OWN,
     SITES,
     Dataset,
-    _existing_folder,
     folder_at,
     kind_of,
     load,
@@ -39,9 +33,13 @@ from p2pgan.data.types import Indices
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.models import task_of
 from p2pgan.overlay.graph import composed
+from p2pgan.run._reading import Say as Say
+from p2pgan.run._reading import has_secrets as has_secrets
+from p2pgan.run._reading import held_images as held_images
+from p2pgan.run._reading import picture_shape as picture_shape
+from p2pgan.run._reading import read_sites, reading_rules, wanted_shape
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import SITE_SEPARATOR
-from p2pgan.user_code import is_own
 
 BY_HEART: Final = 200
 """With fewer training images than this, a discriminator reveals them: in three of four pairs, it
@@ -51,9 +49,6 @@ _UNITS: Final = ("image", "file", "patient")
 """The values of `Dataset.unit`, from the weakest on."""
 
 Site = TypeVar("Site")
-
-Say = Callable[[str], None]
-"""A callback that shows a message to the owner of the images, and to nobody else."""
 
 
 def unheard(line: str) -> None:
@@ -75,84 +70,15 @@ class RunImages:
     """The value of `site.plan` by which the images were read."""
 
 
-def picture_shape(inputs: tuple[int, ...]) -> tuple[int, int, int]:
-    """Returns the image shape for a network's input shape. A flat input means a square image."""
-    squares = ((c, *[math.isqrt(inputs[0] // c)] * 2) for c in (1, 3))
-    fitting = (square for square in squares if (math.prod(square),) == inputs)
-    channels, height, width = inputs if len(inputs) == 3 else next(fitting, FOLDER_SHAPE)
-    return channels, height, width
-
-
 def has_own(config: RunConfig) -> bool:
     """Whether each node has a separate data set, rather than a shard of a common one."""
     return config.data is not None or kind_of(config.dataset) in (OWN, SITES)
-
-
-def has_secrets(config: RunConfig) -> bool:
-    """Whether a run protects a user's images by differential privacy."""
-    is_public = config.dataset in DATASETS and config.data is None
-    return config.privacy.is_on and config.revision > 2 and not is_public
-
-
-@contextmanager
-def _reading(config: RunConfig) -> Iterator[None]:
-    """Within this context, image loaders use the run's options for cropping, labels and caching.
-
-    With differential privacy, each image is decoded independently of the others. Running out of
-    memory raises a `DataError`.
-    """
-    site, rules = config.site, optional.image_rules
-    is_held = optional.memory.is_held(config.data or config.dataset.removeprefix(f"{SITES}:"))
-    asked = (config.classes, site.labels, site.label_column, site.patient_column)
-    is_blind = config.partition.partition(":")[0] in ("iid", "quantity")
-    chosen = rules.Rules(
-        fit=site.fit,
-        keep_masks=site.keep_masks,
-        labels=site.labels,
-        label_column=site.label_column,
-        patient_column=site.patient_column,
-        needs_labels=config.uses_labels or any(asked) or not is_blind,
-        is_old=config.revision < 3,
-        scratch=None if is_held else optional.image_cache.usual_store(),
-        is_before_plans=config.revision < 5,
-        keep_blank=site.keep_blank,
-        color=site.color,
-        window=site.window,
-        axis=site.axis,
-        channels=site.channels,
-        split=site.split,
-        plan=None if site.plan is None else plan_of(site.plan),
-        is_private=has_secrets(config),
-        has_whole_files=site._names_groups,
-        is_by_names=config.revision < 6,
-        skip=site.skip,
-    )
-    with ExitStack() as stack:
-        stack.callback(rules.RULES.reset, rules.RULES.set(chosen))
-        if has_secrets(config):
-            stack.callback(optional.decoding.APART.reset, optional.decoding.APART.set(True))
-        try:
-            yield
-        except MemoryError as error:
-            message = f"there is not enough memory for the images. {error}".strip(" .")
-            hint = "use fewer or smaller images, or give the process more memory"
-            raise DataError(message=message, at="the images", hint=hint) from None
 
 
 def drawn_by_content(images: np.ndarray, purpose: bytes) -> np.ndarray:
     """Hashes each image to a number in [0, 1) that does not depend on any other image."""
     digests = (hashlib.blake2b(one.tobytes(), digest_size=6, key=purpose) for one in images)
     return np.array([int.from_bytes(one.digest()) / 2**48 for one in digests])
-
-
-def held_images(config: RunConfig) -> "optional.memory.MemoryImages | None":
-    """Returns the run's images if a program passed them in memory, else `None`.
-
-    Raises:
-        MissingDataError: if they were passed to another process.
-    """
-    name = config.data or config.dataset.removeprefix(f"{SITES}:")
-    return optional.memory.held(name) if optional.memory.is_held(name) else None
 
 
 def shared_images(
@@ -173,10 +99,10 @@ def shared_images(
         config.dataset,
     )
     classes: tuple[str, ...] = ()
-    wanted, (kind, _, path) = _wanted(config, shape), config.dataset.partition(":")
+    wanted, (kind, _, path) = wanted_shape(config, shape), config.dataset.partition(":")
     plan = config.site.plan
     if optional.memory.is_held(config.dataset):
-        sites, plan = _read_sites(config, wanted, unheard)
+        sites, plan = read_sites(config, wanted, unheard)
         held = _alone(config, sites)
         whole, classes = replace(held.whole, name=MEMORY), held.classes
     elif (
@@ -188,8 +114,8 @@ def shared_images(
             optional.own_images.own_of_examples(exact, wanted, path, say).dataset, name=FOLDER
         )
     elif kind == FOLDER and config.revision > 2:
-        place, note = _existing_folder(path, data_dir)
-        sites, plan = _read_sites(config, replace(wanted, is_shared=True), say, place)
+        place, note = existing_folder(path, data_dir)
+        sites, plan = read_sites(config, replace(wanted, is_shared=True), say, place)
         whole = replace(sites[""].dataset, name=FOLDER, note=note, class_names=sites[""].classes)
     else:
         reading = optional.folders.ReadOptions(
@@ -197,7 +123,7 @@ def shared_images(
             store=optional.image_cache.usual_store(),
             say=say,
         )
-        with _reading(config):
+        with reading_rules(config):
             whole = load(
                 config.dataset,
                 data_dir,
@@ -274,96 +200,16 @@ def own_images(config: RunConfig, shape: tuple[int, int, int], say: Say) -> RunI
             at="--data",
             hint="give the path of its images, such as `--data ./scans`",
         )
-    sites, plan = _read_sites(config, _wanted(config, shape), say)
-    with _reading(config):
+    sites, plan = read_sites(config, wanted_shape(config, shape), say)
+    with reading_rules(config):
         images = _joined(config, sites) if config.data is None else _alone(config, sites)
     return replace(images, plan=plan)
 
 
-def _read_sites(
-    config: RunConfig, wanted: "optional.own_images.ImageSpec", say: Say, folder: Path | None = None
-) -> "tuple[dict[str, optional.own_images.OwnImages], str | None]":
-    """Reads all images of this process by one plan, and tells the user that plan.
-
-    They are those of `folder`, if it is given. Returns them by site, and the value of `site.plan`.
-    """
-    reader, store = optional.own_images, optional.image_cache.usual_store()
-    places: list[Any]
-    read: Callable[[], dict[str, optional.own_images.OwnImages]]
-    if (given := held_images(config)) is not None:
-        places = [one for one in given.sites.values() if isinstance(one, Path | Sequence)]
-        places = [] if given.streams else places
-        read = partial(given.read, wanted, say)
-    elif folder or config.data is not None:
-        places = [folder or Path(config.data or "").expanduser()]
-        read = lambda: {"": reader.read_own(places[0], wanted, store=store, say=say)}  # noqa: E731
-    else:
-        path = Path(config.dataset.partition(":")[2]).expanduser()
-        places = [place for _, place in reader.site_places(path)]
-        read = partial(reader.read_sites, path, wanted, store=store, say=say)
-    with _reading(config):
-        if config.revision < 5 or not places:
-            return read(), config.site.plan
-        with optional.image_plan.planned(places, store, wanted.shape) as reading:
-            sites = read()
-        if not all(own.choices for own in sites.values()):  # they are examples, not images
-            return sites, config.site.plan
-        color = "gray" if wanted.shape[0] == 1 else "color"
-        check(
-            config.site.color in ("auto", color),
-            "site.color",
-            f"`{color}`, as the model",
-            config.site.color,
-        )
-        uses_classes = config.uses_labels or wanted.is_exact
-        for line in optional.image_briefing.plan_lines(
-            reading, sites, wanted.shape, uses_classes=uses_classes
-        ):
-            say(line)
-    return sites, str(reading.plan) or config.site.plan
-
-
-def _with_plan(config: RunConfig, images: RunImages) -> RunConfig:
+def with_plan(config: RunConfig, images: RunImages) -> RunConfig:
     """Returns `config` with the plan by which `images` were read, so that the run stores it."""
     site = msgspec.structs.replace(config.site, plan=images.plan or config.site.plan)
     return msgspec.structs.replace(config, site=site)
-
-
-def _common_reading(config: RunConfig) -> dict[str, Any]:
-    """Returns the settings of a prepared run that make other sites read their images alike."""
-    values = {key: value_of(config, key) for key in COMMON_READING}
-    if channels := values.pop("site.channels"):  # or else a site with many may choose its own
-        values["site.channels"] = list(channels)
-    return values | {"site.plan": config.site.plan or ""}
-
-
-def _reading_terms(config: RunConfig) -> list[str]:
-    """Describes the settings of `_common_reading` for a site that is asked to accept them."""
-    site, plan = config.site, plan_of(config.site.plan or "")
-    parts = ["cropped to a square" if site.fit == "crop" else "padded to a square"]
-    if window := window_of(site.window):
-        parts.append(f"gray window {window}")
-    elif site.window == "each" or has_secrets(config):
-        parts.append("each scaled on its own")
-    elif plan:
-        parts += [f"gray window {window} ({kind})" for kind, window in plan.windows.items()]
-    if plane := (plan.plane if plan and site.axis == "auto" else site.axis):
-        parts.append(f"volumes cut in {'their own' if plane == 'each' else f'the {plane}'} plane")
-    if site.channels:
-        parts.append(f"TIFF channels {','.join(map(str, site.channels))}")
-    if site.keep_blank:
-        parts.append("blank slices kept")
-    return [f"images are read alike at all sites: {', '.join(parts)}"]
-
-
-def _wanted(config: RunConfig, shape: tuple[int, int, int]) -> "optional.own_images.ImageSpec":
-    return optional.own_images.ImageSpec(
-        shape=picture_shape(shape),
-        is_exact=config.scorer in OF_SINGLE and is_own(config.model or ""),
-        classes=config.classes,
-        together=config.site.together,
-        test_share=config.site.test_share,
-    )
 
 
 def _alone(config: RunConfig, sites: "Mapping[str, optional.own_images.OwnImages]") -> RunImages:
@@ -498,7 +344,7 @@ def named(config: RunConfig, images: RunImages, say: Say) -> RunConfig:
     if config.data is not None and images.plan and config.site.plan is None:
         say(f"to read their images alike, other nodes need `--set site.plan='{images.plan}'`")
     return msgspec.structs.replace(
-        _with_plan(config, images),
+        with_plan(config, images),
         data=None,
         dataset=OWN if config.data is not None else dataset,
         classes=images.classes if config.uses_labels else config.classes,

@@ -2,31 +2,31 @@
 
 import math
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any, NamedTuple, cast
+from typing import Any, cast
 
-import numpy as np
 import torch
 from torch import Tensor
-from torch.utils._pytree import tree_leaves, tree_map_only
+from torch.utils._pytree import tree_map_only
 
+from p2pgan.config._metrics import main_metric
 from p2pgan.config.run import RunConfig
-from p2pgan.config.scorers import _main_metric
 from p2pgan.config.values import check
 from p2pgan.data.streams import Stream
 from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import load, with_local
 from p2pgan.gan.cohort import Cohort, Trainees
 from p2pgan.gan.models import Model
-from p2pgan.gan.modules.stepping import OwnStep, in_range, on_device, own_randomness
+from p2pgan.gan.modules._local_state import layer_of
+from p2pgan.gan.modules.stepping import OwnStep, on_device, own_randomness
 from p2pgan.gan.modules.task import has
-from p2pgan.gan.modules.task_network import TaskLayer, TaskNetwork, _layer_of, numbers_of
+from p2pgan.gan.modules.task_network import TaskLayer, TaskNetwork, numbers_of
 from p2pgan.gan.scoring.scores import Reference, Scores
-from p2pgan.pixels import as_inputs
+from p2pgan.run._task_batches import Batch, example_batches
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import dealt, held_images
 from p2pgan.run.scoring import Scoring
@@ -69,7 +69,7 @@ def step_of(plan: Experiment, nodes: Sequence[str]) -> OwnStep:
 
     From now on, `plan` scores and saves these nodes with that object's local states.
     """
-    config, layer, batch = plan.config, _layer_of(plan.model), plan.config.batch_size or 1
+    config, layer, batch = plan.config, layer_of(plan.model), plan.config.batch_size or 1
     loaders = {node: plan.streams[node].loader(batch) if plan.streams else None for node in nodes}
     step = OwnStep(layer, config.seed, loaders, plan.exchange_every, config.iterations, plan.device)
     earlier = b""
@@ -87,47 +87,6 @@ def step_metrics(cohort: Trainees, index: int) -> dict[str, float | None] | None
     return {**cast(OwnStep, cast(Cohort, cohort).task).metrics(index)} or None
 
 
-class _Batch(NamedTuple):
-    """A batch for a task, with its number of examples."""
-
-    own: Any
-    size: int
-    filled: Callable[[], Any] | None = None
-    """For a short batch, a function that returns it with examples repeated up to the batch size."""
-
-
-def _batches(plan: Experiment, node: str, count: int, *, is_held_out: bool) -> Iterator[_Batch]:
-    """Yields all of a node's held-out or training examples, or `count` that are evenly spread."""
-    size, data = plan.config.batch_size or 1, plan.dataset
-    if plan.streams:
-        own = plan.streams.get(node) or next(iter(plan.streams.values()))
-        if not own._is_indexed:
-            for batch in own.some(size, count, is_held_out=is_held_out):
-                tensors = (one for one in tree_leaves(batch) if isinstance(one, Tensor))
-                yield _Batch(batch, next((len(one) for one in tensors if one.dim()), 1))
-            return
-        chosen, read = own._indices(is_held_out=is_held_out), own._batch
-    elif is_held_out or node not in plan.shards:
-        chosen = plan.tests.get(node, np.arange(len(data.test_images)))
-        read = partial(_read, plan.model, data.test_images, data.held_out_targets)
-    else:
-        chosen = plan.shards[node]
-        read = partial(_read, plan.model, data.images, data.training_targets)
-    if len(chosen) > (most := max(count, size)):
-        chosen = chosen[np.arange(most) * len(chosen) // most]
-    for start in range(0, len(chosen), size):
-        part = chosen[start : start + size]
-        filled = np.resize(np.roll(chosen, -start), size)
-        yield _Batch(read(part), len(part), partial(read, filled) if len(part) < size else None)
-
-
-def _read(model: Model, inputs: np.ndarray, targets: np.ndarray, chosen: np.ndarray) -> Any:
-    """Returns the examples at the positions `chosen` as `step` gets them in training."""
-    task, x = _layer_of(model).task, as_inputs(torch.from_numpy(inputs[chosen]))
-    is_rescaled = x.dim() == 4 and task.range != (-1, 1)
-    return in_range(task, x) if is_rescaled else x, torch.from_numpy(targets[chosen])
-
-
 def _metrics(
     scoring: Scoring, vector_P: Tensor, node: str, *, is_held_out: bool = True
 ) -> tuple[dict[str, float], int]:
@@ -138,7 +97,7 @@ def _metrics(
     """
     plan = cast(Experiment, scoring.plan)
     model = with_local(plan.model, plan.local_state(node))
-    layer, device = _layer_of(model), scoring.device
+    layer, device = layer_of(model), scoring.device
     values = [view[0] for view in model.generator.views(vector_P[None].to(device))]
     sums, sizes = defaultdict[str, float](float), defaultdict[str, int](int)
     with torch.inference_mode(False), own_randomness(device) as seed:
@@ -152,7 +111,9 @@ def _metrics(
                 return numbers_of(task.evaluate(on_device(batch, device)), layer.place)
 
         with blamed("data that can be read", layer.place):
-            for batch in _batches(plan, node, plan.config.score.samples, is_held_out=is_held_out):
+            for batch in example_batches(
+                plan, node, plan.config.score.samples, is_held_out=is_held_out
+            ):
                 for name, value in _measured(measure, batch).items():
                     sums[name] += value * batch.size
                     sizes[name] += batch.size
@@ -160,7 +121,7 @@ def _metrics(
     return means, max(sizes.values(), default=0)
 
 
-def _measured(measure: Callable[[Any], dict[str, float]], batch: _Batch) -> dict[str, float]:
+def _measured(measure: Callable[[Any], dict[str, float]], batch: Batch) -> dict[str, float]:
     """Returns a batch's metrics. A short batch is filled up if the task cannot take it."""
     if batch.filled is None:
         return measure(batch.own)
@@ -188,7 +149,7 @@ def _stepped(layer: TaskLayer, values: Sequence[Tensor], batch: Any, node: str) 
 
 def _loss_in(metrics: Mapping[str, float], place: str) -> float:
     check(bool(metrics), place, "the task's `evaluate` or `step` to return a loss", None)
-    loss = metrics[_main_metric(metrics)]
+    loss = metrics[main_metric(metrics)]
     return loss if math.isfinite(loss) else math.nan
 
 
@@ -197,7 +158,7 @@ class SampleScoring(Scoring):
 
     def score(self, vector_P: Tensor, node: str, shared: Reference | None = None) -> Scores:
         scores = super().score(vector_P, node, shared)
-        if not has(_layer_of(self.plan.model).task, "evaluate"):
+        if not has(layer_of(self.plan.model).task, "evaluate"):
             return scores
         return replace(scores, metrics=_metrics(self, vector_P, node)[0])
 

@@ -19,8 +19,9 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import DISTANCE as DISTANCE
 from p2pgan.data.datasets import OWN, SITES
 from p2pgan.errors import OverlayError
+from p2pgan.gan._old_classifiers import before_revision_5
 from p2pgan.gan.hardware import cores
-from p2pgan.gan.models import Model, _before_revision_5, model
+from p2pgan.gan.models import Model, model
 from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.gan.sites._counts import counts_guarded
 from p2pgan.gan.sites._parts import keeping_newest
@@ -417,7 +418,7 @@ def model_of(config: RunConfig) -> Model:
     """
     pair = for_classes(model(config.model or ""), config)
     if config.revision < 5:
-        return _before_revision_5(pair)
+        return before_revision_5(pair)
     if pair.step == "own":
         return optional.own_step.as_started(pair, config.seed)
     return pair

@@ -34,7 +34,6 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import (
     RunImages,
     Say,
-    _with_plan,
     by_node,
     check_small,
     drawn_by_content,
@@ -47,6 +46,7 @@ from p2pgan.run.images import (
     own_images,
     shared_images,
     unheard,
+    with_plan,
     without_images,
 )
 from p2pgan.run.plan import classes_of, model_of, overlay_of
@@ -313,7 +313,7 @@ def _from_shared(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say)
     """Loads one data set and splits it into a shard for each node."""
     pair = model_of(config)
     images = shared_images(config, pair.image_shape, data_dir, say)
-    config = _with_plan(config, images)
+    config = with_plan(config, images)
     if config.train.conditional and images.classes:
         config = msgspec.structs.replace(config, classes=images.classes)
         pair = model_of(config)

@@ -3,14 +3,14 @@
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
-from p2pgan.study.replica import _FETCHING_RESULT, Replica
+from p2pgan.study.replica import FETCHING_RESULT, Replica
 from p2pgan.text.wording import count_text, duration_text, names_text
 
 
 def done_state(replica: Replica, now_s: float) -> str:
     """Returns what a site that has done its training is waiting for."""
     if replica.lacks_result:
-        return _FETCHING_RESULT
+        return FETCHING_RESULT
     unfinished, voting = replica.unfinished(now_s), replica.voting(now_s)
     if not replica.has_quorum(voting):
         absent = names_text({*replica.electorate()} - {*voting})

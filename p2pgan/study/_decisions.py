@@ -9,9 +9,10 @@ from typing import Annotated, Final
 
 import msgspec
 
+from p2pgan.study._limits import check_size
 from p2pgan.study.agreement import Ballot, Vote
 from p2pgan.study.members import SITES_MAX, Members
-from p2pgan.study.signing import Signed, _check_size, decoded, digest_of
+from p2pgan.study.signing import Signed, decoded, digest_of
 
 Proof = Annotated[list[Signed], msgspec.Meta(min_length=1, max_length=SITES_MAX)]
 """The statuses in which a majority of the voters accepts one proposal."""
@@ -171,7 +172,7 @@ class Decisions:
         if not is_next or not keys <= {*voters} or 2 * len(keys) <= len(voters):
             return
         for one in proof:
-            _check_size(one, "vote")
+            check_size(one, "vote")
         votes = [one.opened(_Voter, self._members.study).vote for one in proof]
         first = next((one for one in votes if not one.confirmed), first)
         if not first.value or not all(self._backs(one, first) for one in votes):

@@ -33,12 +33,12 @@ from p2pgan.errors import RecordError
 from p2pgan.files import write_atomic
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.experiment import Experiment
+from p2pgan.study._contributions import codec_under
 from p2pgan.study._decisions import Proof
 from p2pgan.study.contributions import Parcel
 from p2pgan.study.members import Members
 from p2pgan.study.replica import Replica, Status
 from p2pgan.study.signing import Signed, Signer
-from p2pgan.study.training import _codec_under
 
 Content = TypeVar("Content")
 
@@ -209,7 +209,7 @@ class StudyFolder:
         replica: Replica = Replica(
             members,
             signer,
-            _codec_under(members.terms, plan),
+            codec_under(members.terms, plan),
             lambda: self.save_own(replica),
             say,
             plan.model.generator.size,

@@ -21,6 +21,7 @@ from p2pgan.compression.formats import numbers, words
 from p2pgan.errors import ConfigError, RemoteProtocolError
 from p2pgan.run._guarantee import Guarantee
 from p2pgan.study._decisions import Decisions, Proof, list_digest
+from p2pgan.study._limits import STATEMENT_BYTES, check_size
 from p2pgan.study.agreement import Vote, is_quorum, next_vote
 from p2pgan.study.contributions import (
     WEIGHT_MAX,
@@ -33,7 +34,6 @@ from p2pgan.study.contributions import (
 )
 from p2pgan.study.members import PROTOCOL, SITES_MAX, Amount, Members
 from p2pgan.study.signing import (
-    _STATEMENT_BYTES,
     COUNT_MAX,
     Address,
     Count,
@@ -41,7 +41,6 @@ from p2pgan.study.signing import (
     Name,
     Signed,
     Signer,
-    _check_size,
     decoded,
     digest_of,
 )
@@ -50,7 +49,7 @@ from p2pgan.text.wording import count_text, names_text
 PRESENT_S: Final = 20.0
 """A site counts as online for this long after its last new status."""
 
-_FETCHING_RESULT: Final = "the study has ended; fetching its result"
+FETCHING_RESULT: Final = "the study has ended; fetching its result"
 
 _BEAT_S: Final = 3.0
 _CLAIM_S: Final = 60.0
@@ -64,7 +63,7 @@ _MISSES_MAX: Final = 3
 
 _PROOFS_AT_ONCE: Final = 4
 
-_RESULT_WORDS_BYTES: Final = SITES_MAX * _STATEMENT_BYTES
+_RESULT_WORDS_BYTES: Final = SITES_MAX * STATEMENT_BYTES
 """The size limit of a result, not counting its generator."""
 
 Tag = Annotated[str, msgspec.Meta(pattern=r"\A[\w.-]{0,80}\Z")]
@@ -444,7 +443,7 @@ class Replica:
         site = self.members.name_of(signed.key)
         if site is None or site in self.members.removed or signed == self.signed.get(site):
             return
-        _check_size(signed, site)
+        check_size(signed, site)
         known, status = self.statuses.get(site), decoded(signed.body, Status, site)
         if site == self.name:
             own = self.status
@@ -510,7 +509,7 @@ class Replica:
         networks.
         """
         site = self.members.name_of(parcel.share.key)
-        _check_size(parcel.share, site or "contribution")
+        check_size(parcel.share, site or "contribution")
         share = parcel.share.opened(Share, self.members.study)
         if site is not None and share.round > self.round_of(site):
             self._spoiled.add(site)
@@ -561,7 +560,7 @@ class Replica:
         """Returns why this site may not train now; empty if it may."""
         present, (absent, missing) = self.present(now_s), self.lacking(now_s)
         if self.lacks_result:
-            return _FETCHING_RESULT
+            return FETCHING_RESULT
         if self.is_ending:
             return "a steward has ended the training"
         if absent or missing:

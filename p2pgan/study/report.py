@@ -10,7 +10,6 @@ from p2pgan.run import _guarantee
 from p2pgan.study.members import Members
 from p2pgan.study.replica import Replica, Result, Status
 from p2pgan.study.signing import decoded, digest_of
-from p2pgan.text.wording import names_text
 
 
 def site_report(
@@ -59,38 +58,6 @@ def site_report(
 def _opened(data: bytes) -> tuple[str, dict[str, int], list[_guarantee.Guarantee | None]]:
     result = decoded(data, Result, "result")
     return digest_of(result.generator), result.iterations, result.guarantees
-
-
-def _result_warnings(report: Mapping[str, Any]) -> list[str]:
-    """Returns the ways in which a study's result may not be that of all sites."""
-    lines = [*report.get("late_orders", ())]
-    if report.get("is_forced"):
-        lines.append(
-            f"a steward forced the end: only {names_text(report['forced_by'])} decided this "
-            "result, and the other sites may have another"
-        )
-    if report.get("dissenters"):
-        lines.append(f"{names_text(report['dissenters'])} ended the study with a different result")
-    return lines
-
-
-def _status_warnings(report: Mapping[str, Any]) -> list[str]:
-    """Returns the result's warnings, and one about the members that have not confirmed it.
-
-    A site that has voted twice can give them another result, and nobody can tell until they meet.
-    """
-    lines, dissenters = _result_warnings(report), report.get("dissenters", ())
-    silent = [
-        row["name"]
-        for row in report["members"]
-        if not (row["confirmed"] or row["is_removed"] or row["name"] in dissenters)
-    ]
-    if report["digest"] and silent and not report.get("is_forced"):
-        lines.append(
-            f"{names_text(silent)} did not confirm this result, and may have none or another; "
-            "`p2pgan study run` here and there compares them"
-        )
-    return lines
 
 
 def listed_report(

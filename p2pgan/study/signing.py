@@ -21,8 +21,6 @@ Count = Annotated[int, msgspec.Meta(ge=0, le=COUNT_MAX)]
 Name = Annotated[str, msgspec.Meta(pattern=r"\A[^\W_][\w.-]{0,31}\Z")]
 Address = Annotated[str, msgspec.Meta(pattern=r"\A(tcp://[\w.:\[\]-]{3,300})?\Z")]
 
-_STATEMENT_BYTES: Final = 4096
-"""The size limit of what an ordinary member signs. A status that lists 64 voters takes 3,300."""
 
 _PREFIX: Final = "p2pgan1"
 
@@ -64,13 +62,6 @@ class Signed(msgspec.Struct, frozen=True):
                 at=kind.__name__.lower(),
             )
         return decoded(self.body, kind, kind.__name__.lower())
-
-
-def _check_size(signed: Signed, at: str) -> None:
-    """Refuses a padded statement, which would make the messages that pass it on too long."""
-    if len(signed.body) > _STATEMENT_BYTES:
-        message = f"a signed statement has more than {_STATEMENT_BYTES:,} bytes"
-        raise RemoteProtocolError(message=message, at=at)
 
 
 @lru_cache(maxsize=4096)

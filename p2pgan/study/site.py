@@ -34,10 +34,11 @@ from p2pgan.sim.output import with_relative_path
 from p2pgan.study._advice import Adviser, done_state
 from p2pgan.study._traffic import TrafficLog
 from p2pgan.study._turns import Turn
+from p2pgan.study._warnings import result_warnings
 from p2pgan.study.folder import Others, StudyFolder
 from p2pgan.study.links import Links
 from p2pgan.study.replica import PRESENT_S, Result
-from p2pgan.study.report import _result_warnings, site_report
+from p2pgan.study.report import site_report
 from p2pgan.study.training import Means, SiteTrainer
 from p2pgan.text.escaping import printable, shell_word
 from p2pgan.text.wording import duration_text, figure_text, names_text
@@ -617,7 +618,7 @@ class _Site:
         self._finished = number
         with self._lock:
             self._publish()
-            warnings = [*_result_warnings(self._report), *self._shortfalls(result)]
+            warnings = [*result_warnings(self._report), *self._shortfalls(result)]
             warnings += self._outdated_parts(generator_P)
         for line in warnings:
             self._say(f"warning: {line}")

@@ -18,8 +18,7 @@ from p2pgan.node.saving import NodePlace
 from p2pgan.node.work.gossip import CohortWork, own_cohort
 from p2pgan.run.experiment import Experiment
 from p2pgan.seeds import stream
-from p2pgan.study._turns import Offer, Turn, Turns, extra_formats
-from p2pgan.study.members import Terms
+from p2pgan.study._turns import Offer, Turn, Turns
 from p2pgan.study.replica import Replica
 
 _AT_ONCE: Final = 8
@@ -35,24 +34,6 @@ def codec_of(plan: Experiment) -> Codec:
         slots = plan.model.sites[1]
         return Codec(tuple(Part(run.values // slots, run.format) for run in plan.codecs["G"].parts))
     return Codec(tuple(part for net in plan.algorithm.mixed for part in plan.codecs[net].parts))
-
-
-def _codec_under(terms: Terms, plan: Experiment) -> Codec:
-    """Returns the codec of a contribution to a study with these terms."""
-    codec = codec_of(plan)
-    return Codec((*codec.parts, *extra_formats(plan))) if terms.rotates else codec
-
-
-def _first_contribution(terms: Terms, plan: Experiment, node: str) -> Tensor:
-    """Returns the initial weights that the founder, or a site with an earlier part, contributes."""
-    if not plan.model.kind.has_parts:
-        return torch.cat([plan.first_vectors[net] for net in plan.algorithm.mixed])
-    cohort = plan.cohort([node])
-    if plan.config.start_from:
-        cohort.train(1)  # this takes over the site's part from the checkpoint
-    assert plan.size_table is not None
-    one = Parts.of(cohort.vectors["G"][0].cpu(), plan.model.sites).one(plan.size_table.slot(node))
-    return torch.cat([one, torch.zeros(_codec_under(terms, plan).values - len(one))])
 
 
 class Means:

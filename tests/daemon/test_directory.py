@@ -12,8 +12,8 @@ import pytest
 from p2pgan.config.daemon import DaemonConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig, TrainConfig
+from p2pgan.daemon._lock import is_locked
 from p2pgan.daemon.directory import (
-    _is_locked,
     find_run,
     name_of,
     node_lock,
@@ -263,15 +263,15 @@ def test_other_nodes_of_the_run_do_not_matter(directory: RunDirectory, other) ->
 
 
 def test_asking_whether_a_node_runs_does_not_keep_it_from_starting(directory, monkeypatch) -> None:
-    assert not _is_locked(directory, "0")
+    assert not is_locked(directory, "0")
     folder = directory.node_events("0").parent
     folder.mkdir(parents=True, exist_ok=True)
     asking = os.open(folder, os.O_RDONLY)
     fcntl.flock(asking, fcntl.LOCK_SH)
-    assert not _is_locked(directory, "0")
+    assert not is_locked(directory, "0")
     monkeypatch.setattr("time.sleep", lambda _: os.close(asking))
     with node_lock(directory, "0"):
-        assert _is_locked(directory, "0")
+        assert is_locked(directory, "0")
 
 
 def test_whoever_lets_go_leaves_nothing(directory: RunDirectory) -> None:

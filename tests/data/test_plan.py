@@ -14,8 +14,9 @@ from p2pgan.data.images import _tiff
 from p2pgan.data.images.sources import survey
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.library.data import settings_of
+from p2pgan.run._reading import common_reading
 from p2pgan.run.defaults import with_settings
-from p2pgan.run.images import _common_reading, named, own_images
+from p2pgan.run.images import named, own_images
 from tests.data.formats import (
     FORMATS,
     SIDE,
@@ -107,7 +108,7 @@ def test_images_are_read_alike_however_they_are_split_among_sites(tmp_path, name
     parts = Read(north, south, **settings)
     assert sorted(map(bytes, whole.all)) == sorted(map(bytes, parts.all))
     # A site that is given the plan reads its part alike on its own.
-    alone = Read(north, **settings, **_common_reading(named(parts.config, parts.images, print)))
+    alone = Read(north, **settings, **common_reading(named(parts.config, parts.images, print)))
     assert {*map(bytes, alone.all)} <= {*map(bytes, whole.all)}
 
 
@@ -462,7 +463,7 @@ def test_a_site_with_dicom_slices_of_another_plane_is_told(tmp_path, rng):
 def test_other_sites_get_the_chosen_channels_and_keep_the_same_slices(tmp_path, rng):
     place = write("ImageJ channels", tmp_path / "scans", groups_of("ImageJ channels", rng))
     first = Read(place, **{"site.channels": [2], "site.keep_blank": True})
-    other = Read(place, **_common_reading(named(first.config, first.images, print)))
+    other = Read(place, **common_reading(named(first.config, first.images, print)))
     assert (unmatched(first, other), other.config.site.keep_blank) == (0, True)
 
 

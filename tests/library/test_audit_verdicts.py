@@ -13,9 +13,8 @@ from p2pgan.gan.scoring._copies import FoundCopies
 from p2pgan.gan.scoring.leaks import Attack, Estimate
 from p2pgan.library import audit
 from p2pgan.record import schema
-from p2pgan.run.results import _audit_answers
+from p2pgan.run.results import _audit_answers, _stored_privacy
 from p2pgan.run.results._audited_sites import Site, Subject
-from p2pgan.run.results.export import _audit_of
 from p2pgan.types import COORDINATOR
 
 IMAGES = np.zeros((32, 1, 4, 4), np.uint8)
@@ -179,7 +178,7 @@ def audited(run, monkeypatch, tmp_path):
             "_what_left": [{"to": "1", "what": audit._IN_WORDS[sent]}],
             "_of_discriminator": {"outcome": weights},
             "_worth": (None, []),
-            "_guarantee_here": None,
+            "guarantee_here": None,
             "privacy_of": None,
         }
         for name, value in given.items():
@@ -212,7 +211,7 @@ def test_the_worst_site_or_sent_discriminator_decides_the_verdict_and_the_pictur
     found = audited(sites, **more)
     assert (found["outcome"], "Do not release" in found["verdict"]) == (outcome, outcome == LEAK)
     assert found["copies"]["pixels"]["exact"] == ({"exact": 1} in sites)
-    assert _audit_of(run, "0", found["digest"])["outcome"] == outcome
+    assert _stored_privacy.audit_of(run, "0", found["digest"])["outcome"] == outcome
     shown = json.loads((tmp_path / "page.html").read_text())
     assert shown == ([] if outcome == LEAK else [audit._GENERATED])
 
@@ -230,11 +229,11 @@ def test_a_verdict_says_whether_it_covers_all_sites(audited):
 def test_a_stored_verdict_counts_only_for_its_generator_and_yields_to_a_full_audit(run):
     def stored(digest, scope, outcome):
         audit._store(run, "0", {"digest": digest, "outcome": outcome} | scope)
-        return _audit_of(run, "0", digest)["outcome"]
+        return _stored_privacy.audit_of(run, "0", digest)["outcome"]
 
     one, every = {"scope": "one site"}, {"scope": "all sites"}
     assert [stored("old", every, LEAK), stored("new", one, CLEAR)] == [LEAK, CLEAR]
-    assert _audit_of(run, "0", "old") is None
+    assert _stored_privacy.audit_of(run, "0", "old") is None
     assert [stored("new", one, LEAK), stored("new", every, CLEAR)] == [LEAK, CLEAR]
 
 
@@ -243,7 +242,7 @@ def test_a_verdict_of_the_earlier_checks_counts_only_if_it_is_a_leak(
     run, tmp_path, outcome, counts
 ):
     (tmp_path / "audit.json").write_text(json.dumps({"digest": "d", "outcome": outcome}))
-    assert bool(_audit_of(run, "0", "d")) == counts
+    assert bool(_stored_privacy.audit_of(run, "0", "d")) == counts
 
 
 @pytest.mark.parametrize(

@@ -2,13 +2,13 @@
 
 import pytest
 
-from p2pgan.study import members, signing
+from p2pgan.study import _limits, members
 from p2pgan.study._decisions import Decisions, _Voter
+from p2pgan.study._warnings import result_warnings
 from p2pgan.study.agreement import is_quorum
 from p2pgan.study.links import Links
 from p2pgan.study.members import Members
 from p2pgan.study.replica import Replica
-from p2pgan.study.report import _result_warnings
 from p2pgan.study.signing import decoded
 from tools.reliability.study_lives import life
 from tools.reliability.study_lives.life import Life, Violation
@@ -114,11 +114,11 @@ def two_results_go_untold(patch):
 
 
 def only_known_dissent_is_told(patch):
-    patch(life, "_status_warnings", _result_warnings)
+    patch(life, "status_warnings", result_warnings)
 
 
 def padding_is_passed_on(patch):
-    patch(signing, "_STATEMENT_BYTES", 2**16)
+    patch(_limits, "STATEMENT_BYTES", 2**16)
 
 
 @pytest.mark.parametrize(

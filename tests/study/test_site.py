@@ -14,9 +14,10 @@ from p2pgan.errors import ConfigError, RemoteProtocolError
 from p2pgan.gan.models import model
 from p2pgan.run._guarantee import Guarantee
 from p2pgan.study import site as site_module
+from p2pgan.study._warnings import status_warnings
 from p2pgan.study.agreement import Vote
 from p2pgan.study.replica import Replica, Result, Status
-from p2pgan.study.report import _status_warnings, site_report
+from p2pgan.study.report import site_report
 from p2pgan.study.signing import digest_of
 from p2pgan.study.training import Means, SiteTrainer
 from tests.study.world import VALUES, Site, founded, signer
@@ -271,11 +272,11 @@ def test_a_finished_site_reports_the_result_its_weakest_privacy_and_who_has_not_
     flags = {"confirmed": "ab", "is_online": "ac", "is_steward": "a", "is_removed": "e"}
     for flag, names in flags.items():
         assert [row["name"] for row in report["members"] if row[flag]] == [*names]
-    different, silent = _status_warnings(report)
+    different, silent = status_warnings(report)
     assert different.startswith("`c` ended the study with a different")
     assert silent.startswith("`d` did not confirm")
     a.decisions.forced_by = (signer("a").key,)
-    forced, _ = _status_warnings(site_report(a, 30, "finished", []))
+    forced, _ = status_warnings(site_report(a, 30, "finished", []))
     assert "only `a` decided" in forced
 
 
@@ -285,5 +286,5 @@ def test_a_study_with_one_open_site_reports_no_privacy_and_no_confirmation_befor
     for other in (b, c):
         trains(a, other, 1)
     report = site_report(a, 30, "training", [])
-    assert (report["guarantee"], report["results"], _status_warnings(report)) == (None, 0, [])
+    assert (report["guarantee"], report["results"], status_warnings(report)) == (None, 0, [])
     assert not any(row["confirmed"] for row in report["members"])

@@ -18,12 +18,13 @@ from p2pgan.gan.sites._parts import AGE_UNIT, Parts
 from p2pgan.library.audit import audit
 from p2pgan.node.saving import NodePlace
 from p2pgan.run.prepare import prepare
+from p2pgan.study._contributions import codec_under
 from p2pgan.study._turns import Offer, Turn, is_long_enough, turn_iterations
 from p2pgan.study.contributions import WEIGHT_MAX
 from p2pgan.study.members import Members
 from p2pgan.study.replica import Replica
 from p2pgan.study.site import _Site
-from p2pgan.study.training import Means, SiteTrainer, _codec_under
+from p2pgan.study.training import Means, SiteTrainer
 from tests.docs.terminal import done
 from tests.sites import write_shaded
 from tests.study.processes import free_address, run_both
@@ -288,7 +289,7 @@ def test_a_turn_goes_on_from_the_offered_part_and_heads_until_another_site_ends_
     plan = prepare(config_from(settings, at="test"), tmp_path)
     place = NodePlace(node="0", run="run", checkpoint=tmp_path / "saved", boot="", resumption=None)
     trainer, own = SiteTrainer(plan, place), plan.size_table.slot("0")
-    shared = torch.zeros(_codec_under(rotating("ab").terms, plan).values)
+    shared = torch.zeros(codec_under(rotating("ab").terms, plan).values)
 
     alone = Turn(1, own, None, torch.full((32,), own), is_shared=False, is_late=False)
     change, _, made = trainer._take_turn(shared, alone, 2, lambda: False)

@@ -24,10 +24,10 @@ from p2pgan.gan.cohort import calls_on
 from p2pgan.gan.hardware import has_bfloat16
 from p2pgan.gan.scoring import resnet
 from p2pgan.gan.sites._assembly import skip_warm_up
+from p2pgan.gan.sites._discriminator import PartsDiscriminator
 from p2pgan.gan.sites._features import augmented, whitening
 from p2pgan.gan.sites._generator import new_parts
 from p2pgan.gan.sites._step import WEIGHTS, _distances, _Seen
-from p2pgan.gan.sites.networks import _PartsDiscriminator
 from p2pgan.run.defaults import best_settings, with_settings
 from p2pgan.run.prepare import prepare
 from tools.benches.worker import convolution_gflops
@@ -49,7 +49,7 @@ def ours(threads: int) -> Callable[[int], object]:
 def plain() -> Callable[[int], object]:
     weights = resnet.read_weights(resnet.fetched(resnet.WEIGHTS, "bench"))
     frozen = resnet.ResNetFeatures(weights, np.random.default_rng(0)).requires_grad_(False)
-    maker, judge = new_parts(1, 64, 0, 1), _PartsDiscriminator(1)
+    maker, judge = new_parts(1, 64, 0, 1), PartsDiscriminator(1)
     part = {name: one.detach().clone() for name, one in maker.tensors(maker.weights).items()}
     trained = [one.requires_grad_() for one in part.values()]
     adams = [torch.optim.Adam(each, fused=True) for each in (judge.parameters(), trained)]

@@ -12,9 +12,9 @@ from urllib.parse import quote
 import numpy as np
 import numpy.typing as npt
 
+from p2pgan.config._metrics import shown_metrics
 from p2pgan.config._sites import dataset_text
 from p2pgan.config.run import partition_of
-from p2pgan.config.scorers import _shown_metrics
 from p2pgan.dashboard.state.frames import (
     FIGURES,
     Frame,
@@ -238,7 +238,7 @@ class WatchedRun:
         if run._is_study and len(run.started) == 1:
             (shown["site"],) = run.started
         if metrics := run.history._task_metrics():
-            shown["metric"] = _shown_metrics(run.scorer, metrics)["fid"].title
+            shown["metric"] = shown_metrics(run.scorer, metrics)["fid"].title
         if "dataset" in shown:
             if self.sites:
                 shown["sites"] = self.sites

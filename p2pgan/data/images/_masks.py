@@ -19,10 +19,11 @@ import numpy as np
 from PIL import Image
 
 from p2pgan.data.images import _nifti, dicom
+from p2pgan.data.images._pages import UNREADABLE
 from p2pgan.data.images._rules import RULES, ChoiceError
 from p2pgan.data.images._words import MASK, is_filler, is_id, own_words, split_words, words_of
 from p2pgan.data.images.archive import Archive, archive_of
-from p2pgan.data.images.decode import _UNREADABLE, SUFFIXES
+from p2pgan.data.images.decode import SUFFIXES
 from p2pgan.data.images.tree import ImageEntry, ImageTree
 from p2pgan.errors import DataError
 
@@ -333,7 +334,7 @@ def _looks(tree: ImageTree) -> Iterator[_Look]:
         def look(file: ImageEntry) -> _Content:
             if (key := (file.inside, file.stamp)) not in _KNOWN:
                 _KNOWN[key] = _Content()
-                with suppress(DataError, *_UNREADABLE):  # decoding it reports the damage
+                with suppress(DataError, *UNREADABLE):  # decoding it reports the damage
                     _KNOWN[key] = _content(file.inside[-1], lambda: read(file))
             return _KNOWN[key]
 

@@ -10,8 +10,9 @@ import numpy as np
 
 from p2pgan.config._windows import PLANES
 from p2pgan.data.images import _levels
+from p2pgan.data.images._deep_frames import leveled_frame, rounded_to_bytes
 from p2pgan.data.images._rules import RULES
-from p2pgan.data.images.dicom import HOUNSFIELD, DicomFrame, UnreadableError, _as_bytes, _leveled
+from p2pgan.data.images.dicom import HOUNSFIELD, DicomFrame, UnreadableError
 
 SUFFIXES: Final = (".nii", ".nii.gz")
 
@@ -78,7 +79,7 @@ def slices(content: bytes) -> Iterator[DicomFrame]:
             notes += ("labels",)
     across, down = (size for name, size in zip(PLANES, sizes, strict=True) if name != plane)
     for values in np.moveaxis(volume, PLANES.index(plane), 0):
-        frame = _leveled(values.T[::-1, ::-1], levels or _levels.measured(values), notes=notes)
+        frame = leveled_frame(values.T[::-1, ::-1], levels or _levels.measured(values), notes=notes)
         blank = ("blank",) if _levels.is_blank(frame.values) else ()
         yield replace(frame, aspect=down / across, notes=frame.notes + blank, plane=scanned)
 
@@ -109,7 +110,7 @@ def _earlier_slices(
     else:
         white = np.percentile(volume[volume > black], 99.5) if volume.max() > black else black + 1
     for plane in np.moveaxis(volume, axis, 0):
-        shown = _as_bytes((plane.T[::-1, ::-1] - black) / (white - black))
+        shown = rounded_to_bytes((plane.T[::-1, ::-1] - black) / (white - black))
         if np.ptp(shown):
             yield DicomFrame(shown, aspect=down / across, notes=notes)
 

@@ -16,7 +16,7 @@ from p2pgan.data.images import _levels
 from p2pgan.data.images._rules import RULES, changed_rules
 from p2pgan.data.images._survey import FEW_SHARE, Findings
 from p2pgan.data.images.arrays import ArrayPart
-from p2pgan.data.images.sources import Arrays, _findings, images_at
+from p2pgan.data.images.sources import Arrays, findings_of, images_at
 from p2pgan.errors import DataError
 from p2pgan.text.wording import names_text
 
@@ -71,7 +71,7 @@ def planned(
     for place in places:
         with suppress(DataError):  # reading the images reports it
             source = images_at(place) if isinstance(place, Path) else Arrays(place)
-            found += _findings(source, store, counts_color=shape[0] == 1)
+            found += findings_of(source, store, counts_color=shape[0] == 1)
     at = ", ".join(str(place) for place in places[:3] if isinstance(place, Path)) or "data"
     derived, given = _derived(found, at), rules.plan or Plan({})
     plan = Plan({**derived.windows, **given.windows}, given.plane or derived.plane)

@@ -20,12 +20,13 @@ from PIL import Image
 from p2pgan.config._windows import PLANES
 from p2pgan.data.images import _levels, dicom
 from p2pgan.data.images._levels import Levels
+from p2pgan.data.images._pages import DEEP_MODES, UNREADABLE, frames_of, scans_of
+from p2pgan.data.images._progress import PROGRESS, with_progress
 from p2pgan.data.images._rules import RULES, changed_rules, threads
 from p2pgan.data.images.archive import Archive, archive_of
 from p2pgan.data.images.arrays import ArrayPart
 from p2pgan.data.images.cache import private
-from p2pgan.data.images.decode import _DEEP, _UNREADABLE, _frames, _scans
-from p2pgan.data.images.fitting import _PROGRESS, CORES, _with_progress, silent
+from p2pgan.data.images.fitting import CORES, silent
 from p2pgan.data.images.tree import ImageEntry, ImageTree
 from p2pgan.errors import DataError
 from p2pgan.files import made_whole
@@ -125,8 +126,8 @@ def of_files(tree: ImageTree, kept: Path | None, *, counts_color: bool = False) 
         if counts_color or RULES.get().is_private:
             enough = len(tree.files)
         found, fresh = Findings(), _Known()
-        steps = _with_progress(
-            _all_facts(tree, known, enough), len(tree.files), _PROGRESS.get() or silent, "surveyed"
+        steps = with_progress(
+            _all_facts(tree, known, enough), len(tree.files), PROGRESS.get() or silent, "surveyed"
         )
         for file, facts in steps:
             if facts is not None:
@@ -195,7 +196,7 @@ def _some_facts(
         if facts is None or stamp != file.stamp or (looks and facts.has_color is None):
             facts, path = None, root.joinpath(*file.inside)
             with (
-                suppress(DataError, dicom.UnreadableError, dicom.PassedOverError, *_UNREADABLE),
+                suppress(DataError, dicom.UnreadableError, dicom.PassedOverError, *UNREADABLE),
                 _opened(path, archive) as content,
             ):
                 facts = _facts(path, content, looks)
@@ -214,13 +215,13 @@ def _facts(path: Path, file: IO[bytes], looks: bool) -> _Facts:
     start, width, height, bits, color = _PNG.unpack(file.read(_PNG.size).ljust(_PNG.size))
     if start == _PNG_START and bits <= 8 and (color == 0 or (color == 2 and not looks)):
         return _Facts(height, width, False if color == 0 else None)
-    if (scans := _scans(path, file)) is not None:
+    if (scans := scans_of(path, file)) is not None:
         return _of_scans(scans)
     levels, has_color = [], False
     with Image.open(file) as opened:
         width, height = opened.size
-        for frame in _frames(opened):
-            if frame.mode in _DEEP:
+        for frame in frames_of(opened):
+            if frame.mode in DEEP_MODES:
                 levels.append(_levels.measured(np.asarray(frame)))
             elif frame.mode not in ("1", "L", "LA") and not has_color:
                 if not looks and opened.format != "TIFF":

@@ -15,9 +15,10 @@ from typing import IO, Any, Final
 import numpy as np
 from PIL import Image, ImageSequence, UnidentifiedImageError
 
+from p2pgan.data.images._deep_frames import leveled_frame
 from p2pgan.data.images._levels import BLANK, Values, measured
 from p2pgan.data.images._rules import RULES
-from p2pgan.data.images.dicom import FRAME_PIXELS_MAX, DicomFrame, UnreadableError, _leveled
+from p2pgan.data.images.dicom import FRAME_PIXELS_MAX, DicomFrame, UnreadableError
 
 INSTALL: Final = "`pip install 'p2pgan[tiff]'` reads scientific TIFF files"
 
@@ -172,7 +173,7 @@ def _frames(stack: Any, file: IO[bytes]) -> list[DicomFrame]:
         images = images[..., 0]
     if images.dtype == np.uint8:
         return [DicomFrame(np.ascontiguousarray(image), notes=notes) for image in images]
-    frames = [_leveled(image, measured(image), notes=notes) for image in images]
+    frames = [leveled_frame(image, measured(image), notes=notes) for image in images]
     if "channels" in notes and images.ndim == 4:
         brightest = np.max([frame.values.max(axis=(0, 1)) for frame in frames], axis=0)
         has_content = images.max(axis=(0, 1, 2)) > images.min(axis=(0, 1, 2))

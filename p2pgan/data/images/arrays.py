@@ -124,7 +124,7 @@ def read_arrays(path: Path) -> tuple[list[ArrayPart], Counter[str]]:
             named = label_names(arrays, labels, count, path, classes) if labels else ()
         splits.append(
             replace(
-                _scaled_part(ordered[name], (lowest, highest), f"`{name}` in {path}"),
+                scaled_part(ordered[name], (lowest, highest), f"`{name}` in {path}"),
                 labels=named,
                 groups=label_names(arrays, groups, count, path) if groups else (),
                 is_test=part in TESTS if len(parts) > 1 else None,
@@ -156,7 +156,7 @@ def _without_unlabeled_tests(parts: list[ArrayPart]) -> list[ArrayPart]:
     return labeled if is_wanted and all(part.labels or part.is_test for part in parts) else parts
 
 
-def _scaled_part(array: npt.NDArray[Any], ends: tuple[float, float], at: str) -> ArrayPart:
+def scaled_part(array: npt.NDArray[Any], ends: tuple[float, float], at: str) -> ArrayPart:
     """Returns an array as 8-bit images, and keeps its values for a plan if they had to be scaled.
 
     Raises:
@@ -174,13 +174,13 @@ def _scaled_part(array: npt.NDArray[Any], ends: tuple[float, float], at: str) ->
     except DataError as error:
         windows = _levels.agreed([levels])
         if rules.plan and rules.plan.windows.keys() >= windows.keys():
-            return replace(part, images=_by_plan(part)[0])
+            return replace(part, images=scaled_by_plan(part)[0])
         is_usual = np.isfinite(ends).all() and all(map(_is_usual, windows, windows.values()))
         if rules.window == "auto" and not is_usual:
             hint = "name the values of black and white, as in `--set site.window=-3..3`"
             raise error.changed(hint=hint) from None
         with changed_rules(plan=Plan(windows)):
-            return replace(part, images=_by_plan(part)[0])
+            return replace(part, images=scaled_by_plan(part)[0])
 
 
 def _is_usual(kind: str, window: Window) -> bool:
@@ -189,7 +189,7 @@ def _is_usual(kind: str, window: Window) -> bool:
     return kind == "ct" or window in ((0, 1), (-1, 1), (0, WHITES[0]))
 
 
-def _by_plan(part: ArrayPart) -> tuple[ImagesU8, list[tuple[str, ...]]]:
+def scaled_by_plan(part: ArrayPart) -> tuple[ImagesU8, list[tuple[str, ...]]]:
     """Returns a part's images as the plan scales them, and the keys of each image's notes."""
     source, rules = part.source, RULES.get()
     if source is None or not rules.is_planned:

@@ -2,8 +2,6 @@
 
 import hashlib
 import io
-import struct
-from collections.abc import Iterator
 from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
@@ -14,10 +12,22 @@ import numpy as np
 import numpy.typing as npt
 from PIL import Image, ImageOps
 
-from p2pgan.data.images import _levels, _nifti, _tiff, dicom
+from p2pgan.data.images import _levels, dicom
+from p2pgan.data.images._deep_frames import leveled_frame, rounded_to_bytes
 from p2pgan.data.images._levels import FLOAT_WHITES as FLOAT_WHITES
 from p2pgan.data.images._levels import OVERSHOOT as OVERSHOOT
 from p2pgan.data.images._levels import WHITES as WHITES
+from p2pgan.data.images._pages import (
+    DEEP_MODES,
+    UNREADABLE,
+    byte_page,
+    frames_of,
+    resized_image,
+    scans_of,
+    tag,
+)
+from p2pgan.data.images._pages import MODES as MODES
+from p2pgan.data.images._pages import Page as Page
 from p2pgan.data.images._pointers import refuse_pointer
 from p2pgan.data.images._rules import RULES
 from p2pgan.data.images.archive import HEAD_BYTES
@@ -103,50 +113,15 @@ SUFFIXES: Final = frozenset(
     }
 )
 
-MODES: Final = {1: "L", 3: "RGB"}
-"""Pillow's names of gray and colored images, by number of channels."""
 
 DIGEST_BYTES: Final = 16
 
-_DEEP: Final = ("I;16", "I;16B", "I;16L", "I;16N", "I", "F")
-"""Pillow's grayscale modes with more than 8 bits."""
-
-_UNREADABLE: Final = (
-    *(OSError, ValueError, SyntaxError, EOFError, Image.DecompressionBombError),
-    *(TypeError, LookupError, RuntimeError, struct.error, ArithmeticError),
-)
-"""The errors that Pillow raises for damaged files. The second row is for TIFF, AVIF and
-metadata."""
-
-_CROP_KEEPS: Final = 0.74
-"""A crop that keeps less than this share is reported. A square keeps 0.75 of a 4:3 photo."""
 
 _PHOTOMETRIC: Final = 262
 _WHITE_IS_ZERO: Final = 0
 """TIFF's photometric tag, and its value for negatives. Pillow applies it only to 8-bit images."""
 
 _ORIENTATION: Final = 274
-
-_SUBFILE: Final = 254
-_NO_PAGE: Final = 0b101
-"""TIFF's subfile tag, and its bits that mark a thumbnail or a mask."""
-
-
-@dataclass(frozen=True, eq=False, slots=True)
-class Page:
-    """One decoded image. A file such as a multi-page TIFF or a DICOM series may hold several."""
-
-    pixels: ImagesU8
-    """`[C, H, W]`."""
-    white: int = 0
-    """The source value that maps to 255; 0 for 8-bit files, and where a window was applied."""
-    is_negative: bool = False
-    """Whether 0 is white in the file; `pixels` are not inverted yet."""
-    is_float: bool = False
-    notes: tuple[str, ...] = ()
-    """The keys of the notes that the user gets about this image."""
-    patient: str = ""
-    """The digest of the patient's id, or `file` plus the volume's digest, or empty."""
 
 
 @dataclass(frozen=True, eq=False, slots=True)
@@ -181,7 +156,7 @@ def read_image(path: Path, shape: tuple[int, int, int], content: bytes | None = 
             return ImageFile(digest, _pages(path, file, shape, digest.hex()))
     except dicom.UnreadableError as error:
         got, hint = error.args
-    except _UNREADABLE as error:
+    except UNREADABLE as error:
         got, hint = _reason(error), ""
     raise DataError(
         message=f"cannot read the image: {got}",
@@ -197,10 +172,10 @@ def native_shape(path: Path, content: bytes | None = None) -> tuple[int, int, in
     An RGB image that contains only grays counts as having one channel.
     """
     with (
-        suppress(dicom.UnreadableError, dicom.PassedOverError, StopIteration, *_UNREADABLE),
+        suppress(dicom.UnreadableError, dicom.PassedOverError, StopIteration, *UNREADABLE),
         path.open("rb") if content is None else io.BytesIO(content) as file,
     ):
-        if (scans := _scans(path, file)) is not None:
+        if (scans := scans_of(path, file)) is not None:
             values = next(scans).values
             return 3 if values.ndim == 3 else 1, values.shape[0], values.shape[1]
         with Image.open(file) as opened:
@@ -210,31 +185,17 @@ def native_shape(path: Path, content: bytes | None = None) -> tuple[int, int, in
     return None
 
 
-def _scans(path: Path, file: IO[bytes]) -> Iterator[dicom.DicomFrame] | None:
-    """Returns the frames of a DICOM, NIfTI or scientific TIFF file; `None` for other formats."""
-    file.seek(0)
-    if path.name.lower().endswith(_nifti.SUFFIXES):
-        return _nifti.slices(file.read())
-    head = file.read(HEAD_BYTES)
-    file.seek(0)
-    if dicom.is_dicom(head):
-        return dicom.frames(file)
-    if _tiff.is_tiff(head) and RULES.get().is_planned and (frames := _tiff.frames(file)):
-        return iter(frames)
-    return None
-
-
 def _pages(path: Path, file: IO[bytes], shape: tuple[int, int, int], name: str) -> tuple[Page, ...]:
-    if (scans := _scans(path, file)) is None:
+    if (scans := scans_of(path, file)) is None:
         with Image.open(file) as opened:
-            pages = [_page(frame, shape) for frame in _frames(opened)]
+            pages = [_page(frame, shape) for frame in frames_of(opened)]
             if opened.format not in ("TIFF", "MPO") and getattr(opened, "is_animated", False):
                 pages = [replace(pages[0], notes=(*pages[0].notes, "animated"))]
         return _as_one(pages, name) if RULES.get().is_planned else tuple(pages)
     pages = []
     for frame in scans:
         if frame.values.dtype == np.uint8:
-            page = _byte_page(Image.fromarray(frame.values), shape, frame.aspect)
+            page = byte_page(Image.fromarray(frame.values), shape, frame.aspect)
         else:
             page = _deep_page(frame.values, shape, frame.aspect, is_negative=frame.is_negative)
         pages.append(replace(page, notes=page.notes + frame.notes, patient=frame.patient))
@@ -252,92 +213,25 @@ def _as_one(pages: list[Page], name: str) -> tuple[Page, ...]:
 
 def fit(image: Image.Image, shape: tuple[int, int, int]) -> ImagesU8:
     """Composites an 8-bit image on white, crops or pads it, and resizes it to `[C, H, W]`."""
-    return _byte_page(image, shape).pixels
-
-
-def _byte_page(image: Image.Image, shape: tuple[int, int, int], aspect: float = 1) -> Page:
-    channels, height, width = shape
-    notes: tuple[str, ...] = ()
-    if image.has_transparency_data:
-        image = image.convert("RGBA")
-        if RULES.get().is_old or _is_transparency(np.asarray(image)):
-            if image.getchannel("A").getextrema() != (255, 255):
-                notes = ("transparent",)
-            image = Image.alpha_composite(Image.new("RGBA", image.size, "white"), image)
-        else:
-            notes = ("fourth",)
-    image = image.convert(MODES[channels])
-    if len(image.getcolors(4) or ()) > 1:
-        notes += ("mask",)
-    resized, lost = _resized(image, (width, height), aspect, 0)
-    pixels = resized.reshape(height, width, channels).transpose(2, 0, 1)
-    return Page(pixels, notes=notes + lost)
-
-
-def _is_transparency(pixels_HW4: ImagesU8) -> bool:
-    """Returns whether the fourth channel looks like transparency.
-
-    It does if its nonzero values are uniform or mostly opaque, or if the color channels are blank.
-    """
-    shown = pixels_HW4[..., 3][pixels_HW4[..., 3] > 0]
-    if shown.size and (2 * (shown >= 250).sum() >= shown.size or not np.ptp(shown)):
-        return True
-    return not np.ptp(pixels_HW4[..., :3], axis=(0, 1)).any()
-
-
-def _resized(
-    image: Image.Image, size: tuple[int, int], aspect: float, black: int
-) -> tuple[npt.NDArray[Any], tuple[str, ...]]:
-    """Crops or pads an image and resizes it to `size`; returns the pixels and notes for the user.
-
-    The image is first stretched if `aspect`, a pixel's height over its width, is not 1. `black` is
-    the padding value. The notes report stretching and heavy cropping.
-    """
-    notes: tuple[str, ...] = ()
-    if 0.05 <= aspect <= 20 and abs(aspect - 1) > 0.01 and not RULES.get().is_old:
-        sides = image.width * max(1, 1 / aspect), image.height * max(1, aspect)
-        image = image.resize((round(sides[0]), round(sides[1])), _FILTER)
-        notes = ("stretched",)
-    ratio = image.width * size[1] / (image.height * size[0])
-    if RULES.get().fit == "crop":
-        lost = ("cropped",) if min(ratio, 1 / ratio) < _CROP_KEEPS else ()
-        return np.asarray(ImageOps.fit(image, size, _FILTER)), notes + lost
-    inner = max(1, round(size[0] * min(1, ratio))), max(1, round(size[1] / max(1, ratio)))
-    padded = Image.new(image.mode, size, black)
-    padded.paste(
-        image.resize(inner, _FILTER), ((size[0] - inner[0]) // 2, (size[1] - inner[1]) // 2)
-    )
-    return np.asarray(padded), notes
-
-
-_FILTER: Final = Image.Resampling.LANCZOS
-
-
-def _frames(opened: Image.Image) -> Iterator[Image.Image]:
-    yield opened
-    if opened.format == "TIFF":
-        for number in range(1, getattr(opened, "n_frames", 1)):
-            opened.seek(number)
-            if not _tag(opened, _SUBFILE) & _NO_PAGE:
-                yield opened
+    return byte_page(image, shape).pixels
 
 
 def _page(frame: Image.Image, shape: tuple[int, int, int]) -> Page:
     channels, height, width = shape
     # Decode no more pixels of a JPEG file than resizing can use.
     frame.draft(MODES[channels], (2 * max(height, width),) * 2)
-    is_negative = _tag(frame, _PHOTOMETRIC, 1) == _WHITE_IS_ZERO
+    is_negative = tag(frame, _PHOTOMETRIC, 1) == _WHITE_IS_ZERO
     aspect = 1.0
-    with suppress(*_UNREADABLE):
+    with suppress(*UNREADABLE):
         across, down = map(float, frame.info.get("dpi") or frame.info["aspect"])
         aspect = across / down
         aspect **= -1 if frame.getexif().get(_ORIENTATION) in (5, 6, 7, 8) else 1
     frame.load()
     # Pillow rotates the image first, and may then fail to write unusual tags back.
-    with suppress(*() if RULES.get().is_old else _UNREADABLE):
+    with suppress(*() if RULES.get().is_old else UNREADABLE):
         ImageOps.exif_transpose(frame, in_place=True)
-    if frame.mode not in _DEEP:
-        return _byte_page(frame, shape, aspect)
+    if frame.mode not in DEEP_MODES:
+        return byte_page(frame, shape, aspect)
     return _deep_page(np.asarray(frame), shape, aspect, is_negative=is_negative)
 
 
@@ -346,17 +240,19 @@ def _deep_page(
 ) -> Page:
     _, height, width = shape
     if RULES.get().is_planned and RULES.get().plan is not None:
-        frame = dicom._leveled(greys, _levels.measured(greys), is_negative=is_negative)
-        page = _byte_page(Image.fromarray(frame.values), shape, aspect)
+        frame = leveled_frame(greys, _levels.measured(greys), is_negative=is_negative)
+        page = byte_page(Image.fromarray(frame.values), shape, aspect)
         return replace(page, notes=page.notes + frame.notes)
     values, is_float = greys.astype(np.float32), greys.dtype.kind == "f"
     if not (RULES.get().is_old or is_negative) and _is_offset_ct(values):
         black, top = dicom.HOUNSFIELD
-        shown = dicom._as_bytes((values - _levels.CT_OFFSET - black) / (top - black))
-        page = _byte_page(Image.fromarray(shown), shape, aspect)
+        shown = rounded_to_bytes((values - _levels.CT_OFFSET - black) / (top - black))
+        page = byte_page(Image.fromarray(shown), shape, aspect)
         return replace(page, notes=(*page.notes, "ct"))
     white = white_of(float(values.min()), float(values.max()), is_float=is_float)
-    resized, notes = _resized(Image.fromarray(values), (width, height), aspect, white * is_negative)
+    resized, notes = resized_image(
+        Image.fromarray(values), (width, height), aspect, white * is_negative
+    )
     pixels = np.rint((resized * (255 / white)).clip(0, 255)).astype(np.uint8)
     return Page(np.broadcast_to(pixels, shape), white, is_negative, is_float, notes)
 
@@ -369,12 +265,6 @@ def _is_offset_ct(values: npt.NDArray[Any]) -> bool:
     """
     units = values[values > 0] - _levels.CT_OFFSET
     return bool(units.size and units.min() < -500 and (np.abs(units) < 3100).mean() > 0.99)
-
-
-def _tag(frame: Image.Image, number: int, default: int = 0) -> int:
-    """Returns an integer tag of a TIFF file, or `default`."""
-    value = getattr(frame, "tag_v2", {}).get(number, default)
-    return value if isinstance(value, int) else default
 
 
 def _reason(error: Exception) -> str:

@@ -13,16 +13,18 @@ import re
 import warnings
 from collections.abc import Iterator, MutableSequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import cache
 from importlib.util import find_spec
 from typing import IO, TYPE_CHECKING, Any, Final
 
 import numpy as np
-import numpy.typing as npt
 
 from p2pgan.config._windows import PLANES, Window, window_of
 from p2pgan.data.images import _levels
+from p2pgan.data.images._deep_frames import DicomFrame as DicomFrame
+from p2pgan.data.images._deep_frames import Values as Values
+from p2pgan.data.images._deep_frames import leveled_frame, rounded_to_bytes
 from p2pgan.data.images._rules import RULES
 
 if TYPE_CHECKING:
@@ -86,8 +88,6 @@ endoscopy and photography."""
 _ULTRASOUND: Final = ("1.2.840.10008.5.1.4.1.1.3", "1.2.840.10008.5.1.4.1.1.6")
 """The storage classes of ultrasound, without their last `.1`."""
 
-Values = npt.NDArray[Any]
-
 
 class UnreadableError(Exception):
     """A file cannot be decoded; the arguments are the reason and a hint, possibly empty."""
@@ -98,38 +98,6 @@ class PassedOverError(Exception):
 
     The argument describes the kind of file, for the summary of skipped files.
     """
-
-
-@dataclass(frozen=True, eq=False)
-class DicomFrame:
-    """One 2D image (a frame or slice) of a DICOM or NIfTI file."""
-
-    values: Values
-    """`[H, W]` or `[H, W, 3]`: display-ready bytes, or stored gray values of more than 8 bits."""
-    is_negative: bool = False
-    """Whether a stored 0 is white."""
-    aspect: float = 1
-    """The height of a pixel over its width."""
-    notes: tuple[str, ...] = ()
-    """The keys of the notes that the user gets about this image."""
-    patient: str = ""
-    """A digest of the patient's id, or `study` plus a digest of the study's."""
-    levels: _levels.Levels | None = None
-    """The measure of its gray levels, if `values` were reduced to 8 bits by a window."""
-    plane: str = ""
-    """The plane in which its volume has thick slices, `any` if it has none, or else empty."""
-
-
-def _leveled(
-    values: Values,
-    levels: _levels.Levels,
-    *,
-    is_negative: bool = False,
-    notes: tuple[str, ...] = (),
-) -> DicomFrame:
-    """Returns an image of more than 8 bits as a display-ready frame."""
-    shown, more = _levels.shown(values, levels)
-    return DicomFrame(255 - shown if is_negative else shown, notes=notes + more, levels=levels)
 
 
 @cache
@@ -346,10 +314,10 @@ def _frames(tags: "Dataset") -> Iterator[DicomFrame]:
     for number, stored in enumerate(_stored(tags)):
         if tags.PhotometricInterpretation == "PALETTE COLOR":
             colours = apply_color_lut(stored, tags)
-            yield DicomFrame(_as_bytes(colours / (255 if colours.max() <= 255 else 65_535)))
+            yield DicomFrame(rounded_to_bytes(colours / (255 if colours.max() <= 255 else 65_535)))
             continue
         if stored.ndim == 3:
-            yield DicomFrame(_as_bytes(stored / (2**tags.BitsStored - 1)))
+            yield DicomFrame(rounded_to_bytes(stored / (2**tags.BitsStored - 1)))
             continue
         values = _rescaled(stored, tags, number)
         if RULES.get().is_planned and (stored.dtype != np.uint8 or values is not stored):
@@ -365,7 +333,7 @@ def _frames(tags: "Dataset") -> Iterator[DicomFrame]:
             else:
                 yield DicomFrame(stored, is_negative)
                 continue
-        yield DicomFrame(_as_bytes(1 - shown if is_negative else shown))
+        yield DicomFrame(rounded_to_bytes(1 - shown if is_negative else shown))
 
 
 def _deep_frame(stored: Values, values: Values, tags: "Dataset", number: int) -> DicomFrame:
@@ -379,7 +347,7 @@ def _deep_frame(stored: Values, values: Values, tags: "Dataset", number: int) ->
     is_ct = tags.get("Modality") == "CT" and (values is not stored or stored.dtype.kind == "i")
     keeps_window = not is_ct and window_of(RULES.get().window) is None
     if keeps_window and (shown := _windowed(values, display)) is not None:
-        return _leveled(shown, _levels.Levels("windowed", 0, 1), is_negative=is_negative)
+        return leveled_frame(shown, _levels.Levels("windowed", 0, 1), is_negative=is_negative)
     if (padding := _value(tags, "PixelPaddingValue")) is not None:
         is_padding = stored == np.array(padding).astype(stored.dtype)
         if not is_padding.all():
@@ -391,7 +359,7 @@ def _deep_frame(stored: Values, values: Values, tags: "Dataset", number: int) ->
         levels = _levels.measured(values, is_float=not is_whole)
         if tags.get("Modality") not in (None, "", "CT", "OT"):
             levels = _levels.Levels("integers" if is_whole else "floats", levels.low, levels.high)
-    return _leveled(values, levels, is_negative=is_negative)
+    return leveled_frame(values, levels, is_negative=is_negative)
 
 
 def _declared(tags: "Dataset") -> Window | None:
@@ -474,8 +442,3 @@ def _first(tags: "Dataset", keyword: str) -> float | None:
     if isinstance(value, MutableSequence):
         value = value[0]
     return None if value in (None, "") else float(value)
-
-
-def _as_bytes(shown: Values) -> Values:
-    levels: Values = np.rint(np.nan_to_num(shown).clip(0, 1) * 255)
-    return levels.astype(np.uint8)

@@ -5,15 +5,13 @@ Threads suffice, since Pillow releases the GIL.
 
 import math
 import os
-import time
 from collections import Counter
-from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
-from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import numpy as np
 import numpy.typing as npt
@@ -21,12 +19,16 @@ from PIL import Image
 
 from p2pgan.config._windows import PLANES
 from p2pgan.data.images import dicom
+from p2pgan.data.images._examples import SHOWN_MAX, evenly_spaced
 from p2pgan.data.images._levels import BLANK
+from p2pgan.data.images._pages import byte_page
+from p2pgan.data.images._progress import PROGRESS, with_progress
+from p2pgan.data.images._progress import PROGRESS_S as PROGRESS_S
 from p2pgan.data.images._rules import RULES, room_for, threads
 from p2pgan.data.images.archive import Archive, archive_of
-from p2pgan.data.images.arrays import ArrayPart, _by_plan
+from p2pgan.data.images.arrays import ArrayPart, scaled_by_plan
 from p2pgan.data.images.cache import Cache, FileEntry, PageEntry, digest_of, write_cache
-from p2pgan.data.images.decode import _byte_page, evened, read_image
+from p2pgan.data.images.decode import evened, read_image
 from p2pgan.data.images.tree import ImageEntry, ImageTree
 from p2pgan.data.types import ImagesU8, Say
 from p2pgan.errors import DataError
@@ -34,8 +36,6 @@ from p2pgan.errors import DataError
 DARK: Final = 64
 """Images with no brighter pixel are reported: their value range may have been misread."""
 
-PROGRESS_S: Final = 10.0
-"""Interval between progress lines."""
 
 ARRAYS_AT_ONCE: Final = 100
 """The number of in-memory images that a thread resizes in one task."""
@@ -77,10 +77,6 @@ _NOTES: Final = {
     "recut": "warning: {} are from volumes that were scanned in another plane (`site.axis`)",
 }
 
-_SHOWN_MAX: Final = 10
-"""The number of skipped images of one kind that are kept to be shown."""
-
-_Item = TypeVar("_Item")
 
 _FILES_AT_ONCE: Final = 256
 """The number of files handed to the threads at a time, which bounds the pending results."""
@@ -122,7 +118,9 @@ class FittedImages:
         if not (gone := {place for places in skipped.values() for place in places}):
             return self
         kept = [place for place in range(len(self.files)) if place not in gone]
-        examples = {kind: self.pixels[_spread(some, _SHOWN_MAX)] for kind, some in skipped.items()}
+        examples = {
+            kind: self.pixels[evenly_spaced(some, SHOWN_MAX)] for kind, some in skipped.items()
+        }
         for row, place in enumerate(kept):
             self.pixels[row] = self.pixels[place]
         fields = ("files", "keys", "digests", "whites", "notes", "patients")
@@ -188,20 +186,17 @@ def _plane_warnings(slices: Mapping[str, int]) -> list[str]:
     return []
 
 
-_PROGRESS: Final[ContextVar[Say | None]] = ContextVar("progress", default=None)
-
-
 @contextmanager
 def reading_progress(say: Say) -> Iterator[None]:
     """Within the `with` block, sends the progress messages of image reading to `say`.
 
     Warnings and other messages are not redirected.
     """
-    token = _PROGRESS.set(say)
+    token = PROGRESS.set(say)
     try:
         yield
     finally:
-        _PROGRESS.reset(token)
+        PROGRESS.reset(token)
 
 
 def fitted(
@@ -215,7 +210,7 @@ def fitted(
     rows = _Rows(shape, len(tree.files))
     with Cache.opened(cache, rows.image_bytes) as kept, _decoder(tree.root, shape) as decode:
         new = [file for file in tree.files if kept.read(file.stored, file.stamp) is None]
-        decoded = _decoded(decode, new, _PROGRESS.get() or say)
+        decoded = _decoded(decode, new, PROGRESS.get() or say)
         try:
             for file in tree.files:
                 entry = kept.read(file.stored, file.stamp)
@@ -250,12 +245,6 @@ def _without_skipped(images: FittedImages) -> FittedImages:
     return images.without(skipped)
 
 
-def _spread(items: Sequence[_Item], most: int) -> list[_Item]:
-    """Returns up to `most` evenly spaced items."""
-    count = min(len(items), most)
-    return [items[number * len(items) // count] for number in range(count)]
-
-
 def fitted_arrays(parts: Sequence[ArrayPart], shape: tuple[int, int, int]) -> FittedImages:
     """Resizes images that are in memory, as `fitted` does for files."""
     pixels = room_for((sum(len(part.images) for part in parts), *shape))
@@ -264,7 +253,7 @@ def fitted_arrays(parts: Sequence[ArrayPart], shape: tuple[int, int, int]) -> Fi
     keys: list[bytes] = []
     for part in parts:
         first = len(files)
-        images, scaling = _by_plan(part)
+        images, scaling = scaled_by_plan(part)
         keys += [digest_of(image) for image in images]
         fitting = _fit_all(images, pixels[first : first + len(images)])
         notes += [one + other for one, other in zip(scaling, fitting, strict=True)]
@@ -288,7 +277,7 @@ def _fit_all(images: ImagesU8, into: ImagesU8) -> list[tuple[str, ...]]:
         for place in range(first, min(first + ARRAYS_AT_ONCE, len(images))):
             image = images[place].transpose(1, 2, 0)
             opened = Image.fromarray(image[..., 0] if image.shape[2] == 1 else image)
-            page = _byte_page(opened, (channels, height, width))
+            page = byte_page(opened, (channels, height, width))
             into[place], notes[place] = page.pixels, page.notes
 
     with threads(CORES) as pool:
@@ -384,19 +373,9 @@ def _decoded(
     try:
         some = (files[n : n + _FILES_AT_ONCE] for n in range(0, len(files), _FILES_AT_ONCE))
         done = (each for part in some for each in pool.map(decode, part))
-        yield from _with_progress(done, len(files), say, "read")
+        yield from with_progress(done, len(files), say, "read")
     finally:
         pool.shutdown(cancel_futures=True)
-
-
-def _with_progress(items: Iterable[_Item], total: int, say: Say, verb: str) -> Iterator[_Item]:
-    begun = reported = time.monotonic()
-    for count, each in enumerate(items, start=1):
-        yield each
-        if (now := time.monotonic()) - reported >= PROGRESS_S:
-            reported, left_s = now, (now - begun) / count * (total - count)
-            left = f"{left_s / 60:.0f} min" if left_s > 90 else f"{left_s:.0f} s"
-            say(f"{verb} {count:,} of {total:,} images, about {left} left")
 
 
 @contextmanager

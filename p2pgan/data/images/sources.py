@@ -10,27 +10,19 @@ from typing import Final, NamedTuple
 from p2pgan.data.benchmarks.catalog import LABELS
 from p2pgan.data.benchmarks.read import MissingDataError, files_at, published_in, read_published
 from p2pgan.data.images import _survey
-from p2pgan.data.images._labels import with_tables
-from p2pgan.data.images._layout import check_shared_classes, placed, without_common_folders
+from p2pgan.data.images._classes import are_ids, spellings_of, with_classes
+from p2pgan.data.images._layout import placed
 from p2pgan.data.images._masks import without_masks
-from p2pgan.data.images._rules import RULES, changed_rules, unless_unused
-from p2pgan.data.images._words import is_id
+from p2pgan.data.images._rules import RULES, changed_rules
 from p2pgan.data.images.arrays import SUFFIXES as ARRAYS
 from p2pgan.data.images.arrays import ArrayPart, read_arrays
 from p2pgan.data.images.cache import private_folder
 from p2pgan.data.images.tree import (
-    ImageEntry,
     ImageTree,
-    _parted,
-    classified,
     images_below,
-    loose,
-    plain,
-    spellings,
 )
 from p2pgan.data.types import Say
 from p2pgan.errors import DataError
-from p2pgan.text.wording import names_text
 
 LOOKED_AT: Final = 24
 """A released name that nothing reads, since `survey` looks at all files."""
@@ -80,69 +72,6 @@ def _refuse_split_column(path: Path) -> None:
         )
 
 
-def _described(tree: ImageTree, agreed: Sequence[str], notes: list[str]) -> ImageTree:
-    """Assigns classes and patients to images from label tables, or else classes from subfolders.
-
-    `agreed` holds the run's class names, if it sets any. Warnings are appended to `notes`.
-
-    Raises:
-        DataError: if the run needs classes, and they are ambiguous.
-    """
-    labeled = None
-    if RULES.get().is_by_structure:
-        tree = placed(tree, agreed, notes)
-    with unless_unused(notes):
-        if tree.files:
-            tree = with_tables(tree, agreed, notes)
-        if tree.is_placed and tree.names:
-            tree = without_common_folders(tree)
-        labeled = (_of_tables if tree.names else _of_folders)(tree, agreed)
-    if tree.strays:
-        notes.append(
-            f"warning: {len(tree.strays):,} images, such as `{'/'.join(tree.strays[0].stored)}`, "
-            "lie outside the folders of the splits or classes, and are left out"
-        )
-    if labeled and (bare := len(tree.files) - len(labeled.files)):
-        name = "/".join(_missing_from(labeled, tree)[0].stored)
-        notes.append(f"warning: {bare:,} images, such as `{name}`, have no class and are left out")
-    return labeled or replace(
-        tree, files=tuple(replace(f, label="") for f in _parted(tree, agreed))
-    )
-
-
-def _missing_from(part: ImageTree, whole: ImageTree) -> list[ImageEntry]:
-    kept = {file.inside for file in part.files}
-    return [file for file in whole.files if file.inside not in kept]
-
-
-def _of_folders(tree: ImageTree, agreed: Sequence[str]) -> ImageTree:
-    labeled = classified(tree, agreed)
-    if tree.is_placed and not agreed:
-        check_shared_classes(labeled)
-    return labeled
-
-
-def _of_tables(tree: ImageTree, agreed: Sequence[str]) -> ImageTree:
-    """Returns `tree` with only the images that got a class from a label table (CSV or JSON)."""
-    at, known = f"the table of {tree.root}", [one for one in _parted(tree, agreed) if one.label]
-    if len(known) < len(tree.files) and not RULES.get().needs_labels:
-        raise DataError(
-            message=f"{len(tree.files) - len(known):,} images have no class",
-            at=at,
-            hint="`train.conditional=true` uses the classes, and leaves those images out",
-        )
-    spelled = _spelled({file.label for file in known}, agreed, at)
-    return replace(tree, files=tuple(replace(one, label=spelled[one.label]) for one in known))
-
-
-def _are_ids(tree: ImageTree) -> bool:
-    """Returns whether the class subfolders are named like patients, dates or storage folders."""
-    names = tree.names
-    if len(names) < 2 or not all(map(is_id, names)):
-        return False
-    return all(file.label in map(plain, file.inside) for file in tree.files)
-
-
 def _published_parts(name: str, place: Path) -> list[ArrayPart]:
     """Reads the splits of MNIST or CIFAR-10. One split is enough."""
     parts = []
@@ -172,25 +101,8 @@ def labelled(parts: Sequence[ArrayPart], agreed: Sequence[str], at: Path | str) 
     if agreed and not all(part.labels for part in parts):
         raise DataError(message="the run needs classes, but the data has no `labels`", at=str(at))
     place = f"{at}, where an array `classes` may name the labels" if agreed else str(at)
-    spelled = _spelled({label for part in parts for label in part.labels}, agreed, place)
+    spelled = spellings_of({label for part in parts for label in part.labels}, agreed, place)
     return [replace(part, labels=[spelled[label] for label in part.labels]) for part in parts]
-
-
-def _spelled(labels: set[str], agreed: Sequence[str], at: str) -> dict[str, str]:
-    if not agreed:
-        return spellings(at, sorted(labels))
-    names = {plain(name): name for name in agreed}
-    if unknown := sorted(label for label in labels if plain(label) not in names):
-        near = {loose(name): name for name in agreed}.get(loose(unknown[0]))
-        raise DataError(
-            expected=f"one of the run's classes ({names_text(agreed, 20)})",
-            got=f"`{unknown[0]}`",
-            at=at,
-            hint=f"did you mean `{near}`?"
-            if near
-            else "leave those images out, or add the class to `classes`",
-        )
-    return {label: names[plain(label)] for label in labels}
 
 
 def kept_folder(store: Path | None, path: Path, say: Say) -> Path | None:
@@ -217,16 +129,16 @@ class Survey(NamedTuple):
 
 def survey(place: Path | Sequence[ArrayPart]) -> Survey | None:
     """Returns the typical shape and the class counts of images, or `None` if none is readable."""
-    return next(iter(_surveys([place])), None)
+    return next(iter(survey_sites([place])), None)
 
 
-def _surveys(places: Sequence[Path | Sequence[ArrayPart]]) -> list[Survey]:
+def survey_sites(places: Sequence[Path | Sequence[ArrayPart]]) -> list[Survey]:
     """Surveys each readable site. All get the shape of their images taken together."""
     surveys, found = [], _survey.Findings()
     for place in places:
         with suppress(DataError):
             source = _source(place)
-            if (own := _findings(source, RULES.get().scratch)).sizes:
+            if (own := findings_of(source, RULES.get().scratch)).sizes:
                 found += own
                 surveys.append(Survey(own.shape, _labels(source), own.sizes.total()))
     return [one._replace(shape=found.shape) for one in surveys]
@@ -241,7 +153,7 @@ def _source(place: Path | Sequence[ArrayPart]) -> ImageTree | Arrays:
         return images_at(place)
 
 
-def _findings(
+def findings_of(
     source: ImageTree | Arrays, store: Path | None, *, counts_color: bool = False
 ) -> _survey.Findings:
     if isinstance(source, Arrays):
@@ -258,7 +170,7 @@ def _labels(source: ImageTree | Arrays) -> Counter[str]:
         return Counter(label for part in source.parts for label in part.labels)
     # Reading the images reports an error, unless `classes` settles it.
     with changed_rules(needs_labels=True), suppress(DataError):
-        if not _are_ids(tree := _described(source, (), [])):
+        if not are_ids(tree := with_classes(source, (), [])):
             return Counter(file.label for file in tree.files if file.label)
     return Counter()
 

@@ -22,12 +22,13 @@ import numpy as np
 from PIL import Image
 
 from p2pgan.data.images import _nifti, dicom
+from p2pgan.data.images._pages import UNREADABLE
 from p2pgan.data.images._pointers import FETCH, POINTER, is_pointer
 from p2pgan.data.images._rules import RULES
 from p2pgan.data.images._words import MASK, is_list_name
 from p2pgan.data.images.archive import HEAD_BYTES, Archive, archive_of, archive_stem
 from p2pgan.data.images.archive import SUFFIXES as ARCHIVES
-from p2pgan.data.images.decode import _UNREADABLE, SUFFIXES
+from p2pgan.data.images.decode import SUFFIXES
 from p2pgan.errors import DataError, unknown_name
 from p2pgan.files import natural
 
@@ -326,7 +327,7 @@ def _is_mask(file: ImageEntry, read: Callable[[], bytes]) -> bool:
         return bool(MASK.search("/".join(file.inside[-2:])) or _LABEL_MAP.search(file.inside[-1]))
     if key not in _KNOWN_MASKS:
         _KNOWN_MASKS[key] = is_volume and _nifti.is_mask(read)
-        with suppress(*_UNREADABLE), Image.open(io.BytesIO(read())) as image:
+        with suppress(*UNREADABLE), Image.open(io.BytesIO(read())) as image:
             values = np.asarray(image if len(image.getbands()) == 1 else image.convert("L"))
             # JPEG blurs a mask's edges.
             is_stark = image.format == "JPEG" and ((values < 32) | (values > 223)).mean() > 0.97
@@ -469,7 +470,7 @@ def classified(tree: ImageTree, agreed: Sequence[str] = ()) -> ImageTree:
     Raises:
         DataError: if the subfolders are ambiguous, or an image is in none of the `agreed` classes.
     """
-    files = _parted(tree, agreed)
+    files = split_by_top_folders(tree, agreed)
     if RULES.get().is_planned and RULES.get().needs_labels:
         files = _without_unlabeled_tests(files, agreed)
     if agreed:
@@ -537,7 +538,7 @@ def loose(name: str) -> str:
     return re.sub(r"[\s_]|(?<=[^\W\d])-(?=\w)|(?<=\w)-(?=[^\W\d])", "", bare)
 
 
-def _parted(tree: ImageTree, agreed: Sequence[str]) -> list[ImageEntry]:
+def split_by_top_folders(tree: ImageTree, agreed: Sequence[str]) -> list[ImageEntry]:
     """Marks each file as a training or test image if the top folders are named like `train`/`test`.
 
     The file's remaining subfolders are stored in its field `others`. Folders that have one of the

@@ -8,11 +8,14 @@ from torch import Tensor
 
 from p2pgan.errors import ConfigError
 from p2pgan.gan.models import Model
+from p2pgan.gan.modules._contents import selected_state
+from p2pgan.gan.modules._local_state import layer_of, with_state
 from p2pgan.gan.modules._shared import is_below, with_aliases
-from p2pgan.gan.modules.attributes import _selected, saved
+from p2pgan.gan.modules._task_calls import task_samples
+from p2pgan.gan.modules.attributes import saved
 from p2pgan.gan.modules.state import CPU
 from p2pgan.gan.modules.task import Task, has
-from p2pgan.gan.modules.task_network import TaskLayer, _layer_of, _sampled, _with_state
+from p2pgan.gan.modules.task_network import TaskLayer
 from p2pgan.gan.serialisation import packed, unpacked
 from p2pgan.text.wording import names_text
 
@@ -22,7 +25,7 @@ Observer = Callable[[Task], object]
 
 def samples_of(task: Task, place: str, device: torch.device = CPU) -> Tensor | None:
     """Returns the same two samples at every call, or `None` if the task has no `sample`."""
-    return _sampled(task.eval(), 2, 0, place, device).double() if has(task, "sample") else None
+    return task_samples(task.eval(), 2, 0, place, device).double() if has(task, "sample") else None
 
 
 def observed(observe: Observer, task: Task) -> bytes:
@@ -42,14 +45,14 @@ def attribute_names(layer: TaskLayer) -> list[str]:
             names.append(name.partition(".")[0])
         return False
 
-    _selected(unpacked(layer.state, CPU)["modules"], note)
+    selected_state(unpacked(layer.state, CPU)["modules"], note)
     return [*dict.fromkeys(names)]
 
 
 def without(layer: TaskLayer, names: Collection[str]) -> TaskLayer:
     """Returns a layer whose attributes `names` are in their initial state."""
     state, names = unpacked(layer.state, CPU), with_aliases(layer.task, names)
-    states = _selected(state["modules"], lambda name: not is_below(name, names))
+    states = selected_state(state["modules"], lambda name: not is_below(name, names))
     return replace(layer, state=packed(state | {"modules": states}))
 
 
@@ -72,7 +75,7 @@ def for_export(model: Model, vector_P: Tensor, *, is_state_dict: bool) -> tuple[
 
     An export is meant to leave the node, so of `local` it holds only what `sample` needs.
     """
-    layer, notes = _layer_of(model), []
+    layer, notes = layer_of(model), []
     values = [view[0] for view in model.generator.views(vector_P[None])]
     names = attribute_names(layer) if layer.state else []
     used = needed(layer, values, names, lambda task: samples_of(task, layer.place))
@@ -80,9 +83,9 @@ def for_export(model: Model, vector_P: Tensor, *, is_state_dict: bool) -> tuple[
         notes.append(f"the export holds {names_text(held)} of `local`, which `sample` needs")
     if withheld := [name for name in layer.task.local if name not in used]:
         notes.append(f"{names_text(withheld)} of `local` stays here; the export has it untrained")
-        model = _with_state(model, without(layer, withheld).state) if layer.state else model
+        model = with_state(model, without(layer, withheld).state) if layer.state else model
     if is_state_dict:
-        keys = _layer_of(model).loaded(values).state_dict()
+        keys = layer_of(model).loaded(values).state_dict()
         if own := _changed_local_buffers(layer, keys):
             notes.append(
                 f"warning: the export holds {names_text(own)}, which nodes do not share; name it "

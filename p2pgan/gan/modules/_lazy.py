@@ -13,17 +13,19 @@ from torch.utils._pytree import tree_map_only
 
 from p2pgan.errors import ConfigError
 from p2pgan.gan.models import OWN_MODELS, Completion, Model
+from p2pgan.gan.modules._local_state import layer_of
 from p2pgan.gan.modules._randomness import all_seeded
 from p2pgan.gan.modules._shared import part_at
+from p2pgan.gan.modules._task_calls import lazy_names
 from p2pgan.gan.modules.copies import copy_of
 from p2pgan.gan.modules.task import Task
-from p2pgan.gan.modules.task_network import TaskNetwork, _layer_of, _lazy_names, _with_layer
+from p2pgan.gan.modules.task_network import TaskNetwork, with_layer
 from p2pgan.text.wording import names_text
 
 
 def pending(model: Model) -> Model:
     """Returns the model of a task, with the means to complete it if it has lazy layers."""
-    if not _lazy_names(_layer_of(model).task):
+    if not lazy_names(layer_of(model).task):
         return model
     completion = Completion(partial(_from_data, model), partial(_from_outline, model))
     return replace(model, completion=completion)
@@ -31,7 +33,7 @@ def pending(model: Model) -> Model:
 
 def _from_data(model: Model, use: Callable[[Task], object] | None) -> Model:
     """Completes a model by watching `use` run a copy of its task on real examples."""
-    tried, inputs = copy_of(_layer_of(model).task), dict[str, Any]()
+    tried, inputs = copy_of(layer_of(model).task), dict[str, Any]()
 
     def note(name: str, _: nn.Module, args: Any, kwargs: Any) -> None:
         blank = tree_map_only(Tensor, partial(torch.zeros_like, device="cpu"), (args, kwargs))
@@ -42,7 +44,7 @@ def _from_data(model: Model, use: Callable[[Task], object] | None) -> Model:
             cast(nn.Module, part).register_forward_pre_hook(partial(note, name), with_kwargs=True)
     if use is not None:
         use(tried)
-    if names := _lazy_names(tried):
+    if names := lazy_names(tried):
         raise ConfigError(
             message=f"the lazy tensors {names_text(names)} got no shape from a trial on the data",
             at=model.place,
@@ -65,7 +67,7 @@ def _from_outline(model: Model, outline: Sequence[str]) -> Model:
     shapes = {one[1]: [*map(int, re.findall(r"\d+", one[2]))] for one in matches if one}
 
     def fill(task: Task) -> None:
-        for name in _lazy_names(task):
+        for name in lazy_names(task):
             if name in shapes:
                 part_at(task, name).materialize(shapes[name])
                 part_at(task, name).zero_()
@@ -82,7 +84,7 @@ def _completed(model: Model, fill: Callable[[Task], None]) -> Model:
             fill(task := copy_of(network.made(seed)))
         return task
 
-    head = network.outline[: len(network.outline) - len(_layer_of(model).entries)]
-    whole = _with_layer(model, replace(_layer_of(model), task=made(0)), head, made)
+    head = network.outline[: len(network.outline) - len(layer_of(model).entries)]
+    whole = with_layer(model, replace(layer_of(model), task=made(0)), head, made)
     OWN_MODELS.add(whole.name, whole)
     return whole

@@ -10,7 +10,7 @@ import numpy as np
 import torch
 from torch import nn
 
-from p2pgan.gan.modules.copies import _parts
+from p2pgan.gan.modules._contents import reachable
 from p2pgan.gan.modules.state import CPU, seeded
 
 GENERATORS: Final = (torch.Generator, np.random.Generator, np.random.RandomState, random.Random)
@@ -49,7 +49,7 @@ def own_randomness(device: torch.device) -> Iterator[Any]:
 def reseed(task: nn.Module, number: int) -> None:
     """Seeds the random generators that a task holds, each differently."""
     sequence = np.random.SeedSequence(number % 2**64)
-    for part in [one for one in _parts(task, set()) if isinstance(one, GENERATORS)]:
+    for part in [one for one in reachable(task, set()) if isinstance(one, GENERATORS)]:
         (own,) = sequence.spawn(1)
         if isinstance(part, np.random.Generator):
             part.bit_generator.state = type(part.bit_generator)(own).state

@@ -17,6 +17,7 @@ from p2pgan.gan.modules import trial
 from p2pgan.gan.modules._randomness import all_seeded
 from p2pgan.gan.modules.layer import ModuleLayer, ModuleTraits
 from p2pgan.gan.modules.network import ModuleNetwork
+from p2pgan.gan.modules.trial import EXAMPLES
 
 
 def on_examples(model: Model, examples: Tensor) -> Model:
@@ -47,7 +48,7 @@ def on_examples(model: Model, examples: Tensor) -> Model:
 def _tried(layer: ModuleLayer, examples: Tensor, model: Model) -> ModuleLayer:
     def with_batches_of(size: int) -> ModuleLayer:
         context = copy_context()
-        context.run(trial._EXAMPLES.set, examples)
+        context.run(EXAMPLES.set, examples)
         context.run(trial.TRIAL.set, (size, -1.0))
         with torch.inference_mode(False), torch.enable_grad(), all_seeded(0):
             return context.run(trial.tried_layer, layer.module, model.image_shape, layer.place)

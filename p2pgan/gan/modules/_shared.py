@@ -16,9 +16,9 @@ from torch import Tensor, nn
 from torch.optim import Optimizer
 
 from p2pgan.errors import ConfigError
-from p2pgan.gan.modules.attributes import _attributes, _is_plain_object, _joined
-from p2pgan.gan.modules.copies import _parts
-from p2pgan.gan.modules.state import _INTEGER_MAX, _PRECISION, Entry, copied, entries_of
+from p2pgan.gan.modules._contents import attributes_of, dotted_name, is_plain_object, reachable
+from p2pgan.gan.modules._exactness import INTEGER_MAX, PRECISION
+from p2pgan.gan.modules.state import Entry, copied, entries_of
 from p2pgan.gan.modules.task import Task
 
 
@@ -66,7 +66,7 @@ def _without_local(task: Task, entries: Iterable[Entry]) -> list[Entry]:
 
 
 def _optimized(task: Task) -> Iterator[tuple[Optimizer, Tensor]]:
-    for part in _parts(task, set()):
+    for part in reachable(task, set()):
         if isinstance(part, Optimizer):
             yield from ((part, one) for group in part.param_groups for one in group["params"])
 
@@ -74,13 +74,13 @@ def _optimized(task: Task) -> Iterator[tuple[Optimizer, Tensor]]:
 def _members(owner: Any) -> dict[str, Any]:
     """Returns the parts of a module, container or object, by the names that `local` uses."""
     if isinstance(owner, nn.Module):
-        tables = (owner._modules, owner._parameters, owner._buffers, _attributes(owner))
+        tables = (owner._modules, owner._parameters, owner._buffers, attributes_of(owner))
         return {name: part for table in tables for name, part in table.items()}
     if isinstance(owner, dict):
         return {str(key): part for key, part in owner.items() if isinstance(key, str | int)}
     if isinstance(owner, list | tuple):
         return {str(place): part for place, part in enumerate(owner)}
-    is_open = _is_plain_object(owner) and not isinstance(owner, type | Tensor | Optimizer)
+    is_open = is_plain_object(owner) and not isinstance(owner, type | Tensor | Optimizer)
     return dict(vars(owner)) if is_open else {}
 
 
@@ -92,7 +92,7 @@ def _named_parts(task: Task) -> Iterator[tuple[str, Any]]:
         if id(part) not in seen:
             seen[id(part)] = part
             yield name, part
-            waiting.extend((_joined(name, key), one) for key, one in _members(part).items())
+            waiting.extend((dotted_name(name, key), one) for key, one in _members(part).items())
 
 
 def _unregistered(task: Task) -> list[Entry]:
@@ -175,9 +175,9 @@ def put(task: Task, entries: Sequence[Entry], values: Sequence[Tensor]) -> None:
             else:
                 new = replace(entry, dtype=own.dtype).for_module(stored).reshape(own.shape).to(own)
                 if own.dtype == torch.float64:
-                    new = own.where(torch.isclose(own, new, rtol=_PRECISION, atol=0), new)
+                    new = own.where(torch.isclose(own, new, rtol=PRECISION, atol=0), new)
                 elif not own.is_floating_point():
-                    new = own.where(own.float().abs() > _INTEGER_MAX, new)
+                    new = own.where(own.float().abs() > INTEGER_MAX, new)
             if 0 not in own.stride():  # an expanded constant cannot be written to
                 own.copy_(new)
 

@@ -15,12 +15,14 @@ from torch import Tensor, nn
 from p2pgan.errors import ConfigError
 from p2pgan.gan import models
 from p2pgan.gan.layers import Linear
-from p2pgan.gan.modules import trial
+from p2pgan.gan.modules._preparing import called
 from p2pgan.gan.modules._randomness import all_seeded
+from p2pgan.gan.modules._single import InputForm, learner_adapter, single_of
 from p2pgan.gan.modules.layer import ModuleLayer
 from p2pgan.gan.modules.learner import Learner, classifies
 from p2pgan.gan.modules.network import ModuleNetwork
-from p2pgan.gan.modules.pair import _called, _InputForm, _learner_adapter, _single_of, register
+from p2pgan.gan.modules.pair import register
+from p2pgan.gan.modules.trial import EXAMPLES
 from p2pgan.gan.networks import Network
 from p2pgan.gan.objective import Objective
 from p2pgan.user_code import Brought, own_name
@@ -32,7 +34,7 @@ def register_or_defer(code: Brought, text_of: Callable[[object], str]) -> str:
         return register(code, text_of)
     except ConfigError as error:
         with torch.inference_mode(False), all_seeded(0):
-            learner = _called(code)
+            learner = called(code)
         if not isinstance(learner, Learner):
             raise
         tensors = [
@@ -83,21 +85,21 @@ class _Untried:
         if inputs[0].numel() != torch.Size(shape).numel():
             raise self.error
         try:
-            return self._tried(inputs, _InputForm(shape))
+            return self._tried(inputs, InputForm(shape))
         except ConfigError as error:
             if not inputs.equal(inputs.round()):
                 raise
             try:
-                return self._tried(inputs, _InputForm(shape, is_integer=True))
+                return self._tried(inputs, InputForm(shape, is_integer=True))
             except ConfigError as other:
                 has_tokens = any(type(one) is nn.Embedding for one in self.learner.module.modules())
                 raise other if has_tokens else error from None
 
-    def _tried(self, inputs: Tensor, form: _InputForm) -> models.Model:
+    def _tried(self, inputs: Tensor, form: InputForm) -> models.Model:
         context = copy_context()
-        context.run(trial._EXAMPLES.set, inputs)
+        context.run(EXAMPLES.set, inputs)
         with torch.inference_mode(False), torch.enable_grad(), all_seeded(0):
-            model = context.run(_single_of, self.code, self.text_of, sends_frozen=False, form=form)
+            model = context.run(single_of, self.code, self.text_of, sends_frozen=False, form=form)
         model = replace(model, name=self.name)
         models.OWN_MODELS.add(self.name, model)
         return model
@@ -106,9 +108,9 @@ class _Untried:
         """Builds the model without a trial, for the inputs that a checkpoint's outline names."""
         if not (match := re.fullmatch(r"network: takes \(([\d, ]+)\)( integers)?", outline[0])):
             raise self.error
-        form = _InputForm(tuple(map(int, re.findall(r"\d+", match[1]))), bool(match[2]))
+        form = InputForm(tuple(map(int, re.findall(r"\d+", match[1]))), bool(match[2]))
         context = copy_context()
-        context.run(trial._EXAMPLES.set, torch.ones(1, *form.shape))
-        module = context.run(_learner_adapter, self.code, form, 0)
+        context.run(EXAMPLES.set, torch.ones(1, *form.shape))
+        module = context.run(learner_adapter, self.code, form, 0)
         layers, lines = (ModuleLayer(module, self.code.place),), tuple(outline)
         return self.registered(ModuleNetwork(layers, lines, lambda _: module), form.shape, lines)

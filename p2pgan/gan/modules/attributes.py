@@ -10,13 +10,12 @@ A saved value is a pair of a tag and a state. Stored runs hold these tags, so no
 import hashlib
 import json
 import logging
-import sys
 from collections import Counter, OrderedDict, deque
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
 from enum import Enum
 from pathlib import PurePath
-from types import FunctionType, ModuleType, SimpleNamespace
+from types import FunctionType, ModuleType
 from typing import Any, Final
 
 import numpy as np
@@ -26,10 +25,9 @@ from torch.nn.parameter import is_lazy
 from torch.optim import Optimizer
 from torch.optim.lr_scheduler import LRScheduler
 
+from p2pgan.gan.modules._contents import TABLES, Pair, attributes_of, dotted_name, is_plain_object
 from p2pgan.gan.serialisation import packed
 
-_OF_MODULES: Final = vars(nn.Module()).keys()
-_TABLES: Final = ("_parameters", "_buffers")
 _DEPTH_MAX: Final = 32
 _HASHING_MAX: Final = 4
 """How many unsupported values within each other go into a hash."""
@@ -43,8 +41,6 @@ _DECODERS: Final[Mapping[str, Callable[[Any], Any]]] = {
     "integer": lambda state: int(state, 16),
     "complex": lambda state: complex(*state),
 }
-
-_Pair = tuple[str, Any]
 
 
 def saved_module(module: nn.Module, skipped: Collection[str]) -> dict[str, Any]:
@@ -87,59 +83,6 @@ def restored(value: Any, pair: Any, device: torch.device) -> Any:
     return _Restorer(nn.Module(), device).value(value, pair, "")
 
 
-def _selected(states: Mapping[str, Any], is_kept: Callable[[str], bool]) -> dict[str, Any]:
-    """Returns the part of `saved_module`'s result whose dotted names satisfy `is_kept`."""
-
-    def kept(prefix: str, pair: _Pair) -> _Pair:
-        return "dict", {
-            key: kept(prefix, one) if key in _TABLES else one
-            for key, one in pair[1].items()
-            if key in _TABLES or is_kept(_joined(prefix, key))
-        }
-
-    return {name: [kept(name, pair) for pair in pairs] for name, pairs in states.items()}
-
-
-def _settings(module: nn.Module) -> dict[str, Any]:
-    """Returns the numbers and texts among the attributes of a module and its submodules."""
-    return {
-        _joined(prefix, name): value
-        for prefix, part in module.named_modules()
-        for name, value in _attributes(part).items()
-        if type(value) in (bool, int, float, str, type(None))
-    }
-
-
-def _joined(prefix: str, key: object) -> str:
-    return f"{prefix}.{key}" if prefix and key != "" else f"{prefix}{key}"
-
-
-def _package(value: object) -> str:
-    return type(value).__module__.partition(".")[0]
-
-
-def _attributes(part: nn.Module) -> dict[str, Any]:
-    """Returns a module's attributes that are neither parameters, buffers nor submodules."""
-    if isinstance(part, torch.jit.ScriptModule):
-        known = part._concrete_type.get_attributes()
-        names = [name for name in known if name[0] != "_" and name not in part._parameters]
-        return {name: getattr(part, name) for name in names if name not in part._buffers}
-    is_torch = _package(part) == "torch"
-    return {
-        name: value
-        for name, value in vars(part).items()
-        if name == "training" or not (name in _OF_MODULES or (is_torch and name[0] == "_"))
-    }
-
-
-def _is_plain_object(value: object) -> bool:
-    """Returns whether an object is saved by its attributes; Python's and PyTorch's own are not."""
-    if isinstance(value, SimpleNamespace | torch.distributions.Distribution):
-        return True
-    is_internal = _package(value) in sys.stdlib_module_names or _package(value) == "torch"
-    return hasattr(value, "__dict__") and not is_internal
-
-
 def _parts_by_name(root: nn.Module) -> dict[str, Any]:
     return dict([*root.named_modules(), *root.named_parameters()])
 
@@ -158,11 +101,12 @@ class _Saver:
     def module(self, module: nn.Module, prefix: str, depth: int) -> dict[str, Any]:
         states = {}
         for name, part in module.named_modules():
-            at = _joined(prefix, name)
+            at = dotted_name(prefix, name)
             state = {
-                k: self.value(v, _joined(at, k), depth + 1) for k, v in _attributes(part).items()
+                k: self.value(v, dotted_name(at, k), depth + 1)
+                for k, v in attributes_of(part).items()
             }
-            for table in _TABLES:
+            for table in TABLES:
                 state[table] = "dict", self._table(getattr(part, table).items(), at)
             gradients = {
                 key: self.value((one.requires_grad, one.grad), "", depth)
@@ -172,12 +116,12 @@ class _Saver:
             states[name] = [("dict", state), ("dict", gradients)]
         return states
 
-    def _table(self, tensors: Any, prefix: str) -> dict[str, _Pair]:
+    def _table(self, tensors: Any, prefix: str) -> dict[str, Pair]:
         table = {}
         for key, tensor in tensors:
             if tensor is None:
                 table[key] = "plain", None
-            elif _joined(prefix, key) in self._skipped:
+            elif dotted_name(prefix, key) in self._skipped:
                 self._storages[tensor.untyped_storage().data_ptr()] += 1
             else:
                 table[key] = self._tensor(tensor)
@@ -188,7 +132,7 @@ class _Saver:
         for tensor, state in self._tensors:
             state.append(self._storages[tensor.untyped_storage().data_ptr()] > 1)
 
-    def value(self, value: Any, name: str, depth: int) -> _Pair:
+    def value(self, value: Any, name: str, depth: int) -> Pair:
         if id(value) in self._names:
             return "part", self._names[id(value)]
         if isinstance(value, Tensor):
@@ -210,12 +154,12 @@ class _Saver:
             pair = self._container(value, name, depth + 1)
             del self._seen[id(value)]
             return pair
-        if _is_plain_object(value):
+        if is_plain_object(value):
             return "object", self._container(vars(value), name, depth + 1)
         del self._seen[id(value)]
         return "unsaved", self._hash(value)
 
-    def _stateful(self, value: Any, name: str, depth: int) -> _Pair:
+    def _stateful(self, value: Any, name: str, depth: int) -> Pair:
         state = self.value(value.state_dict(), name, depth)
         if not isinstance(value, Optimizer):
             return "state", state
@@ -223,7 +167,7 @@ class _Saver:
         groups = [[self._names.get(id(one)) for one in own["params"]] for own in value.param_groups]
         return "optimizer", (groups, state)
 
-    def _tensor(self, tensor: Tensor) -> _Pair:
+    def _tensor(self, tensor: Tensor) -> Pair:
         if is_lazy(tensor) or tensor.is_quantized:
             return _UNCHANGED
         if tensor.layout != torch.strided:
@@ -236,7 +180,7 @@ class _Saver:
         self._tensors.append((tensor, state))
         return "tensor", state
 
-    def _of_generator(self, value: Any) -> _Pair | None:
+    def _of_generator(self, value: Any) -> Pair | None:
         if isinstance(value, torch.Generator):
             return "generator", value.get_state()
         if isinstance(value, np.random.Generator):
@@ -247,17 +191,18 @@ class _Saver:
             return "python", self.value(value.getstate(), "", 0)
         return None
 
-    def _container(self, value: Any, name: str, depth: int) -> _Pair:
+    def _container(self, value: Any, name: str, depth: int) -> Pair:
         if isinstance(value, set):
             return "set", sorted((self.value(one, name, depth) for one in value), key=packed)
         if isinstance(value, dict):
             items = [
-                (self.value(key, name, depth), self.value(one, _joined(name, _key(key)), depth))
+                (self.value(key, name, depth), self.value(one, dotted_name(name, _key(key)), depth))
                 for key, one in value.items()
             ]
             return "items" if type(value) in (dict, OrderedDict) else "mapping", items
         items_by_place = {
-            place: self.value(one, _joined(name, place), depth) for place, one in enumerate(value)
+            place: self.value(one, dotted_name(name, place), depth)
+            for place, one in enumerate(value)
         }
         if isinstance(value, deque):
             return "queue", (value.maxlen, items_by_place)
@@ -287,7 +232,7 @@ def _key(key: object) -> str:
     return str(key) if isinstance(key, str | int) else type(key).__name__
 
 
-def _of_number(value: Any) -> _Pair | None:
+def _of_number(value: Any) -> Pair | None:
     """Returns the pair for a number, a text or an array, and `None` for other values."""
     if isinstance(value, Enum):
         return "member", value.name
@@ -322,28 +267,30 @@ class _Restorer:
     def module(self, module: nn.Module, states: Mapping[str, Any], prefix: str) -> None:
         parts = dict(module.named_modules(remove_duplicate=False))
         for name, ((_, state), (_, gradients)) in states.items():
-            at = _joined(prefix, name)
+            at = dotted_name(prefix, name)
             if (part := parts.get(name)) is None:
                 self._lose(None, "module", at)
                 continue
-            old = _attributes(part)
+            old = attributes_of(part)
             for key, pair in state.items():
-                if key in _TABLES:
+                if key in TABLES:
                     self._table(getattr(part, key), pair[1], at)
-                elif (new := self.value(old.get(key), pair, _joined(at, key))) is not old.get(key):
+                elif (new := self.value(old.get(key), pair, dotted_name(at, key))) is not old.get(
+                    key
+                ):
                     is_script = isinstance(part, torch.jit.ScriptModule)
                     (setattr if is_script else object.__setattr__)(part, key, new)
                 elif key not in old and pair[0] == "plain":
                     object.__setattr__(part, key, None)
             for key, pair in gradients.items():
                 if key in part._parameters and (own := part._parameters[key]) is not None:
-                    is_trained, gradient = self.value(None, pair, _joined(at, key))
+                    is_trained, gradient = self.value(None, pair, dotted_name(at, key))
                     own.requires_grad_(is_trained).grad = gradient
 
-    def _table(self, table: Any, pairs: Mapping[str, _Pair], prefix: str) -> None:
+    def _table(self, table: Any, pairs: Mapping[str, Pair], prefix: str) -> None:
         for key, pair in pairs.items():
             old = table[key] if key in table else None  # noqa: SIM401 - TorchScript has no `get`
-            if (new := self.value(old, pair, _joined(prefix, key))) is not old:
+            if (new := self.value(old, pair, dotted_name(prefix, key))) is not old:
                 table[key] = new
 
     def _lose(self, old: Any, kind: str, name: str) -> Any:
@@ -416,7 +363,9 @@ class _Restorer:
             items = {key: pair for key, (_, pair) in zip(old, state, strict=True)}
         else:
             return self._lose(old, kind, name)
-        new = {k: self.value(old.get(k), one, _joined(name, _key(k))) for k, one in items.items()}
+        new = {
+            k: self.value(old.get(k), one, dotted_name(name, _key(k))) for k, one in items.items()
+        }
         if len(new) != len(old) or any(old.get(k, self) is not one for k, one in new.items()):
             old.clear()
             for key, one in new.items():
@@ -427,7 +376,7 @@ class _Restorer:
         most, state = state if kind == "queue" else (getattr(old, "maxlen", None), state)
         before = dict(enumerate(old)) if isinstance(old, list | tuple | deque) else {}
         pairs = enumerate(state) if kind == "set" else state.items()
-        items = [self.value(before.get(n), pair, _joined(name, n)) for n, pair in pairs]
+        items = [self.value(before.get(n), pair, dotted_name(name, n)) for n, pair in pairs]
         if kind in ("tuple", "record"):
             if isinstance(old, tuple) and [*map(id, old)] == [*map(id, items)]:
                 return old

@@ -5,32 +5,26 @@
 """
 
 import copy
-from collections import Counter, deque
-from collections.abc import Callable, Iterator
+from collections import Counter
 from contextlib import suppress
-from types import CellType, FunctionType, ModuleType
+from types import CellType, FunctionType
 from typing import Any, TypeVar
 
 import torch
 from torch import Tensor, nn
 from torch.optim import Optimizer
 
-from p2pgan.gan.modules.state import _lazy_buffers
+from p2pgan.gan.modules._contents import HOOKS, lazy_buffers, reachable
 
 Module = TypeVar("Module", bound=nn.Module)
-
-_HOOKS: dict[str, Callable[..., Any]] = {
-    "_backward_hooks": Tensor.register_hook,
-    "_post_accumulate_grad_hooks": Tensor.register_post_accumulate_grad_hook,
-}
 
 
 def copy_of(task: Module) -> Module:
     """Returns a deep copy whose hooks and closures refer to the copy."""
-    parts = [*_parts(task, set())]
+    parts = [*reachable(task, set())]
     functions = [one for one in parts if isinstance(one, FunctionType)]
     memo: dict[int, Any] = {id(one): _with_empty_cells(one) for one in functions}
-    memo |= _lazy_buffers(task)
+    memo |= lazy_buffers(task)
     for one in parts:
         if id(one) in memo:
             continue
@@ -49,7 +43,7 @@ def copy_of(task: Module) -> Module:
             rest = {k: v for k, v in vars(one).items() if k != "step"}
             vars(memo[id(one)]).update(copy.deepcopy(rest, memo), step=_Stepper(memo[id(one)]))
         elif isinstance(one, Tensor) and id(one) in memo:
-            for name, register in _HOOKS.items():
+            for name, register in HOOKS.items():
                 for hook in (getattr(one, name, None) or {}).values():
                     register(memo[id(one)], copy.deepcopy(hook, memo))
     for one in functions:
@@ -87,28 +81,6 @@ def _script_copies(module: nn.Module) -> dict[int, Any]:
                 setattr(new, name, copies.setdefault(id(one), parameter))
         copies |= {id(one): getattr(new, name) for name, one in old.named_buffers(recurse=False)}
     return copies
-
-
-def _parts(value: Any, seen: set[int]) -> Iterator[Any]:
-    """Yields every object that is reachable through attributes, containers, hooks and closures."""
-    if id(value) in seen or isinstance(value, type | ModuleType | str | float | int):
-        return
-    seen.add(id(value))
-    yield value
-    inner: list[Any] = []
-    if isinstance(value, FunctionType):
-        for cell in value.__closure__ or ():
-            with suppress(ValueError):
-                if isinstance(cell.cell_contents, FunctionType):
-                    inner.append(cell.cell_contents)
-    elif isinstance(value, Tensor):
-        inner = [hook for name in _HOOKS for hook in (getattr(value, name, None) or {}).values()]
-    elif isinstance(value, dict | list | tuple | deque):
-        inner = [*(value.values() if isinstance(value, dict) else value)]
-    elif type(value).__module__ != "logging":
-        inner = [*getattr(value, "__dict__", {}).values()]
-    for one in inner:
-        yield from _parts(one, seen)
 
 
 def _with_empty_cells(function: FunctionType) -> FunctionType:

@@ -1,51 +1,49 @@
 """Converts a user's modules, `Model`, `Learner` or `Task` into a model that nodes can train."""
 
 import hashlib
-import inspect
 import itertools
 import math
 import warnings
 from collections.abc import Callable
 from contextvars import copy_context
 from dataclasses import dataclass, replace
-from typing import Any, Final, NamedTuple
+from typing import Any
 
 import torch
 from torch import Tensor, nn
-from torch.nn.modules.batchnorm import _LazyNormBase
 
 from p2pgan.errors import ConfigError
 from p2pgan.gan import models
 from p2pgan.gan.modules import _lazy, task_network, trial
+from p2pgan.gan.modules._preparing import (
+    FROZEN,
+    called,
+    filled,
+    for_training,
+    frozen_names,
+    is_function,
+    layer_for,
+)
 from p2pgan.gan.modules._randomness import all_seeded
+from p2pgan.gan.modules._single import single_of
 from p2pgan.gan.modules.adapters import (
-    HOOKS,
     Adapter,
     DiscriminatorAdapter,
     GeneratorAdapter,
     heads,
 )
-from p2pgan.gan.modules.copies import copy_of, in_training
+from p2pgan.gan.modules.copies import copy_of
 from p2pgan.gan.modules.game import PlainGan
-from p2pgan.gan.modules.layer import ModuleLayer, ModuleTraits
 from p2pgan.gan.modules.learner import (
     Learner,
-    LearnerAdapter,
-    Outputs,
-    classifies,
-    has_hooks,
-    input_shape,
 )
 from p2pgan.gan.modules.model import Model
 from p2pgan.gan.modules.network import ModuleNetwork as ModuleNetwork
 from p2pgan.gan.modules.outline import outline
-from p2pgan.gan.modules.state import copied, fix_frozen, seeded, values_of
+from p2pgan.gan.modules.state import seeded, values_of
 from p2pgan.gan.modules.task import Task, has
-from p2pgan.gan.objective import Objective
 from p2pgan.types import Net
 from p2pgan.user_code import Brought, blamed, own_name
-
-_FROZEN: Final = "frozen weights"
 
 
 def register(code: Brought, text_of: Callable[[object], str] = repr) -> str:
@@ -56,7 +54,7 @@ def register(code: Brought, text_of: Callable[[object], str] = repr) -> str:
     non-negative inputs, and with the model's own batch size.
     """
     with torch.inference_mode(False), torch.enable_grad(), all_seeded(0):
-        value = _called(code)
+        value = called(code)
     sizes, failures = (trial.BATCH, getattr(value, "batch_size", 32)), []
     for setting in itertools.product(dict.fromkeys(sizes), (-1.0, 0.0)):
         try:
@@ -87,11 +85,11 @@ class _Reading:
         return models.OWN_MODELS.add(model.name, model)
 
     def _model(self) -> models.Model:
-        code, value, others = self.code, _called(self.code), []
+        code, value, others = self.code, called(self.code), []
         if isinstance(value, Task):
             return _task_of(code, self.text_of)
         if isinstance(value, Learner):
-            model = _single_of(code, self.text_of, sends_frozen=self.sends_frozen)
+            model = single_of(code, self.text_of, sends_frozen=self.sends_frozen)
         elif not (self.has_images and _made(code).images):
             return _of_any_shape(code)
         else:
@@ -101,7 +99,7 @@ class _Reading:
             model = pair_of(code, sends_frozen=self.sends_frozen)
             if not trial.is_bounded(samples):
                 others.append(replace(self, has_images=False).register)
-        if any(_FROZEN in line for line in model.outline):
+        if any(FROZEN in line for line in model.outline):
             others.append(replace(self, sends_frozen=True).register)
         return replace(model, others=tuple(others))
 
@@ -109,11 +107,11 @@ class _Reading:
 def _task_of(code: Brought, text_of: Callable[[object], str]) -> models.Model:
     """Builds the internal model from a user's `Task`, or from a function that returns one."""
     with blamed("a task that can be copied", code.place, "do not keep files or locks in it"):
-        first: Task = copy_of(_called(code)).cpu()
+        first: Task = copy_of(called(code)).cpu()
 
     def made(seed: int) -> Task:
         with torch.inference_mode(False), all_seeded(seed):
-            return copy_of(_called(code)).cpu() if seed and _is_function(code.value) else first
+            return copy_of(called(code)).cpu() if seed and is_function(code.value) else first
 
     methods = [getattr(type(first), name) for name in ("step", "sample") if has(first, name)]
     layers = sorted({type(part).__name__ for part in first.modules() if part is not first})
@@ -148,123 +146,6 @@ class _AnyGenerator(Adapter):
         return self.module(latents)
 
 
-class _InputForm(NamedTuple):
-    """The shape of one input of a `Learner`, and whether it consists of integers."""
-
-    shape: trial.Shape
-    is_integer: bool = False
-
-    def __str__(self) -> str:
-        return f"takes {self.shape} integers" if self.is_integer else f"takes {self.shape}"
-
-
-def _learner_adapter(
-    code: Brought, form: _InputForm, seed: int, *, sends_frozen: bool = False
-) -> LearnerAdapter:
-    """Returns a wrapped copy of a learner's module, with the initial weights for a seed."""
-    expected = f"a module that can be copied and takes inputs of shape {form.shape}"
-    with torch.inference_mode(False), all_seeded(seed):
-        own = _called(code).module
-        with blamed(expected, code.place):
-            adapter = LearnerAdapter(_for_training(own), takes_integers=form.is_integer)
-            _filled(adapter, form.shape, sends_frozen=sends_frozen)
-    return adapter
-
-
-def _with_targets(loss: Any) -> Any:
-    """Returns a learner's loss as a function of outputs and targets, even if it takes none."""
-    if loss is None or isinstance(loss, nn.Module):
-        return loss
-    try:
-        inspect.signature(loss).bind("outputs", "targets")
-    except TypeError:
-        return lambda outputs, _: loss(outputs)
-    except ValueError:  # PyTorch's built-in functions have no signature
-        pass
-    return loss
-
-
-def _single_of(
-    code: Brought,
-    text_of: Callable[[object], str],
-    *,
-    sends_frozen: bool,
-    form: _InputForm | None = None,
-) -> models.Model:
-    """Builds the internal model from a user's `Learner`, or from a function that returns one.
-
-    `form` describes its inputs, if real examples have shown them.
-    """
-    learner, place = _called(code), code.place
-    if not any(parameter.requires_grad for parameter in learner.module.parameters()):
-        message = "the module has no trainable parameters"
-        raise ConfigError(message=message, at=place, hint="unfreeze it with `requires_grad_()`")
-    form = form or _InputForm(input_shape(learner, place))
-    shape, function = form.shape, _with_targets(learner.loss)
-    if isinstance(function, nn.Module) and any(one.requires_grad for one in function.parameters()):
-        line = f"the parameters of the loss at {place} are not trained; {trial.OWN_STEP}"
-        warnings.warn(line, stacklevel=1)
-
-    # A run builds its initial weights later, when the trial's inputs must still be at hand.
-    context = copy_context()
-
-    def adapter(seed: int) -> LearnerAdapter:
-        return context.copy().run(_learner_adapter, code, form, seed, sends_frozen=sends_frozen)
-
-    module, x = adapter(0), trial._inputs((trial.batch(),), shape)
-    with blamed(f"a module that takes inputs of shape {shape}", place):
-        y = copied(module)(x.clone())
-        lines = tuple(
-            f"network: {line}" for line in (str(form), *outline(module, x), *_frozen(module))
-        )
-        several = copied(module).outputs(x.clone())
-        steps = "\n".join(outline(module, x, training=True)).encode()
-    is_batch = isinstance(y, Tensor) and y.shape[:1] == (trial.batch(),)
-    if not is_batch or (classifies(learner) and (y.dim() != 2 or y.shape[1] < 2)):
-        raise ConfigError(
-            expected="the module to return "
-            + ("logits of shape (batch, classes)" if is_batch else "one output per input"),
-            got=f"shape {tuple(y.shape)} for {len(x)} inputs"
-            if isinstance(y, Tensor)
-            else f"`{type(y).__name__}`",
-            at=place,
-            hint="for regression, pass a loss such as `loss=nn.MSELoss()`" if is_batch else "",
-        )
-    if isinstance(several, tuple | list):
-        if function is None:
-            message = "the module has several outputs, so the `Learner` needs a `loss` function"
-            raise ConfigError(message=message, at=place)
-        function = Outputs(function, tuple(tuple(one.shape[1:]) for one in several))
-    elif function is None and y.dim() > 2:  # a label for each pixel
-        function = nn.functional.cross_entropy
-    layer = _layer(module, shape, place, "network")
-    if layer.trained < len(layer.entries):  # a buffer may switch dropout on later
-        layer = replace(layer, traits=replace(layer.traits, is_random=True))
-    # The user may later modify a module that was passed as an object, so use our copy.
-    network = ModuleNetwork(
-        (layer,), lines, adapter if _is_function(code.value) else lambda _: module
-    )
-    objective = Objective(
-        outputs=tuple(y.shape[1:]),
-        function=function,
-        classifies=classifies(learner),
-        place=place,
-    )
-    weights = b"".join(values.numpy().tobytes() for values in values_of(module, layer.entries))
-    identity = f"{network.digest()} {objective.classifies} {text_of(learner.loss)}"
-    return models.single(
-        network,
-        shape,
-        objective,
-        name=own_name(code.label or "learner", identity),
-        batch_size=learner.batch_size,
-        learning_rate=learner.learning_rate or 0.0,
-        outline=lines,
-        fingerprint=hashlib.blake2b(steps + weights, digest_size=8).hexdigest(),
-        place=place,
-    )
-
-
 def pair_of(code: Brought, *, sends_frozen: bool = False) -> models.Model:
     """Builds the internal model from a user's generator and discriminator.
 
@@ -284,7 +165,7 @@ def pair_of(code: Brought, *, sends_frozen: bool = False) -> models.Model:
             raise ConfigError(expected=expected, got=f"`{model.classes}`", at=code.place)
         shapes: dict[Net, trial.Shape] = {"G": (latent,), "D": form_g.image_shape}
         # The user may later modify modules that were passed as objects, so use our copies.
-        source = code if _is_function(code.value) else code._replace(value=model)
+        source = code if is_function(code.value) else code._replace(value=model)
 
         def adapter(net: Net, seed: int) -> Adapter:
             with torch.inference_mode(False), seeded(seed):
@@ -294,13 +175,13 @@ def pair_of(code: Brought, *, sends_frozen: bool = False) -> models.Model:
                     if net == "G"
                     else DiscriminatorAdapter(modules.discriminator, form_d)
                 )
-                return _filled(own, shapes[net], sends_frozen=sends_frozen)
+                return filled(own, shapes[net], sends_frozen=sends_frozen)
 
         fingerprint = hashlib.blake2b(digest_size=8)
 
         def network(net: Net, title: str) -> ModuleNetwork:
             module = adapter(net, 0)
-            layer = _layer(module, shapes[net], code.place, title)
+            layer = layer_for(module, shapes[net], code.place, title)
             with blamed("the module to run in `eval()` mode", code.place):
                 lines = outline(module, trial.noise(trial.batch(), *shapes[net]))
             with blamed("the module to run without an error", code.place):
@@ -309,7 +190,8 @@ def pair_of(code: Brought, *, sends_frozen: bool = False) -> models.Model:
             for values in values_of(module, layer.entries):
                 fingerprint.update(values.numpy().tobytes())
             lines = [
-                f"{title}: {line}" for line in (f"takes {shapes[net]}", *lines, *_frozen(module))
+                f"{title}: {line}"
+                for line in (f"takes {shapes[net]}", *lines, *frozen_names(module))
             ]
             if model.range:
                 lines.append(f"{title}: in {model.range}")
@@ -346,22 +228,9 @@ def _check_frozen(model: Model, place: str) -> None:
         warnings.warn(f"the discriminator at {place} is frozen; to train it, {hint}", stacklevel=1)
 
 
-def _is_function(value: object) -> bool:
-    return callable(value) and not isinstance(value, nn.Module)
-
-
-def _called(code: Brought) -> Any:
-    """Returns the user's model object, calling it first if it is a factory function."""
-    value: Any = code.value
-    if not _is_function(value):
-        return value
-    with blamed("a function without arguments that returns the model", code.place):
-        return value()
-
-
 def _made(code: Brought) -> Model:
     """Returns copies of the user's modules as a `Model`."""
-    value = _called(code)
+    value = called(code)
     if isinstance(value, Model):
         return _copy(value, code.place)
     parts = list(value) if isinstance(value, tuple | list) else [value]
@@ -385,61 +254,5 @@ def _copy(model: Model, place: str) -> Model:
         )
     hint = "every node needs a copy; keep locks, files and Python generators out of its attributes"
     with blamed("a module that can be copied", place, hint):
-        generator, discriminator = map(_for_training, (model.generator, model.discriminator))
+        generator, discriminator = map(for_training, (model.generator, model.discriminator))
     return replace(model, generator=generator, discriminator=discriminator)
-
-
-def _for_training(module: nn.Module) -> nn.Module:
-    """Returns a float32 copy on the CPU, unwrapped from `torch.compile` or `DataParallel`.
-
-    The copy is in training mode, except for submodules that the user had put in evaluation mode
-    while the module itself was training.
-    """
-    module = getattr(module, "_orig_mod", module)
-    if isinstance(module, nn.DataParallel | nn.parallel.DistributedDataParallel):
-        return _for_training(module.module)
-    if any(isinstance(part, torch.jit.ScriptModule) for part in module.modules()):
-        raise TypeError("TorchScript modules need a `p2pgan.Task`; or pass the original module")
-    if any(t.is_complex() for t in (*module.parameters(), *module.buffers())):
-        raise TypeError(
-            "complex tensors are not supported; use `torch.view_as_complex` on real ones"
-        )
-    own = copied(module).cpu().float()
-    hooks = {
-        k: [*v._backward_hooks.values()] for k, v in module.named_parameters() if v._backward_hooks
-    }
-    vars(own).update({HOOKS: hooks} if hooks else {})
-    return in_training(own)
-
-
-def _filled(adapter: Adapter, shape: trial.Shape, *, sends_frozen: bool) -> Adapter:
-    """Finishes setting up a wrapped module whose inputs have this shape, and returns it.
-
-    It initializes lazy layers with one forward pass. Unless `sends_frozen` is set, it also marks
-    large frozen weights as constants that are neither exchanged nor saved.
-    """
-    x, tensors = trial._inputs((trial.batch(),), shape), (*adapter.parameters(), *adapter.buffers())
-    with torch.no_grad():
-        if any(map(nn.parameter.is_lazy, tensors)):
-            before = {one: one.clone() for one in tensors if not nn.parameter.is_lazy(one)}
-            norms = [one for one in adapter.modules() if isinstance(one, _LazyNormBase)]
-            adapter(x.clone())
-            for one, values in before.items():  # the trial's inputs must leave no trace
-                one.copy_(values)
-            for norm in norms:
-                norm.reset_running_stats()
-        vars(adapter)["frozen"] = "" if sends_frozen else fix_frozen(adapter, lambda one: one(x))
-    return adapter
-
-
-def _frozen(adapter: Adapter) -> list[str]:
-    digest = vars(adapter)["frozen"]
-    return [f"{_FROZEN} {digest}, which are not sent or saved"] if digest else []
-
-
-def _layer(module: Adapter, shape: trial.Shape, place: str, title: str) -> ModuleLayer:
-    layer, x = trial.tried_layer(module, shape, place), trial._inputs((trial.batch(),), shape)
-    trial.warn_of_idle(module, x, title, place)
-    is_plain = not has_hooks(module, x)
-    layer = layer if is_plain else replace(layer, traits=ModuleTraits(), chain=None)
-    return replace(layer, chain=None) if _frozen(module) else layer

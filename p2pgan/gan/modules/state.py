@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar
 
 import torch
 from torch import Tensor, nn
@@ -17,16 +17,13 @@ from torch.nn.utils.parametrizations import _SpectralNorm
 from torch.nn.utils.spectral_norm import SpectralNorm
 
 from p2pgan.gan.layers import Role, Slot
+from p2pgan.gan.modules._contents import lazy_buffers
+from p2pgan.gan.modules._exactness import INTEGER_MAX, PRECISION
 
 Module = TypeVar("Module", bound=nn.Module)
 
 CPU: Final = torch.device("cpu")
 
-_INTEGER_MAX: Final = 2**20
-"""The largest integer that a mean in float32 still rounds back to."""
-
-_PRECISION: Final = 4 * torch.finfo(torch.float32).eps
-"""The relative error that averaging equal values in float32 may cause."""
 
 _CONSTANTS: Final = "_p2pgan_constants"
 _CONSTANTS_MIN: Final = 50_000
@@ -88,7 +85,7 @@ class Entry:
             if self.initial is None:
                 return rounded
             initial = self.initial.to(values.device)
-            return initial.where((values - initial).abs() <= _PRECISION * initial.abs(), rounded)
+            return initial.where((values - initial).abs() <= PRECISION * initial.abs(), rounded)
         if self.is_channels_last:
             return values.contiguous(memory_format=torch.channels_last)
         return values
@@ -163,7 +160,7 @@ def _role(name: str, tensor: Tensor) -> Role:
 def _large(tensor: Tensor) -> Tensor | None:
     if tensor.is_floating_point() or tensor.is_complex():
         return None
-    return tensor.clone() if (tensor.float().abs() > _INTEGER_MAX).any() else None
+    return tensor.clone() if (tensor.float().abs() > INTEGER_MAX).any() else None
 
 
 def _is_channels_last(tensor: Tensor) -> bool:
@@ -188,19 +185,12 @@ def copied(module: Module, replaced: Mapping[Tensor, Tensor] | None = None) -> M
     which `deepcopy` refuses.
     """
     memo: dict[int, object] = {id(old): new for old, new in (replaced or {}).items()}
-    memo |= _lazy_buffers(module)
+    memo |= lazy_buffers(module)
     for part in module.modules():
         for value in vars(part).values():
             if isinstance(value, Tensor) and not value.is_leaf:
                 memo[id(value)] = value.detach().clone()
     return copy.deepcopy(module, memo)
-
-
-def _lazy_buffers(module: nn.Module) -> dict[int, object]:
-    """Returns new buffers for those that have no shape yet, which `deepcopy` refuses, by id."""
-    # PyTorch's type stubs lack the `dtype` argument of these classes.
-    lazy: list[Any] = [one for one in module.buffers() if nn.parameter.is_lazy(one)]
-    return {id(one): type(one)(dtype=one.dtype) for one in lazy}
 
 
 @contextmanager

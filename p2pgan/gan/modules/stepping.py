@@ -13,20 +13,16 @@ from torch.utils._pytree import tree_map_only
 
 from p2pgan.errors import ConfigError
 from p2pgan.gan.latents import to_device
+from p2pgan.gan.modules._contents import selected_state
+from p2pgan.gan.modules._local_state import local_state_of
 from p2pgan.gan.modules._randomness import own_randomness as own_randomness
 from p2pgan.gan.modules._shared import moved, put, values_in
-from p2pgan.gan.modules.attributes import (
-    _selected,
-    _settings,
-    restore_module,
-    restored,
-    saved,
-    saved_module,
-)
+from p2pgan.gan.modules._task_calls import warn_of_lost
+from p2pgan.gan.modules.attributes import restore_module, restored, saved
 from p2pgan.gan.modules.copies import copy_of, in_training
 from p2pgan.gan.modules.state import CPU
 from p2pgan.gan.modules.task import Task, has
-from p2pgan.gan.modules.task_network import TaskLayer, _warn_of_lost, numbers_of
+from p2pgan.gan.modules.task_network import TaskLayer, numbers_of
 from p2pgan.gan.serialisation import packed, unpacked
 from p2pgan.gan.tasks import Losses
 from p2pgan.gan.training_step import Block, Feed
@@ -49,15 +45,6 @@ def on_device(batch: Any, device: torch.device) -> Any:
 def in_range(task: Task, images: Tensor) -> Tensor:
     """Returns a copy of images rescaled from [-1, 1] to the task's pixel range."""
     return (images + 1) * ((task.range[1] - task.range[0]) / 2) + task.range[0]
-
-
-def _local_state(layer: TaskLayer, task: Task) -> dict[str, Any]:
-    """Returns all of a trained copy of the layer's task that its vector does not hold exactly."""
-    exact = {name for one in layer.entries if one.dtype == torch.float32 for name in one.names}
-    first, now = _settings(layer.task), _settings(task)
-    constant = [name for name in now if name in first and first[name] == now[name]]
-    with blamed("a task whose state can be saved", layer.place):
-        return {"modules": saved_module(task, exact), "constant": constant}
 
 
 class _Node:
@@ -225,7 +212,7 @@ class OwnStep:
         That includes its local tensors, its optimizers and its position in its data.
         """
         own = self._nodes[node]
-        return packed(_local_state(self._layer, own.task) | {"counts": own.counts})
+        return packed(local_state_of(self._layer, own.task) | {"counts": own.counts})
 
     def recall(self, node: int, state: bytes) -> None:
         """Restores a node's task from the result of `remember`, without unpickling any code."""
@@ -244,10 +231,10 @@ class OwnStep:
             states = kept["modules"]
             if not with_optimizers:  # a new run has the settings of its own code
                 constant = {*kept.get("constant", ())}
-                states = _selected(states, lambda name: name not in constant)
+                states = selected_state(states, lambda name: name not in constant)
             lost = restore_module(own.task, states, self._device, with_optimizers=with_optimizers)
         own.task.node = own.name[1]
-        _warn_of_lost(lost, place)
+        warn_of_lost(lost, place)
         return kept["counts"]
 
 

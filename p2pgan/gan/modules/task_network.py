@@ -11,17 +11,17 @@ from typing import Any, cast
 import numpy as np
 import torch
 from torch import Tensor, nn
-from torch.nn.parameter import is_lazy
 
 from p2pgan.errors import ConfigError
 from p2pgan.gan import models
 from p2pgan.gan.layers import Layer, Linear, Slot
 from p2pgan.gan.modules import _shared
-from p2pgan.gan.modules._randomness import all_seeded, reseed
+from p2pgan.gan.modules._contents import selected_state
 from p2pgan.gan.modules._shared import put as put
 from p2pgan.gan.modules._shared import shared_entries as shared_entries
+from p2pgan.gan.modules._task_calls import lazy_names, task_samples, warn_of_lost
 from p2pgan.gan.modules.adapters import Adapter
-from p2pgan.gan.modules.attributes import _selected, restore_module
+from p2pgan.gan.modules.attributes import restore_module
 from p2pgan.gan.modules.copies import copy_of, in_training
 from p2pgan.gan.modules.state import CPU, Entry, renewed
 from p2pgan.gan.modules.task import Task, has
@@ -39,31 +39,6 @@ def numbers_of(metrics: Any, place: str) -> dict[str, float]:
     )
     with blamed("`step` and `evaluate` to return a number or a dict of numbers", place):
         return {str(k): float(v.detach() if isinstance(v, Tensor) else v) for k, v in named.items()}
-
-
-def _warn_of_lost(names: Sequence[str], place: str) -> None:
-    if names:
-        warnings.warn(
-            f"checkpoints cannot hold {names_text(names)} of the task at {place}, which results "
-            "and resumed runs therefore see as `__init__` left it; create such objects in "
-            "`__init__`, and keep what changes in tensors, numbers or a `state_dict`",
-            stacklevel=1,
-        )
-
-
-def _sampled(task: Task, count: int, seed: int, place: str, device: torch.device = CPU) -> Tensor:
-    """Calls `sample` on a disposable copy of a task, with all its random generators seeded."""
-    reseed(task, seed)
-    with (
-        all_seeded(seed, device),
-        torch.inference_mode(False),
-        torch.no_grad(),
-        blamed("`sample(count)` to return a tensor of `count` examples", place),
-    ):
-        samples = task.sample(count)
-        if samples.shape[:1] != (count,):
-            raise ValueError(f"sample({count}) returned the shape {tuple(samples.shape)}")
-    return samples
 
 
 class Samples(Adapter):
@@ -116,7 +91,7 @@ class TaskLayer(Layer):
     def loaded(self, values: Sequence[Tensor]) -> Task:
         """Returns a copy of the task in evaluation mode, with `values` as its exchanged tensors."""
         task, lost = self._rebuilt(values)
-        _warn_of_lost(lost, self.place)
+        warn_of_lost(lost, self.place)
         return task.eval()
 
     def _rebuilt(
@@ -133,7 +108,7 @@ class TaskLayer(Layer):
                 state = unpacked(self.state, CPU)
                 # A setting that training has not changed, such as a sampler's, follows the code.
                 constant = {*state.get("constant", ())}
-                states = _selected(state["modules"], lambda name: name not in constant)
+                states = selected_state(state["modules"], lambda name: name not in constant)
                 lost = restore_module(
                     task, states, device, is_strict=is_strict, with_optimizers=with_optimizers
                 )
@@ -148,7 +123,7 @@ class TaskLayer(Layer):
         for node, latents in enumerate(x):
             task = self.loaded([one[node] for one in tensors])
             seed = zlib.crc32(latents.cpu().numpy().tobytes())
-            samples = _sampled(task, len(latents), seed, self.place, x.device)
+            samples = task_samples(task, len(latents), seed, self.place, x.device)
             outputs.append(_as_images(samples, task.range if self.is_image else None))
         return torch.stack(outputs)
 
@@ -198,17 +173,6 @@ class TaskNetwork(Network):
         return samples.eval()
 
 
-def _layer_of(model: models.Model) -> TaskLayer:
-    return cast(TaskNetwork, model.generator).layers[0]
-
-
-def _with_state(model: models.Model, state: bytes) -> models.Model:
-    """Returns the model of a task with a node's local state, for sampling and scoring."""
-    layer = replace(_layer_of(model), state=state)
-    vars(layer)["entries"] = _layer_of(model).entries  # fills the cache
-    return replace(model, generator=replace(model.generator, layers=(layer,)))
-
-
 def model_of(made: Callable[[int], Task], label: str, place: str, code: str) -> models.Model:
     """Validates a user's `Task`, and builds the internal model for it.
 
@@ -225,7 +189,7 @@ def model_of(made: Callable[[int], Task], label: str, place: str, code: str) -> 
     shape = _sample_shape(task, place) if has(task, "sample") else ()
     is_image = task.images and len(shape) == 3 and shape[0] in (1, 3) and min(shape[1:]) >= 4
     layer = TaskLayer(task, place, is_image)
-    lazy = [f"task: {name} is lazy" for name in _lazy_names(task)]
+    lazy = [f"task: {name} is lazy" for name in lazy_names(task)]
     head = (f"task: code {hashlib.sha256(code.encode()).hexdigest()[:16]}", *lazy)
     model = models.Model(
         name=own_name(label or type(task).__name__.lower(), ""),
@@ -242,7 +206,7 @@ def model_of(made: Callable[[int], Task], label: str, place: str, code: str) -> 
     )
 
     def named(layer: TaskLayer) -> models.Model:
-        whole = _with_layer(model, layer, head, made)
+        whole = with_layer(model, layer, head, made)
         name = own_name(label or type(task).__name__.lower(), whole.generator.digest())
         return replace(whole, name=name)
 
@@ -254,7 +218,7 @@ def model_of(made: Callable[[int], Task], label: str, place: str, code: str) -> 
     return replace(new, others=(lambda: stored.name,))
 
 
-def _with_layer(
+def with_layer(
     model: models.Model, layer: TaskLayer, head: tuple[str, ...], made: Callable[[int], Task]
 ) -> models.Model:
     """Returns `model` with the network of `layer`, whose outline begins with the lines `head`."""
@@ -267,11 +231,6 @@ def _with_layer(
         outline=lines,
         fingerprint=hashlib.blake2b(weights, digest_size=8).hexdigest(),
     )
-
-
-def _lazy_names(task: Task) -> list[str]:
-    """Returns the names of the task's tensors that get their shapes from a first input."""
-    return [name for name, one in (*task.named_parameters(), *task.named_buffers()) if is_lazy(one)]
 
 
 def _check(task: Task, place: str) -> None:
@@ -297,7 +256,7 @@ def _check(task: Task, place: str) -> None:
             hint="keep every network in an attribute of the task, not in a global or a closure",
         )
     entries = shared_entries(task)
-    if all(entry.slot.is_buffer for entry in entries) and not _lazy_names(task):
+    if all(entry.slot.is_buffer for entry in entries) and not lazy_names(task):
         message = (
             "your `Task` has nothing to exchange: it needs a trained parameter outside `local`"
         )
@@ -312,7 +271,7 @@ def _check(task: Task, place: str) -> None:
 
 def _sample_shape(task: Task, place: str) -> tuple[int, ...]:
     """Returns the shape of one example from `task.sample`, and warns if it ignores the seed."""
-    first, second = (_sampled(copy_of(task).eval(), 2, seed, place) for seed in (0, 1))
+    first, second = (task_samples(copy_of(task).eval(), 2, seed, place) for seed in (0, 1))
     if first.is_floating_point() and first.equal(second) and not first[0].equal(first[1]):
         warnings.warn(
             f"`sample` at {place} returns the same examples for every seed, so large samples "

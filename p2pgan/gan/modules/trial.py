@@ -51,7 +51,7 @@ Shape = tuple[int, ...]
 TRIAL: Final[ContextVar[tuple[int, float]]] = ContextVar("trial", default=(BATCH, -1.0))
 """The batch size and the lowest input value of the trials. Others are tried if these fail."""
 
-_EXAMPLES: Final[ContextVar[Tensor | None]] = ContextVar("examples", default=None)
+EXAMPLES: Final[ContextVar[Tensor | None]] = ContextVar("examples", default=None)
 """The real inputs of the current trial, if it has any."""
 
 OWN_STEP: Final = "for other kinds of model, write your own training step as a `p2pgan.Task`"
@@ -71,9 +71,9 @@ def noise(*shape: int) -> Tensor:
     return torch.from_numpy(values.astype(np.float32))
 
 
-def _inputs(batches: tuple[int, ...], shape: Shape) -> Tensor:
+def trial_inputs(batches: tuple[int, ...], shape: Shape) -> Tensor:
     """Returns trial inputs of the shape `(*batches, *shape)`: real examples, or else noise."""
-    if (real := _EXAMPLES.get()) is None:
+    if (real := EXAMPLES.get()) is None:
         return noise(*batches, *shape)
     return real[torch.arange(math.prod(batches)) % len(real)].reshape(*batches, *shape)
 
@@ -421,7 +421,7 @@ def tried_layer(module: nn.Module, shape: Shape, place: str) -> ModuleLayer:
     Raises:
         ConfigError: if the module does not work with a node's tensors substituted for its own.
     """
-    layer, x = ModuleLayer(module, place), _inputs((2, batch()), shape)
+    layer, x = ModuleLayer(module, place), trial_inputs((2, batch()), shape)
     try:
         output = layer.apply(_of_two(layer), x, training=True)
     except ConfigError:
@@ -473,7 +473,7 @@ def _draws_and_couples(layer: ModuleLayer, x: Tensor) -> tuple[bool, bool]:
     for weight in tensors_of(shaken, layer.entries[: layer.trained]):
         weight.add_(noise(weight.numel()).view(weight.shape), alpha=0.01)
     outputs = []
-    others = x[:1] + x[1:] / 100 if _EXAMPLES.get() is None else x[:1].expand_as(x[1:])
+    others = x[:1] + x[1:] / 100 if EXAMPLES.get() is None else x[:1].expand_as(x[1:])
     for inputs in (x.clone(), torch.cat([x[:1], others])):
         with seeded(0) as generator, blamed("the module to run without an error", layer.place):
             before = generator.get_state()

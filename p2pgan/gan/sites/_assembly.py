@@ -28,6 +28,7 @@ from p2pgan.gan.losses import loss
 from p2pgan.gan.models import Model
 from p2pgan.gan.modules.network import ModuleNetwork
 from p2pgan.gan.scoring import resnet
+from p2pgan.gan.sites._clusters import narrow_clusters
 from p2pgan.gan.sites._features import Features
 from p2pgan.gan.sites._generator import PartsGenerator
 from p2pgan.gan.sites._parts import AGE_UNIT, Parts
@@ -36,7 +37,7 @@ from p2pgan.gan.sites._rotation import Handed
 from p2pgan.gan.sites._site import WARM_UP, paired_iterations
 from p2pgan.gan.sites._sketches import sketches_of, used_rows
 from p2pgan.gan.sites._step import PartsTask
-from p2pgan.gan.sites.groups import Groups, SizeTable, _narrow_clusters
+from p2pgan.gan.sites.groups import Groups, SizeTable
 from p2pgan.gan.sites.task import SiteTask
 from p2pgan.gan.tasks import Task
 from p2pgan.seeds import EVERYONE, stream
@@ -114,7 +115,7 @@ def has_alike_sites(config: RunConfig, model: Model, data: Lessons) -> bool:
 
 def _groups(config: RunConfig, model: Model, data: Lessons) -> list[Groups]:
     labels, shape = data.labels * bool(model.classes), (model.sites[0], model.sites[2])
-    clustering = _narrow_clusters if model_kind(config.model).has_parts else None
+    clustering = narrow_clusters if model_kind(config.model).has_parts else None
     return [
         Groups.of(
             data.images,

@@ -14,13 +14,14 @@ import torch
 from torch import Tensor
 
 from p2pgan.gan.sites._backgrounds import backgrounds_of
+from p2pgan.gan.sites._clusters import AT_ONCE
 from p2pgan.gan.sites._generator import PartsGenerator
 from p2pgan.gan.sites._lanes import Lanes
 from p2pgan.gan.sites._parts import AGE_UNIT, Parts
 from p2pgan.gan.sites._rotation import Handed, Rotation
 from p2pgan.gan.sites._shampoo import RmsProp, Shampoo
 from p2pgan.gan.sites._sketches import SKETCH, codes_of, latent_axes, sketches_of
-from p2pgan.gan.sites.groups import _AT_ONCE, _SIZE_UNIT, Groups
+from p2pgan.gan.sites.groups import SIZE_UNIT, Groups
 from p2pgan.pixels import to_float
 
 WARM_UP: Final = 64
@@ -139,7 +140,7 @@ class Site:
         others = parts.codes_KSC[:, slot].reshape(len(self.codes), -1).to(self.codes)[sizes_G > 0]
         offsets = self.codes[self._is_used_G, None, :SKETCH] - others[:, :SKETCH]
         gap = float(offsets.norm(dim=2).amin(1).mean())
-        miscount = float((sizes_G * _SIZE_UNIT - self.groups.sizes_KJ.flatten()).abs().sum())
+        miscount = float((sizes_G * SIZE_UNIT - self.groups.sizes_KJ.flatten()).abs().sum())
         return 0 if gap < _SAME_SKETCH and miscount < 1 else gap + _SAME_SKETCH
 
     def _keep_makers(self, parts: Parts) -> bool:
@@ -216,7 +217,7 @@ class Site:
     ) -> list[np.ndarray]:
         """Returns those of the indices `places` whose images are in each group."""
         found = []
-        for some in np.split(places, range(_AT_ONCE, len(places), _AT_ONCE)):
+        for some in np.split(places, range(AT_ONCE, len(places), AT_ONCE)):
             real = torch.from_numpy(to_float(images[some])).to(self.codes)
             found.append(self.groups_of(real, torch.from_numpy(labels[some]).to(self.makers_G)))
         groups = torch.cat(found).cpu().numpy()

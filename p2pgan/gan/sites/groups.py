@@ -7,30 +7,22 @@ import hashlib
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Final, NamedTuple
+from typing import Final
 
 import numpy as np
 import torch
 from torch import Tensor
 from torch.nn import functional
 
+from p2pgan.gan.sites._clusters import AT_ONCE, CLUSTER_MIN, CLUSTER_USUAL
 from p2pgan.gan.sites.networks import SiteGenerator
 from p2pgan.pixels import to_float
 
 _CLUSTERED_MAX: Final = 2000
 """The most images per class that are used to fit its clusters."""
 
-_AT_ONCE: Final = 100
-"""The number of full-size images that are converted to floats at a time."""
-
-_CLUSTER_USUAL, _CLUSTER_MIN = 100, 16
-"""The target and the minimum number of images per cluster. A smaller cluster would leak them."""
-
-_CLUSTER_NARROW: Final = 24
-"""The target number of images per cluster in the `parts-` models."""
-
 _AXES: Final = 24
-_SIZE_UNIT: Final = 10_000
+SIZE_UNIT: Final = 10_000
 """The number of images that counts as 1 in the table, to keep its values as small as weights."""
 
 
@@ -73,7 +65,7 @@ class Groups:
         for label in np.unique(labels[shard]):
             places = rng.permutation(shard[labels[shard] == label])
             fitted = places[:_CLUSTERED_MAX]
-            parts = np.split(fitted, range(_AT_ONCE, len(fitted), _AT_ONCE))
+            parts = np.split(fitted, range(AT_ONCE, len(fitted), AT_ONCE))
             x_MD = torch.cat([_thumbnails(torch.from_numpy(to_float(images[p]))) for p in parts])
             for cluster, own_MD in enumerate((_clustering or _clusters)(x_MD, shape_KJ[1])):
                 centres[label, cluster] = centre_D = own_MD.mean(0)
@@ -105,58 +97,19 @@ def _clusters(x_MD: Tensor, most: int) -> list[Tensor]:
     """Runs k-means with at most `most` clusters, and returns the rows of `x_MD` in each cluster.
 
     The rows must be shuffled, since the first ones are the initial centers. Clusters with fewer
-    than `_CLUSTER_MIN` rows are dissolved one at a time, unless only one is left.
+    than `CLUSTER_MIN` rows are dissolved one at a time, unless only one is left.
     """
-    centres_JD, steps = x_MD[: max(1, min(most, len(x_MD) // _CLUSTER_USUAL))], 0
+    centres_JD, steps = x_MD[: max(1, min(most, len(x_MD) // CLUSTER_USUAL))], 0
     while True:
         nearest_M, steps = torch.cdist(x_MD, centres_JD).argmin(1), steps + 1
         members = sorted(
             (x_MD[nearest_M == j] for j in {*nearest_M.tolist()}), key=len, reverse=True
         )
         if steps > 10:
-            if len(members[-1]) >= _CLUSTER_MIN or len(members) == 1:
+            if len(members[-1]) >= CLUSTER_MIN or len(members) == 1:
                 return members
             members.pop()
         centres_JD = torch.stack([own.mean(0) for own in members])
-
-
-def _narrow_clusters(x_MD: Tensor, most: int) -> list[Tensor]:
-    """Halves clusters until there are `most`, or one for every `_CLUSTER_NARROW` rows of `x_MD`.
-
-    The cluster whose halves lower the squared error most is halved first. A small site thus gets a
-    cluster for each kind of its images, where one cluster would blend them.
-    """
-    halvings = [_halving(x_MD)]
-    while len(halvings) < min(most, len(x_MD) // _CLUSTER_NARROW):
-        halvings.sort(key=lambda halving: halving.gain)
-        if not halvings[-1].gain:
-            break
-        halvings += map(_halving, halvings.pop().halves)
-    return [halving.whole_MD for halving in halvings]
-
-
-class _Halving(NamedTuple):
-    whole_MD: Tensor
-    halves: tuple[Tensor, ...] = ()
-    gain: float = 0.0
-    """How much the squared error of the halves is below that of the whole."""
-
-
-def _halving(x_MD: Tensor) -> _Halving:
-    """Runs 2-means on the rows of `x_MD`, such that each half keeps `_CLUSTER_MIN` rows."""
-    count, offsets_MD = len(x_MD), x_MD - x_MD.mean(0)
-    if count < 2 * _CLUSTER_MIN:
-        return _Halving(x_MD)
-    direction_D = torch.linalg.svd(offsets_MD, full_matrices=False).Vh[0]
-    # The sign is arbitrary, but the order of the halves must not depend on the seed.
-    direction_D = direction_D if direction_D.sum() > 0 else -direction_D
-    cuts = torch.arange(_CLUSTER_MIN, count - _CLUSTER_MIN + 1)
-    for _ in range(4):
-        along_M, order_M = (offsets_MD @ direction_D).sort(stable=True)
-        gains = along_M.cumsum(0)[cuts - 1] ** 2 * count / (cuts * (count - cuts))
-        lower, upper = x_MD[order_M].tensor_split([int(cuts[gains.argmax()])])
-        direction_D = functional.normalize(upper.mean(0) - lower.mean(0), dim=0)
-    return _Halving(x_MD, (lower, upper), float(gains.max()))
 
 
 @dataclass(frozen=True)
@@ -198,7 +151,7 @@ class SizeTable:
     def write(self, table_KSJ: Tensor, node: str, images_KJ: Tensor) -> None:
         """Writes a node's image counts per class and cluster into its section of `table_KSJ`."""
         images_KJ = images_KJ.nan_to_num(0, 0, 0).clamp(min=0)
-        unit = _SIZE_UNIT if self.is_trusting else images_KJ.sum().clamp(min=1e-9)
+        unit = SIZE_UNIT if self.is_trusting else images_KJ.sum().clamp(min=1e-9)
         table_KSJ[:, self.slot(node)] = images_KJ / unit
 
     @contextmanager

@@ -7,7 +7,6 @@ then punishes the images of another site, so averaging generators forgets none o
 Shape letters: B batch, Z latent, C H W image, K classes, S slots, J clusters.
 """
 
-import itertools
 import math
 from collections.abc import Sequence
 from typing import Final
@@ -15,6 +14,8 @@ from typing import Final
 import torch
 from torch import Tensor, nn
 from torch.nn import functional
+
+from p2pgan.gan.sites._heads import STAGE_HEADS, Head
 
 
 class SiteGenerator(nn.Module):
@@ -107,10 +108,6 @@ def new_generator(channels: int, side: int, classes: int) -> SiteGenerator:
     return generator
 
 
-_WIDTH: Final = 48
-_STAGE_HEADS: Final = ((64, _WIDTH, _WIDTH), (128, _WIDTH), (256, _WIDTH))
-"""The widths of the head on each stage of the frozen network."""
-
 VIEW: Final = 64
 """The side in pixels of the discriminator's input, whatever the size of the images."""
 
@@ -123,45 +120,6 @@ def views_of(side: int) -> int:
     return 1 if side <= 1.5 * VIEW else 2
 
 
-class _UnitConv(nn.Module):
-    """A convolution with filters scaled to unit norm, to bound the discriminator's gradients."""
-
-    def __init__(self, inputs: int, outputs: int, *, halves: bool) -> None:
-        super().__init__()
-        kernel, self.steps = (4, (2, 1)) if halves else (1, (1, 0))
-        usual = nn.Conv2d(inputs, outputs, kernel)
-        # Channels lie innermost, as in the maps; otherwise every call would copy the filters.
-        self.weight = nn.Parameter(usual.weight.detach().permute(0, 2, 3, 1).contiguous())
-        self.bias = usual.bias
-
-    def forward(self, maps: Tensor) -> Tensor:
-        weight = self.weight * (self.weight * self.weight).sum((1, 2, 3), keepdim=True).rsqrt()
-        return functional.conv2d(maps, weight.permute(0, 3, 1, 2), self.bias, *self.steps)
-
-
-class _Head(nn.Module):
-    """A discriminator head that outputs a real/fake logit for each patch of a feature map.
-
-    It is conditioned on the embedding of the image's cluster by projection (Miyato and Koyama
-    2018).
-    """
-
-    def __init__(self, widths: Sequence[int]) -> None:
-        super().__init__()
-        pairs = itertools.pairwise(widths)
-        self.halvings = nn.ModuleList(_UnitConv(a, b, halves=True) for a, b in pairs)
-        self.out = _UnitConv(widths[-1], 1, halves=False)
-        self.group = nn.Linear(SiteGenerator.CODE, widths[-1], bias=False)
-        nn.init.zeros_(self.group.weight)
-
-    def forward(self, maps: Tensor, code: Tensor) -> Tensor:
-        for halving in self.halvings:
-            maps = functional.leaky_relu(halving(maps), 0.2)
-        wanted = self.group(code)[..., None, None] / math.sqrt(code.shape[1] * maps.shape[1])
-        logits: Tensor = self.out(maps) + (maps * wanted).sum(1, keepdim=True)
-        return logits.flatten(1).float()
-
-
 class SiteDiscriminator(nn.Module):
     """A discriminator made of small heads on a frozen pretrained network's feature maps.
 
@@ -170,27 +128,10 @@ class SiteDiscriminator(nn.Module):
 
     def __init__(self, channels: int, views: int, *, is_projected: bool) -> None:
         super().__init__()
-        of_view = _STAGE_HEADS if is_projected else ((channels, 32, 64, 128, 128),)
-        self.heads = nn.ModuleList(_Head(widths) for widths in of_view * views)
+        of_view = STAGE_HEADS if is_projected else ((channels, 32, 64, 128, 128),)
+        self.heads = nn.ModuleList(Head(widths, SiteGenerator.CODE) for widths in of_view * views)
         self.warmth = nn.Buffer(torch.zeros(1))
         """The fraction of the warm-up that the node has completed."""
-
-    def forward(self, features: Sequence[Tensor], code: Tensor) -> list[Tensor]:
-        """Returns the logits `(B, patches)` of each head."""
-        return [head(maps, code) for head, maps in zip(self.heads, features, strict=True)]
-
-
-class _PartsDiscriminator(nn.Module):
-    """The discriminator of the `parts-` models: heads on two stages, or on three if `is_deep`."""
-
-    def __init__(
-        self, views: int, parcel: nn.Module | None = None, *, is_deep: bool = False
-    ) -> None:
-        super().__init__()
-        of_view = _STAGE_HEADS if is_deep else _STAGE_HEADS[:2]
-        self.heads = nn.ModuleList(_Head(widths) for widths in of_view * views)
-        self.parcel = parcel
-        """What travels with the heads when neighbors swap them."""
 
     def forward(self, features: Sequence[Tensor], code: Tensor) -> list[Tensor]:
         """Returns the logits `(B, patches)` of each head."""

@@ -8,7 +8,8 @@ import msgspec
 from markupsafe import Markup
 from msgspec.structs import replace
 
-from p2pgan.config.scorers import _shown_metrics, networks_of
+from p2pgan.config._metrics import shown_metrics
+from p2pgan.config.scorers import networks_of
 from p2pgan.errors import OverlayError
 from p2pgan.inspect._named import beginning_of, keeps_newest, relabeled
 from p2pgan.inspect._study import sites_of
@@ -377,7 +378,7 @@ def nodes_map(
     diverged = {node.node: LEVELS for node in summary.nodes if node.is_scored and node.fid is None}
     # A single score gets the best color, since there is nothing to compare it with.
     levels = Levels((replace(levels.levels[0], number=1),)) if len(levels.levels) == 1 else levels
-    marks, title = {}, _shown_metrics(summary.scorer, summary.metrics)["fid"].title
+    marks, title = {}, shown_metrics(summary.scorer, summary.metrics)["fid"].title
     for name in overlay.nodes:
         state = states.get(name, "unheard")
         marks[name] = Mark(

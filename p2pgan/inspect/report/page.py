@@ -16,9 +16,10 @@ import jinja2
 import msgspec
 from markupsafe import Markup
 
+from p2pgan.config._metrics import shown_metrics
 from p2pgan.config._sites import dataset_text
 from p2pgan.config.run import RunConfig, partition_of
-from p2pgan.config.scorers import Metric, _shown_metrics, networks_of, titles_of
+from p2pgan.config.scorers import Metric, networks_of, titles_of
 from p2pgan.config.toml import RUN_TABLE, flat
 from p2pgan.errors import P2PGanError
 from p2pgan.inspect._named import named, site_names
@@ -112,7 +113,7 @@ def tiles(summary: RunSummary, result: Mapping[str, Any], collected: ReportData)
     """
     headlines = []
     of_all = Metric("fid_all", "FID (all)", "lower")
-    metrics = _shown_metrics(summary.scorer, summary.metrics) | {"fid_all": of_all}
+    metrics = shown_metrics(summary.scorer, summary.metrics) | {"fid_all": of_all}
     for name, score in summary.scores.items():
         if name not in metrics:
             continue
@@ -190,7 +191,7 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
     grid = over_time(folder, collected.samples) if folder else None
     pace, spokes = collected.pace, collected.traffic.spokes if COORDINATOR in states else None
     pace.dead = {node for node, state in states.items() if state == "gone"}
-    main = _shown_metrics(summary.scorer, summary.metrics)["fid"]
+    main = shown_metrics(summary.scorer, summary.metrics)["fid"]
     return _template().render(
         name=summary.run or (log.path if isinstance(log, RunDirectory) else log).resolve().name,
         summary=summary,

@@ -8,9 +8,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
+from p2pgan.config._metrics import main_metric, shown_metrics
 from p2pgan.config._sites import dataset_text, names_by_node
 from p2pgan.config.run import partition_of
-from p2pgan.config.scorers import OF_SINGLE, _main_metric, _shown_metrics, networks_of, titles_of
+from p2pgan.config.scorers import OF_SINGLE, networks_of, titles_of
 from p2pgan.inspect._study import as_trained, sites_text
 from p2pgan.inspect.summary import NodeSummary, RunSummary
 from p2pgan.inspect.terminal.tables import quality_lines, table
@@ -125,7 +126,7 @@ def _scores(summary: RunSummary) -> Iterator[str]:
         yield from textwrap.wrap(
             summary.verdict.remedy, 80, initial_indent=_INDENT, subsequent_indent=_INDENT
         )
-    shown = _shown_metrics(summary.scorer, summary.metrics)
+    shown = shown_metrics(summary.scorer, summary.metrics)
     labels = {key: (one.title, one.better) for key, one in shown.items()}
     if not samples:  # stand-ins for networks generate no images
         labels = {"fid": ("distance", "from the mean of all optima")}
@@ -134,7 +135,7 @@ def _scores(summary: RunSummary) -> Iterator[str]:
             about = f"{meaning}, {samples} samples" if samples else meaning
             yield f"{title:<9} {_spread(summary, name)} ({about})"
     for name, row in summary.metrics.items():
-        if summary.scorer not in OF_SINGLE or name != _main_metric(summary.metrics):
+        if summary.scorer not in OF_SINGLE or name != main_metric(summary.metrics):
             yield f"{printable(name):<9} {figure_text(row['mean'])} ± {figure_text(row['std'])}"
     if (of_all := summary.scores.get("fid_all")) is not None:
         whose = f"{of_all['images']:,} test images of {of_all['nodes']} nodes"
@@ -254,7 +255,7 @@ def _nodes(summary: RunSummary, *, every_node: bool) -> str:
     if not nodes:
         return ""
     titles = titles_of(summary.scorer)
-    titles["fid"] = _shown_metrics(summary.scorer, summary.metrics)["fid"].title
+    titles["fid"] = shown_metrics(summary.scorer, summary.metrics)["fid"].title
     if "d" not in networks_of(summary.scorer):
         titles["loss_g"] = "training loss"
     columns = [

@@ -198,17 +198,6 @@ def line_in_words(record: Record, clock: RecordClock | None = None) -> str:
     return f"{head_of(record, clock)} {mark}{text_of(record)}"
 
 
-def _line_about_model(record: Record, clock: RecordClock) -> str:
-    """Like `line_in_words`, for a run whose model need not be a generator and a discriminator."""
-    if record.kind in VECTORS and len(fields_of(record)["nets"]) > 1:
-        fields = fields_of(record) | {"nets": ["the model"]}
-    elif record.kind == "consensus":
-        fields = fields_of(record) | {"has_discriminator": bool(fields_of(record).get("d"))}
-    else:
-        return line_in_words(record, clock)
-    return f"{head_of(record, clock)} {words(record.kind, fields)}"
-
-
 def way_in_words(link: LinkChanged) -> str:
     """Describes how this node and a peer reach each other: directly, by a relay, or not at all."""
     match link.outward, link.inward:

@@ -5,7 +5,8 @@ from typing import Final
 
 import msgspec
 
-from p2pgan.config.scorers import _main_metric, metrics_of
+from p2pgan.config._metrics import main_metric
+from p2pgan.config.scorers import metrics_of
 from p2pgan.inspect.clock import RecordClock
 from p2pgan.inspect.summary import NodeSummary, RunSummary, summarise
 from p2pgan.inspect.terminal.sentences import REFUSALS, Narrator, Weight, weight_of, words
@@ -186,7 +187,7 @@ class _Teller:
             case Scores():
                 self._rounds(record).fids.append(body.fid)
                 self._rounds(record).title = (
-                    printable(_main_metric(body.metrics)) if isinstance(body, Evaluated) else "FID"
+                    printable(main_metric(body.metrics)) if isinstance(body, Evaluated) else "FID"
                 )
             case VectorSent():
                 self._rounds(record).sent += 1

@@ -10,9 +10,7 @@ from typing import Any, Self
 
 import msgspec
 
-from p2pgan.config.scorers import OF_SINGLE, scorer_of
 from p2pgan.errors import RecordError, unknown_name
-from p2pgan.inspect._named import beginning_of
 from p2pgan.inspect.clock import RecordClock
 from p2pgan.record._retelling import retold
 from p2pgan.record.order import LogMerger
@@ -20,7 +18,6 @@ from p2pgan.record.reader import Follower
 from p2pgan.record.rundir import Log, event_files, records_of
 from p2pgan.record.schema import KINDS, Envelope, Record, RoundFinished
 from p2pgan.text.wording import bytes_text, natural, number_text, printable
-from p2pgan.user_code import is_own
 
 _ENVELOPE = set(Envelope.__struct_fields__)
 
@@ -242,9 +239,3 @@ def _text(name: str, value: Any) -> str:
             return "-"
         case _:
             return printable(str(value))
-
-
-def _is_of_built_in_gan(log: Log) -> bool:
-    """Returns whether a log is of a built-in GAN, as is assumed if it does not begin by saying."""
-    settings = beginning_of(log).config
-    return not (scorer_of(settings) in OF_SINGLE or is_own(str(settings.get("model"))))

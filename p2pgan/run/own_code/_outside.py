@@ -12,12 +12,13 @@ from typing import Any, Final
 import numpy as np
 from torch import Tensor, nn
 
+from p2pgan.gan.modules._contents import reachable
 from p2pgan.gan.modules._randomness import GENERATORS
 from p2pgan.gan.modules.attributes import restored, saved
-from p2pgan.gan.modules.copies import _parts
 from p2pgan.gan.modules.state import CPU
 from p2pgan.gan.serialisation import packed, unpacked
-from p2pgan.run.own_code.digest import _outer, _Reader
+from p2pgan.run.own_code._closures import outer_values
+from p2pgan.run.own_code.digest import CodeReader
 from p2pgan.text.wording import names_text
 
 _DATA: Final = (int, float, list, dict, set, deque, np.ndarray, Tensor, nn.Module)
@@ -53,13 +54,13 @@ def watched(task: nn.Module, place: str) -> Iterator[None]:
 
 def _variables(task: nn.Module) -> Iterator[tuple[str, _Variable]]:
     """Yields the attributes of the user's classes in a task, and what their methods refer to."""
-    reader = _Reader({type(task).__module__.partition(".")[0]})
+    reader = CodeReader({type(task).__module__.partition(".")[0]})
     kinds = dict.fromkeys(kind for part in task.modules() for kind in type(part).__mro__)
     for kind in (kind for kind in kinds if not reader._is_library(kind)):
         for name, member in vars(kind).items():
             if inspect.isfunction(member):
                 known = member.__globals__
-                for outer, value in _outer(member).items():
+                for outer, value in outer_values(member).items():
                     if outer in known and known[outer] is value:
                         yield outer, (partial(known.get, outer), partial(known.__setitem__, outer))
             elif not name.startswith("__"):
@@ -68,11 +69,11 @@ def _variables(task: nn.Module) -> Iterator[tuple[str, _Variable]]:
 
 
 def _tensors(value: object) -> list[Tensor]:
-    return [one for one in _parts(value, set()) if isinstance(one, Tensor)]
+    return [one for one in reachable(value, set()) if isinstance(one, Tensor)]
 
 
 def _is_state(value: object) -> bool:
     if not isinstance(value, _DATA + GENERATORS):
         return False
-    arrays = (one for one in _parts(value, set()) if isinstance(one, Tensor | np.ndarray))
+    arrays = (one for one in reachable(value, set()) if isinstance(one, Tensor | np.ndarray))
     return sum(math.prod(one.shape) for one in arrays) <= _VALUES_MAX

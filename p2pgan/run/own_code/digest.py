@@ -25,6 +25,8 @@ from typing import Any, Final
 import numpy as np
 from torch import Tensor, nn
 
+from p2pgan.run.own_code._closures import code_objects, outer_values
+
 LIBRARIES: Final = {*sys.stdlib_module_names, "torch", "numpy", "scipy", "networkx", "p2pgan"}
 """Packages that are represented by name, even if the user passes one of their functions."""
 
@@ -38,10 +40,10 @@ def code_text(*values: object) -> str:
 
     Nodes use it to check that they run the same user code.
     """
-    return _Reader({_package(value) for value in values}).text(values)
+    return CodeReader({_package(value) for value in values}).text(values)
 
 
-class _Reader:
+class CodeReader:
     """Computes machine-independent fingerprints of Python values, including functions' code.
 
     Args:
@@ -92,10 +94,10 @@ class _Reader:
         return _package(value), getattr(value, "__name__", ""), self.text(owner)
 
     def _function(self, function: FunctionType) -> object:
-        outer, tree = _outer(function), _tree(function.__code__)
+        outer, tree = outer_values(function), _tree(function.__code__)
         defaults = self.text([function.__defaults__, function.__kwdefaults__])
         if tree is None:
-            codes = [(code.co_code, _steps(code)) for code in _codes(function.__code__)]
+            codes = [(code.co_code, _steps(code)) for code in code_objects(function.__code__)]
             return self.text([codes, outer]), defaults
         tree.args.defaults, tree.args.kw_defaults = [], []
         body = [ast.Return(tree.body)] if isinstance(tree, ast.Lambda) else tree.body
@@ -193,18 +195,6 @@ def _is_written(value: object) -> bool:
     return is_own and isinstance(value, FunctionType) and _tree(value.__code__) is not None
 
 
-def _outer(function: FunctionType) -> dict[str, object]:
-    """Returns the globals and closure values that a function reads, except dunder names."""
-    code, known = function.__code__, function.__globals__
-    steps = [step for inner in _codes(code) for step in dis.get_instructions(inner)]
-    names = [step.argval for step in steps if step.opname in ("LOAD_GLOBAL", "LOAD_NAME")]
-    values = {name: known[name] for name in names if name in known and not name.endswith("__")}
-    for name, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
-        with suppress(ValueError):  # not assigned yet
-            values[name] = cell.cell_contents
-    return values
-
-
 def _tree(code: CodeType) -> ast.FunctionDef | ast.Lambda | None:
     """Returns a function's syntax tree, or `None` if its source is missing or has changed."""
     file, flags = code.co_filename, ast.PyCF_ALLOW_TOP_LEVEL_AWAIT
@@ -217,7 +207,9 @@ def _tree(code: CodeType) -> ast.FunctionDef | ast.Lambda | None:
             compiled = compile(module, file, "exec", flags)
     except (OSError, SyntaxError, ValueError):
         return None
-    alike = [other for other in _codes(compiled) if other.co_firstlineno == code.co_firstlineno]
+    alike = [
+        other for other in code_objects(compiled) if other.co_firstlineno == code.co_firstlineno
+    ]
     if _steps(code) not in map(_steps, alike):
         return None
     functions = (
@@ -240,14 +232,6 @@ def _is_source(node: ast.FunctionDef | ast.Lambda, code: CodeType) -> bool:
     places = [(line or 0, column or 0) for line, _, column, last in code.co_positions() if last]
     is_inside = bool(places) and all(start <= place <= end for place in places)
     return (code.co_name, code.co_firstlineno) == ("<lambda>", node.lineno) and is_inside
-
-
-def _codes(code: CodeType) -> Iterator[CodeType]:
-    """Yields a function's code, and that of all functions inside it."""
-    yield code
-    for constant in code.co_consts:
-        if isinstance(constant, CodeType):
-            yield from _codes(constant)
 
 
 def _steps(code: CodeType) -> list[tuple[str, object]]:

@@ -17,8 +17,7 @@ from p2pgan.gan.sampler import Sampler
 from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import site_names
-from p2pgan.run.results.audit import _held_out_of
-from p2pgan.run.results.export import _images_of
+from p2pgan.run.results._site_images import held_out_of, images_of
 from p2pgan.run.results.saved import Run
 
 
@@ -64,7 +63,7 @@ def audited_sites(run: Run, node: str, whole: Sampler, path: str | None, data_di
     is_own_site = config.dataset == OWN and place and (path is None or _is_same(path, place))
     if not is_own_site and (path is not None or config.dataset == OWN):
         given = None if path is None else Path(path)
-        images = _images_of(run, node, given, data_dir, run.say, run.class_names)
+        images = images_of(run, node, given, data_dir, run.say, run.class_names)
         site = Site(given.stem if given else node, images.dataset, _parts(whole, _all_slots(whole)))
         return Subject(data=images.dataset, sites=[site], classes=images.classes)
     plan = run.prepared(data_dir, config.score, None)(node)
@@ -98,7 +97,7 @@ def _is_same(path: str, other: str) -> bool:
 
 def _images_at(plan: Experiment, node: str) -> Dataset:
     """Returns the training and held-out images of one node of a simulation."""
-    data, shard, tests = plan.dataset, plan.shards[node], _held_out_of(plan, node)
+    data, shard, tests = plan.dataset, plan.shards[node], held_out_of(plan, node)
     return replace(
         data,
         images=data.images[shard],

@@ -40,6 +40,7 @@ from p2pgan.gan.scoring.utility import Labels
 from p2pgan.pixels import ImagesU8, to_float, to_uint8
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.results._site_images import held_out_of
 from p2pgan.run.results._worth import Worth, held_out_patients
 from p2pgan.run.results.evaluation import synthetic_set
 from p2pgan.seeds import EVERYONE, stream
@@ -337,24 +338,6 @@ class Auditor:
             yield f"the nearest sample, in {space}", results[0], results[1]
 
 
-def _held_out_of(plan: Experiment, node: str) -> Labels:
-    """Returns the indices of a node's held-out images.
-
-    Of test images that all nodes share, it gets as many as have the class shares of its shard.
-    Otherwise an attack would tell the two sets apart by their classes.
-    """
-    if node in plan.tests:
-        return plan.tests[node]
-    data = plan.dataset
-    classes, counts = np.unique(data.labels[plan.shards[node]], return_counts=True)
-    places = [np.flatnonzero(data.test_labels == label) for label in classes]
-    pairs = [(own, count) for own, count in zip(places, counts, strict=True) if len(own)]
-    if not pairs:
-        return np.arange(len(data.test_images))
-    scale = min(len(own) / count for own, count in pairs)
-    return np.concatenate([own[: round(scale * count)] for own, count in pairs])
-
-
 def attack_on_discriminator(
     plan: Experiment, node: str, vector_P: Tensor
 ) -> tuple[Attack, Attack | None]:
@@ -365,7 +348,7 @@ def attack_on_discriminator(
     control is `None` if there are too few held-out images.
     """
     data, rng = plan.dataset, stream(plan.config.seed, node, "audit")
-    shard, tests = plan.shards[node], _held_out_of(plan, node)
+    shard, tests = plan.shards[node], held_out_of(plan, node)
     members = data.images[shard[_one_of_each(data.patients_of(shard), rng)[:_DESCRIBED]]]
     tests = tests[_one_of_each(held_out_patients(data)[tests], rng)[:_DESCRIBED]]
 

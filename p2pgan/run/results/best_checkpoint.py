@@ -42,16 +42,6 @@ def keep_if_best(plan: RunPlan, last: Path, networks: Checkpoint, fid: float | N
         part.write_bytes(data)
 
 
-def _keep_before_divergence(plan: RunPlan, directory: RunDirectory) -> None:
-    """Renames each node's latest checkpoint to `best.safetensors`, unless that file exists.
-
-    This keeps the only finite weights from being overwritten by diverged ones.
-    """
-    for last in map(directory.checkpoint, plan.generators):
-        if last.is_file() and not last.with_name(BEST).exists():
-            last.rename(last.with_name(BEST))
-
-
 def best_summary(plan: RunPlan, directory: RunDirectory) -> dict[str, Any] | None:
     """Describes the run's checkpoint with the lowest FID, for `summary.json`.
 

@@ -4,7 +4,7 @@ import hashlib
 from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
@@ -16,25 +16,22 @@ from torch import Tensor
 
 from p2pgan import __version__, optional
 from p2pgan.compression.formats import words
-from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import worded
-from p2pgan.data.datasets import DATASETS, OWN, Dataset, kind_of
-from p2pgan.data.images.cache import remembered
+from p2pgan.data.datasets import OWN
 from p2pgan.data.sheets import png_sheet
-from p2pgan.errors import ConfigError, DataError, RecordError
+from p2pgan.errors import ConfigError, RecordError
 from p2pgan.files import made_whole
 from p2pgan.gan.exports import encode, plain_generator, usage
 from p2pgan.gan.models import Model
 from p2pgan.gan.modules.task import has
-from p2pgan.gan.privacy import epsilon
 from p2pgan.gan.sampler import Sampler, Shares, even_shares, unknown_classes
 from p2pgan.gan.scoring.quality import Copies
 from p2pgan.gan.sites._parts import Parts
-from p2pgan.record.rundir import records_of, to_json
-from p2pgan.record.schema import Scores
+from p2pgan.record.rundir import to_json
 from p2pgan.run import _guarantee
 from p2pgan.run._guarantee import Guarantee
-from p2pgan.run.images import RunImages, Say, has_own, own_images, shared_images, unheard
+from p2pgan.run.results._site_images import training_images as training_images
+from p2pgan.run.results._stored_privacy import audit_of, guarantee_here
 from p2pgan.run.results.best_node import ChosenNode
 from p2pgan.run.results.saved import Run
 from p2pgan.types import COORDINATOR
@@ -173,7 +170,7 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
         "p2pgan": __version__,
     }
     about |= {"digest": digest_of(checkpoint.generator), "privacy": privacy_of(run)}
-    about["audit"] = _audit_of(run, taken.node, about["digest"])
+    about["audit"] = audit_of(run, taken.node, about["digest"])
     if about["audit"] and about["audit"].get("outcome") == "leak":
         run.say("warning: an audit has found a leak in this generator; do not release it")
     # Scores and copies are measured on real images, without noise.
@@ -256,27 +253,13 @@ def _about_study(run: Run, study: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-def _audit_of(run: Run, node: str, digest: str) -> dict[str, Any] | None:
-    """Returns the stored verdict of an audit of the generator with this `digest`, if there is one.
-
-    A verdict without a `scope` comes from weaker checks, so it counts only if it found a leak.
-    """
-    with suppress(OSError, msgspec.DecodeError):
-        path = run.file(node).with_name("audit.json")
-        audited = msgspec.json.decode(path.read_bytes(), type=dict[str, Any])
-        is_sound = "scope" in audited or audited.get("outcome") == "leak"
-        if is_sound and audited.get("digest") == digest:
-            return audited
-    return None
-
-
 def privacy_of(run: Run) -> dict[str, Any] | None:
     """Returns the differential-privacy guarantee of a run's generator, or `None` if it has none.
 
     It is the weakest guarantee of the run's sites, with ε, δ, the protected unit (image, file or
     patient), and a list of what is not covered.
     """
-    guarantee, directory = _guarantee_here(run), run.directory
+    guarantee, directory = guarantee_here(run), run.directory
     is_networked = any(log != directory.events for log in directory.event_files())
     if guarantee and run.study is not None and "guarantee" in run.study:
         common = msgspec.convert(run.study["guarantee"], Guarantee | None)
@@ -286,103 +269,3 @@ def privacy_of(run: Run) -> dict[str, Any] | None:
     if guarantee is None:
         return None
     return msgspec.structs.asdict(guarantee) | {"not_covered": [*guarantee.not_covered]}
-
-
-def _guarantee_here(run: Run) -> Guarantee | None:
-    """Returns the weakest guarantee of the nodes in a run's directory; `None` if one has none."""
-    directory = run.directory
-    folders = [path.parent for path in directory.path.glob("nodes/*/events.jsonl")]
-    known = [_guarantee.in_directory(directory)]
-    for folder in folders:
-        if folder.name == COORDINATOR:
-            continue
-        record = _guarantee.stored(folder)
-        spent = _guarantee.read_ledger(folder / _guarantee.LEDGER)
-        if (record or spent) and _guarantee.has_open_start(folder / "events.jsonl"):
-            return None  # a stored run may have turned privacy on at a restart
-        if record:
-            continue
-        if spent:
-            known.append(_unrecorded(run, epsilon(spent, run.config.privacy.delta), folder.name))
-        elif directory.checkpoint(folder.name).is_file() and not _guarantee.stored(directory.path):
-            return None
-    if not any(known) and run.config.privacy.is_on and (logged := _logged_epsilon(run)):
-        known.append(_unrecorded(run, logged, run.overlay.nodes[0]))
-    return _guarantee.weakest(one for one in known if one is not None)
-
-
-def _logged_epsilon(run: Run) -> float | None:
-    """Returns the largest ε that a run's ledgers, log or summary report."""
-    directory, delta = run.directory, run.config.privacy.delta
-    ledgers = directory.path.glob(f"nodes/*/{_guarantee.LEDGER}")
-    spent = [epsilon(_guarantee.read_ledger(path), delta) for path in ledgers]
-    with suppress(RecordError):
-        bodies = (record.body for record in records_of(directory))
-        spent += [one.epsilon for one in bodies if isinstance(one, Scores) and one.epsilon]
-    with suppress(RecordError, KeyError, TypeError):
-        spent.append(directory.read_summary()["privacy"]["epsilon"])
-    if run.config.dataset != OWN and not spent:  # a simulation that stopped before its first score
-        return run.config.privacy.budget
-    return max(spent, default=None)
-
-
-def _unrecorded(run: Run, spent: float, node: str) -> Guarantee:
-    """Returns the guarantee of a stored run that has spent ε = `spent` at `node` without a record.
-
-    Its unit is larger than an image only if every start grouped the images alike, and if the images
-    are here to show that each has an id.
-    """
-    config, unit = run.config, _guarantee.unit_of(run.config.site.together)
-    unit = _guarantee.logged_unit(run.directory.event_files(), unit)
-    if unit != "image" and config.revision >= 3 and config.dataset not in DATASETS:
-        with suppress(DataError, ConfigError):
-            data = training_images(run, node, None, Path(), unheard)
-            return _guarantee.described(config, spent, _guarantee.unit_in(config, data))
-    return _guarantee.described(config, spent, "image")
-
-
-def training_images(
-    run: Run, node: str, path: Path | None, data_dir: Path, say: Say, classes: tuple[str, ...] = ()
-) -> Dataset:
-    """Loads the images that the run was trained on, if this machine has them.
-
-    Args:
-        run: the saved run.
-        node: the node whose images are loaded, if nodes have their own.
-        path: the path of the images; `None`: the one recorded by the run or on this machine.
-        data_dir: folder of the data sets.
-        say: receives notes on a node's own images, for their owner only.
-        classes: the class names for a node's own images, if the run has none.
-    Raises:
-        DataError: if they are not here, or cannot be read.
-    """
-    return _images_of(run, node, path, data_dir, say, classes).dataset
-
-
-def _images_of(
-    run: Run, node: str, path: Path | None, data_dir: Path, say: Say, classes: tuple[str, ...]
-) -> RunImages:
-    """Loads images like `training_images`, together with their class names and sites."""
-    config, shape = run.config, run.model.image_shape
-    place = None if path is None else str(path)
-    if place is None and kind_of(config.dataset) == OWN:
-        place = remembered(run.directory.path, node)
-        if place is None:
-            raise DataError(
-                message="the path of the node's training images is not known on this machine",
-                at="--data",
-                hint="give the path, such as `--data ./scans`",
-            )
-    if place is not None:
-        own = RunConfig(
-            dataset=OWN,
-            data=place,
-            classes=config.classes or classes,
-            site=config.site,
-            privacy=config.privacy,
-            revision=config.revision,
-        )
-        return own_images(own, shape, say)
-    if has_own(config):
-        return own_images(config, shape, say)
-    return shared_images(config, shape, data_dir)

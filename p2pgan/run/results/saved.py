@@ -280,7 +280,7 @@ class Run:
         """Warns if a task has `local` attributes, and the checkpoint lacks their state."""
         if self.model.step != "own" or saved.local:
             return
-        if names := optional.task_network._layer_of(self.model).task.local:
+        if names := optional.local_state.layer_of(self.model).task.local:
             warnings.warn(
                 f"the checkpoint of `{saved.node}` holds only the shared tensors, so the task's "
                 f"{names_text(names)} is untrained",

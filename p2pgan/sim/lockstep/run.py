@@ -24,7 +24,7 @@ from p2pgan.run._guarantee import recorded
 from p2pgan.run.components import Clock
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare_all
-from p2pgan.run.results.best_checkpoint import _keep_before_divergence
+from p2pgan.run.results._divergence import keep_before_divergence
 from p2pgan.run.results.summary import Outcome, summary
 from p2pgan.run.start import begin, first_record, versions
 from p2pgan.run.validation import check_own_draw
@@ -142,7 +142,7 @@ class _Run:
                 finally:
                     simulation.close()
                 if simulation.is_diverged and ranks.is_first:
-                    _keep_before_divergence(experiment, directory)
+                    keep_before_divergence(experiment, directory)
                 simulation.save("interrupted" if interrupted else "finished")
                 result = self._close(simulation, interrupted)
         is_stop_wanted = interrupted or self.is_agreed or self.interrupt.is_noted

@@ -12,7 +12,7 @@ from PIL import Image
 import p2pgan
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import RoundFinished
-from p2pgan.run.own_step import _batches
+from p2pgan.run._task_batches import example_batches
 from tests.daemon.forked import Forked
 from tests.docs.terminal import done, wait_until
 from tests.gan.modules import kinds
@@ -100,7 +100,7 @@ def outcome(path, node):
             load(before)
         steps.append(plain.step(batch))
     load(trained.shared())
-    held_out = [one.own for one in _batches(plan, node, 1000, is_held_out=True)]
+    held_out = [one.own for one in example_batches(plan, node, 1000, is_held_out=True)]
     with torch.no_grad(), torch.random.fork_rng():
         torch.manual_seed(3)
         samples = plain.eval().sample(5)

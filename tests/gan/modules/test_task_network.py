@@ -18,6 +18,7 @@ from p2pgan.gan.modules.state import CPU
 from p2pgan.gan.modules.stepping import OwnStep
 from p2pgan.gan.modules.task_network import TaskLayer, model_of, numbers_of
 from p2pgan.run import own_step
+from p2pgan.run._task_batches import Batch, _read
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*got no gradient")
 
@@ -140,7 +141,7 @@ def test_only_images_are_rescaled_to_the_task_s_range_in_training_and_in_scoring
     step = stepper(task, None)
     train(step, 1, real=[SimpleNamespace(images=x[None], labels_NB=torch.tensor([[7]]))])
     model = model_of(lambda _: task, "", "task.py", "")
-    scored = own_step._read(model, x.numpy(), np.array([7]), np.array([0]))
+    scored = _read(model, x.numpy(), np.array([7]), np.array([0]))
     for inputs, labels in (task_of(step).batches[0], scored):
         assert (inputs.flatten().tolist(), labels.tolist()) == (ends, [7])
 
@@ -310,6 +311,6 @@ def test_a_score_is_the_mean_over_held_out_examples_and_a_vote_that_over_trainin
 
 def test_a_short_batch_is_filled_up_only_if_the_task_has_no_finite_score_for_it():
     def measured(short):
-        return own_step._measured(lambda x: {"loss": x}, own_step._Batch(short, 1, lambda: 5))
+        return own_step._measured(lambda x: {"loss": x}, Batch(short, 1, lambda: 5))
 
     assert [measured(1), measured(np.nan)] == [{"loss": 1}, {"loss": 5}]

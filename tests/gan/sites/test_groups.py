@@ -4,7 +4,8 @@ import numpy as np
 import pytest
 import torch
 
-from p2pgan.gan.sites.groups import Groups, SizeTable, _narrow_clusters
+from p2pgan.gan.sites._clusters import narrow_clusters
+from p2pgan.gan.sites.groups import Groups, SizeTable
 from p2pgan.pixels import to_float
 
 
@@ -63,9 +64,9 @@ def test_narrow_clusters_part_the_kinds_of_a_small_site_but_hide_each_image(seed
     rng = np.random.default_rng(seed)
     kinds = rng.permutation(np.repeat(np.arange(4), rng.integers(26, 40, 4)))
     rows = torch.from_numpy(np.eye(4, 20)[kinds] + 0.05 * rng.normal(size=(len(kinds), 20)))
-    clusters = _narrow_clusters(rows, 32)
+    clusters = narrow_clusters(rows, 32)
     assert sum(map(len, clusters)) == len(rows)
     assert min(map(len, clusters)) >= 16
     assert all(len(set(own.argmax(1).tolist())) == 1 for own in clusters)
-    assert len(_narrow_clusters(rows, 3)) == 3
-    assert len(_narrow_clusters(torch.ones(100, 20).double(), 32)) == 1
+    assert len(narrow_clusters(rows, 3)) == 3
+    assert len(narrow_clusters(torch.ones(100, 20).double(), 32)) == 1

@@ -4,8 +4,9 @@ import numpy as np
 import pytest
 import torch
 
+from p2pgan.gan.sites._clusters import narrow_clusters
 from p2pgan.gan.sites._sketches import SKETCH, codes_of, latent_axes, sketches_of
-from p2pgan.gan.sites.groups import Groups, _narrow_clusters
+from p2pgan.gan.sites.groups import Groups
 
 RAMP = np.linspace(-1, 1, 16)
 
@@ -17,7 +18,7 @@ def groups_of(seed, pattern, channels=1):
     images = (images + rng.normal(0, 2, (24, channels, 16, 16))).clip(0, 255).astype(np.uint8)
     shape = (1, 4)
     return Groups.of(
-        images, np.zeros(24, int), np.arange(24), shape, rng, _clustering=_narrow_clusters
+        images, np.zeros(24, int), np.arange(24), shape, rng, _clustering=narrow_clusters
     )
 
 

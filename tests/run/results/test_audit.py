@@ -16,7 +16,8 @@ from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.pixels import to_float
 from p2pgan.run.results import _audited_sites, _worth, audit
 from p2pgan.run.results._audited_sites import _all_slots, _images_at, _parts, audited_sites
-from p2pgan.run.results.audit import Auditor, _held_out_of, attack_on_discriminator
+from p2pgan.run.results._site_images import held_out_of
+from p2pgan.run.results.audit import Auditor, attack_on_discriminator
 from tools.studies.audit import patterns
 
 TRAINING, TESTS, FRESH = np.split(
@@ -217,9 +218,9 @@ def plan_of(tests, **more):
 
 def test_shared_test_images_get_the_class_shares_of_the_shard():
     plan = plan_of({})
-    assert np.bincount(plan.dataset.test_labels[_held_out_of(plan, "0")]).tolist() == [6, 2]
+    assert np.bincount(plan.dataset.test_labels[held_out_of(plan, "0")]).tolist() == [6, 2]
     plan.dataset = replace(plan.dataset, test_labels=np.zeros(18, int))
-    assert len(_held_out_of(plan, "1")) == 18
+    assert len(held_out_of(plan, "1")) == 18
 
 
 def test_a_site_is_audited_on_its_own_images_labels_and_patients():
@@ -275,7 +276,7 @@ def test_every_used_part_of_a_generator_is_sampled_alone_with_latents_of_its_own
 def subject_of(whole, monkeypatch, tmp_path):
     """Returns a function that finds the sites of an audit, for a run that is only described."""
     given = SimpleNamespace(dataset=DATA, classes=("given",))
-    monkeypatch.setattr(_audited_sites, "_images_of", lambda *_: given)
+    monkeypatch.setattr(_audited_sites, "images_of", lambda *_: given)
     monkeypatch.setattr(_audited_sites, "site_names", lambda *_: {"0": "north", "1": "south"})
 
     def find(dataset, tests, table, *, is_pooled=False, path=None, place=None):

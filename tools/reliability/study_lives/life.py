@@ -15,10 +15,11 @@ import torch
 
 from p2pgan.errors import ConfigError
 from p2pgan.study._advice import Adviser, done_state
+from p2pgan.study._warnings import status_warnings
 from p2pgan.study.agreement import Ballot, Vote
 from p2pgan.study.members import Members, Terms
 from p2pgan.study.replica import Letter, Status
-from p2pgan.study.report import _status_warnings, site_report
+from p2pgan.study.report import site_report
 from tools.reliability.study_lives.lies import lying
 from tools.reliability.study_lives.sites import MESSAGE_BYTES, VALUES, QuickSigner, Site, sent
 
@@ -342,7 +343,7 @@ class Life:
         ended = [one for one in ended if not self._is_liar(one) and one.signer not in self._copied]
         for one in ended:
             report = site_report(one.replica, _ROUNDS, "", [])
-            lines = _status_warnings(report)
+            lines = status_warnings(report)
             is_warned = any("another" in line or "different result" in line for line in lines)
             for other in ended:
                 is_member = one.members.name_of(other.signer.key) in one.members.current

@@ -1,0 +1,103 @@
+"""Gives the images of a folder their classes, from label tables or from subfolders."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from p2pgan.data.images._labels import with_tables
+from p2pgan.data.images._layout import check_shared_classes, placed, without_common_folders
+from p2pgan.data.images._rules import RULES, unless_unused
+from p2pgan.data.images._words import is_id
+from p2pgan.data.images.tree import (
+    ImageEntry,
+    ImageTree,
+    classified,
+    loose,
+    plain,
+    spellings,
+    split_by_top_folders,
+)
+from p2pgan.errors import DataError
+from p2pgan.text.wording import names_text
+
+
+def with_classes(tree: ImageTree, agreed: Sequence[str], notes: list[str]) -> ImageTree:
+    """Assigns classes and patients to images from label tables, or else classes from subfolders.
+
+    `agreed` holds the run's class names, if it sets any. Warnings are appended to `notes`.
+
+    Raises:
+        DataError: if the run needs classes, and they are ambiguous.
+    """
+    labeled = None
+    if RULES.get().is_by_structure:
+        tree = placed(tree, agreed, notes)
+    with unless_unused(notes):
+        if tree.files:
+            tree = with_tables(tree, agreed, notes)
+        if tree.is_placed and tree.names:
+            tree = without_common_folders(tree)
+        labeled = (_of_tables if tree.names else _of_folders)(tree, agreed)
+    if tree.strays:
+        notes.append(
+            f"warning: {len(tree.strays):,} images, such as `{'/'.join(tree.strays[0].stored)}`, "
+            "lie outside the folders of the splits or classes, and are left out"
+        )
+    if labeled and (bare := len(tree.files) - len(labeled.files)):
+        name = "/".join(missing_from(labeled, tree)[0].stored)
+        notes.append(f"warning: {bare:,} images, such as `{name}`, have no class and are left out")
+    return labeled or replace(
+        tree, files=tuple(replace(f, label="") for f in split_by_top_folders(tree, agreed))
+    )
+
+
+def missing_from(part: ImageTree, whole: ImageTree) -> list[ImageEntry]:
+    kept = {file.inside for file in part.files}
+    return [file for file in whole.files if file.inside not in kept]
+
+
+def _of_folders(tree: ImageTree, agreed: Sequence[str]) -> ImageTree:
+    labeled = classified(tree, agreed)
+    if tree.is_placed and not agreed:
+        check_shared_classes(labeled)
+    return labeled
+
+
+def _of_tables(tree: ImageTree, agreed: Sequence[str]) -> ImageTree:
+    """Returns `tree` with only the images that got a class from a label table (CSV or JSON)."""
+    at, known = (
+        f"the table of {tree.root}",
+        [one for one in split_by_top_folders(tree, agreed) if one.label],
+    )
+    if len(known) < len(tree.files) and not RULES.get().needs_labels:
+        raise DataError(
+            message=f"{len(tree.files) - len(known):,} images have no class",
+            at=at,
+            hint="`train.conditional=true` uses the classes, and leaves those images out",
+        )
+    spelled = spellings_of({file.label for file in known}, agreed, at)
+    return replace(tree, files=tuple(replace(one, label=spelled[one.label]) for one in known))
+
+
+def are_ids(tree: ImageTree) -> bool:
+    """Returns whether the class subfolders are named like patients, dates or storage folders."""
+    names = tree.names
+    if len(names) < 2 or not all(map(is_id, names)):
+        return False
+    return all(file.label in map(plain, file.inside) for file in tree.files)
+
+
+def spellings_of(labels: set[str], agreed: Sequence[str], at: str) -> dict[str, str]:
+    if not agreed:
+        return spellings(at, sorted(labels))
+    names = {plain(name): name for name in agreed}
+    if unknown := sorted(label for label in labels if plain(label) not in names):
+        near = {loose(name): name for name in agreed}.get(loose(unknown[0]))
+        raise DataError(
+            expected=f"one of the run's classes ({names_text(agreed, 20)})",
+            got=f"`{unknown[0]}`",
+            at=at,
+            hint=f"did you mean `{near}`?"
+            if near
+            else "leave those images out, or add the class to `classes`",
+        )
+    return {label: names[plain(label)] for label in labels}

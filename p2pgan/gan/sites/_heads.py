@@ -1,0 +1,53 @@
+"""The heads with which a site model's discriminator judges feature maps."""
+
+import itertools
+import math
+from collections.abc import Sequence
+from typing import Final
+
+from torch import Tensor, nn
+from torch.nn import functional
+
+_WIDTH: Final = 48
+
+STAGE_HEADS: Final = ((64, _WIDTH, _WIDTH), (128, _WIDTH), (256, _WIDTH))
+"""The widths of the head on each stage of the frozen network."""
+
+
+class _UnitConv(nn.Module):
+    """A convolution with filters scaled to unit norm, to bound the discriminator's gradients."""
+
+    def __init__(self, inputs: int, outputs: int, *, halves: bool) -> None:
+        super().__init__()
+        kernel, self.steps = (4, (2, 1)) if halves else (1, (1, 0))
+        usual = nn.Conv2d(inputs, outputs, kernel)
+        # Channels lie innermost, as in the maps; otherwise every call would copy the filters.
+        self.weight = nn.Parameter(usual.weight.detach().permute(0, 2, 3, 1).contiguous())
+        self.bias = usual.bias
+
+    def forward(self, maps: Tensor) -> Tensor:
+        weight = self.weight * (self.weight * self.weight).sum((1, 2, 3), keepdim=True).rsqrt()
+        return functional.conv2d(maps, weight.permute(0, 3, 1, 2), self.bias, *self.steps)
+
+
+class Head(nn.Module):
+    """A discriminator head that outputs a real/fake logit for each patch of a feature map.
+
+    It is conditioned on the embedding of the image's cluster by projection (Miyato and Koyama
+    2018), which has `code` values.
+    """
+
+    def __init__(self, widths: Sequence[int], code: int) -> None:
+        super().__init__()
+        pairs = itertools.pairwise(widths)
+        self.halvings = nn.ModuleList(_UnitConv(a, b, halves=True) for a, b in pairs)
+        self.out = _UnitConv(widths[-1], 1, halves=False)
+        self.group = nn.Linear(code, widths[-1], bias=False)
+        nn.init.zeros_(self.group.weight)
+
+    def forward(self, maps: Tensor, code: Tensor) -> Tensor:
+        for halving in self.halvings:
+            maps = functional.leaky_relu(halving(maps), 0.2)
+        wanted = self.group(code)[..., None, None] / math.sqrt(code.shape[1] * maps.shape[1])
+        logits: Tensor = self.out(maps) + (maps * wanted).sum(1, keepdim=True)
+        return logits.flatten(1).float()

@@ -1,0 +1,12 @@
+"""Tells a program what went wrong in a run that it has started."""
+
+from p2pgan.library.remarks import warn
+from p2pgan.library.run import Run
+
+
+def with_warnings(run: Run) -> Run:
+    """Issues the warnings of a run that has just ended, and returns the run."""
+    warn("; ".join(run.summary["warnings"]))
+    if run.interrupted:
+        warn(f"interrupted; what was trained so far is in {run.path}")
+    return run

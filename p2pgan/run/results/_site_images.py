@@ -1,0 +1,79 @@
+"""Loads the training images of a stored run, and finds those that a node held out."""
+
+from pathlib import Path
+
+import numpy as np
+
+from p2pgan.config.run import RunConfig
+from p2pgan.data.datasets import OWN, Dataset, kind_of
+from p2pgan.data.images.cache import remembered
+from p2pgan.errors import DataError
+from p2pgan.gan.scoring.utility import Labels
+from p2pgan.run.experiment import Experiment
+from p2pgan.run.images import RunImages, Say, has_own, own_images, shared_images
+from p2pgan.run.results.saved import Run
+
+
+def held_out_of(plan: Experiment, node: str) -> Labels:
+    """Returns the indices of a node's held-out images.
+
+    Of test images that all nodes share, it gets as many as have the class shares of its shard.
+    Otherwise an attack would tell the two sets apart by their classes.
+    """
+    if node in plan.tests:
+        return plan.tests[node]
+    data = plan.dataset
+    classes, counts = np.unique(data.labels[plan.shards[node]], return_counts=True)
+    places = [np.flatnonzero(data.test_labels == label) for label in classes]
+    pairs = [(own, count) for own, count in zip(places, counts, strict=True) if len(own)]
+    if not pairs:
+        return np.arange(len(data.test_images))
+    scale = min(len(own) / count for own, count in pairs)
+    return np.concatenate([own[: round(scale * count)] for own, count in pairs])
+
+
+def training_images(
+    run: Run, node: str, path: Path | None, data_dir: Path, say: Say, classes: tuple[str, ...] = ()
+) -> Dataset:
+    """Loads the images that the run was trained on, if this machine has them.
+
+    Args:
+        run: the saved run.
+        node: the node whose images are loaded, if nodes have their own.
+        path: the path of the images; `None`: the one recorded by the run or on this machine.
+        data_dir: folder of the data sets.
+        say: receives notes on a node's own images, for their owner only.
+        classes: the class names for a node's own images, if the run has none.
+    Raises:
+        DataError: if they are not here, or cannot be read.
+    """
+    return images_of(run, node, path, data_dir, say, classes).dataset
+
+
+def images_of(
+    run: Run, node: str, path: Path | None, data_dir: Path, say: Say, classes: tuple[str, ...]
+) -> RunImages:
+    """Loads images like `training_images`, together with their class names and sites."""
+    config, shape = run.config, run.model.image_shape
+    place = None if path is None else str(path)
+    if place is None and kind_of(config.dataset) == OWN:
+        place = remembered(run.directory.path, node)
+        if place is None:
+            raise DataError(
+                message="the path of the node's training images is not known on this machine",
+                at="--data",
+                hint="give the path, such as `--data ./scans`",
+            )
+    if place is not None:
+        own = RunConfig(
+            dataset=OWN,
+            data=place,
+            classes=config.classes or classes,
+            site=config.site,
+            privacy=config.privacy,
+            revision=config.revision,
+        )
+        return own_images(own, shape, say)
+    if has_own(config):
+        return own_images(config, shape, say)
+    return shared_images(config, shape, data_dir)

@@ -1,0 +1,86 @@
+"""Reads what a run's directory says about privacy: its guarantee and an audit's verdict."""
+
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from p2pgan.data.datasets import DATASETS, OWN
+from p2pgan.errors import ConfigError, DataError, RecordError
+from p2pgan.gan.privacy import epsilon
+from p2pgan.record.rundir import records_of
+from p2pgan.record.schema import Scores
+from p2pgan.run import _guarantee
+from p2pgan.run._guarantee import Guarantee
+from p2pgan.run.images import unheard
+from p2pgan.run.results._site_images import training_images
+from p2pgan.run.results.saved import Run
+from p2pgan.types import COORDINATOR
+
+
+def audit_of(run: Run, node: str, digest: str) -> dict[str, Any] | None:
+    """Returns the stored verdict of an audit of the generator with this `digest`, if there is one.
+
+    A verdict without a `scope` comes from weaker checks, so it counts only if it found a leak.
+    """
+    with suppress(OSError, msgspec.DecodeError):
+        path = run.file(node).with_name("audit.json")
+        audited = msgspec.json.decode(path.read_bytes(), type=dict[str, Any])
+        is_sound = "scope" in audited or audited.get("outcome") == "leak"
+        if is_sound and audited.get("digest") == digest:
+            return audited
+    return None
+
+
+def guarantee_here(run: Run) -> Guarantee | None:
+    """Returns the weakest guarantee of the nodes in a run's directory; `None` if one has none."""
+    directory = run.directory
+    folders = [path.parent for path in directory.path.glob("nodes/*/events.jsonl")]
+    known = [_guarantee.in_directory(directory)]
+    for folder in folders:
+        if folder.name == COORDINATOR:
+            continue
+        record = _guarantee.stored(folder)
+        spent = _guarantee.read_ledger(folder / _guarantee.LEDGER)
+        if (record or spent) and _guarantee.has_open_start(folder / "events.jsonl"):
+            return None  # a stored run may have turned privacy on at a restart
+        if record:
+            continue
+        if spent:
+            known.append(_unrecorded(run, epsilon(spent, run.config.privacy.delta), folder.name))
+        elif directory.checkpoint(folder.name).is_file() and not _guarantee.stored(directory.path):
+            return None
+    if not any(known) and run.config.privacy.is_on and (logged := _logged_epsilon(run)):
+        known.append(_unrecorded(run, logged, run.overlay.nodes[0]))
+    return _guarantee.weakest(one for one in known if one is not None)
+
+
+def _logged_epsilon(run: Run) -> float | None:
+    """Returns the largest ε that a run's ledgers, log or summary report."""
+    directory, delta = run.directory, run.config.privacy.delta
+    ledgers = directory.path.glob(f"nodes/*/{_guarantee.LEDGER}")
+    spent = [epsilon(_guarantee.read_ledger(path), delta) for path in ledgers]
+    with suppress(RecordError):
+        bodies = (record.body for record in records_of(directory))
+        spent += [one.epsilon for one in bodies if isinstance(one, Scores) and one.epsilon]
+    with suppress(RecordError, KeyError, TypeError):
+        spent.append(directory.read_summary()["privacy"]["epsilon"])
+    if run.config.dataset != OWN and not spent:  # a simulation that stopped before its first score
+        return run.config.privacy.budget
+    return max(spent, default=None)
+
+
+def _unrecorded(run: Run, spent: float, node: str) -> Guarantee:
+    """Returns the guarantee of a stored run that has spent ε = `spent` at `node` without a record.
+
+    Its unit is larger than an image only if every start grouped the images alike, and if the images
+    are here to show that each has an id.
+    """
+    config, unit = run.config, _guarantee.unit_of(run.config.site.together)
+    unit = _guarantee.logged_unit(run.directory.event_files(), unit)
+    if unit != "image" and config.revision >= 3 and config.dataset not in DATASETS:
+        with suppress(DataError, ConfigError):
+            data = training_images(run, node, None, Path(), unheard)
+            return _guarantee.described(config, spent, _guarantee.unit_in(config, data))
+    return _guarantee.described(config, spent, "image")
