@@ -59,7 +59,7 @@ def without_plan(say: Callable[[str], None]) -> Callable[[str], None]:
 
 def _skipping_settings(skipped: Counter[str]) -> str:
     """Names the settings that decide what is skipped."""
-    keys = ["site.keep_masks", "site.keep_blank"]
+    keys = ["site.keep_masks", "site.keep_blank", "site.skip"]
     if any(f"{plane} slices" in skipped for plane in PLANES):
         keys.append("site.axis")
     if "unlabeled images" in skipped:

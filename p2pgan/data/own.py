@@ -21,7 +21,7 @@ from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.examples import Examples, digests, read_examples
 from p2pgan.data.images import _patients
 from p2pgan.data.images._classes import are_ids, missing_from, with_classes
-from p2pgan.data.images._copies import copied_tests
+from p2pgan.data.images._copies import COPIES, copied_tests, with_near_copies
 from p2pgan.data.images._examples import SHOWN_MAX, evenly_spaced
 from p2pgan.data.images._plan import unless_planned
 from p2pgan.data.images._rules import RULES, changed_rules, unless_unused
@@ -150,8 +150,6 @@ DAMAGED_SHARE: Final = 0.05
 NAMED_MAX: Final = 10
 """The maximum number of damaged files or classes that a message lists."""
 
-_COPIES: Final = "copies of training images"
-
 _SCREEN: Final = re.compile(r"screen.?(shot|cap)|bildschirmfoto|capture d.écran", re.IGNORECASE)
 
 
@@ -271,8 +269,8 @@ def _parted(
     rules = RULES.get()
     name = "held-out" if rules.is_by_structure else "split" if rules.is_planned else "parts"
     ledger = None if kept is None or wanted.is_shared else kept / name
-    if copies := _copies(found, groups.names, say):
-        found, groups = found.without({_COPIES: copies}), groups.without({*copies})
+    if copies := copied_tests(path, found, groups.names, say):
+        found, groups = found.without({COPIES: copies}), groups.without({*copies})
     labels = np.array([places.get(file.label, 0) for file in found.files], dtype=np.int64)
     (is_test, origin), remarks = _cut(found, wanted, groups.names, ledger, say), found.remarks
     _patients.tell(groups, is_test.tolist(), say)
@@ -311,6 +309,8 @@ def _read(path: Path, wanted: ImageSpec, kept: Path | None, say: Say) -> FittedI
     if isinstance(tree, Arrays):
         if tree.passed_over_text:
             say(tree.passed_over_text)
+        if RULES.get().skip:
+            say("warning: `site.skip` leaves out only files, and these images are arrays")
         for line in tree.parts[0].notes:
             say(line)
         if wanted.together == "none" and any(part.groups for part in tree.parts):
@@ -494,26 +494,6 @@ def site_places(path: Path) -> list[tuple[str, Path]]:
     return sorted(places, key=lambda each: natural(each[0]))
 
 
-def _copies(found: FittedImages, groups: Sequence[str], say: Say) -> list[int]:
-    """Returns the places of the marked test images to leave out as copies of training images."""
-    rules, is_test = RULES.get(), np.array([bool(file.is_test) for file in found.files])
-    if not (rules.is_by_structure and rules.split != "none" and is_test.any()):
-        return []
-    is_copy = copied_tests(found.pixels, found.digests, is_test)
-    if not is_copy.any():
-        return []
-    copies: list[int] = np.flatnonzero(is_copy).tolist()
-    name = "/".join(found.files[copies[0]].stored)
-    some = f"{len(copies):,} of {is_test.sum():,} test images, such as `{name}`,"
-    units = {groups[place] or place for place in np.flatnonzero(is_test & ~is_copy).tolist()}
-    # To hold out others in their place would let one image change several training images.
-    if rules.is_private and len(units) < TEST_MIN:
-        say(f"warning: {some} are {_COPIES}; `site.split=none` holds out others")
-        return []
-    say(f"warning: {some} are {_COPIES}, and are left out")
-    return copies
-
-
 def _cut(
     found: FittedImages, wanted: ImageSpec, groups: list[str], ledger: Path | None, say: Say
 ) -> tuple[np.ndarray, str]:
@@ -539,11 +519,17 @@ def _cut(
     is_given = None not in marks
     if rules.is_planned:
         is_given = TEST_MIN <= is_test.sum() < len(is_test)
+        if is_test.all() and rules.is_by_structure and rules.split != "auto":
+            message = f"`{rules.split}` holds out all images"
+            raise DataError(message=message, at="site.split", hint="name only the test images")
         if is_test.all():
             say("warning: all images are marked as test images, so the marks are not used")
             is_test[:] = False
     if not is_given:
-        return is_test | _by_content(found, wanted, groups, ledger, say), by_content
+        is_test |= _by_content(found, wanted, groups, ledger, say)
+        if rules.is_by_structure and not APART.get():
+            is_test = with_near_copies(found, is_test, say)
+        return is_test, by_content
     if unmarked := marks.count(None):
         say(f"warning: {unmarked:,} images are in none of the given splits, and are trained on")
     tests = {found.digests[place] for place in np.flatnonzero(is_test).tolist()}
@@ -620,14 +606,17 @@ def _check_damaged(path: Path, tree: ImageTree, found: FittedImages, say: Say) -
         say(f"left out: {error.at}: {error.got}")
     if count > NAMED_MAX:
         say(f"left out: {count - NAMED_MAX:,} more")
+    first = f"`{found.damaged[0].at}`: {found.damaged[0].got}; {found.damaged[0].hint}"
     if count > max(1, DAMAGED_SHARE * files):
         raise DataError(
             message=f"{count:,} of {files:,} images cannot be read; at most {DAMAGED_SHARE:.0%} "
             "may be skipped",
             at=str(path),
-            hint=f"the first is `{found.damaged[0].at}`: {found.damaged[0].got}; "
-            f"{found.damaged[0].hint}",
+            hint=f"the first is {first}",
         )
+    marked, read = (sum(bool(file.is_test) for file in one.files) for one in (tree, found))
+    if read < TEST_MIN <= marked and RULES.get().split != "none":
+        say(f"warning: the marked test images cannot be read, so others are held out; see {first}")
 
 
 def _say_found(dataset: Dataset, names: Sequence[str], say: Say) -> None:

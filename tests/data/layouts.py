@@ -1,4 +1,7 @@
-"""Writes one labeled data set, with a split and masks, in the layouts of public data sets."""
+"""Writes one labeled data set, with a split and masks, in the layouts of public data sets.
+
+`Read` reads a folder as a run does.
+"""
 
 import json
 import shutil
@@ -7,8 +10,15 @@ from typing import NamedTuple
 import numpy as np
 from PIL import Image, ImageDraw
 
+from p2pgan.config.toml import config_from
+from p2pgan.run.defaults import with_settings
+from p2pgan.run.images import own_images
+
 SIDE = 32
 CLASSES = ("crack", "hole", "rust")
+POINTER = f"version https://git-lfs.github.com/spec/v1\noid sha256:{'0' * 64}\nsize 4711"
+CONDITIONAL = {"train.conditional": True}
+PRIVATE = {"privacy.epsilon": 1.0}
 
 
 class Item(NamedTuple):
@@ -36,6 +46,11 @@ def drawing(rng):
     return np.asarray(image)
 
 
+def scene(rng):
+    coarse = Image.fromarray(rng.integers(0, 256, (16, 16), dtype=np.uint8))
+    return coarse.resize((4 * SIDE, 4 * SIDE), Image.Resampling.BICUBIC)
+
+
 def items_of(rng):
     parts = [*["train"] * rng.integers(7, 11), *["val", "test"] * rng.integers(1, 3)]
     kinds = [(label, part) for label in CLASSES for part in parts]
@@ -52,6 +67,30 @@ def save(path, pixels):
 def text(path, *lines):
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text("\n".join(lines) + "\n")
+
+
+class Read:
+    def __init__(self, path, **settings):
+        config, lines = with_settings(config_from({"data": str(path)}, at="test"), settings), []
+        images = own_images(config, (1, SIDE, SIDE), lines.append)
+        self.data, self.classes, self.said = images.dataset, images.classes, "\n".join(lines)
+        self.warnings = "\n".join(line for line in lines if line.startswith("warning: "))
+        self.counts = len(self.data.images), len(self.data.test_images)
+
+    def side(self, is_test):
+        """The pixels and the class of each training or test image."""
+        data = self.data
+        pairs = (data.test_images, data.test_labels) if is_test else (data.images, data.labels)
+        return sorted((x.tobytes(), self.classes[y]) for x, y in zip(*pairs, strict=True))
+
+
+def fill(root, rng, *patterns, count=10, make=photo):
+    """Writes `count` images for each pattern; one without `{}` is a folder."""
+    for pattern in patterns:
+        for number in range(count):
+            name = pattern if "{" in pattern else f"{pattern}/{{}}.png"
+            save(root / name.format(number), make(rng))
+    return root
 
 
 def _files(image, mask, table="", header="", row="", **parts):

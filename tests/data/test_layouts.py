@@ -4,18 +4,28 @@ import json
 
 import numpy as np
 import pytest
-from PIL import Image
 from typer.testing import CliRunner
 
 from p2pgan.cli.app import app
 from p2pgan.config.toml import config_from, without_places
 from p2pgan.errors import DataError
-from p2pgan.run.defaults import with_settings
-from p2pgan.run.images import own_images
-from tests.data.layouts import CLASSES, LAYOUTS, SIDE, blob, drawing, items_of, photo, save, text
-
-CONDITIONAL = {"train.conditional": True}
-PRIVATE = {"privacy.epsilon": 1.0}
+from tests.data.layouts import (
+    CLASSES,
+    CONDITIONAL,
+    LAYOUTS,
+    POINTER,
+    PRIVATE,
+    SIDE,
+    Read,
+    blob,
+    drawing,
+    fill,
+    items_of,
+    photo,
+    save,
+    scene,
+    text,
+)
 
 
 @pytest.fixture(autouse=True)
@@ -28,30 +38,6 @@ def root(tmp_path, monkeypatch):
 @pytest.fixture
 def rng():
     return np.random.default_rng(0)
-
-
-class Read:
-    def __init__(self, path, **settings):
-        config, lines = with_settings(config_from({"data": str(path)}, at="test"), settings), []
-        images = own_images(config, (1, SIDE, SIDE), lines.append)
-        self.data, self.classes, self.said = images.dataset, images.classes, "\n".join(lines)
-        self.warnings = "\n".join(line for line in lines if line.startswith("warning: "))
-        self.counts = len(self.data.images), len(self.data.test_images)
-
-    def side(self, is_test):
-        """The pixels and the class of each training or test image."""
-        data = self.data
-        pairs = (data.test_images, data.test_labels) if is_test else (data.images, data.labels)
-        return sorted((x.tobytes(), self.classes[y]) for x, y in zip(*pairs, strict=True))
-
-
-def fill(root, rng, *patterns, count=10, make=photo):
-    """Writes `count` images for each pattern; one without `{}` is a folder."""
-    for pattern in patterns:
-        for number in range(count):
-            name = pattern if "{" in pattern else f"{pattern}/{{}}.png"
-            save(root / name.format(number), make(rng))
-    return root
 
 
 @pytest.mark.parametrize("seed", range(2))
@@ -316,11 +302,6 @@ def test_the_lists_of_several_folds_need_a_choice(root, rng):
     assert Read(root, **{"site.skip": ["*1.txt"]}).counts == (6, 4)
 
 
-def scene(rng):
-    coarse = Image.fromarray(rng.integers(0, 256, (16, 16), dtype=np.uint8))
-    return coarse.resize((4 * SIDE, 4 * SIDE), Image.Resampling.BICUBIC)
-
-
 @pytest.mark.parametrize("seed", range(2))
 @pytest.mark.parametrize("settings", [{}, PRIVATE])
 def test_copies_of_training_images_leave_the_test_set(root, seed, settings):
@@ -350,9 +331,6 @@ def test_a_test_folder_of_only_copies_is_replaced(root, rng):
     assert sum(read.counts) == 20
     assert {*map(bytes, read.data.images)}.isdisjoint(map(bytes, read.data.test_images))
     assert Read(root, **PRIVATE).counts == (20, 20)
-
-
-POINTER = f"version https://git-lfs.github.com/spec/v1\noid sha256:{'0' * 64}\nsize 4711"
 
 
 @pytest.mark.parametrize("name", ["a.png", "a.dcm", "a.nii.gz", "a.tif", "IM1", "a.npz", "a.zip"])

@@ -4,7 +4,13 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from p2pgan.data.images._labels import with_tables
-from p2pgan.data.images._layout import check_shared_classes, placed, without_common_folders
+from p2pgan.data.images._layout import (
+    check_shared_classes,
+    layout_warnings,
+    placed,
+    without_common_folders,
+)
+from p2pgan.data.images._masks import check_listed_classes
 from p2pgan.data.images._rules import RULES, unless_unused
 from p2pgan.data.images._words import is_id
 from p2pgan.data.images.tree import (
@@ -30,6 +36,7 @@ def with_classes(tree: ImageTree, agreed: Sequence[str], notes: list[str]) -> Im
     """
     labeled = None
     if RULES.get().is_by_structure:
+        check_listed_classes(tree, agreed)
         tree = placed(tree, agreed, notes)
     with unless_unused(notes):
         if tree.files:
@@ -37,11 +44,7 @@ def with_classes(tree: ImageTree, agreed: Sequence[str], notes: list[str]) -> Im
         if tree.is_placed and tree.names:
             tree = without_common_folders(tree)
         labeled = (_of_tables if tree.names else _of_folders)(tree, agreed)
-    if tree.strays:
-        notes.append(
-            f"warning: {len(tree.strays):,} images, such as `{'/'.join(tree.strays[0].stored)}`, "
-            "lie outside the folders of the splits or classes, and are left out"
-        )
+    notes += layout_warnings(tree)
     if labeled and (bare := len(tree.files) - len(labeled.files)):
         name = "/".join(missing_from(labeled, tree)[0].stored)
         notes.append(f"warning: {bare:,} images, such as `{name}`, have no class and are left out")

@@ -1,6 +1,7 @@
 """Decides which columns of a label table hold classes, patients and the split."""
 
 import re
+from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
@@ -16,7 +17,7 @@ LABEL: Final = re.compile(r"(class|label|category|diagnosis|dx|target|findinglab
 PATIENT: Final = re.compile(
     r"(patient(en)?|subject|participant|person|case|pat)(id|no|nr|number)?|patientname|pid|mrn"
 )
-_SPLIT: Final = re.compile(
+_SPLIT_HEADER: Final = re.compile(
     r"(data|train(val)?test)?(split|set|subset|partition|usage|phase)(name)?"
 )
 _FLAG: Final = re.compile(r"is(train|training|test|val|valid|validation)(?:ing)?(?:set|image)?")
@@ -29,6 +30,9 @@ SIDES: Final = {
 """Whether each word of a split column marks a test image."""
 
 _SIDE_WORDS: Final[dict[bool | None, str]] = {False: "train", True: "test"}
+
+_SPLITS_MAX: Final = 6
+"""A column with more values, and without a header that says so, is no split."""
 
 MISSING: Final = re.compile(r"|n/?a|nan|null|\?|#(n/a|nv|.*[!?])", re.IGNORECASE)
 
@@ -108,6 +112,39 @@ def _side(cell: str, marked: str) -> str:
     return sides.get(number(cell.casefold()), cell)
 
 
+def _sides_of(name: str, cells: Sequence[str], notes: list[str]) -> dict[str, bool | None]:
+    """Returns whether each value of a column marks a test image, or nothing for another column."""
+    rules, key, values = RULES.get(), column_key(name), {*cells}
+    is_chosen = key == column_key(rules.split)
+    if is_chosen and (code := _training_code(cells)):
+        notes.append(f"`{code}`, the most frequent value of `{name}`, marks the training images")
+        return {cell: number(cell) != code for cell in values if not MISSING.fullmatch(cell)}
+    if is_chosen or _SPLIT_HEADER.fullmatch(key):
+        return {cell: side_of(cell) for cell in values}
+    is_label = LABEL.fullmatch(key) or key == column_key(rules.label_column or "")
+    if is_label or len(values) > _SPLITS_MAX:
+        return {}
+    sides = {cell: side_of(cell) for cell in values if not MISSING.fullmatch(cell)}
+    return sides if {*sides.values()} == {False, True} else {}
+
+
+def _training_code(cells: Sequence[str]) -> str:
+    """Returns the number that over half of a column of several whole numbers holds, or ""."""
+    if not (RULES.get().is_by_structure and len(values_of(cells)) > 1 and _are_codes(cells)):
+        return ""
+    [(code, count)] = Counter(map(number, cells)).most_common(1)
+    return code if 2 * count > len(cells) and code.isdecimal() else ""
+
+
+def _are_codes(cells: Sequence[str]) -> bool:
+    return all(map(str.isdecimal, values_of(cells)))
+
+
+def is_numbered_split(name: str, cells: Sequence[str]) -> bool:
+    """Returns whether a column gives a split as numbers, which must not be taken for classes."""
+    return bool(_SPLIT_HEADER.fullmatch(column_key(name))) and _are_codes(cells)
+
+
 def split_column(header: Header, columns: list[list[str]], at: str, notes: list[str]) -> int | None:
     """Returns the column that marks images as `train` or `test`, whatever its name, or `None`.
 
@@ -119,10 +156,8 @@ def split_column(header: Header, columns: list[list[str]], at: str, notes: list[
     for n, name in header.items():
         if flag := _FLAG.fullmatch(column_key(name)):
             columns[n] = [_side(cell, flag[1]) for cell in columns[n]]
-        elif rules.is_by_structure and (
-            _SPLIT.fullmatch(column_key(name)) or column_key(name) == column_key(rules.split)
-        ):
-            columns[n] = [_SIDE_WORDS.get(side_of(cell), cell) for cell in columns[n]]
+        elif rules.is_by_structure and (sides := _sides_of(name, columns[n], notes)):
+            columns[n] = [_SIDE_WORDS.get(sides.get(cell), cell) for cell in columns[n]]
     words = {
         n: {cell.casefold() for cell in columns[n] if not MISSING.fullmatch(cell)} for n in header
     }
@@ -132,7 +167,9 @@ def split_column(header: Header, columns: list[list[str]], at: str, notes: list[
             raise unknown_name(ChoiceError, "a column", rules.split, header.values(), "site.split")
     else:
         named = [
-            n for n in header if any(p.fullmatch(column_key(header[n])) for p in (_SPLIT, _FLAG))
+            n
+            for n in header
+            if any(p.fullmatch(column_key(header[n])) for p in (_SPLIT_HEADER, _FLAG))
         ]
         places = [n for n in named if words[n] & SIDES.keys()]
         taken = column_key(rules.label_column or "")
@@ -142,9 +179,11 @@ def split_column(header: Header, columns: list[list[str]], at: str, notes: list[
             if len(words[n]) > 1 and words[n] <= SIDES.keys() and column_key(name) != taken
         ]
         if named and not places and rules.split == "auto":
+            name = header[named[0]]
+            hint = f"; `site.split={name}` trains on its most frequent value and tests on the rest"
             notes.append(
-                f"warning: the column `{header[named[0]]}` is not used as a split, since "
-                "it holds neither `train` nor `test`"
+                f"warning: the column `{name}` is not used as a split, since it holds neither "
+                f"`train` nor `test`{hint if _training_code(columns[named[0]]) else ''}"
             )
     if not places or rules.split == "none":
         return places[0] if places else None
@@ -167,13 +206,15 @@ def by_values(
     """Returns the one column whose values look like classes, or `None` if none do.
 
     Raises:
-        DataError: if several do, or only one that rarely holds classes, such as `sex`.
+        DataError: if several do, or only a doubtful one, such as `sex` or one of 10, 20 and 30.
     """
-    if not (fitting := class_like(header, columns)):
+    fitting = class_like(header, columns)
+    varied = [n for n in header if not is_attribute(header[n]) and len(values_of(columns[n])) > 1]
+    if not (doubtful := fitting or [n for n in varied if _repeats(columns[n])]):
         return None
-    likely = [n for n in fitting if not is_attribute(header[n]) and len(values_of(columns[n])) > 1]
+    likely = [n for n in fitting if n in varied]
     if len(likely) != 1:
-        names = names_text(header[n] for n in likely or fitting)
+        names = names_text(header[n] for n in likely or doubtful)
         message = f"cannot tell which column holds the classes, if any: {names}"
         raise DataError(message=message, at=at, hint="set `site.label_column` to its name")
     notes.append(
@@ -191,13 +232,17 @@ def values_of(cells: Sequence[str]) -> set[str]:
     return {number(cell) for cell in {*cells} if not MISSING.fullmatch(cell)}
 
 
+def _repeats(cells: Sequence[str]) -> bool:
+    """Returns whether a column has few values for its length."""
+    return 0 < len(values_of(cells)) <= min(len(cells) / 2, max(10, len(cells) / 5))
+
+
 def class_like(header: Header, columns: Sequence[Sequence[str]]) -> list[int]:
     """Returns the columns that repeat a few names or codes, without those that repeat another."""
     fitting = []
     for n in header:
         values = values_of(columns[n])
-        is_few = len(values) <= min(len(columns[n]) / 2, max(10, len(columns[n]) / 5))
-        if not values or not is_few or any(map(_MEASURE.fullmatch, values)):
+        if not _repeats(columns[n]) or any(map(_MEASURE.fullmatch, values)):
             continue
         if all(value.removeprefix("-").isdecimal() and len(value) < 10 for value in values):
             # Codes count up from about 0, whereas ages and sizes do not.
@@ -211,14 +256,23 @@ def class_like(header: Header, columns: Sequence[Sequence[str]]) -> list[int]:
 def distinct(places: Sequence[int], columns: Sequence[Sequence[str]]) -> list[int]:
     """Keeps one of the columns that group the rows alike, and prefers names to numbers."""
     groupings: dict[tuple[int, ...], int] = {}
-    for n in sorted(places, key=lambda n: all(map(str.isdecimal, values_of(columns[n])))):
+    for n in sorted(places, key=lambda n: _are_codes(columns[n])):
         firsts: dict[str, int] = {}
         grouping = tuple(firsts.setdefault(cell, row) for row, cell in enumerate(columns[n]))
         groupings.setdefault(grouping if len(firsts) > 1 else (-1, n), n)
     return sorted(groupings.values())
 
 
-def naming(
+def grouping_column(header: Header, columns: Sequence[Sequence[str]]) -> str:
+    """Returns the header of a column of ids that a few rows share each, such as `lesion_id`."""
+    for n, name in header.items():
+        is_named = "".join(words_of(name)[-1:]).lower() == "id"
+        if is_named and len(columns[n]) / 5 < len(values_of(columns[n])) < len(columns[n]):
+            return name
+    return ""
+
+
+def column_of_classes(
     header: Header, columns: Sequence[Sequence[str]], classes: Collection[str]
 ) -> int | None:
     """Returns the column whose values are all among `classes`, or `None` unless there is one."""

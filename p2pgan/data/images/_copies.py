@@ -1,20 +1,28 @@
-"""Finds the test images that are copies of training images, also in another format or size."""
+"""Keeps copies, also in another format or size, from lying on both sides of the split."""
 
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Final
 
 import numpy as np
 import numpy.typing as npt
 
-from p2pgan.data.types import ImagesU8
+from p2pgan.data.images._rules import RULES, ChoiceError
+from p2pgan.data.images._words import common_folders, side_of
+from p2pgan.data.images.fitting import FittedImages
+from p2pgan.data.images.sources import TEST_MIN
+from p2pgan.data.images.tree import as_text
+from p2pgan.data.types import ImagesU8, Say
 
 Flags = npt.NDArray[np.bool_]
+
+COPIES: Final = "copies of training images"
 
 _SIDE_MIN: Final = 28
 """Smaller images lack the detail that tells a near copy from a similar image."""
 
 _CELLS: Final = 16
-"""The side of the thumbnails by which the nearest training image is found."""
+"""The side of the thumbnails by which the nearest image is found."""
 
 _CELL_ERROR_MAX: Final = 3
 """The number of gray levels by which a cell of a copy's thumbnail may differ."""
@@ -30,31 +38,92 @@ _MEAN_ERROR_MAX: Final = 1.0
 _AT_ONCE: Final = 256
 
 
-def copied_tests(pixels: ImagesU8, digests: Sequence[bytes], is_test: Flags) -> Flags:
-    """Returns which images are test images that equal a training image, or nearly do.
+def copied_tests(
+    path: Path | str, found: FittedImages, groups: Sequence[str], say: Say
+) -> list[int]:
+    """Returns the places of the marked test images to leave out as copies of training images.
+
+    Raises:
+        ChoiceError: if the folder at `path` holds several folds of one data set.
+    """
+    rules, is_test = RULES.get(), np.array([bool(file.is_test) for file in found.files])
+    if not (rules.is_by_structure and rules.split != "none" and is_test.any()):
+        return []
+    is_copy = _copies_among(found.pixels, found.digests, is_test)
+    if not is_copy.any():
+        return []
+    _check_one_fold(path, found)
+    copies: list[int] = np.flatnonzero(is_copy).tolist()
+    name = "/".join(found.files[copies[0]].stored)
+    some = f"{len(copies):,} of {is_test.sum():,} test images, such as `{name}`,"
+    units = {groups[place] or place for place in np.flatnonzero(is_test & ~is_copy).tolist()}
+    # To hold out others in their place would let one image change several training images.
+    if rules.is_private and len(units) < TEST_MIN:
+        say(f"warning: {some} are {COPIES}; `site.split=none` holds out others")
+        return []
+    say(f"warning: {some} are {COPIES}, and are left out")
+    return copies
+
+
+def _check_one_fold(path: Path | str, found: FittedImages) -> None:
+    """Raises `ChoiceError` if each test image is trained on in a folder that is no split."""
+    pairs = [*zip(found.digests, found.files, strict=True)]
+    training = {digest: file.inside[:-1] for digest, file in pairs if not file.is_test}
+    folds = []
+    for digest, file in pairs:
+        if file.is_test:
+            own, other = file.inside[:-1], training.get(digest, ())
+            depth = len(common_folders({own, other}))
+            if not other[depth:] or not any(map(side_of, own[depth + 1 :])):
+                return
+            folds.append((own[: depth + 1], other[: depth + 1]))
+    one, other_fold = (as_text("/".join(fold)) for fold in min(folds))
+    raise ChoiceError(
+        message=f"the test images of `{one}` are training images of folders such as "
+        f"`{other_fold}`, as in cross-validation",
+        at=str(path),
+        hint=f"choose one fold by adding it to the path, as in `{Path(path, one)}`",
+    )
+
+
+def with_near_copies(found: FittedImages, is_test: Flags, say: Say) -> Flags:
+    """Adds their near copies to the test images that were chosen by content."""
+    is_copy = _copies_among(found.pixels, found.digests, ~is_test)
+    if not is_copy.any():
+        return is_test
+    some = f"{is_copy.sum():,} images are near copies of test images"
+    if 2 * (is_test | is_copy).sum() > len(is_test):
+        say(f"warning: {some}, but too many to hold out, so scores will be too good")
+        return is_test
+    say(f"{some}, and are held out with them")
+    return is_test | is_copy
+
+
+def _copies_among(pixels: ImagesU8, digests: Sequence[bytes], is_asked: Flags) -> Flags:
+    """Returns which of the images that `is_asked` marks equal an unmarked one, or nearly do.
 
     `pixels` is `[M, C, H, W]`, and `digests` are those of its images.
     """
-    tests, training = np.flatnonzero(is_test), np.flatnonzero(~is_test)
-    known = {digests[place] for place in training.tolist()}
-    is_copy: Flags = is_test & np.array([digest in known for digest in digests])
-    if not (len(tests) and len(training)) or min(pixels.shape[2:]) < _SIDE_MIN:
+    asked, originals = np.flatnonzero(is_asked), np.flatnonzero(~is_asked)
+    known = {digests[place] for place in originals.tolist()}
+    is_copy: Flags = is_asked & np.array([digest in known for digest in digests])
+    if not (len(asked) and len(originals)) or min(pixels.shape[2:]) < _SIDE_MIN:
         return is_copy
     cells = np.concatenate(
         [_thumbnails(pixels[first : first + _AT_ONCE]) for first in range(0, len(pixels), _AT_ONCE)]
     )
     means = cells.mean(axis=1)
-    tests, training = (side[np.argsort(means[side], kind="stable")] for side in (tests, training))
-    ordered = means[training]
-    for first in range(0, len(tests), _AT_ONCE):
-        some = tests[first : first + _AT_ONCE]
+    asked, originals = (side[np.argsort(means[side], kind="stable")] for side in (asked, originals))
+    ordered = means[originals]
+    for first in range(0, len(asked), _AT_ONCE):
+        some = asked[first : first + _AT_ONCE]
         ends = means[some[0]] - _MEAN_ERROR_MAX, means[some[-1]] + _MEAN_ERROR_MAX
-        if len(alike := training[slice(*np.searchsorted(ordered, ends))]):
+        if len(alike := originals[slice(*np.searchsorted(ordered, ends))]):
             nearest = _nearest(cells, some, alike)
             errors = np.abs(cells[some].astype(np.int16) - cells[nearest]).max(axis=1)
             is_near = errors <= _CELL_ERROR_MAX
-            for test, other in zip(some[is_near], nearest[is_near], strict=True):
-                is_copy[test] |= _is_copy(pixels[test], pixels[other])
+            for one, other in zip(some[is_near], nearest[is_near], strict=True):
+                is_copy[one] |= _is_copy(pixels[one], pixels[other])
     return is_copy
 
 
@@ -72,18 +141,18 @@ def _thumbnails(pixels: ImagesU8) -> ImagesU8:
 
 def _gray(values: np.ndarray) -> np.ndarray:
     """Returns the brightness of values with channels first. JPEG keeps it better than color."""
-    if len(values) == 1:
+    if len(values) < 3:
         return np.asarray(values[0], np.float64)
     return np.asarray(0.299 * values[0] + 0.587 * values[1] + 0.114 * values[2])
 
 
-def _nearest(cells: ImagesU8, tests: np.ndarray, training: np.ndarray) -> np.ndarray:
-    """Returns the one of `training` whose thumbnail is nearest to that of each of `tests`."""
+def _nearest(cells: ImagesU8, asked: np.ndarray, originals: np.ndarray) -> np.ndarray:
+    """Returns the one of `originals` whose thumbnail is nearest to that of each of `asked`."""
     # These sums are whole numbers below 2 ** 24, so every machine finds the same image.
-    own = cells[tests].astype(np.float32) - 128
-    best, nearest = np.full(len(tests), np.inf), np.zeros(len(tests), np.int64)
-    for first in range(0, len(training), 8 * _AT_ONCE):
-        some = training[first : first + 8 * _AT_ONCE]
+    own = cells[asked].astype(np.float32) - 128
+    best, nearest = np.full(len(asked), np.inf), np.zeros(len(asked), np.int64)
+    for first in range(0, len(originals), 8 * _AT_ONCE):
+        some = originals[first : first + 8 * _AT_ONCE]
         others = cells[some].astype(np.float32) - 128
         distances = (others**2).sum(axis=1) - 2 * own @ others.T
         is_nearer = distances.min(axis=1) < best
@@ -92,10 +161,10 @@ def _nearest(cells: ImagesU8, tests: np.ndarray, training: np.ndarray) -> np.nda
     return nearest
 
 
-def _is_copy(test_CHW: ImagesU8, other_CHW: ImagesU8) -> bool:
+def _is_copy(one_CHW: ImagesU8, other_CHW: ImagesU8) -> bool:
     """Returns whether two images agree in their fine detail, as two similar scenes would not."""
-    tints = test_CHW.mean(axis=(1, 2)) - other_CHW.mean(axis=(1, 2))
-    values = _gray(test_CHW)
+    tints = one_CHW.mean(axis=(1, 2)) - other_CHW.mean(axis=(1, 2))
+    values = _gray(one_CHW)
     detail = sum((np.diff(values, axis=axis) ** 2).sum() for axis in (0, 1)) / 2
     error = ((values - _gray(other_CHW)) ** 2).sum()
     share = _DETAIL_SHARE * min(1, min(values.shape) / _DETAIL_SIDE)

@@ -115,12 +115,10 @@ def _by_structure(
     tree: ImageTree, reader: TableReader, agreed: Sequence[str], notes: list[str]
 ) -> ImageTree:
     """Applies all tables that name the images, whatever their own names are."""
-    rules, declared = RULES.get(), [*_declared(tree, reader, notes)]
-    taken = {table.files[0] for table in declared}
-    others = [*tree.other_tables, *(tree.tables if rules.labels else ())]
-    found = [
-        one for inside, text in others if inside not in taken and (one := reader.find(inside, text))
-    ]
+    rules, declared = RULES.get(), list[Table]()
+    with unless_unused(notes):  # the other tables may still mark test images
+        declared += _declared(tree, reader, notes)
+    found = [*_found(tree, reader, {table.files[0] for table in declared}, notes)]
     files = {file.inside: file for file in (*tree.files, *tree.strays)}
     used = _mark_by_lists(files, [*declared, *found], notes) if rules.split == "auto" else set()
     if rules.labels:
@@ -134,8 +132,9 @@ def _by_structure(
         message = f"no table has a column `{rules.split}`, and no folder has that name"
         raise ChoiceError(message=message, at="site.split", hint=_ELSEWHERE)
     for table in tables:
-        if _applied(table, files, known, training, notes):
-            used |= {*table.files}
+        with unless_unused(notes):
+            if _applied(table, files, known, training, notes):
+                used |= {*table.files}
     if known.disputed:
         files = {inside: replace(file, label="") for inside, file in files.items()}
         with unless_unused(notes):
@@ -149,6 +148,22 @@ def _by_structure(
         strays=tuple(file for file in tree.strays if file.inside in strays),
         passed_over=tree.passed_over - read,
     )
+
+
+def _found(
+    tree: ImageTree, reader: TableReader, taken: set[Inside], notes: list[str]
+) -> Iterator[Table]:
+    """Yields the tables that name the images, other than those at the paths `taken`."""
+    rules = RULES.get()
+    for inside, content in (*tree.other_tables, *(tree.tables if rules.labels else ())):
+        try:
+            if inside not in taken and (table := reader.find(inside, content)):
+                yield table
+        except DataError as error:
+            if rules.split == "auto" and is_list_name(inside[-1]) and side_of(inside[-1]):
+                hint = "it may list test images, so correct it, or leave it out with `site.skip`"
+                raise ChoiceError(**error.fields | {"hint": hint}) from None
+            notes.append(f"warning: the table is ignored: {error}")
 
 
 def _continues(given: Table, other: Table) -> bool:
@@ -166,6 +181,7 @@ def _mark_by_lists(files: _Entries, tables: Sequence[Table], notes: list[str]) -
         if side is not None and (has_both or is_list_name(table.name)):
             used[table.files[0]] = side
             if side:
+                _check_named(table)
                 tests |= table.named
             elif not any("val" in word for word in split_words(table.name)):
                 training |= table.named
@@ -182,33 +198,58 @@ def _mark_by_lists(files: _Entries, tables: Sequence[Table], notes: list[str]) -
         for inside in table.named:
             is_test = files[inside].is_test or inside in tests
             files[inside] = replace(files[inside], is_test=is_test)
+    lists = names_text(("/".join(inside) for inside, side in used.items() if side), 3)
+    if all(used.values()) and 2 * moved > len(files):  # it may list the valid images
+        raise ChoiceError(
+            message=f"cannot tell whether {lists} marks test images, as it names most images",
+            at=tables[0].at,
+            hint="if it does, list the others in a `train.txt`; if not, set `site.split=none`",
+        )
     if moved:
-        lists = names_text(("/".join(inside) for inside, side in used.items() if side), 3)
         notes.append(f"{moved:,} test images are listed in {lists}")
     return {*used}
 
 
-def _ordered(tables: Sequence[Table], training: set[Inside]) -> list[Table]:
-    """Joins tables with equal headers, and puts those first that most surely give the classes.
+def _check_named(tests: Table) -> None:
+    """Raises `ChoiceError` if a row of a list of test images may also mean a training image."""
+    for row, files in enumerate(tests.images):
+        if len(files) > 1 and not all(file.is_test for file in files):
+            fields = _ambiguous(tests, row)
+            fields["hint"] += ", and `site.split=none` ignores the list"
+            raise ChoiceError(**fields)
 
-    A table that was only found must describe most training images, or none.
-    """
+
+def _ambiguous(table: Table, row: int) -> dict[str, str]:
+    """Returns the fields of the error for a row that matches several images."""
+    some = names_text(("/".join(file.stored) for file in table.images[row]), 3)
+    return {
+        "message": f"`{table.columns[table.place][row]}` matches several images: {some}",
+        "at": table.lines[row],
+        "hint": "give the full path and file extension; `site.skip` leaves out copies",
+    }
+
+
+def _ordered(tables: Sequence[Table], training: set[Inside]) -> list[Table]:
+    """Joins tables with equal headers, and puts those first that most surely give the classes."""
     joined: dict[tuple[object, ...], Table] = {}
     for table in tables:
         key = (table.is_found, table.place, *table.header)
         joined[key] = joined[key] + table if key in joined else table
-    useful = [
-        table
-        for table in joined.values()
-        if not (table.is_found and 0 < 2 * len(table.named & training) < len(training))
-    ]
 
-    def rank(table: Table) -> tuple[bool, bool, bool]:
+    def rank(table: Table) -> tuple[bool, ...]:
         has_header = any(LABEL.fullmatch(column_key(name)) for name in table.header)
         is_certain = has_header or _columns.one_hot(_flags(table.others, table), table.columns)
-        return table.named.isdisjoint(training), table.is_found, not is_certain
+        is_of_tests = table.named.isdisjoint(training)
+        return _is_partial(table, training), is_of_tests, table.is_found, not is_certain
 
-    return sorted(useful, key=rank) if len(useful) > 1 else useful
+    return sorted(joined.values(), key=rank) if len(joined) > 1 else [*joined.values()]
+
+
+def _is_partial(table: Table, training: set[Inside]) -> bool:
+    """Returns whether a table that no setting asks for describes under half the training images."""
+    given = (RULES.get().label_column, RULES.get().patient_column)
+    is_asked = {column_key(name) for name in given if name} & {*map(column_key, table.header)}
+    return table.is_found and not is_asked and 0 < 2 * len(table.named & training) < len(training)
 
 
 def _applied(
@@ -216,8 +257,8 @@ def _applied(
 ) -> bool:
     """Adds what a table says to `files`, and returns whether it says anything."""
     try:
-        roles = _roles(table, known, notes)
-        is_of_tests = table.named.isdisjoint(training)
+        roles = (_partial_roles if _is_partial(table, training) else _roles)(table, known, notes)
+        is_of_tests = table.named and table.named.isdisjoint(training)
         if table.is_found and is_of_tests and not (known.source or roles.is_filling):
             roles = roles._replace(label=None)  # the training images would have no class
         if table.is_found and roles[:3] == (None, None, None):
@@ -228,6 +269,9 @@ def _applied(
             raise
         notes.append(f"warning: the table is ignored: {error}")
         return False
+    _check_split(
+        table, roles, [files[one] for one in entries if entries[one].is_test is False], notes
+    )
     folders = {number(name): name for name in known.folders}
     is_outranked = table.is_found and known.source and not known.source.is_found
     for inside, entry in entries.items():
@@ -249,12 +293,47 @@ def _applied(
     return True
 
 
+def _check_split(
+    table: Table, roles: _Roles, training: Sequence[ImageEntry], notes: list[str]
+) -> None:
+    """Objects if a table gives to `training` images that a folder or another table holds out."""
+    tests = [file for file in training if file.is_test]
+    if tests and roles.split is not None and RULES.get().split == "auto":
+        error = ChoiceError(
+            message=f"the table marks {len(tests):,} test images, such as "
+            f"`{'/'.join(tests[0].stored)}`, for training",
+            at=table.at,
+            hint=f"`site.split={table.header[roles.split]}` follows the table, and `site.split` "
+            "can also name the folder or the column that holds them out",
+        )
+        if table.is_found:
+            raise error
+        notes.append(f"warning: {error}")
+
+
+def _split(table: Table, known: _Known, notes: list[str]) -> tuple[int | None, bool]:
+    """Returns the column of a table that gives a split, and whether the run follows it."""
+    split = RULES.get().split
+    is_used = not (known.has_test_folder or known.is_elsewhere(split, table.others))
+    with changed_rules(split=split if is_used else "none"):
+        return _columns.split_column(table.others, table.columns, table.at, notes), is_used
+
+
+def _partial_roles(table: Table, known: _Known, notes: list[str]) -> _Roles:
+    """Takes only the split from a table of a few images, whose classes would cost the others."""
+    split, is_used = _split(table, known, notes)
+    if split is None and not (known.source or known.folders):
+        notes.append(
+            f"warning: {table.title} is not used, as it names only {len(table.named):,} of the "
+            "images; `--labels FILE` uses it"
+        )
+    return _Roles(None, None, split if is_used else None)
+
+
 def _roles(table: Table, known: _Known, notes: list[str]) -> _Roles:
     """Chooses the columns of a table. One that it derives from several is appended to the table."""
     rules, others, patient = RULES.get(), table.others, None
-    has_split = not (known.has_test_folder or known.is_elsewhere(rules.split, others))
-    with changed_rules(split=rules.split if has_split else "none"):
-        split = _columns.split_column(others, table.columns, table.at, notes)
+    split, has_split = _split(table, known, notes)
     try:
         if not known.is_elsewhere(given := rules.patient_column, others):
             patient = _columns.named_column(others, PATIENT, given, "site.patient_column", table.at)
@@ -269,6 +348,14 @@ def _roles(table: Table, known: _Known, notes: list[str]) -> _Roles:
             roles = roles._replace(label=filling, is_filling=True)
         elif not known.is_elsewhere(rules.label_column, others):
             roles = roles._replace(label=_label(table, others, patient, known, notes))
+    rest = {n: name for n, name in others.items() if n != roles.label}
+    is_open = rules.is_by_structure and roles.label is not None and patient is None
+    if (
+        is_open
+        and not rules.patient_column
+        and (ids := _columns.grouping_column(rest, table.columns))
+    ):
+        notes.append(f"images with one `{ids}` stay together with `site.patient_column={ids}`")
     return roles
 
 
@@ -291,7 +378,7 @@ def _filling(table: Table, others: Header, known: _Known) -> int | None:
     folders = {*map(number, known.folders)}
     lacks = any(file.is_test and not folders & {*map(number, file.others)} for file in images)
     if folders and is_free and lacks and not RULES.get().label_column:
-        return _columns.naming(others, table.columns, known.folders)
+        return _columns.column_of_classes(others, table.columns, known.folders)
     return None
 
 
@@ -302,6 +389,7 @@ def _label(
     rules, columns, at = RULES.get(), table.columns, table.at
     if rules.label_column:
         return _columns.named_column(others, LABEL, rules.label_column, "site.label_column", at)
+    others = {n: s for n, s in others.items() if not _columns.is_numbered_split(s, columns[n])}
     named = [n for n in others if LABEL.fullmatch(column_key(others[n]))]
     patients = set() if patient is None else {loose(number(cell)) for cell in columns[patient]}
     has_folders = not all(is_id(one) or loose(number(one)) in patients for one in known.folders)
@@ -320,7 +408,7 @@ def _label(
         return _columns.named_column(header, LABEL, None, "site.label_column", at)
     if (label := _of_flags(table, _flags(others, table))) is not None or known.source:
         return label
-    if (label := _columns.naming(others, columns, known.classes)) is not None:
+    if (label := _columns.column_of_classes(others, columns, known.classes)) is not None:
         return label
     # A table with nothing else to offer must be about classes.
     must_have = patient is None and not table.is_found and (rules.labels or not known.folders)
@@ -376,9 +464,7 @@ def _listed(table: Table, roles: _Roles, notes: list[str]) -> _Entries:
         kind, who = ("" if MISSING.fullmatch(one) else one for one in cells)
         kind, who = re.sub(r"^(-?[0-9]+)[.,]0+(E\+00)?$", r"\1", kind), number(who.casefold())
         if len(files) > 1:
-            some = names_text(("/".join(f.stored) for f in files), 3)
-            message = f"`{cell}` matches several images: {some}"
-            raise refusal(message=message, at=line, hint="give the full path and file extension")
+            raise refusal(**_ambiguous(table, row))
         if not files:
             strangers.append(cell)
             continue
@@ -397,6 +483,8 @@ def _listed(table: Table, roles: _Roles, notes: list[str]) -> _Entries:
         one for one in kinds if (same := number(one.rstrip("."))) != one and same in kinds
     ):
         notes.append(f"warning: the class `{odd[0]}` may be a misspelling of another class")
+    if several := sorted(kind for kind in kinds if "|" in kind):
+        notes.append(f"each combination of labels, such as `{several[0]}`, is a class of its own")
     used = {"files": table.place, "classes": label, "patients": patient}
     if split is not None:
         used["the split"] = split
@@ -405,7 +493,10 @@ def _listed(table: Table, roles: _Roles, notes: list[str]) -> _Entries:
     verb = "lists" if len(table.files) == 1 else "list"
     notes.append(f"{level}{table.title} {verb} {len(entries):,} images: {', '.join(taken)}")
     if strangers:
-        notes.append(f"{len(strangers):,} of its rows name no image here, such as `{strangers[0]}`")
+        notes.append(
+            f"{len(strangers):,} of its rows name no image here, or a skipped one, such as "
+            f"`{strangers[0]}`"
+        )
     return entries
 
 

@@ -3,11 +3,10 @@
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
-from itertools import takewhile
 
 from p2pgan.data.images._rules import RULES, ChoiceError
 from p2pgan.data.images._splits import Folders, Place, are_few, places_of
-from p2pgan.data.images._words import is_filler, is_id, side_of
+from p2pgan.data.images._words import common_folders, is_filler, is_id, side_of
 from p2pgan.data.images.tree import ImageEntry, ImageTree, loose, plain
 from p2pgan.errors import DataError
 from p2pgan.text.wording import names_text
@@ -42,13 +41,17 @@ def placed(tree: ImageTree, agreed: Sequence[str], notes: list[str]) -> ImageTre
 
 
 def _marks_of_names(files: Sequence[ImageEntry]) -> list[bool | None]:
-    """Returns the side that each file names, as `Test_7.jpg` does, if all do and both occur."""
-    marks: list[bool | None] = []
+    """Returns the side that each file names, as `Test_7.jpg` does, if nearly all name one.
+
+    Both sides must occur.
+    """
+    marks, unmarked = list[bool | None](), 0
     for file in files:
-        if (side := side_of(file.inside[-1])) is None:
+        marks.append(side := side_of(file.inside[-1]))
+        unmarked += side is None
+        if not are_few(unmarked, len(files)):
             return []
-        marks.append(side)
-    return marks if len({*marks}) == 2 else []
+    return marks if {*marks} >= {False, True} else []
 
 
 def _private_marks(
@@ -144,8 +147,9 @@ def _wrapper(places: Sequence[Place], classes: Collection[str]) -> str:
     if len({others[:1] for others in training}) != 1 or not training[0]:
         return ""
     top = training[0][0]
-    if plain(top) in classes:
-        return ""
+    if plain(top) in classes:  # it may still enclose them, as in `tumor/tumor` and `tumor/healthy`
+        inner = [{*map(plain, others[1:])}.intersection(classes) for others in {*training}]
+        return top if all(inner) and len(set[str]().union(*inner)) > 1 else ""
     for depth in range(1, max(map(len, training))):
         names = {others[depth] for others in training if len(others) > depth}
         if len(names) > 1:
@@ -159,8 +163,7 @@ def _wrapper(places: Sequence[Place], classes: Collection[str]) -> str:
 
 def without_common_folders(tree: ImageTree) -> ImageTree:
     """Drops the folders that all images share, which are no class if a table gives the classes."""
-    levels = zip(*{file.others for file in tree.files}, strict=False)
-    if not (depth := len([*takewhile(lambda names: len({*names}) == 1, levels)])):
+    if not (depth := len(common_folders({file.others for file in tree.files}))):
         return tree
     return replace(tree, files=tuple(replace(f, others=f.others[depth:]) for f in tree.files))
 
@@ -169,6 +172,22 @@ def folder_classes(tree: ImageTree) -> set[str]:
     """Returns the names of the top folders of the training images, if there are several."""
     names = {plain(file.others[0]) for file in tree.files if file.others and not file.is_test}
     return names if len(names) > 1 else set()
+
+
+def layout_warnings(tree: ImageTree) -> list[str]:
+    """Returns warnings about the strays of a finished tree, and about a split that it lacks."""
+    lines = []
+    if tree.strays:
+        lines.append(
+            f"warning: {len(tree.strays):,} images, such as `{'/'.join(tree.strays[0].stored)}`, "
+            "lie outside the folders of the splits or classes, and are left out"
+        )
+    if tree.split_files and RULES.get().split == "auto" and not any(f.is_test for f in tree.files):
+        lines.append(
+            f"warning: no test images were found in {names_text(tree.split_files, 3)}, so they are "
+            "chosen by content; a `test.txt` that lists their file names would mark them"
+        )
+    return lines
 
 
 def check_shared_classes(tree: ImageTree) -> None:

@@ -24,14 +24,11 @@ from p2pgan.data.images._rules import RULES, ChoiceError
 from p2pgan.data.images._words import MASK, is_filler, is_id, own_words, split_words, words_of
 from p2pgan.data.images.archive import Archive, archive_of
 from p2pgan.data.images.decode import SUFFIXES
-from p2pgan.data.images.tree import ImageEntry, ImageTree
+from p2pgan.data.images.tree import ImageEntry, ImageTree, plain
 from p2pgan.errors import DataError
 
 _SAMPLE: Final = 16
 """The number of files of a kind that are opened."""
-
-_KINDS_MAX: Final = 200
-"""Only this many kinds, the largest ones, are examined."""
 
 _DOUBTS_MAX: Final = 3
 
@@ -80,6 +77,26 @@ def without_masks(tree: ImageTree) -> ImageTree:
         passed_over=+Counter({**tree.passed_over, "masks": len(masks)}),
         remarks=(*tree.remarks, *search.remarks()),
     )
+
+
+def check_listed_classes(tree: ImageTree, agreed: Sequence[str]) -> None:
+    """Raises `ChoiceError` if one of the run's classes is a folder that holds only masks.
+
+    With a table, the images need not lie in the folders of their classes.
+    """
+    if not (agreed and tree.masks) or tree.tables or tree.other_tables or RULES.get().labels:
+        return
+    masks, images = (
+        {plain(name) for path in {file.inside[:-1] for file in files} for name in path}
+        for files in (tree.masks, tree.files)
+    )
+    if lost := sorted((masks - images).intersection(map(plain, agreed))):
+        raise ChoiceError(
+            message=f"`classes` lists `{lost[0]}`, but all files in that folder look like masks",
+            at=str(tree.root),
+            hint=f"`site.keep_masks=true` trains on them, and `site.skip={glob.escape(lost[0])}` "
+            "leaves them out",
+        )
 
 
 def _are_drawings(tree: ImageTree, look: _Look) -> bool:
@@ -132,16 +149,28 @@ class _Search:
         self._shaded: list[ImageEntry] = []
 
     def kinds(self) -> list[list[ImageEntry]]:
-        """Returns the largest groups of files that share their suffix and their frequent words."""
+        """Returns the groups of files that share their suffix and frequent words, largest first."""
         folders = Counter(name for file in self._tree.files for name in file.inside[:-1])
         least, kinds = max(3, len(self._names) // 100), defaultdict(list)
         frequent = {name for name, count in folders.items() if count >= least and not is_id(name)}
+        usual = Counter(name.words for name in self._names.values())
         for file in self._tree.files:
             name = self._names[file.inside]
+            words = name.words if usual[name.words] >= least else self._role(name)
             path = tuple(folder for folder in file.inside[:-1] if folder in frequent)
             if name.suffix in SUFFIXES or name.suffix in _nifti.SUFFIXES:
-                kinds[path, name.words, name.suffix].append(file)
-        return sorted(kinds.values(), key=len, reverse=True)[:_KINDS_MAX]
+                kinds[path, words, name.suffix].append(file)
+        return sorted(kinds.values(), key=len, reverse=True)
+
+    def _role(self, name: _Name) -> tuple[str, ...]:
+        """Returns the words of a name that a namesake lacks, and so not the letters of a hash."""
+        namesakes = self._namesakes[name.core][:_SAMPLE]
+        others = [self._names[file.inside].words for file in namesakes]
+        role = [*name.words] if len(others) > 1 else []
+        for word in {*role}:
+            for _ in range(min(words.count(word) for words in (name.words, *others))):
+                role.remove(word)
+        return tuple(role)
 
     def remarks(self) -> list[str]:
         """Returns warnings about the kinds that may have been misjudged."""
@@ -158,7 +187,7 @@ class _Search:
         sample = _sample(kind)
         paired = [file for file in sample if self._has_namesake(file)]
         if 2 * len(paired) < len(sample):
-            return []
+            return self._named_masks(kind)
         if all(self._is_shaded(file) for file in paired[:: max(1, len(paired) // 3)]):
             if all(_is_named(file) and self._has_unnamed_namesake(file) for file in paired):
                 self._shaded += kind
@@ -166,12 +195,25 @@ class _Search:
         pairs = [p for file in paired if not self._is_shaded(file) and (p := self._pair(file))]
         if 2 * len(pairs) <= len(paired) or not self._are_masks(kind, pairs):
             return []
-        if RULES.get().is_private:
-            message = "a private run judges each file on its own, so it cannot pair masks"
-            raise self._choice(message, pairs)
+        self._refuse_if_private(pairs)
         if len(pairs) < len(sample):  # the kind is mixed, so each file is judged
             return [file for file in kind if self._has_namesake(file) and not self._is_shaded(file)]
         return [file for file in kind if self._has_namesake(file) or not self._is_shaded(file)]
+
+    def _named_masks(self, kind: list[ImageEntry]) -> list[ImageEntry]:
+        """Returns the masks of a kind without namesakes, which only a name such as `gt` reveals."""
+        if not all(_is_named(file) and not self._is_shaded(file) for file in _sample(kind)):
+            return []
+        images = (f for f in _sample(self._tree.files) if not _is_named(f) and self._is_shaded(f))
+        if (image := next(images, None)) is None:
+            return []
+        self._refuse_if_private([_Pair(file, image, is_only=False) for file in _sample(kind)])
+        return [file for file in kind if not self._is_shaded(file)]
+
+    def _refuse_if_private(self, pairs: Sequence[_Pair]) -> None:
+        if RULES.get().is_private:
+            message = "a private run judges each file on its own, so it cannot pair masks"
+            raise self._choice(message, pairs)
 
     def _is_shaded(self, file: ImageEntry) -> bool:
         return self._look(file).look == "shades"
@@ -217,9 +259,7 @@ class _Search:
         is_telling = any(self._shares_more_than_a_number(pair) for pair in alike)
         if looks["regions"] > looks["strokes"]:
             cores = Counter(len(files) > 1 for files in self._namesakes.values())
-            if is_telling:
-                return True
-            if cores[True] >= 0.9 * cores.total():
+            if is_telling or cores[True] >= 0.9 * cores.total():
                 self._doubts.append(
                     f"warning: files such as `{_path(alike[0].mask)}` are left out as masks; if "
                     "they are a class, set `site.keep_masks=true`"
@@ -257,7 +297,7 @@ class _Search:
     def _choice(self, message: str, pairs: Sequence[_Pair]) -> ChoiceError:
         mask, image = _path(pairs[0].mask), _path(pairs[0].image)
         return ChoiceError(
-            message=f"{message}: `{mask}` looks like the mask of `{image}`",
+            message=f"{message}: `{mask}` looks like a mask for images such as `{image}`",
             at=str(self._tree.root),
             hint=f"`site.skip={_pattern(pairs)}` leaves such files out, and "
             "`site.keep_masks=true` trains on them",

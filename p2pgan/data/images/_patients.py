@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from p2pgan.data.images._rules import RULES
-from p2pgan.data.images._words import is_id
+from p2pgan.data.images._words import is_id, is_part
 from p2pgan.data.images.decode import APART
 from p2pgan.data.images.fitting import FittedImages
 from p2pgan.data.images.sources import TEST_MIN
@@ -130,7 +130,7 @@ def _resolved(
         say("warning: training and test images come from the same single patient or volume")
     elif largest > 1:
         return "patient"
-    elif folder := next((f.others[0] for f in found.files if f.others and f.others[0]), ""):
+    elif folder := next((n for f in found.files for n in f.others[:1] if n and not is_part(n)), ""):
         say(f"if folders such as `{folder}` are patients, set `site.together = folder`")
     return "none"
 

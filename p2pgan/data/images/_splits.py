@@ -5,6 +5,7 @@ a split if the folders beside it or below it agree.
 """
 
 import glob
+import re
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -22,6 +23,9 @@ _Splits = dict[str, tuple[bool, Folders]]
 """Some split folders by name, each with whether it holds test images and the class it names."""
 
 _STRAY_SHARE: Final = 0.05
+
+_NAMED_MAX: Final = 5
+"""The largest number of folders that a hint names."""
 
 
 def are_few(count: int, total: int) -> bool:
@@ -117,12 +121,12 @@ class _Search:
             if (side := side_of(name)) is not None
             and (has_class or plain(name) not in self.classes or below.holds(self.classes))
         }
+        for name in _repeated_as_classes(folder, sides):
+            del sides[name]
         if (chosen := RULES.get().split) in folder.below:
             sides = dict.fromkeys(sides, False) | {chosen: True}
-        elif {*map(split_words, folder.below)} == {
-            ("dev",),
-            ("test",),
-        }:  # developed on, then tested
+        elif {*map(split_words, folder.below)} == {("dev",), ("test",)}:
+            # A model is developed on the one, and then tested on the other.
             sides = {name: split_words(name) == ("test",) for name in sides}
         others = [name for name in folder.below if name not in sides]
         if len({*sides.values()}) == 2:
@@ -153,10 +157,10 @@ class _Search:
         """Decides about a folder such as `test` that has no `train` beside it."""
         below, alone = folder.below[name], others[0] if len(others) == 1 else ""
         is_chosen, is_plain = name == RULES.get().split, not own_words(name)
-        if not is_chosen and any(_is_opposite(other, name) for other in others):
-            return {}
         if below.branches & {*map(loose, others)}:  # `cats`, `dogs` and `test/cats`
             return {name: (True, ())}
+        if not is_chosen and _is_opposite(alone, name):
+            return {}
         if is_filler(alone) and (is_plain or is_chosen):
             return {name: (True, ()), alone: (False, ())}
         is_mirror = alone and below.branches & folder.below[alone].branches
@@ -207,10 +211,11 @@ class _Search:
             return False
         hint = "move them into one of these folders, or set `site.split=none` to use all images"
         if name := min(others, default=""):
-            pattern = glob.escape("/".join(("", *folder.path, name)))
+            paths = ("/".join(("", *folder.path, one)) for one in sorted(others)[:_NAMED_MAX])
+            as_tests = "" if has_tests else f", `site.split={name}` takes it for the test images"
             hint = (
-                f"`site.skip={pattern}` leaves it out, `site.split={name}` takes it for the test "
-                "images, and `classes` can list these folders as classes"
+                f"`site.skip={','.join(map(glob.escape, paths))}` leaves out what is a copy or "
+                f"not needed{as_tests}, and `classes` can list these folders as classes"
             )
         raise ChoiceError(
             message=f"found {f'`{name}`' if name else 'images'} outside the split folders "
@@ -220,13 +225,22 @@ class _Search:
         )
 
 
+def _repeated_as_classes(folder: _Folder, names: Collection[str]) -> list[str]:
+    """Returns the names that a split folder repeats with the others: `car`, `train`, `test/*`."""
+    others = {loose(name) for name in folder.below if name not in names}
+    splits = [name for name in names if folder.below[name].branches & others]
+    repeated = {branch for name in splits for branch in folder.below[name].branches}
+    return [name for name in names if name not in splits and loose(name) in repeated]
+
+
 def _rest(name: str) -> tuple[str, ...]:
+    """Returns what a name says besides its split: `cats` for `Cats_test`."""
     return tuple(word.lower() for word in own_words(name))
 
 
 def _is_opposite(other: str, name: str) -> bool:
     """Returns whether two folders are a pair of classes, such as `invalid` and `valid`."""
-    return loose(other).startswith("control") or loose(name) in loose(other)
+    return bool(re.fullmatch(rf"control.*|(in|un|no[nt]?){re.escape(loose(name))}", loose(other)))
 
 
 def _with_classes(sides: Mapping[str, bool]) -> _Splits:

@@ -113,7 +113,11 @@ class TableReader:
         return _matched(rows, self._names_in(*scopes[-1]), inside, at)
 
     def find(self, inside: Inside, content: bytes) -> Table | None:
-        """Returns the table in a file that may be about anything, if it names the images."""
+        """Returns the table in a file that may be about anything, if it names the images.
+
+        Raises:
+            DataError: if it cannot be read.
+        """
         lines, table = content.split(b"\n", _PROBE_LINES), None
         try:
             if len(lines) > _PROBE_LINES:
@@ -122,7 +126,7 @@ class TableReader:
             return None
         except DataError:  # the cut may lie within a cell
             pass
-        with suppress(DataError):
+        with suppress(UnrelatedError):
             table = self.read(inside, content)
         if table is None:
             return None
@@ -344,7 +348,8 @@ def _file_column(header: list[str], columns: list[list[str]], names: _Names, at:
         ranks.append((bool(count and FILE.fullmatch(column_key(name))), count))
     best = [n for n, rank in enumerate(ranks) if rank == max(ranks)]
     if not max(ranks)[1]:
-        raise UnrelatedError(message="no column of the table holds the images' file names", at=at)
+        message = "no column of the table holds the images' file names"
+        raise UnrelatedError(message=message, at=at, hint="give it a row for each image file")
     meant = ([*map(names.find, columns[n])] for n in best)
     if len(best) > 1 and (first := next(meant)) and any(one != first for one in meant):
         message = f"several columns hold image file names: {names_text(header[n] for n in best)}"

@@ -36,6 +36,8 @@ _SHAPED: Final = re.compile(r'\{"shape": \[([0-9]+(?:, [0-9]+)*)\]')
 _ASIDE: Final = r"(label|macro|overview|thumbnail|preview|mask)s?( image)?"
 """The names of series that go with a scan. A slide's label often names the patient."""
 
+_HAS_ASIDE: Final = "a TIFF file with a label or an overview beside the scan"
+
 _BANDS_MAX: Final = 16
 """A last axis of up to this length holds channels rather than the columns of narrow pages."""
 
@@ -70,8 +72,8 @@ def frames(file: IO[bytes]) -> list[DicomFrame] | None:
         with tifffile.TiffFile(file, name="image.tif", _multifile=False) as tiff:
             stacks = [one for one in tiff.series if not one.keyframe.is_reduced]
             scans = [one for one in stacks if not _is_aside(one)] or stacks
-            is_needed = problem or len(scans) < len(stacks) or any(map(_is_scientific, scans))
-            stacks = scans if is_needed else []
+            problem = _HAS_ASIDE if len(scans) < len(stacks) else problem
+            stacks = scans if problem or any(map(_is_scientific, scans)) else []
             return [frame for one in stacks for frame in _frames(one, file)] or None
     except (UnreadableError, MemoryError):
         raise
@@ -105,7 +107,7 @@ def _not_pages(description: str, page_width: int) -> str:
     if not RULES.get().is_by_structure:
         return ""
     if re.search(rf'<(\w+:)?Image [^>]*Name="{_ASIDE}"', description, re.IGNORECASE):
-        return "a TIFF file with a label or an overview beside the scan"
+        return _HAS_ASIDE
     shaped = _SHAPED.match(description)
     shape = [int(size) for size in shaped[1].split(",")] if shaped else []
     if _ends_in_bands(shape) and shape[-1] == page_width:

@@ -2,11 +2,14 @@
 
 import re
 from functools import lru_cache
+from itertools import takewhile
 from typing import Final
 
 from p2pgan.data.images._rules import RULES
 
-_WORD: Final = re.compile(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+|[0-9]+|[^\W0-9_a-zA-Z]+")
+_HELD_OUT: Final = r"h[eo]ld[-_ ]?out"
+
+_WORD: Final = re.compile(rf"(?i:{_HELD_OUT})|[A-Z]+(?![a-z])|[A-Z]?[a-z]+|[0-9]+|[^\W0-9_a-zA-Z]+")
 
 _FILLERS: Final = (
     r"(image|img|pic|picture|frame|input|file|dataset|set|list|split|folder)s?|data|jpe?g|png|tiff?"
@@ -15,7 +18,7 @@ _FILLER: Final = re.compile(_FILLERS)
 """Matches words that would fit any images, and so name no class."""
 
 _SPLIT: Final = re.compile(
-    r"(?P<word>train(ing|val)?|test(ing)?|val(id|idation|idate)?|dev|eval(uation)?|holdout|heldout)"
+    rf"(?P<word>train(ing|val)?|test(ing)?|val(id|idation|idate)?|dev|eval(uation)?|{_HELD_OUT})"
     rf"({_FILLERS})?"
 )
 _NNUNET: Final = re.compile(r"(images|labels)T(?P<side>[rs])")
@@ -46,6 +49,12 @@ _SUBJECT: Final = re.compile(r"sub-[a-zA-Z0-9]+|derivatives|sourcedata")
 
 _PART: Final = re.compile(r".*[-_ ](part|batch|shard|chunk|fold)[-_ ]?[0-9]+", re.IGNORECASE)
 """Matches one of the folders that a large data set was cut into."""
+
+
+def common_folders(paths: set[tuple[str, ...]]) -> tuple[str, ...]:
+    """Returns the folders with which all paths begin."""
+    levels = zip(*paths, strict=False)
+    return tuple(names[0] for names in takewhile(lambda names: len({*names}) == 1, levels))
 
 
 def words_of(name: str) -> list[str]:
@@ -85,6 +94,11 @@ def is_list_name(name: str) -> bool:
     return side_of(name) is not None and all(word.lower() in _LISTS for word in own_words(name))
 
 
+def speaks_of_tests(name: str) -> bool:
+    """Returns whether a file's name, such as `splits.json`, says that it may mark test images."""
+    return bool(side_of(name) or re.search("split|partition", name, re.IGNORECASE))
+
+
 def is_filler(name: str) -> bool:
     """Returns whether a name, such as `JPEGImages`, says nothing about its images."""
     words = words_of(name)
@@ -99,7 +113,10 @@ def is_everyday(name: str) -> bool:
 
 def is_id(name: str) -> bool:
     """Returns whether a name looks like that of a patient, a date or a storage folder."""
-    rules = RULES.get()
-    if rules.is_by_structure and _PART.fullmatch(name):
-        return True
-    return bool(_ID.fullmatch(name) or (rules.is_planned and _SUBJECT.fullmatch(name)))
+    is_subject = RULES.get().is_planned and _SUBJECT.fullmatch(name)
+    return bool(_ID.fullmatch(name) or is_subject or is_part(name))
+
+
+def is_part(name: str) -> bool:
+    """Returns whether a name is that of a piece of a large data set, such as `images_part_2`."""
+    return RULES.get().is_by_structure and bool(_PART.fullmatch(name))

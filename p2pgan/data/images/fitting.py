@@ -55,7 +55,7 @@ _NOTES: Final = {
     "capture": "warning: {} are secondary captures or screens, which may show a patient's name",
     "text": "warning: {} are ultrasound or other scans that often show a patient's name or number "
     "as text, and have no usable scan region to crop to; a model learns such text, so "
-    "check the images for it",
+    "check the images for it, and black it out or leave those files out with `site.skip`",
     "text in region": "warning: {} are cropped to the scan region that they declare, but text that "
     "identifies a patient may lie within it; `p2pgan data check` shows them",
     "region": "{} are cropped to the scan region that they declare",

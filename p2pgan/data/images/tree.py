@@ -25,12 +25,13 @@ from p2pgan.data.images import _nifti, dicom
 from p2pgan.data.images._pages import UNREADABLE
 from p2pgan.data.images._pointers import FETCH, POINTER, is_pointer
 from p2pgan.data.images._rules import RULES
-from p2pgan.data.images._words import MASK, is_list_name
+from p2pgan.data.images._words import MASK, common_folders, is_list_name, side_of, speaks_of_tests
 from p2pgan.data.images.archive import HEAD_BYTES, Archive, archive_of, archive_stem
 from p2pgan.data.images.archive import SUFFIXES as ARCHIVES
 from p2pgan.data.images.decode import SUFFIXES
 from p2pgan.errors import DataError, unknown_name
 from p2pgan.files import natural
+from p2pgan.text.wording import names_text
 
 TRAINING: Final = ("train", "training")
 TESTS: Final = ("val", "valid", "validation", "dev", "eval", "evaluation", "test", "testing")
@@ -48,6 +49,12 @@ CONTACT_SHEET: Final = "contact-sheet.png"
 _TABLE: Final = re.compile(r"(metadata|labels)\.[ct]sv|dataset\.json", re.IGNORECASE)
 
 _TABLE_SUFFIXES: Final = (".csv", ".tsv", ".jsonl")
+
+_SPLIT_SUFFIXES: Final = (*_TABLE_SUFFIXES, ".txt", ".json", ".lst", ".mat", ".xlsx")
+"""The formats in which data sets publish their split."""
+
+_SIDECARS_MIN: Final = 4
+"""If at least this many tables are named after images, each describes only its own image."""
 
 _TABLES_MAX: Final = 200
 _TABLE_BYTES_MAX: Final = 1 << 27
@@ -98,7 +105,7 @@ _UNREAD: Final = {
 ADVICE: Final = {
     "masks": "`--set site.keep_masks=true` trains on them",
     ".xlsx": "saved as `metadata.csv`, a table gives classes and patients",
-    ".csv": "`--labels FILE` reads classes and patients from a table",
+    ".csv": "`--labels FILE` reads classes and patients from a table of file names",
     **dict.fromkeys(_nifti.SUFFIXES, _nifti.INSTALL),
     DICOM: dicom.INSTALL,
     f"{POINTER}s": FETCH,
@@ -166,6 +173,8 @@ class ImageTree:
     """Whether the splits and the `others` of its files are already known."""
     remarks: tuple[str, ...] = ()
     """Messages for the user about the listing."""
+    split_files: tuple[str, ...] = ()
+    """The paths of the files whose names say that they may mark test images."""
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -198,6 +207,8 @@ class _Listing:
     other_tables: list[tuple[tuple[str, ...], bytes]] = field(default_factory=list)
     matched: set[str] = field(default_factory=set)
     """The patterns of `site.skip` that a file has matched."""
+    split_files: list[str] = field(default_factory=list)
+    remarks: list[str] = field(default_factory=list)
 
     def add(self, file: ImageEntry, head: Callable[[], bytes], read: Callable[[], bytes]) -> None:
         """Adds a file as an image or a label table, or counts it as skipped.
@@ -233,6 +244,8 @@ class _Listing:
         elif not dicom.is_dicom(start):
             if suffix in _TABLE_SUFFIXES or (suffix == ".txt" and is_list_name(name)):
                 self.texts.append((file, read))
+            if rules.is_by_structure and suffix in _SPLIT_SUFFIXES and speaks_of_tests(name):
+                self.split_files.append("/".join(file.stored))
             self.others[
                 f"{suffix} not in DICOM's format" if suffix in dicom.SUFFIXES else suffix
             ] += 1
@@ -246,16 +259,24 @@ class _Listing:
         if not (self.texts and RULES.get().is_by_structure):
             return
         stems = {Path(file.inside[-1]).stem for file in self.files}
-        texts = [
-            (file, read)
-            for file, read in self.texts
-            if Path(file.inside[-1]).stem not in stems
-            and file.stamp[0] <= _TABLE_BYTES_MAX
-            and "submission" not in file.inside[-1].lower()  # its labels are placeholders
-        ]
-        for file, read in texts if len(texts) <= _TABLES_MAX else ():
+        # A sample submission's labels are placeholders.
+        texts = {f: read for f, read in self.texts if "submission" not in f.inside[-1].lower()}
+        sidecars = {file for file in texts if Path(file.inside[-1]).stem in stems}
+        files = [file for file in texts if file not in sidecars or len(sidecars) < _SIDECARS_MIN]
+        small = [file for file in files if file.stamp[0] <= _TABLE_BYTES_MAX]
+        small.sort(key=lambda file: (side_of(file.inside[-1]) is None, -file.stamp[0]))
+        chosen, unread = {*small[:_TABLES_MAX]}, []
+        for file in files:
             with suppress(OSError):
-                self.other_tables.append((file.inside, read()))
+                if file in chosen:
+                    self.other_tables.append((file.inside, texts[file]()))
+                    continue
+            unread.append("/".join(file.stored))
+        if unread:
+            self.remarks.append(
+                f"warning: these tables are too many, too large or unreadable, and are not "
+                f"searched for labels: {names_text(unread, 3)}; `--labels FILE` reads one"
+            )
 
     def tree(self, root: Path, *, is_archive: bool) -> ImageTree:
         """Returns the collected images as an `ImageTree`.
@@ -275,12 +296,13 @@ class _Listing:
                 self.others[f"{suffix} beside a {DISC}"] += 1
             else:
                 files.append(file)
-        common = _common({file.inside[:-1] for file in files})
+        common = common_folders({file.inside[:-1] for file in files})
         # Unpacking and packing again leaves `scans/scans/`.
         wrapping = tuple(takewhile(lambda name: is_archive and name == common[0], common))
         is_disc = bool({(), wrapping} & discs)
         wrapping = common if is_disc else wrapping
         idle = (one for one in RULES.get().skip if one not in self.matched)
+        warnings = (f"warning: `{one}` in `site.skip` matches no file" for one in idle)
         return ImageTree(
             root,
             tuple(files),
@@ -290,7 +312,8 @@ class _Listing:
             tables=tuple(self.tables),
             masks=tuple(self.masks),
             other_tables=tuple(self.other_tables),
-            remarks=tuple(f"warning: `{one}` in `site.skip` matches no file" for one in idle),
+            remarks=(*self.remarks, *warnings),
+            split_files=tuple(self.split_files),
         )
 
     def _discs_of(self, file: ImageEntry) -> set[tuple[str, ...]]:
@@ -368,12 +391,6 @@ def images_below(root: Path) -> ImageTree:
 def is_hidden(name: str) -> bool:
     """Returns whether a file or folder is hidden or belongs to the operating system."""
     return name.startswith(".") or name in _SYSTEM
-
-
-def _common(paths: set[tuple[str, ...]]) -> tuple[str, ...]:
-    """Returns the folders with which all paths begin."""
-    levels = zip(*paths, strict=False)
-    return tuple(names[0] for names in takewhile(lambda names: len({*names}) == 1, levels))
 
 
 def _suffix(name: str) -> str:
@@ -600,7 +617,7 @@ def _check_one_folder(root: Path, tops: set[str], files: Sequence[ImageEntry]) -
 
     It is then unclear whether that folder or its subfolders are the classes.
     """
-    common = _common({file.others for file in files})
+    common = common_folders({file.others for file in files})
     below = {"".join(file.others[len(common) :][:1]) for file in files}
     if len(tops) == 1 and len(below) > 1 and "" not in below:
         top, folder = common[0], "/".join(common)
@@ -627,7 +644,7 @@ def spellings(root: Path | str, tops: Sequence[str]) -> dict[str, str]:
             raise DataError(
                 message=f"the classes `{other}` and `{top}` differ only in spelling",
                 at=str(root),
-                hint="if they are one class, give them one name",
+                hint="if they are one class, give them one name; `site.skip` leaves out a copy",
             )
     return {top: plain(top) for top in tops}
 

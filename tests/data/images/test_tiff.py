@@ -66,3 +66,16 @@ def test_without_tifffile_such_files_are_refused(tmp_path, monkeypatch):
     for path in (tmp_path / "a.tif", slide(tmp_path / "b.tif", "label")):
         with pytest.raises(DataError, match=r"p2pgan\[tiff\]"):
             pages(path)
+
+
+def test_a_scan_that_cannot_be_decoded_does_not_bring_its_label(tmp_path, monkeypatch):
+    def refuse(*_):
+        raise ValueError("requires imagecodecs")
+
+    with tifffile.TiffWriter(path := tmp_path / "a.tif") as file:
+        for name, values in zip(("scan", "label"), VALUES, strict=False):
+            file.write(values[..., :3], photometric="rgb", metadata={"name": name})
+    assert len(pages(path)) == 1
+    monkeypatch.setattr(_tiff, "_decoded", refuse)
+    with pytest.raises(DataError, match="imagecodecs"):
+        pages(path)
