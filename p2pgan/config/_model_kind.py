@@ -10,8 +10,8 @@ from typing import Final, Literal, NamedTuple, cast
 
 from p2pgan.user_code import is_own
 
-Family = Literal["parts", "projected", "pixel", "mixture", "convolutional", "dense", "own"]
-"""The first four have a pattern of names. The next two are the built-in models of a fixed size."""
+Family = Literal["joint", "parts", "projected", "pixel", "mixture", "convolutional", "dense", "own"]
+"""The first five have a pattern of names. The next two are the built-in models of a fixed size."""
 
 Merging = Literal["average", "newest"]
 """How two copies of a generator become one: by their mean, or by the newer copy of each part."""
@@ -31,6 +31,7 @@ class _Traits(NamedTuple):
 _ALONE: Final = ("centralised", "standalone")
 
 TRAITS: Final[dict[Family, _Traits]] = {
+    "joint": _Traits(8, is_pretrained=True),
     "parts": _Traits(8, 16, "newest", ("gossip-sites", "gossip-swap", *_ALONE), is_pretrained=True),
     "projected": _Traits(8, is_pretrained=True),
     "pixel": _Traits(8),
@@ -84,6 +85,16 @@ class ModelKind:
     def is_pretrained(self) -> bool:
         """Whether training needs the pretrained network, which is downloaded once."""
         return TRAITS[self.family].is_pretrained
+
+    @property
+    def is_joint(self) -> bool:
+        """Whether the generator decodes descriptions of images, which all sites teach it alike."""
+        return self.family == "joint"
+
+    @property
+    def has_lanes(self) -> bool:
+        """Whether one node trains several batches side by side, if it has the cores."""
+        return self.is_joint or self.has_parts
 
     @property
     def has_parts(self) -> bool:

@@ -125,7 +125,7 @@ def _run_locked(
     parts = assemble(experiment, overlay, place, known, tape.settings)
     transport = open_transport(plan, overlay, parts.neighbors, keys, say)
     settings = plan.config.daemon
-    together = min(LANES_MAX, settings.threads) if model_kind(plan.config.model).has_parts else 1
+    together = min(LANES_MAX, settings.threads) if model_kind(plan.config.model).has_lanes else 1
     trainer = Trainer(parts.make_work, transport.wake, settings.stalled_s, together)
     start_s = time.monotonic()
     ended: Ended | None = None

@@ -37,6 +37,7 @@ from p2pgan.gan.modules.state import seeded
 from p2pgan.gan.modules.task_network import Samples, TaskNetwork
 from p2pgan.gan.networks import Network
 from p2pgan.gan.sites._generator import PartsGenerator
+from p2pgan.gan.sites._joint import JointGenerator
 from p2pgan.gan.sites.networks import SiteGenerator
 from p2pgan.user_code import blamed
 
@@ -142,7 +143,9 @@ class PlainGenerator:
             if f"{kind.__name__}(" in self.code:
                 parts["names"] = "Tensor, nn"
                 parts["definition"] = f"{parts['definition'][:-1]}\n\n{inspect.getsource(kind)}\n"
-        if isinstance(self.layers, PartsGenerator | SiteGenerator | MixtureGenerator):
+        if isinstance(
+            self.layers, JointGenerator | PartsGenerator | SiteGenerator | MixtureGenerator
+        ):
             parts["torch"], parts["names"] = "import math\nimport torch\n", "Tensor, nn"
             source = inspect.getsource(type(self.layers))
             parts["definition"] = (
@@ -180,7 +183,7 @@ def plain_generator(model: Model, vector_P: Tensor, *, conditional: bool) -> Pla
         if isinstance(model.generator, ModuleNetwork | TaskNetwork):
             layers, code = model.generator.with_weights(vector_P), ""
             if model.sites:
-                slots = [] if isinstance(layers, SiteGenerator) else [layers.slots]
+                slots = [model.kind.slots] if model.kind.slots else []
                 code = f"{type(layers).__name__}{(*model.image_shape[:2], classes, *slots)}"
         else:
             parts = translated(model.generator)

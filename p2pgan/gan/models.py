@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
-from typing import Any, Final, Literal, NamedTuple
+from typing import Any, Final, Literal, NamedTuple, cast
 
 import torch
 from torch import nn
@@ -34,8 +34,9 @@ from p2pgan.gan.layers import (
 from p2pgan.gan.networks import Network
 from p2pgan.gan.objective import Objective
 from p2pgan.gan.scoring import resnet
-from p2pgan.gan.sites._discriminator import PartsDiscriminator
+from p2pgan.gan.sites._discriminator import JointDiscriminator, PartsDiscriminator
 from p2pgan.gan.sites._generator import PartsGenerator, new_parts
+from p2pgan.gan.sites._joint import JointGenerator, new_joint
 from p2pgan.gan.sites._parcel import Parcel
 from p2pgan.gan.sites.networks import SiteDiscriminator, SiteGenerator, new_generator, views_of
 from p2pgan.types import Net
@@ -490,6 +491,26 @@ def _mixture_model(kind: ModelKind, classes: int) -> Model:
 
 
 @cache
+def _joint_model(kind: ModelKind, classes: int) -> Model:
+    """Builds a `joint-*` model; see `p2pgan.gan.sites`."""
+    name, channels, side = kind.name, kind.channels, kind.side
+    generator = _module_network(partial(new_joint, channels, side, classes), name)
+    described = cast(JointGenerator, generator.layers[0].module).described
+    heads = partial(JointDiscriminator, views_of(side), described + JointGenerator.CODE)
+    return Model(
+        name=name,
+        latent=JointGenerator.CHOOSERS + JointGenerator.NOISE + described + classes,
+        image_shape=(channels, side, side),
+        classes=classes,
+        generator=generator,
+        discriminator=_module_network(heads, name, resnet.WEIGHTS.sha256),
+        batch_size=6,
+        learning_rate=2e-3,
+        sites=generator.slots[-1].shape,
+    )
+
+
+@cache
 def _parts_model(kind: ModelKind, classes: int) -> Model:
     """Builds a `parts-*` model; see `p2pgan.gan.sites`."""
     name, channels, side = kind.name, kind.channels, kind.side
@@ -514,7 +535,7 @@ def _parts_model(kind: ModelKind, classes: int) -> Model:
 
 
 def is_site_model(name: str | None) -> bool:
-    """Returns whether `name` is that of a `parts-`, `projected-` or `pixel-` model.
+    """Returns whether `name` is that of a `joint-`, `parts-`, `projected-` or `pixel-` model.
 
     These "site models" condition the generator on the data owner (site) that an image is from.
     """
@@ -552,6 +573,7 @@ def _site_model(kind: ModelKind, classes: int) -> Model:
 
 
 _OF_FAMILY: Final[dict[Family, Callable[[ModelKind, int], Model]]] = {
+    "joint": _joint_model,
     "parts": _parts_model,
     "projected": _site_model,
     "pixel": _site_model,
@@ -593,6 +615,8 @@ MODELS: dict[str, Callable[[], Model]] = {
 BUILT_IN: Final = (
     *MODELS,
     *(f"{kind}{size}" for kind in (PROJECTED, PIXEL) for size in ("64-gray", "64", "128")),
+    "joint-64-gray",
+    "joint-64",
     "parts-64-gray-x3",
     "parts-64-deep-x3",
     *CLASSIFIERS,

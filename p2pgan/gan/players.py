@@ -346,6 +346,11 @@ class Player:
                 mean.copy_(buffer)
 
     @property
+    def means(self) -> list[Tensor]:
+        """The moving averages of the loaded `tensors`, or these themselves if none are kept."""
+        return self._mean or self.tensors
+
+    @property
     def steps(self) -> int:
         """The number of Adam steps taken. All nodes must share one step counter."""
         assert self._clocks[0] is self._clocks[-1]

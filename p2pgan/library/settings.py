@@ -304,6 +304,9 @@ class SiteSettings(TypedDict, total=False):
     folder, or a column."""
     test_share: float
     """Fraction of the images that is held out for scoring."""
+    min_patients: int
+    """The fewest patients, or images if there are no patient ids, that a statistic which leaves a
+    site may describe. A `joint-` model leaves out a site's classes with fewer."""
     share_classes: bool
     """Write class names and counts to the log even for private images (`data`, or differential
     privacy). Everyone who may read the log then sees them."""

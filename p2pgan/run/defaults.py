@@ -42,6 +42,7 @@ def _adam(loss: str, rate_g: float, rate_d: float, beta1: float) -> dict[str, An
 
 
 OPTIMISERS: Final[Mapping[str, Mapping[str, Any]]] = {
+    "joint": _adam("hinge", 2e-3, 2e-3, 0.0),
     "parts": _adam("hinge", 2e-3, 2e-3, 0.0),
     "site model": _adam("hinge", 1e-3, 2e-3, 0.0),
     "mlp-digits": _adam("hinge", 3e-3, 3e-3, 0.0),
@@ -86,6 +87,7 @@ def _threads(run: Situation) -> int | None:
     return threads if threads > 1 else None
 
 
+_JOINT_MODEL: Final = Found("`joint-SIDE`", lambda run: run.model_name("joint"))
 _PARTS_MODEL: Final = Found(
     f"`parts-SIDE-deep-xSITES` for up to {TRAITS['parts'].slots_max} sites, or `-gray-xSITES`",
     lambda run: run.model_name("parts"),
@@ -130,6 +132,8 @@ _IMAGES: Final = ("own images", "over 16 pixels")
 _PUSH: Final = {"exchange.draw": "push", "exchange.fanout": 1}
 _TUNED: Final = "tuned for this model"
 _LESS_TRAFFIC: Final = "a quarter of the traffic at the same quality"
+_SMALL_SITES: Final = "the images of small sites are learned too"
+_BETTER: Final = "a moving average makes better images"
 _ONE_RESULT: Final = "all nodes end with the same generator"
 
 # fmt: off
@@ -138,12 +142,20 @@ TABLE: Final = (
         "a study needs a model that tells sites apart", unless=("over 16 pixels", "named model")),
     _Row((*_IMAGES, "revision 5", "gossip-swap"), {"model": _PARTS_MODEL, **_WHOLE_SWAPS},
         "the model that a rotation trains", unless=("joins", "named model")),
+    _Row((*_IMAGES, "revision 6"), {"model": _JOINT_MODEL}, "the best model for your images"),
     _Row((*_IMAGES, "revision 5"), {"model": _PARTS_MODEL, "algorithm": "gossip-sites"},
-        "the best model for your images", unless=("joins", "named model")),
+        "the best model of revision 5", unless=("joins", "named model", "revision 6")),
     _Row(_IMAGES, {"model": _PROJECTED_MODEL}, "the best model that this run can train"),
     _Row(_IMAGES, {"model": _PIXEL_MODEL}, "it needs no pretrained weights"),
     _Row(("own images",), {"model": _SMALL_MODEL}, "it fits your images"),
-    _Row(("site model",), {"algorithm": "gossip-sites"}, "this model's discriminators stay local"),
+    _Row(("site model",), {"algorithm": "gossip-sites"}, "this model's discriminators stay local",
+        unless=("joint",)),
+    _Row(("joint",), {"exchange_every": 8}, _TUNED, unless=("period in passes", "alone")),
+    _Row(("joint",), {"codec.format": "int8"}, _LESS_TRAFFIC, unless=("alone",)),
+    _Row(("joint", "peers"), {"exchange.fixed_points": False}, _TUNED, unless=("study",)),
+    _Row(("joint", "peers"), {"exchange.weighting": "uniform"}, _SMALL_SITES, unless=("study",)),
+    _Row(("joint", "averaging coordinator"), {"fl.weighting": "uniform"}, _SMALL_SITES),
+    _Row(("joint", "peers"), {"final": "average"}, _ONE_RESULT, unless=("early stopping", "study")),
     _Row(("site model",), {"batch_size": 6}, _TUNED),
     _Row(("study", "parts"), {"exchange_every": 64}, "a study sends only the part that has changed",
         unless=("period in passes",)),
@@ -169,8 +181,8 @@ TABLE: Final = (
     _Row(("mlp-digits", "no plain averaging"), _adam("nonsaturating", 3e-3, 3e-3, 0.0), _TUNED),
     _Row(("relativistic", "built-in GAN"), {"train.gradient_penalty": _PENALTY},
         "this loss needs a penalty"),
-    _Row(("built-in GAN",), System.best_settings, "a moving average makes better images",
-        unless=("averaging coordinator",)),
+    _Row(("built-in GAN",), System.best_settings, _BETTER, unless=("averaging coordinator",)),
+    _Row(("joint",), System.best_settings, _BETTER),
     _Row(("built-in GAN", "built-in data", "all classes seen"), {"train.conditional": True},
         "every discriminator sees all classes"),
     _Row(("site model", "class folders"), {"train.conditional": True}, "your images have classes"),

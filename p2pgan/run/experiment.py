@@ -295,7 +295,8 @@ class Experiment(RunPlan):
             slots = [table.slot(node) for node in nodes]
             return optional.mixture_task.MixtureTask(slots, [*map(self._release, nodes)])
         shards = {node: self.shards[node] for node in nodes}
-        data = optional.site_steps.Lessons(self.lessons.images, self.lessons.labels, shards)
+        own = self.lessons
+        data = optional.site_steps.Lessons(own.images, own.labels, shards, patients=own.patients)
         if self.model.kind.has_parts and self.given_vectors:
             data = data._replace(given=Parts.of(self.given_vectors["G"], self._given_model.sites))
         sent = (*self.algorithm.mixed, *self.algorithm.swapped)

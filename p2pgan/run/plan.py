@@ -195,7 +195,9 @@ class RunPlan(ABC):
         shape, is_trusting = self.model.sites, self.config.robust.is_trusting
         if not shape:
             return None
-        table, named = SizeTable.of(shape, self.nodes, is_trusting=is_trusting), self.overlay.graph
+        # Sites may list the nodes in different orders, and must still give them the same slots.
+        nodes = sorted(self.nodes) if self.model.kind.is_joint else self.nodes
+        table, named = SizeTable.of(shape, nodes, is_trusting=is_trusting), self.overlay.graph
         # In a study the overlay lists only this site, so the slot comes from its attribute.
         own = {n: slot % shape[1] for n, slot in named.nodes(data="slot") if type(slot) is int}
         return replace(table, slots={**table.slots, **own})

@@ -2,37 +2,44 @@
 
 | step | models | revisions | what sets it apart |
 | --- | --- | --- | --- |
+| `joint` | `joint-` | 6 | one averaged generator that remakes images from their descriptions |
 | `parts` | `parts-` | 5 | a part for each site, narrow groups, pairs and then twins, Shampoo |
 | `parts` | `parts-…-deep` | 5 | the same with three whole frozen stages, and earlier twins |
 | `whitened` | `projected-`, `pixel-` | 4, 5 | one averaged generator, pairs, whitened features |
 | `basic` | `projected-`, `pixel-` | up to 3 | half the warm-up, and only two losses after it |
 
-Each site whitens by its own images, so an older model takes the basic step if discriminators are
-exchanged. A `parts-` model then runs the rotation (`_rotation.py`), in which only alike sites keep
-them. The first step is in `_step.py`, and the other two are in `task.py`.
+Each site whitens by its own images, so a `projected-` or `pixel-` model takes the basic step if
+discriminators are exchanged. A `parts-` model then runs the rotation (`_rotation.py`), in which
+only alike sites keep them. The steps are in `_joint_step.py`, `_step.py` and `task.py`.
 """
 
 import math
 import statistics
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from typing import Literal, NamedTuple, cast
 
 import numpy as np
 import torch
+from torch import Tensor
 
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.cohort import Cohort, adam_of
-from p2pgan.gan.hardware import has_bfloat16
+from p2pgan.gan.hardware import arithmetic, has_bfloat16
 from p2pgan.gan.losses import loss
 from p2pgan.gan.models import Model
 from p2pgan.gan.modules.network import ModuleNetwork
 from p2pgan.gan.scoring import resnet
 from p2pgan.gan.sites._clusters import narrow_clusters
+from p2pgan.gan.sites._descriptions import Describer
+from p2pgan.gan.sites._examples import Examples
 from p2pgan.gan.sites._features import Features
 from p2pgan.gan.sites._generator import PartsGenerator
+from p2pgan.gan.sites._joint import JointGenerator
+from p2pgan.gan.sites._joint_step import JointTask
 from p2pgan.gan.sites._parts import AGE_UNIT, Parts
 from p2pgan.gan.sites._pools import divided
+from p2pgan.gan.sites._roll import Roll
 from p2pgan.gan.sites._rotation import Handed
 from p2pgan.gan.sites._site import WARM_UP, paired_iterations
 from p2pgan.gan.sites._sketches import sketches_of, used_rows
@@ -52,6 +59,8 @@ class Lessons(NamedTuple):
     shards: Mapping[str, np.ndarray]
     given: Parts | None = None
     """The parts of the checkpoint that the run starts from."""
+    patients: np.ndarray | None = None
+    """The patient of each image, if the data says so."""
 
 
 def _step_name(config: RunConfig, sent: Collection[Net]) -> Literal["parts", "whitened", "basic"]:
@@ -70,6 +79,8 @@ def site_task(
     device: torch.device,
 ) -> Task:
     """Returns the task that trains the nodes of `data`, which exchange the networks `sent`."""
+    if model.kind.is_joint:
+        return _joint_task(config, model, data, table, device)
     step, shards, precision = _step_name(config, sent), data.shards, config.train.precision
     groups = [own.to(device) for own in _groups(config, model, data)]
     backbone = _backbone(model.name, device) if model.kind.is_pretrained else None
@@ -104,6 +115,57 @@ def site_task(
         rate=adam_of(config.train, model, "G").learning_rate,
         precision=precision,
     )
+
+
+def _joint_task(
+    config: RunConfig, model: Model, data: Lessons, table: SizeTable, device: torch.device
+) -> JointTask:
+    assert config.batch_size is not None
+    assert config.exchange_every is not None
+    (layer,) = cast(ModuleNetwork, model.generator).layers
+    return JointTask(
+        nodes=[*data.shards],
+        examples=examples_of(config, model, data, device),
+        generator=cast(JointGenerator, layer.module),
+        entries=layer.entries[: layer.trained],
+        table=table,
+        loss=loss(config.train.loss),
+        rate=adam_of(config.train, model, "G").learning_rate,
+        batch=config.batch_size,
+        period=config.exchange_every,
+        precision=config.train.precision,
+    )
+
+
+def examples_of(
+    config: RunConfig, model: Model, data: Lessons, device: torch.device
+) -> list[Examples]:
+    """Returns each node's images as the step of a `joint-` model sees them."""
+    backbone, precision = _backbone(model.name, device), config.train.precision
+    if precision == "bfloat16" and has_bfloat16(device):
+        backbone.bfloat16()  # once, and not in every pass
+    frozen = Features(backbone)
+
+    def stages(views: Sequence[Tensor]) -> list[Tensor]:
+        with arithmetic(precision, device):
+            return [maps for view in views for maps in frozen(view)]
+
+    generator = cast(JointGenerator, cast(ModuleNetwork, model.generator).layers[0].module)
+    describe, labels = Describer(generator, stages, device), data.labels * bool(model.classes)
+    return [
+        Examples(
+            images=data.images,
+            labels=labels,
+            shard=shard,
+            patients=shard if data.patients is None else data.patients[shard],
+            least=config.site.min_patients,
+            generator=generator,
+            describe=describe,
+            stages=stages,
+            device=device,
+        )
+        for shard in data.shards.values()
+    ]
 
 
 def has_alike_sites(config: RunConfig, model: Model, data: Lessons) -> bool:
@@ -159,7 +221,10 @@ def cheap_iterations(config: RunConfig, shards: Collection[np.ndarray]) -> float
 
 def skip_warm_up(model: Model, cohort: Cohort) -> None:
     """Marks the warm-up of a new cohort as done, for trials that measure the step after it."""
-    if model.kind.has_parts:
+    if model.kind.is_joint:
+        for vector_V in cohort.vectors["G"]:
+            Roll.of(vector_V, model.sites).age.clamp_(min=WARM_UP / AGE_UNIT)
+    elif model.kind.has_parts:
         for vector_V in cohort.vectors["G"]:
             Parts.of(vector_V, model.sites).ages_S.clamp_(min=WARM_UP / AGE_UNIT)
     else:

@@ -44,6 +44,12 @@ def backgrounds_of(images: np.ndarray, members: Sequence[np.ndarray]) -> Tensor:
     return rows
 
 
+def margin_of(image_CHW: np.ndarray) -> int:
+    """Returns the margin of a uint8 image's background in gray levels; 0 if it has none."""
+    step = -(-image_CHW.shape[-1] // _SIDE_MAX)
+    return _background(image_CHW[:, ::step, ::step].reshape(len(image_CHW), -1).T)[1]
+
+
 def _background(pixels_NC: np.ndarray) -> tuple[np.ndarray, int]:
     """Returns the most frequent color, and its margin in gray levels."""
     numbers_N = pixels_NC @ 256 ** np.arange(pixels_NC.shape[1])

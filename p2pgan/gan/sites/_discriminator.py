@@ -1,11 +1,31 @@
-"""The discriminator of the `parts-` models."""
+"""The discriminators of the `joint-` and `parts-` models."""
 
 from collections.abc import Sequence
+from typing import Final
 
 from torch import Tensor, nn
 
 from p2pgan.gan.sites._heads import STAGE_HEADS, Head
 from p2pgan.gan.sites.networks import SiteGenerator
+
+_NARROW_HEADS: Final = {64: (32, 32, 32), 128: (48, 48), 256: (64,)}
+"""The widths of the head on each stage of the frozen network, by that stage's width."""
+
+
+class JointDiscriminator(nn.Module):
+    """The discriminator of the `joint-` models: narrow heads, which are cheap to send.
+
+    Its heads are conditioned on `code` values: an image's description and its class.
+    """
+
+    def __init__(self, views: int, code: int) -> None:
+        super().__init__()
+        of_view = [*_NARROW_HEADS.items()]
+        self.heads = nn.ModuleList(Head(widths, code, inputs) for inputs, widths in of_view * views)
+
+    def forward(self, features: Sequence[Tensor], code: Tensor) -> list[Tensor]:
+        """Returns the logits `(B, patches)` of each head."""
+        return [head(maps, code) for head, maps in zip(self.heads, features, strict=True)]
 
 
 class PartsDiscriminator(nn.Module):

@@ -21,7 +21,7 @@ def energy_distance(real: Tensor, fake: Tensor, side: int) -> Tensor:
     The inputs are images or feature maps, which are first pooled to `side` x `side`. The loss is
     the energy distance up to a constant, divided by the mean distance between real samples.
     """
-    x, y = (_pooled(maps.float(), side).flatten(1) for maps in (real, fake))
+    x, y = (pooled(maps.float(), side).flatten(1) for maps in (real, fake))
     rows, count = torch.cat([x, y]).double(), len(x)
     products = rows @ rows.T
     squares = products.diagonal()[:, None] + products.diagonal() - 2 * products
@@ -37,7 +37,7 @@ def twin_distance(real: Tensor, fake: Tensor, side: int) -> Tensor:
     would shrink to a single image.
     """
     x, y = (
-        torch.unflatten(_pooled(one.float(), side).flatten(1), 0, (2, -1)) for one in (real, fake)
+        torch.unflatten(pooled(one.float(), side).flatten(1), 0, (2, -1)) for one in (real, fake)
     )
     between = (x[:, None] - y).norm(dim=-1).mean()
     among_real, among_fake = ((twins[0] - twins[1]).norm(dim=-1).mean() for twins in (x, y))
@@ -46,7 +46,8 @@ def twin_distance(real: Tensor, fake: Tensor, side: int) -> Tensor:
     return distance
 
 
-def _pooled(maps: Tensor, side: int) -> Tensor:
+def pooled(maps: Tensor, side: int) -> Tensor:
+    """Averages images or feature maps down to `side` x `side`."""
     if maps.shape[-1] % side:
         return functional.adaptive_avg_pool2d(maps, side)
     return functional.avg_pool2d(maps, maps.shape[-1] // side)  # the same, but faster
@@ -63,12 +64,16 @@ def roughness_distance(real: Tensor, fake: Tensor) -> Tensor:
 
     The frozen network hardly sees patterns this fine, so nothing else removes checkerboards.
     """
-    even = real.shape[-1] // 2 * 2
-    both = torch.cat([real, fake])[..., :even, :even]
-    a, b, c, d = (both[..., row::2, column::2] for row in (0, 1) for column in (0, 1))
-    details = torch.cat([a + b - c - d, a - b + c - d, a - b - c + d], 1)  # Haar wavelets
-    wanted, made = (_pooled(details.abs(), _PATCHES) + _ROUGHNESS_FLOOR).log().chunk(2)
+    wanted, made = roughness_of(torch.cat([real, fake])).chunk(2)
     return (made - wanted).abs().mean()
+
+
+def roughness_of(images: Tensor) -> Tensor:
+    """Returns the logarithm of how much neighboring pixels differ, in each patch of each image."""
+    even = images.shape[-1] // 2 * 2
+    a, b, c, d = (images[..., row:even:2, column:even:2] for row in (0, 1) for column in (0, 1))
+    details = torch.cat([a + b - c - d, a - b + c - d, a - b - c + d], 1)  # Haar wavelets
+    return (pooled(details.abs(), _PATCHES) + _ROUGHNESS_FLOOR).log()
 
 
 def total(curve: Curve, logits: Sequence[Tensor]) -> Tensor:

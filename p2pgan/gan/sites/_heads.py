@@ -34,13 +34,16 @@ class Head(nn.Module):
     """A discriminator head that outputs a real/fake logit for each patch of a feature map.
 
     It is conditioned on the embedding of the image's cluster by projection (Miyato and Koyama
-    2018), which has `code` values.
+    2018), which has `code` values. If `inputs` is not 0, so many maps are first narrowed to
+    `widths[0]`, which makes the head much smaller.
     """
 
-    def __init__(self, widths: Sequence[int], code: int) -> None:
+    def __init__(self, widths: Sequence[int], code: int, inputs: int = 0) -> None:
         super().__init__()
         pairs = itertools.pairwise(widths)
         self.halvings = nn.ModuleList(_UnitConv(a, b, halves=True) for a, b in pairs)
+        if inputs:
+            self.halvings.insert(0, _UnitConv(inputs, widths[0], halves=False))
         self.out = _UnitConv(widths[-1], 1, halves=False)
         self.group = nn.Linear(code, widths[-1], bias=False)
         nn.init.zeros_(self.group.weight)

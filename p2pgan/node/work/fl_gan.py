@@ -85,7 +85,8 @@ class ModelWork(CoordinatorWork):
     def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
         super().__init__(experiment, seat)
         rows = experiment.initial_rows(1)
-        exchanged = RowViews.of(experiment.model, experiment.config.train, rows).exchanged
+        views = RowViews.of(experiment.model, experiment.config.train, rows)
+        exchanged, self._mean_P = views.exchanged, views.judged[0]
         self._networks = experiment.model.networks
         self._rounds = 0
         velocity: Mapping[str, torch.Tensor] = {}
@@ -96,6 +97,7 @@ class ModelWork(CoordinatorWork):
             for net in NETS:
                 behind = saved.kept[f"{net}.moments"]
                 exchanged[net][0].copy_(torch.cat([saved.vectors[net], behind]))
+            self._mean_P.copy_(saved.generator)
         self._servers = {
             net: Server(
                 exchanged[net][0],
@@ -139,16 +141,26 @@ class ModelWork(CoordinatorWork):
             server.step(mean_E.to(server.model_P), deltas=is_delta)
             without_negative_moments(server.model_P, self._networks[net])
         self._rounds += 1
+        self._follow(self._experiment.exchange_every)
         exchanges = [update.exchange for update in updates]
         return dict(zip(exchanges, weights_K.tolist(), strict=True))
 
+    def _follow(self, iterations: float) -> None:
+        """Updates the generator's moving average, if one is kept, as `Player.follow` would."""
+        if ema := self._experiment.config.train.ema:
+            decay = min(ema, self._iterations / (self._iterations + 9)) ** iterations
+            trained, generator_P = self._networks["G"].parameters, self._vector("G")
+            self._mean_P[:trained].lerp_(generator_P[:trained], 1 - decay)
+            self._mean_P[trained:] = generator_P[trained:]
+
     def score(self) -> NodeScores:
-        return self._score_model({net: self._vector(net) for net in NETS}, self._iterations)
+        return self._score_model({"G": self._mean_P, "D": self._vector("D")}, self._iterations)
 
     def save(self, state: bytes) -> Path:
         """Writes a checkpoint with the model, Adam's moments and the server's momentum buffer."""
         checkpoint = Checkpoint(
             vectors={net: self._vector(net) for net in NETS},
+            ema=self._mean_P if self._experiment.config.train.ema else None,
             run=self._place.run,
             node=COORDINATOR,
             iterations=self._iterations,
@@ -200,6 +212,7 @@ class AsyncModelWork(ModelWork):
             self._rounds = server.pushes // len(self._experiment.nodes)
             for update in updates:
                 server.pull(update.peer)
+        self._follow(self._experiment.exchange_every * len(updates) / len(self._experiment.nodes))
         return weights
 
     def _kept(self) -> dict[str, torch.Tensor]:

@@ -1,0 +1,123 @@
+"""Describes an image by about 80 numbers, on which the decoder of a `joint-` model is conditioned.
+
+A description holds, in this order:
+
+| values | what they give |
+| --- | --- |
+| 1 or 3 | the mean color, as brightness and two axes of color |
+| 1 | the logarithm of the contrast |
+| 44 | the shape: the lowest frequencies of a thumbnail's cosine transform |
+| 32 | the texture: a random projection of the frozen network's mean features |
+| 1 | the margin of a flat background, or 0 if there is none |
+
+Nothing in it is fitted to data, so sites need not agree on anything, and can join at any time.
+Descriptions never leave their site.
+
+Shape letters: B batch, C H W image, D description.
+"""
+
+import math
+from collections.abc import Callable, Sequence
+from typing import Final
+
+import numpy as np
+import torch
+from torch import Tensor
+from torch.nn import functional
+
+from p2pgan.gan.sites._backgrounds import margin_of
+from p2pgan.gan.sites._joint import JointGenerator
+from p2pgan.gan.sites.networks import VIEW
+from p2pgan.pixels import to_float
+
+Stages = Callable[[Sequence[Tensor]], list[Tensor]]
+"""Returns the frozen network's feature maps of some views of a batch."""
+
+THUMBNAIL: Final = 16
+_CONTRAST_FLOOR: Final = 0.02
+
+_SHAPE_GAIN, _TEXTURE_GAIN = 1 / 3.5, 2.8
+"""The factors that give the values a spread of about 1 in photographs and scans."""
+
+_NEUTRAL_IMAGES: Final = 8
+
+
+def opponent(generator: JointGenerator, images: Tensor) -> Tensor:
+    """Converts images to brightness and two axes of color."""
+    matrix = generator.opponents(images) / generator.channels
+    return (images[:, None] * matrix[..., None, None]).sum(2)
+
+
+def standardized(images: Tensor, tone: tuple[Tensor, Tensor] | None = None) -> Tensor:
+    """Removes a mean color and a contrast from images, by default their own.
+
+    The frozen network then sees the faint texture of a pale image as well as that of a vivid one.
+    """
+    color, contrast = tone or _tone_of(images)
+    return (images - color) * (JointGenerator.CONTRAST / contrast)
+
+
+def _tone_of(images: Tensor) -> tuple[Tensor, Tensor]:
+    color = images.mean((2, 3), keepdim=True)
+    return color, (images - color).square().mean((1, 2, 3), keepdim=True).sqrt() + _CONTRAST_FLOOR
+
+
+class Describer:
+    """Computes the descriptions of images, the same at every site."""
+
+    def __init__(self, generator: JointGenerator, stages: Stages, device: torch.device) -> None:
+        self._generator, self._stages, self._device = generator, stages, device
+        self._waves = _waves(generator.channels).to(device)
+        rng = np.random.RandomState(0)  # unlike `Generator`, its numbers never change
+        self._neutral = self._features(_pink_noise(rng, generator.channels).to(device)).mean(0)
+        projection = rng.standard_normal((len(self._neutral), generator.TEXTURES))
+        self._projection = _TEXTURE_GAIN * torch.from_numpy(projection).float().to(device)
+
+    @torch.no_grad()
+    def __call__(self, pixels: np.ndarray) -> Tensor:
+        """Returns the descriptions `(B, D)` of uint8 images."""
+        generator, images = self._generator, torch.from_numpy(to_float(pixels)).to(self._device)
+        color, contrast = tone = _tone_of(images)
+        plain = standardized(images, tone)
+        units = images.new_tensor([4.0, 10.0, 10.0][: generator.channels])
+        thumbnails = opponent(generator, functional.adaptive_avg_pool2d(plain, THUMBNAIL))
+        pieces = [
+            opponent(generator, color).flatten(1) * units,
+            2 * (contrast.log().flatten(1) + 1.6),
+            thumbnails.flatten(1) @ self._waves,
+            (self._features(plain) - self._neutral) @ self._projection,
+            images.new_tensor([[margin_of(one) / 2] for one in pixels]),
+        ]
+        return torch.cat(pieces, 1)
+
+    @torch.no_grad()
+    def _features(self, plain: Tensor) -> Tensor:
+        view = functional.interpolate(plain, VIEW, mode="bilinear", antialias=True)
+        means = [maps.float().mean((2, 3)) for maps in self._stages([view])]
+        return torch.cat([(one + 0.01).sqrt() / math.sqrt(one.shape[1]) for one in means], 1)
+
+
+def _waves(channels: int) -> Tensor:
+    """Returns the matrix that takes a flat, standardized thumbnail to its lowest frequencies.
+
+    Color gets half the resolution of brightness, and higher frequencies are amplified.
+    """
+    steps = torch.arange(float(THUMBNAIL))
+    cosines = functional.normalize(
+        torch.cos((steps[:, None] + 0.5) * steps * math.pi / THUMBNAIL), dim=0
+    )
+    squares = (steps[:, None] ** 2 + steps**2).flatten()
+    ranks = torch.cat([squares] + [(2 * squares.sqrt() + 1).square().round()] * (channels - 1))
+    ranks[:: len(squares)] = math.inf  # the mean color is described already
+    lowest = ranks.argsort(stable=True)[: JointGenerator.WAVES]
+    transform = torch.kron(torch.eye(channels), torch.kron(cosines, cosines))
+    gains = (squares.sqrt().repeat(channels)[lowest] + 1).sqrt()
+    return transform[:, lowest] * gains * (_SHAPE_GAIN / JointGenerator.CONTRAST)
+
+
+def _pink_noise(rng: np.random.RandomState, channels: int) -> Tensor:
+    """Returns standardized images with the spectrum of photographs, but without any content."""
+    white = rng.standard_normal((_NEUTRAL_IMAGES, channels, VIEW, VIEW))
+    frequencies = np.hypot(np.fft.fftfreq(VIEW)[:, None], np.fft.rfftfreq(VIEW))
+    pink = np.fft.irfft2(np.fft.rfft2(white) / (frequencies + 0.02))
+    return torch.from_numpy(JointGenerator.CONTRAST * pink / pink.std()).float()

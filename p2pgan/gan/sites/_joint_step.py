@@ -1,0 +1,344 @@
+"""The training step of the `joint-` models, whose generator and discriminator all sites average.
+
+In each iteration the decoder remakes a batch of the site's images from their descriptions, and the
+prior takes a step toward the site's clusters. The losses are those in `_remaking.WEIGHTS`, except
+in a short warm-up, which is a regression on pixels.
+
+The mean of several sites' steps is less noisy than each, and so a longer step is safe. At the end
+of a round, a site therefore stretches the change that it has made, up to twice its length.
+
+Shape letters: B batch, P trained values of the generator, Z noise.
+"""
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Final, NamedTuple
+
+import numpy as np
+import torch
+from torch import Tensor
+from torch.nn import functional
+
+from p2pgan.gan.hardware import arithmetic
+from p2pgan.gan.losses import Loss
+from p2pgan.gan.modules.game import Bound
+from p2pgan.gan.modules.layer import recordable
+from p2pgan.gan.modules.state import Entry
+from p2pgan.gan.players import Player
+from p2pgan.gan.serialisation import packed, restored, unpacked
+from p2pgan.gan.sites import _rehearsal
+from p2pgan.gan.sites._distances import relative_errors, total
+from p2pgan.gan.sites._examples import Described, Examples
+from p2pgan.gan.sites._joint import JointGenerator, Weights
+from p2pgan.gan.sites._lanes import Lanes, lanes_on
+from p2pgan.gan.sites._prior import Flow, normal
+from p2pgan.gan.sites._rehearsal import Attendance, Lesson, Teacher
+from p2pgan.gan.sites._remaking import WEIGHTS, distances, pixel_distance
+from p2pgan.gan.sites._roll import Roll
+from p2pgan.gan.sites._shampoo import RmsProp, Shampoo
+from p2pgan.gan.sites._site import WARM_UP
+from p2pgan.gan.sites.groups import SizeTable
+from p2pgan.gan.tasks import Losses
+from p2pgan.gan.training_step import Block, Feed
+
+_STRETCH_MAX, _STRETCHED_MAX = 2.0, 16
+"""The greatest factor on a round's change, and the most iterations that it applies to. Over longer
+times, sites change the generator in the same way, and their mean is hardly shorter than each."""
+
+_PATIENCE_MIN, _PATIENCE_ROUNDS = 64, 8
+"""The iterations, and the rounds, without news after which another site counts as silent."""
+
+_FLOW_POINTS: Final = 64
+
+
+class _Drawn(NamedTuple):
+    """The random inputs of one iteration."""
+
+    real: Described
+    noise_BZ: Tensor
+    uniforms: Tensor
+    """The zoom and the shifts of up to two views."""
+    flow: Flow
+    lesson: Lesson | None
+    is_warming_up: bool
+
+
+class _Gradients(NamedTuple):
+    """The losses of one iteration and their gradients. In the warm-up, the heads have none."""
+
+    loss_d: Tensor
+    of_judge: Sequence[Tensor]
+    loss_g: Tensor
+    of_generator: Sequence[Tensor]
+
+
+class Descent:
+    """Shampoo and RMSprop for a `joint-` generator, whose weights others may change at any time."""
+
+    STATE = ("steps", "_optimizers")
+
+    def __init__(self, entries: Sequence[Entry], device: torch.device) -> None:
+        """Takes the entries of the generator's trained tensors."""
+        self._entries, self.steps = entries, 0
+        self.change_P = torch.zeros(sum(entry.slot.size for entry in entries), device=device)
+        """The last step."""
+        self._optimizers = [
+            RmsProp(change) if entry.names[0].endswith("_bias") else Shampoo(change)
+            for entry, change in zip(entries, self.views(self.change_P), strict=True)
+        ]
+
+    def views(self, values_P: Tensor) -> list[Tensor]:
+        """Splits flat values into the tensors as they are stored."""
+        slots = [entry.slot for entry in self._entries]
+        pieces = torch.split(values_P, [slot.size for slot in slots])
+        return [piece.view(slot.shape) for piece, slot in zip(pieces, slots, strict=True)]
+
+    def named(self, tensors: Sequence[Tensor]) -> Weights:
+        """Returns stored tensors in the form that the generator's methods take."""
+        pairs = zip(self._entries, tensors, strict=True)
+        return {entry.names[0].rpartition(".")[2]: entry.for_module(one) for entry, one in pairs}
+
+    def step(
+        self, tensors: Sequence[Tensor], gradients: Sequence[Tensor], rate: float, lanes: Lanes
+    ) -> None:
+        """Moves the `tensors` against their gradients."""
+
+        @torch.no_grad()
+        def of_lane(lane: int) -> None:
+            for place in range(lane, len(gradients), lanes.width):
+                self._optimizers[place].step(gradients[place], rate, self.steps)
+
+        self.steps += 1
+        self.change_P.zero_()
+        lanes.run([partial(of_lane, lane) for lane in range(lanes.width)])
+        self.add(tensors, self.change_P)
+
+    @torch.no_grad()
+    def add(self, tensors: Sequence[Tensor], change_P: Tensor, factor: float = 1.0) -> None:
+        torch._foreach_add_([*tensors], self.views(change_P), alpha=factor)
+
+
+class _Learner:
+    """What one site keeps between the iterations, apart from the networks."""
+
+    STATE = ("descent", "drift_P", "kept_P", "attendance")
+
+    def __init__(self, examples: Examples, slot: int, descent: Descent, period: int) -> None:
+        self.examples, self.slot, self.descent = examples, slot, descent
+        self.drift_P = torch.zeros_like(descent.change_P)
+        """The change that the site has made in this round."""
+        self.kept_P = descent.change_P.new_zeros(0)
+        """The generator at the time when a site last fell silent."""
+        self.attendance = Attendance(max(_PATIENCE_MIN, _PATIENCE_ROUNDS * period))
+        self.lessons: list[Lesson] = []
+
+
+@dataclass(kw_only=True)
+class JointTask:
+    """Trains the `joint-` models with autograd, one node at a time."""
+
+    nodes: Sequence[str]
+    examples: Sequence[Examples]
+    generator: JointGenerator
+    """The generator's layout and arithmetic. Its own weights are not used."""
+    entries: Sequence[Entry]
+    """How its trained tensors are stored."""
+    table: SizeTable
+    loss: Loss
+    rate: float
+    batch: int
+    period: int
+    """The iterations between two exchanges of the generator."""
+    precision: str
+
+    def __post_init__(self) -> None:
+        self._learners = [
+            _Learner(own, self.table.slot(node), Descent(self.entries, own.device), self.period)
+            for node, own in zip(self.nodes, self.examples, strict=True)
+        ]
+
+    def remember(self, node: int) -> bytes:
+        """Returns the state of a node's optimizers and of its rehearsal."""
+        return packed(self._learners[node])
+
+    def recall(self, node: int, state: bytes) -> None:
+        """Restores a node from the result of `remember`."""
+        if state:
+            learner = self._learners[node]
+            restored(learner, unpacked(state, learner.drift_P.device))
+
+    def train(self, block: Block, feed: Feed, nodes: Sequence[int], iterations: int) -> Losses:
+        (index,) = nodes
+        learner, player = self._learners[index], block.generator
+        roll = Roll(*(tensor[0] for tensor in player.tensors[len(self.entries) :]))
+        if self.table.is_trusting:  # a robust rule keeps the rows whole (`SizeTable.guarded`)
+            roll.restore()
+        self.table.write(roll.sizes_KS1, self.nodes[index], learner.examples.sizes_K1)
+        with (
+            torch.inference_mode(False),
+            torch.enable_grad(),
+            lanes_on(roll.age.device, iterations) as lanes,
+        ):
+            judge, losses = Bound(block.critics.player), list[tuple[Tensor, Tensor]]()
+            while left := iterations - len(losses):
+                ends = (
+                    one - learner.descent.steps % one for one in (self.period, _rehearsal.PLANNED)
+                )
+                count = min(left, lanes.width, *ends)
+                losses += self._iterate(learner, (player, judge), roll, feed, lanes, count)
+                with torch.inference_mode():
+                    block.critics.player.correct()
+        return Losses.mean_of(losses)
+
+    def _iterate(
+        self,
+        learner: _Learner,
+        networks: tuple[Player, Bound],
+        roll: Roll,
+        feed: Feed,
+        lanes: Lanes,
+        count: int,
+    ) -> list[tuple[Tensor, Tensor]]:
+        """Runs `count` iterations at once, and returns both networks' losses in each.
+
+        All their gradients are computed at the same weights, and then applied in turn.
+        """
+        (player, judge), descent = networks, learner.descent
+        tensors = [
+            recordable(one[0]).requires_grad_() for one in player.tensors[: len(self.entries)]
+        ]
+        rngs = [_rng_from(feed) for _ in range(count)]
+        is_warming_up = roll.iterations() < WARM_UP
+        if descent.steps % min(self.period, _rehearsal.PLANNED) == 0 or not learner.lessons:
+            self._attend(learner, player, roll)
+            learner.lessons = (
+                [] if is_warming_up else self._lessons(learner, tensors, roll, rngs[0])
+            )
+        draws = [self._drawn(learner, rng, is_warming_up=is_warming_up) for rng in rngs]
+        found = lanes.run([partial(self._gradients, learner, tensors, judge, one) for one in draws])
+        for gradients in found:
+            if gradients.of_judge:
+                judge._step(gradients.of_judge)
+            descent.step(tensors, gradients.of_generator, self.rate, lanes)
+            self._stretch(learner, tensors, roll)
+            with torch.inference_mode():
+                roll.sign(learner.slot, descent.steps)
+                player.correct()
+                player.follow()
+        return [(gradients.loss_d, gradients.loss_g) for gradients in found]
+
+    def _attend(self, learner: _Learner, player: Player, roll: Roll) -> None:
+        """Notes which other sites are training, and keeps the generator when one falls silent."""
+        clocks = {slot: clock for slot, clock in roll.clocks().items() if slot != learner.slot}
+        # A robust rule lets no single site's clock through.
+        if self.table.is_trusting and learner.attendance.note(clocks, learner.descent.steps):
+            means = player.means[: len(self.entries)]
+            learner.kept_P = torch.cat([recordable(one).flatten() for one in means])
+
+    def _training(self, learner: _Learner, roll: Roll) -> list[int]:
+        """Returns the slots of the other sites that are training."""
+        return sorted(roll.clocks().keys() - {learner.slot, *learner.attendance.silent})
+
+    def _stretch(self, learner: _Learner, tensors: Sequence[Tensor], roll: Roll) -> None:
+        """Adds the last step to the round's change, and stretches that if the round is over."""
+        learner.drift_P += learner.descent.change_P
+        left = -learner.descent.steps % self.period
+        if not left:
+            factor = min(_STRETCH_MAX, math.sqrt(1 + len(self._training(learner, roll))))
+            learner.descent.add(tensors, learner.drift_P, factor - 1)
+        if not left or left >= _STRETCHED_MAX:
+            learner.drift_P.zero_()
+
+    def _lessons(
+        self, learner: _Learner, tensors: Sequence[Tensor], roll: Roll, rng: np.random.Generator
+    ) -> list[Lesson]:
+        """Prepares the rehearsal of the next iterations, which all other sites share evenly."""
+        descent, training = learner.descent, self._training(learner, roll)
+        silent, planned = learner.attendance.silent, min(self.period, _rehearsal.PLANNED)
+        of_silent = int(rng.binomial(planned, len(silent) / max(1, len(silent) + len(training))))
+        sizes_KS, lessons = recordable(roll.sizes_KS1)[..., 0], []
+        if of_silent:
+            teacher = Teacher(descent.named(descent.views(learner.kept_P)), silent, None)
+            lessons += _rehearsal.lessons(self.generator, teacher, sizes_KS, of_silent, rng)
+        if training and of_silent < planned:
+            drifts = descent.views(learner.drift_P)
+            agreed = [one.detach() - drift for one, drift in zip(tensors, drifts, strict=True)]
+            teacher = Teacher(descent.named(agreed), training, learner.examples.clusters)
+            lessons += _rehearsal.lessons(
+                self.generator, teacher, sizes_KS, planned - of_silent, rng
+            )
+        return lessons
+
+    def _drawn(self, learner: _Learner, rng: np.random.Generator, *, is_warming_up: bool) -> _Drawn:
+        examples = learner.examples
+        real = examples.batch(rng, self.batch)
+        noise_BZ = normal(rng, self.batch, self.generator.NOISE, like=real.images)
+        uniforms = torch.from_numpy(rng.random((6, 1, 1), np.float32))
+        uniforms[0] = (2 * uniforms[0] - 1).clamp(min=0)  # zooming blurs, so half go without
+        labels, points, times, velocities = examples.clusters.flow(rng, _FLOW_POINTS)
+        codes = self.generator.codes(labels, torch.full_like(labels, learner.slot))
+        lesson = learner.lessons.pop() if learner.lessons else None
+        if not is_warming_up:
+            assert examples.scales  # computed here, before the lanes need them
+        flow = Flow(points, times, codes, velocities)
+        return _Drawn(real, noise_BZ, uniforms, flow, lesson, is_warming_up)
+
+    def _gradients(
+        self, learner: _Learner, tensors: Sequence[Tensor], judge: Bound, drawn: _Drawn
+    ) -> _Gradients:
+        examples, weights, real = learner.examples, learner.descent.named(tensors), drawn.real
+        images, losses = self._made(weights, drawn)
+        losses["prior"] = self._prior_loss(weights, drawn)
+        if drawn.is_warming_up:
+            losses["pixels"] = relative_errors(real.images, images).abs().mean()
+            return _Gradients(images.new_zeros(()), (), *_descended(losses, tensors))
+        fake = real._replace(images=images)
+        of_real, of_fake = (examples.seen(one, iter(drawn.uniforms)) for one in (real, fake))
+        looks = examples.look(real, of_real), examples.look(fake, of_fake)
+        losses |= distances(*looks, examples.scales)
+        losses["pixels"] = pixel_distance(real.images, images)
+        code = torch.cat([real.descriptions_BD, self.generator.code(real.labels_B)], 1)
+        with arithmetic(self.precision, code.device):
+            losses["fooling"] = total(self.loss.fooling, judge.module(of_fake, code))
+            pairs = zip(of_real, of_fake, strict=True)
+            logits = judge.module([torch.cat([a, b.detach()]) for a, b in pairs], code.repeat(2, 1))
+        loss_d = total(self.loss.real, [each[: len(code)] for each in logits])
+        loss_d = loss_d + total(self.loss.fake, [each[len(code) :] for each in logits])
+        of_judge = torch.autograd.grad(loss_d, judge.trained)
+        return _Gradients(loss_d.detach(), of_judge, *_descended(losses, tensors))
+
+    def _made(self, weights: Weights, drawn: _Drawn) -> tuple[Tensor, dict[str, Tensor]]:
+        """Returns the remakes of the real images, and the loss on any rehearsed images."""
+        inputs: Sequence[Tensor] = drawn.noise_BZ, *drawn.real[1:]
+        lesson = drawn.lesson if drawn.lesson and len(drawn.lesson.images) else None
+        if lesson is not None:
+            inputs = [torch.cat(pair) for pair in zip(inputs, lesson[:3], strict=True)]
+        with arithmetic(self.precision, drawn.noise_BZ.device):
+            images = self.generator.decode(weights, *inputs)
+        if lesson is None:
+            return images, {}
+        images, rehearsed = images.tensor_split([self.batch])
+        _, contrast = self.generator.tone(lesson.descriptions_BD)
+        errors = (rehearsed - lesson.images).abs() * (self.generator.CONTRAST / contrast)
+        return images, {"rehearsal": errors.mean() * len(errors) / _rehearsal.IMAGES}
+
+    def _prior_loss(self, weights: Weights, drawn: _Drawn) -> Tensor:
+        flows = [drawn.flow] if drawn.lesson is None else [drawn.flow, drawn.lesson.flow]
+        *inputs, wanted = map(torch.cat, zip(*flows, strict=True))
+        return functional.mse_loss(self.generator.velocity(weights, *inputs), wanted)
+
+
+def _descended(
+    losses: dict[str, Tensor], tensors: Sequence[Tensor]
+) -> tuple[Tensor, Sequence[Tensor]]:
+    """Returns the weighted sum of the generator's losses, and its gradients."""
+    loss = torch.stack([WEIGHTS[name] * value for name, value in losses.items()]).sum()
+    return loss.detach(), torch.autograd.grad(loss, tensors)
+
+
+def _rng_from(feed: Feed) -> np.random.Generator:
+    """Returns a random generator that is seeded by the feed's next numbers."""
+    uniforms = next(feed.host_proportions or feed.proportions)[0]
+    return np.random.default_rng((uniforms * 2**24).long().tolist())

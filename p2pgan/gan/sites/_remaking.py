@@ -1,0 +1,112 @@
+"""The losses by which a `joint-` model's decoder learns to remake an image from its description.
+
+A description leaves most pixels open, so the losses mainly compare statistics, which a sharp image
+can match as well as a blurred one. The discriminator's heads judge the rest.
+
+Shape letters: B batch, C H W image.
+"""
+
+import math
+from collections.abc import Sequence
+from functools import cache
+from typing import Final, NamedTuple
+
+import torch
+from torch import Tensor
+from torch.nn import functional
+
+from p2pgan.gan.sites._descriptions import THUMBNAIL, opponent, standardized
+from p2pgan.gan.sites._distances import pooled, relative_errors, roughness_of
+from p2pgan.gan.sites._joint import JointGenerator
+
+WEIGHTS: Final = {
+    "fooling": 1.0,  # the discriminator's heads take the remake for real
+    "pixels": 20.0,  # it has roughly the pixels of the real image
+    "layout": 10.0,  # and its thumbnail, and its features in each quarter
+    "spread": 10.0,  # each feature varies as much over the image
+    "roughness": 5.0,  # neighboring pixels differ as much
+    "spectrum": 5.0,  # and each band of frequencies is as strong
+    "rehearsal": 20.0,  # other sites' images stay as they are
+    "prior": 1.0,  # the prior's flow leads to the site's descriptions
+}
+"""The weight of each of the generator's losses."""
+
+_BAND_EDGES: Final = (0.04, 0.08, 0.14, 0.21, 0.29, 0.37, 0.45)
+"""The frequencies, in cycles per pixel, that divide each axis of the spectrum into bands."""
+
+_POWER_FLOOR, _SPREAD_FLOOR = 2e-6, 0.05
+
+
+class Look(NamedTuple):
+    """The statistics of each image in a batch that its remake should have too."""
+
+    layouts: list[Tensor]
+    """The standardized thumbnail, and then the quarters of each whitened feature map."""
+    spreads: list[Tensor]
+    roughness: Tensor
+    spectrum: Tensor
+
+    @classmethod
+    def of(
+        cls,
+        generator: JointGenerator,
+        images: Tensor,
+        descriptions: Tensor,
+        whitened: Sequence[Tensor],
+    ) -> "Look":
+        """Takes the statistics of images, which have these descriptions and whitened features."""
+        plain = standardized(images, generator.tone(descriptions))
+        maps = [one.float() for one in whitened]
+        layouts = [pooled(plain, min(THUMBNAIL, generator.side)), *(pooled(one, 2) for one in maps)]
+        return cls(
+            [one.flatten(1) for one in layouts],
+            [(one.std((2, 3)) + _SPREAD_FLOOR).log() for one in maps],
+            roughness_of(images),
+            _spectrum(opponent(generator, images)),
+        )
+
+
+def distances(wanted: Look, made: Look, scales: Sequence[float]) -> dict[str, Tensor]:
+    """Returns the losses that compare statistics, by their names in `WEIGHTS`.
+
+    `scales` says how far each of the layouts usually lies from its mean among the site's images.
+    """
+    stages = 3 / len(wanted.spreads)  # large images have two views of the three stages
+    triples = zip(wanted.layouts, made.layouts, scales, strict=True)
+    thumbnail, *quarters = ((a - b).norm(dim=1).mean() / scale for a, b, scale in triples)
+    spreads = map(functional.l1_loss, made.spreads, wanted.spreads)
+    return {
+        "layout": thumbnail + stages * torch.stack(quarters).sum(),
+        "spread": stages * torch.stack([*spreads]).sum(),
+        "roughness": functional.l1_loss(made.roughness, wanted.roughness),
+        "spectrum": functional.l1_loss(made.spectrum, wanted.spectrum),
+    }
+
+
+def pixel_distance(real: Tensor, fake: Tensor) -> Tensor:
+    """Returns the mean of each image's root mean square error."""
+    lengths: Tensor = relative_errors(real, fake).flatten(1).norm(dim=1)
+    return lengths.mean() / math.sqrt(real[0].numel())
+
+
+def _spectrum(images: Tensor) -> Tensor:
+    """Returns the logarithm of the amplitude in each band of frequencies, `(B, C, bands)`."""
+    window, rows, columns = _bands(images.shape[-1], images.device)
+    waves = torch.fft.rfft2((images - images.mean((2, 3), keepdim=True)) * window, norm="ortho")
+    powers: Tensor = rows.T @ (waves.real.square() + waves.imag.square()) @ columns
+    return (powers.flatten(2) + _POWER_FLOOR).log() / 2
+
+
+@cache
+def _bands(side: int, device: torch.device) -> tuple[Tensor, Tensor, Tensor]:
+    """Returns a window for an image, and matrices that average its spectrum's rows and columns."""
+
+    def averaging(frequencies: Tensor) -> Tensor:
+        bands = functional.one_hot(torch.bucketize(frequencies.abs(), torch.tensor(_BAND_EDGES)))
+        bands = bands[:, bands.any(0)]
+        return (bands / bands.sum(0)).to(device)
+
+    with torch.inference_mode(False):
+        line = torch.hann_window(side + 2, periodic=False)[1:-1].sqrt().to(device)
+        rows, columns = averaging(torch.fft.fftfreq(side)), averaging(torch.fft.rfftfreq(side))
+        return torch.outer(line, line), rows, columns
