@@ -108,6 +108,11 @@ class Examples:
         classes = rng.choice(len(members), count, p=chances)
         return self._described(self.shard[[rng.choice(members[one]) for one in classes]])
 
+    def members(self, cluster: int) -> tuple[Described, np.ndarray]:
+        """Returns the images of one of the `clusters`, and their patients."""
+        places = np.concatenate(self._clustered)[self.clusters.members[cluster]]
+        return self._described(self.shard[places]), self.patients[places]
+
     def _described(self, indices: np.ndarray) -> Described:
         known = self._descriptions
         for index in {*indices.tolist()} - known.keys():

@@ -293,21 +293,17 @@ class JointTask:
         losses["prior"] = self._prior_loss(weights, drawn)
         if drawn.is_warming_up:
             losses["pixels"] = relative_errors(real.images, images).abs().mean()
-            return _Gradients(images.new_zeros(()), (), *_descended(losses, tensors))
+            return _Gradients(images.new_zeros(()), (), *descended(losses, tensors))
         fake = real._replace(images=images)
         of_real, of_fake = (examples.seen(one, iter(drawn.uniforms)) for one in (real, fake))
         looks = examples.look(real, of_real), examples.look(fake, of_fake)
         losses |= distances(*looks, examples.scales)
         losses["pixels"] = pixel_distance(real.images, images)
-        code = torch.cat([real.descriptions_BD, self.generator.code(real.labels_B)], 1)
-        with arithmetic(self.precision, code.device):
-            losses["fooling"] = total(self.loss.fooling, judge.module(of_fake, code))
-            pairs = zip(of_real, of_fake, strict=True)
-            logits = judge.module([torch.cat([a, b.detach()]) for a, b in pairs], code.repeat(2, 1))
-        loss_d = total(self.loss.real, [each[: len(code)] for each in logits])
-        loss_d = loss_d + total(self.loss.fake, [each[len(code) :] for each in logits])
+        seen = (real, of_real), (fake, of_fake)
+        with arithmetic(self.precision, images.device):
+            loss_d, losses["fooling"] = judged(self.generator, judge, self.loss, *seen)
         of_judge = torch.autograd.grad(loss_d, judge.trained)
-        return _Gradients(loss_d.detach(), of_judge, *_descended(losses, tensors))
+        return _Gradients(loss_d.detach(), of_judge, *descended(losses, tensors))
 
     def _made(self, weights: Weights, drawn: _Drawn) -> tuple[Tensor, dict[str, Tensor]]:
         """Returns the remakes of the real images, and the loss on any rehearsed images."""
@@ -320,9 +316,7 @@ class JointTask:
         if lesson is None:
             return images, {}
         images, rehearsed = images.tensor_split([self.batch])
-        _, contrast = self.generator.tone(lesson.descriptions_BD)
-        errors = (rehearsed - lesson.images).abs() * (self.generator.CONTRAST / contrast)
-        return images, {"rehearsal": errors.mean() * len(errors) / _rehearsal.IMAGES}
+        return images, {"rehearsal": lesson.loss(self.generator, rehearsed)}
 
     def _prior_loss(self, weights: Weights, drawn: _Drawn) -> Tensor:
         flows = [drawn.flow] if drawn.lesson is None else [drawn.flow, drawn.lesson.flow]
@@ -330,12 +324,29 @@ class JointTask:
         return functional.mse_loss(self.generator.velocity(weights, *inputs), wanted)
 
 
-def _descended(
+def judged(
+    generator: JointGenerator,
+    judge: Bound,
+    loss: Loss,
+    real: tuple[Described, Sequence[Tensor]],
+    fake: tuple[Described, Sequence[Tensor]],
+) -> tuple[Tensor, Tensor]:
+    """Returns the heads' loss and the generator's, for two batches with their features."""
+    batches, (of_real, of_fake) = (real[0], fake[0]), (real[1], fake[1])
+    codes = [torch.cat([one.descriptions_BD, generator.code(one.labels_B)], 1) for one in batches]
+    fooling = total(loss.fooling, judge.module(of_fake, codes[1]))
+    features = [torch.cat([a, b.detach()]) for a, b in zip(of_real, of_fake, strict=True)]
+    logits, count = judge.module(features, torch.cat(codes)), len(codes[0])
+    loss_d = total(loss.real, [each[:count] for each in logits])
+    return loss_d + total(loss.fake, [each[count:] for each in logits]), fooling
+
+
+def descended(
     losses: dict[str, Tensor], tensors: Sequence[Tensor]
 ) -> tuple[Tensor, Sequence[Tensor]]:
     """Returns the weighted sum of the generator's losses, and its gradients."""
     loss = torch.stack([WEIGHTS[name] * value for name, value in losses.items()]).sum()
-    return loss.detach(), torch.autograd.grad(loss, tensors)
+    return loss.detach(), torch.autograd.grad(loss, tensors, materialize_grads=True)
 
 
 def _rng_from(feed: Feed) -> np.random.Generator:

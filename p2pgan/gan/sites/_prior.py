@@ -55,6 +55,8 @@ class Clusters:
     """How often training draws each cluster."""
     reach: float
     """The greatest distance of one of the site's descriptions from the nearest mean."""
+    members: list[np.ndarray]
+    """The rows of each cluster among the descriptions that were clustered."""
 
     @classmethod
     def of(
@@ -82,9 +84,8 @@ class Clusters:
         labels_G = torch.tensor([labels[places[0]] for places in members], device=values_MD.device)
         chances_G = np.array([chances[places].sum() for places in members])
         reach = float(torch.cdist(values_MD, means_GD).amin(1).max())
-        return cls(
-            labels_G.long(), means_GD, variances_GD, axes_GDD, chances_G / chances_G.sum(), reach
-        )
+        chances_G /= chances_G.sum()
+        return cls(labels_G.long(), means_GD, variances_GD, axes_GDD, chances_G, reach, members)
 
     def flow(self, rng: np.random.Generator, count: int) -> tuple[Tensor, Tensor, Tensor, Tensor]:
         """Returns points of the flow to the Gaussians: their labels, places, times and velocities.

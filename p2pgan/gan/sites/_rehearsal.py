@@ -34,6 +34,12 @@ class Lesson(NamedTuple):
     images: Tensor
     flow: Flow
 
+    def loss(self, generator: JointGenerator, made: Tensor) -> Tensor:
+        """Returns how far the images that the generator has `made` are from the lesson's."""
+        _, contrast = generator.tone(self.descriptions_BD)
+        errors = (made - self.images).abs() * (generator.CONTRAST / contrast)
+        return errors.mean() * len(errors) / IMAGES
+
 
 class Attendance:
     """Tells from the other sites' clocks which of them are still training."""
