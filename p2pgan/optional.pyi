@@ -42,6 +42,7 @@ from p2pgan.sim.lockstep import md_gan as md_lockstep
 # Privacy and shared statistics
 from p2pgan.gan import privacy as privacy
 from p2pgan.run import privacy_notice as privacy_notice
+from p2pgan.run import _min_patients as min_patients
 from p2pgan.gan.mixture import generator as mixture
 from p2pgan.gan.mixture import release as mixture_release
 from p2pgan.gan.mixture import task as mixture_task
@@ -132,6 +133,7 @@ __all__ = [
     "md_parties",
     "md_rules",
     "memory",
+    "min_patients",
     "mixture",
     "mixture_release",
     "mixture_task",

@@ -7,6 +7,7 @@ from typing import Final
 import numpy as np
 
 from p2pgan.config._windows import PLANES
+from p2pgan.data._small_classes import at_site, classes_text, patients_text, small_classes
 from p2pgan.data.images._plan import Reading, misfits, pixel_lines, why_no_classes
 from p2pgan.data.images._words import is_id
 from p2pgan.data.own import OwnImages
@@ -22,11 +23,15 @@ def plan_lines(
     shape: tuple[int, int, int],
     *,
     uses_classes: bool,
+    least: int = 1,
 ) -> list[str]:
-    """Returns the plan's heading and its indented lines, followed by its warnings."""
+    """Returns the plan's heading and its indented lines, followed by its warnings.
+
+    A site leaves out its classes with fewer than `least` patients.
+    """
     if not reading.found.sizes:
         return []
-    classes, warnings = _classes(sites, uses_classes)
+    classes, warnings = _classes(sites, uses_classes, least)
     skipped = sum((own.skipped for own in sites.values()), Counter[str]())
     counts = ", ".join(f"{count:,} {kind}" for kind, count in skipped.items())
     lines = [
@@ -77,15 +82,26 @@ def _by_site(sites: Mapping[str, OwnImages], topic: str) -> str:
     return "; ".join(f"{text} at {names_text(names, 3)}" for text, names in choosers.items())
 
 
-def _classes(sites: Mapping[str, OwnImages], are_used: bool) -> tuple[str, list[str]]:
+def _classes(sites: Mapping[str, OwnImages], are_used: bool, least: int) -> tuple[str, list[str]]:
     """Returns the plan's line on classes, and a warning if the run drops the images' classes."""
     counts = {name: _class_counts(own) for name, own in sites.items()}
     names = {name for own in sites.values() for name in own.classes}
+    small = {
+        name: [own.classes[label] for label in small_classes(own.dataset, least)]
+        for name, own in sites.items()
+        if own.classes and least > 1
+    }
+    fewer = f"fewer than {patients_text(next(iter(sites.values())).dataset, least)}"
+    fewer += " (`site.min_patients`)"
     if are_used:
-        return names_text(names), []
+        left_out = classes_text(small)
+        return names_text(names) + (left_out and f"; left out, with {fewer}: {left_out}"), []
     if len(names) > 1 and all(map(is_id, names)):
         return "none, as the subfolders are named like patients or storage", []
     if not (reason := why_no_classes(counts)):
+        for name, own in small.items():
+            if len(own) == len(np.unique(sites[name].dataset.labels)):
+                return f"none, as every class{at_site(name)} has {fewer}", []
         return f"{len(names)} are found, but the model is not conditional", []
     if len(names) < 2:
         return f"none, as {reason}", []

@@ -9,17 +9,20 @@ from typing import Any, Final
 
 import numpy as np
 
+from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat
 from p2pgan.data._briefing import is_of_plan
 from p2pgan.data.images._examples import evenly_spaced
 from p2pgan.data.images._words import is_id
 from p2pgan.data.images.fitting import reading_progress
 from p2pgan.data.own import OwnImages
+from p2pgan.errors import DataError
 from p2pgan.gan.models import model
 from p2pgan.inspect.pictures import image_rows
 from p2pgan.library.paths import absolute, data_dir
 from p2pgan.library.sources import Sources
 from p2pgan.pixels import to_float
+from p2pgan.run._min_patients import protected
 from p2pgan.run._reading import read_sites, wanted_shape
 from p2pgan.run._resolver import best_settings
 from p2pgan.run.defaults import with_settings
@@ -51,6 +54,7 @@ def checked(sources: Sources, path: Path | Sequence[Path], sheet: Path, say: Say
             wanted = replace(wanted, is_shared=True, shows_skipped=True)
             only = absolute(paths[0]) if len(paths) == 1 else None
             sites, plan = read_sites(config, wanted, said.append, only)
+            _tell_of_few_patients(config, sites, said.append)
     finally:
         lines = [line for line in said if is_of_plan(line)]
         remarks = [line for line in said if line not in lines]
@@ -74,6 +78,16 @@ def checked(sources: Sources, path: Path | Sequence[Path], sheet: Path, say: Say
         "remarks": remarks,
         "contact_sheet": str(sheet),
     }
+
+
+def _tell_of_few_patients(config: RunConfig, sites: Mapping[str, OwnImages], say: Say) -> None:
+    """Warns of what `site.min_patients` means for each site. The images can be checked anyway."""
+    for name, own in sites.items():
+        try:
+            shard = np.arange(len(own.dataset.labels))
+            protected(config, own.dataset, {name: shard}, own.classes, say)
+        except DataError as error:
+            say(f"warning: a run on these images would be refused: {error}")
 
 
 def _counts(owns: Sequence[OwnImages]) -> dict[str, int]:

@@ -40,7 +40,7 @@ def settings_of_new_run(
     config = with_model(result.config)
     try:
         if has_own_images(config):
-            config = _prepared(config, command, sources)
+            config = _prepared(config, command, sources, say)
     except P2PGanError as error:
         if data:  # otherwise the images may be on other machines
             say(f"warning: a run with these settings would be refused: {error}")
@@ -86,11 +86,19 @@ def _resolved_for(
     return result
 
 
-def _prepared(config: RunConfig, command: Command, sources: Sources) -> RunConfig:
-    """Returns the settings with those filled in that follow from reading the images."""
+def _prepared(config: RunConfig, command: Command, sources: Sources, say: Say) -> RunConfig:
+    """Returns the settings with those filled in that follow from reading the images.
+
+    Of the notes on the images, `say` gets the warnings about too few patients.
+    """
+
+    def tell(line: str) -> None:
+        if line.startswith("warning: ") and "`site.min_patients`" in line:
+            say(line)
+
     if command != "study":
-        return prepare(config, data_dir()).config
-    plan = prepare(with_settings(config, {"nodes": 1}), data_dir())  # a site runs only itself
+        return prepare(config, data_dir(), tell).config
+    plan = prepare(with_settings(config, {"nodes": 1}), data_dir(), tell)  # a site runs only itself
     every = rounds_of(plan, flat(sources.given()), _sites(sources), 0)[1]
     return with_settings(plan.config, {"exchange_every": every})
 

@@ -58,6 +58,8 @@ def other_sites(
         return
     # A user who has settled the classes need not tell their names.
     tells_classes = bool(own) and (config.train.conditional or "train.conditional" not in given)
+    if tells_classes and not (config.train.conditional or config.classes):
+        tells_classes = _has_large_class(config, own[0])
     classes = own[0].labels if tells_classes and not config.classes else Counter[str]()
     images = SiteImages(0, 0, has_color=False, has_classes=False)
     if own:
@@ -77,6 +79,14 @@ def other_sites(
             say(f"warning: the model is chosen without the images of {names_text(meeting.unheard)}")
         sites = sites or _surveys(meeting.findings, config.classes)
         yield {"sites": sites, "has_met": True} if sites else {}
+
+
+def _has_large_class(config: RunConfig, survey: Survey) -> bool:
+    """Returns whether a class has enough training images for `site.min_patients`, if it applies."""
+    if config.model is not None and not model_kind(config.model).is_joint:
+        return True
+    largest = max(survey.labels.values(), default=0)
+    return largest * (1 - config.site.test_share) >= config.site.min_patients
 
 
 def check_classes(config: RunConfig, given: Collection[str]) -> None:

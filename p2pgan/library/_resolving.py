@@ -5,6 +5,7 @@ from typing import Any
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import RUN_TABLE, flat, read_tables
+from p2pgan.data.images.fitting import reading_progress
 from p2pgan.gan.scoring import resnet
 from p2pgan.library.paths import data_dir
 from p2pgan.library.sources import Sources
@@ -29,7 +30,8 @@ def resolved(config: RunConfig, sources: Sources, way: Way, say: Say, **facts: A
         return Resolved(run)
     if model_kind(config.model).is_pretrained:
         resnet.fetched(resnet.WEIGHTS, config.model or "")
-    result = resolve(run, resnet.fetched)
+    with reading_progress(say):
+        result = resolve(run, resnet.fetched)
     for line in result.warnings:
         say(line)
     return result

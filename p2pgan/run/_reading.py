@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from p2pgan import optional
+from p2pgan.config._model_kind import model_kind
 from p2pgan.config._windows import COMMON_READING, plan_of, window_of
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import OF_SINGLE
@@ -126,8 +127,9 @@ def read_sites(
             config.site.color,
         )
         uses_classes = config.uses_labels or wanted.is_exact
+        least = config.site.min_patients if model_kind(config.model).is_joint else 1
         for line in optional.image_briefing.plan_lines(
-            reading, sites, wanted.shape, uses_classes=uses_classes
+            reading, sites, wanted.shape, uses_classes=uses_classes, least=least
         ):
             say(line)
     return sites, str(reading.plan) or config.site.plan

@@ -4,6 +4,7 @@ Every command and Python call that starts a run gets its defaults from `resolve`
 rows of `defaults.TABLE`. Private runs have their own few defaults, which are below.
 """
 
+from collections import Counter
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -23,10 +24,11 @@ from p2pgan.gan.scoring import dino, resnet
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import compatibility
+from p2pgan.run._min_patients import NoLargeClassError
 from p2pgan.run._situation import SMALL_SIDE, Situation, has_own_images, surveys_of
 from p2pgan.run.components import Clock
 from p2pgan.run.defaults import DIGITS, KEYS, TABLE, Found, Shell, with_settings
-from p2pgan.run.prepare import prepare_all
+from p2pgan.run.prepare import check_images, prepare_all
 from p2pgan.types import NETS
 
 Fetch = Callable[[resnet.HubFile, str], object]
@@ -55,6 +57,8 @@ class Resolved:
     reasons: dict[str, str] = field(default_factory=dict)
     obstacles: dict[str, str] = field(default_factory=dict)
     """Why the run could not take the best model or scorer, by key."""
+    lost_classes: str = ""
+    """Why the run does not use the classes of its images, if they are too small."""
 
     @property
     def config(self) -> RunConfig:
@@ -62,8 +66,9 @@ class Resolved:
 
     @property
     def warnings(self) -> list[str]:
-        """A line for each fallback to a weaker model or scorer, with its cause."""
-        return [
+        """A line for each fallback to a weaker model or scorer or to no classes, and its cause."""
+        lost = "warning: this run trains without classes (`site.min_patients`): "
+        return ([lost + self.lost_classes] if self.lost_classes else []) + [
             f"warning: this run falls back to `{key}={self.values[key]}`, which {_NEEDY[key]}: "
             + why
             for key, why in self.obstacles.items()
@@ -145,7 +150,28 @@ def _by_table(run: Situation, fetch: Fetch | None = None) -> Resolved:
             continue
         if is_tuned or row.values.keys() <= _OF_ONE_MACHINE:
             _apply(resolved, row.values, row.why, held, fetch)
+    if why := _why_no_large_class(resolved):
+        sites = [site._replace(labels=Counter()) for site in resolved.run.sites]
+        resolved = _by_table(replace(run, sites=sites), fetch)
+        resolved.lost_classes = resolved.reasons["train.conditional"] = why
     return resolved
+
+
+def _why_no_large_class(resolved: Resolved) -> str:
+    """Returns why the classes that a run has taken unasked would leave a site no images, or "".
+
+    Only reading the images tells their patients. Daemons that have met have settled it already.
+    """
+    run = resolved.run
+    is_unasked = resolved.values.get("train.conditional") and "classes" not in run.given
+    if is_unasked and run.sites and not (run.has_met or run.config.start_from):
+        with suppress(P2PGanError):  # starting the run reports it
+            try:
+                if run.model.kind.is_joint:
+                    check_images(run.config, run.data_dir)
+            except NoLargeClassError as error:
+                return error.message
+    return ""
 
 
 def _settled_keys(config: RunConfig, given: Collection[str]) -> set[str]:

@@ -45,6 +45,7 @@ from p2pgan.run.images import (
     numbered,
     own_images,
     shared_images,
+    site_names,
     unheard,
     with_plan,
     without_images,
@@ -142,6 +143,15 @@ def prepare(
         check_scorer(experiment.scoring.scorer, images.dataset)
     _tell_of_sharing(experiment, say, is_alone=config.dataset == OWN)
     return experiment
+
+
+def check_images(config: RunConfig, data_dir: Path) -> None:
+    """Reads and splits a run's images in silence, and raises what `prepare` would for them."""
+    config = with_model(config)
+    batch_size = config.batch_size or model(config.model or "").batch_size
+    config = msgspec.structs.replace(config, batch_size=batch_size)
+    gather = _from_own if has_own(config) else _from_shared
+    gather(config, algorithm(config.algorithm), data_dir, unheard)
 
 
 def _resolved_training(config: RunConfig, chosen: Algorithm, pair: Model) -> TrainConfig:
@@ -314,8 +324,11 @@ def _from_shared(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say)
     pair = model_of(config)
     images = shared_images(config, pair.image_shape, data_dir, say)
     config = with_plan(config, images)
-    if config.train.conditional and images.classes:
-        config = msgspec.structs.replace(config, classes=images.classes)
+    names = images.classes
+    if pair.kind.is_site_model and not config.classes:  # only reading a file tells its classes
+        names = names or images.dataset.class_names
+    if config.train.conditional and names:
+        config = msgspec.structs.replace(config, classes=names)
         pair = model_of(config)
     elif config.train.conditional and pair.outline:
         pair = pair.with_classes(images.dataset.classes)
@@ -345,7 +358,9 @@ def _from_shared(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say)
         shards = [np.flatnonzero(draws.astype(int) == place) for place in range(len(shards))]
     check_shards(shards, config.batch_size, overlay.nodes)
     sites = {node: (shard, None) for node, shard in zip(overlay.nodes, shards, strict=True)}
-    return config, overlay, replace(images, sites=sites)
+    images = _protected(config, replace(images, sites=sites), say)
+    check_shards([shard for shard, _ in images.sites.values()], config.batch_size, overlay.nodes)
+    return config, overlay, images
 
 
 def _from_own(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say) -> Gathered:
@@ -361,8 +376,23 @@ def _from_own(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say) ->
     images = by_node(images, overlay.nodes, at=config.dataset)
     config = named(config, images, say)
     check_fits(model_of(config), images.dataset, config, batch_size)
+    images = _protected(config, images, say)
     check_small(config, {node: shard for node, (shard, _) in images.sites.items()}, say)
     return config, overlay, images
+
+
+def _protected(config: RunConfig, images: RunImages, say: Say) -> RunImages:
+    """Returns `images` with only those in each shard that `site.min_patients` lets it train on."""
+    if not model_kind(config.model).is_site_model:
+        return images
+    nodes = tuple(images.sites)
+    is_alone = config.dataset == OWN or len(nodes) == 1
+    names = dict.fromkeys(nodes, "") if is_alone else site_names(config, nodes)
+    shards = {names[node]: shard for node, (shard, _) in images.sites.items()}
+    classes = images.classes or config.classes or images.dataset.class_names
+    kept = optional.min_patients.protected(config, images.dataset, shards, classes, say)
+    sites = {node: (kept[names[node]], tests) for node, (_, tests) in images.sites.items()}
+    return replace(images, sites=sites)
 
 
 def _for_outputs(config: RunConfig, images: RunImages) -> RunImages:
@@ -416,6 +446,11 @@ def with_worker(experiment: Experiment, node: str, since: int) -> Experiment:
         rng = stream(config.seed, EVERYONE, "partition")
         count = len(experiment.nodes) + since
         last = partition(config.partition, experiment.dataset.labels, count, rng)[-1]
+        if experiment.model.kind.is_joint:
+            kept = optional.min_patients.protected(
+                config, experiment.dataset, {node: last}, (), unheard
+            )
+            last = kept[node]
         check_shards([last], config.batch_size or 1, [node])
         shards[node] = last
     return replace(experiment, shards=shards, tests=tests)

@@ -49,7 +49,8 @@ def personalise(
     if rate is not None:
         rates = dict.fromkeys(("learning_rate_g", "learning_rate_d"))
         train = msgspec.structs.replace(train, learning_rate=rate, **rates)
-    prepared, personal, rows = run.prepared(data_dir, run.config.score, data), {}, {}
+    prepared = run.prepared(data_dir, run.config.score, data, _trains=True)
+    personal, rows = {}, {}
     for node in nodes:
         source = COORDINATOR if run.saved_nodes == [COORDINATOR] else node
         shared, whole = run.checkpoint(source), prepared(node)

@@ -410,7 +410,7 @@ class Run:
         return measured, quality_summary(prepared(self.saved_nodes[0]), measured) or {}
 
     def prepared(
-        self, data_dir: Path, score: ScoreConfig, data: str | None
+        self, data_dir: Path, score: ScoreConfig, data: str | None, *, _trains: bool = False
     ) -> Callable[[str], Experiment]:
         """Returns a function that takes a node id and loads the `Experiment` for scoring it.
 
@@ -432,6 +432,9 @@ class Run:
             # Images given by the user are compared with the generator's output for all sites.
             own = msgspec.structs.replace(score, all_sites=score.all_sites and data is None)
             changed = msgspec.structs.replace(config, data=place, score=own, **whole)
+            if data is not None and not _trains:  # any number of images can be compared with
+                site = msgspec.structs.replace(config.site, min_patients=1)
+                changed = msgspec.structs.replace(changed, site=site)
             say = self.say
             if data is None and not is_built_in(config):
                 say = optional.image_briefing.without_plan(say)
