@@ -1,11 +1,13 @@
 """Does gossip pay? Compares it with training apart, and with all images in one place.
 
-    python -m tools.studies.gossip mednist.zip OUT --sites unlike:3 --iterations 3000
-    python -m tools.studies.gossip mednist.zip OUT --sites alike:6:160 --minutes 7 --seeds 1,2,3
+    python -m tools.studies.gossip mednist.zip OUT --sites unlike:3 --iterations 1000
+    python -m tools.studies.gossip brain.npz OUT --sites alike:4:200 --labels --seeds 1,2,3
 
-The first argument is a folder or a zip file with a folder of images for each class. A fifth of the
-images go to no site, and judge the samples. `unlike:N` deals the classes out to N sites, and
-`alike:N:M` gives each of N sites M images of all classes. Labels are used only with `--labels`.
+The first argument is a folder or a zip file with a folder of images for each class, or an `.npz`
+file with shuffled `images` and `labels`. A fifth of a folder's images, or the last 1,200 of such a
+file, go to no site and judge the samples. `unlike:N` deals the classes out to N sites, and
+`alike:N:M` gives each of N sites M images of all classes. Labels are used only with `--labels`,
+which also measures how useful the samples are (`worth.py`).
 
 Each way of training is `p2pgan train` with its defaults, on one core unless `--cores` says more.
 All ways get the same number of iterations or minutes in total. With several lengths, each run is
@@ -17,6 +19,7 @@ import argparse
 import io
 import itertools
 import json
+import math
 import os
 import statistics
 import warnings
@@ -32,10 +35,12 @@ from PIL import Image
 
 import p2pgan
 from p2pgan.config.toml import merge, nested
-from tools.studies.judge import IMAGES, Judge, closeness
+from tools.studies import worth
+from tools.studies.judge import IMAGES, Judge
 
 WAYS = ("gossip", "apart", "together")
 CLASS_IMAGES_MAX = 600
+JUDGING, SITE_TESTS = 1200, 20
 SUFFIXES = {".png", ".jpg", ".jpeg", ".bmp", ".tif", ".tiff", ".webp"}
 
 
@@ -64,6 +69,12 @@ def files_by_class(source: Path) -> dict[str, list[Any]]:
 
 def read(source: Path, side: int) -> tuple[Images, Images]:
     """Returns the shuffled images for training, and those for judging."""
+    if source.suffix == ".npz":
+        with np.load(source) as arrays:
+            resized = [Image.fromarray(one).resize((side, side)) for one in arrays["images"]]
+            pixels = np.stack([np.atleast_3d(one) for one in resized]).transpose(0, 3, 1, 2)
+            images = Images(pixels, arrays["labels"].astype(int))
+        return images.some(slice(-JUDGING)), images.some(slice(-JUDGING, None))
     rng, training, judging = np.random.default_rng(0), [], []
     for label, files in enumerate(files_by_class(source).values()):
         chosen = [files[place] for place in rng.permutation(len(files))[:CLASS_IMAGES_MAX]]
@@ -96,14 +107,28 @@ def as_picture(pixels: np.ndarray) -> Image.Image:
 
 
 def write_sites(
-    training: Images, shards: list[np.ndarray], out: Path, *, has_labels: bool = False
+    training: Images,
+    shards: list[np.ndarray],
+    out: Path,
+    *,
+    has_labels: bool = False,
+    spare: Images | None = None,
 ) -> list[Path]:
+    """Writes each site's folder. With `spare` images for its tests, it trains on all its own."""
     folders = [out / f"site{number}" for number in range(len(shards))]
     for folder, shard in zip(folders, shards, strict=True):
-        for place in shard:
-            inner = folder / f"class{training.labels[place]}" if has_labels else folder
-            inner.mkdir(parents=True, exist_ok=True)
-            as_picture(training.pixels[place]).save(inner / f"{place}.png")
+        parts = {folder: training.some(shard)}
+        if spare is not None:
+            known = np.flatnonzero(np.isin(spare.labels, training.labels[shard]))
+            parts = {
+                folder / "train": parts[folder],
+                folder / "test": spare.some(known[:SITE_TESTS]),
+            }
+        for part, images in parts.items():
+            for number, (pixels, label) in enumerate(zip(*images, strict=True)):
+                inner = part / f"class{label}" if has_labels else part
+                inner.mkdir(parents=True, exist_ok=True)
+                as_picture(pixels).save(inner / f"{number}.png")
     return folders
 
 
@@ -133,6 +158,36 @@ def runs_of(
         yield p2pgan.train(*group, out=out / str(number), progress=False, **given)
 
 
+def samples_of(runs: list[p2pgan.Run], labels: list[np.ndarray], *, has_labels: bool) -> Images:
+    """Returns shuffled samples of some runs, in the shares of each run's training `labels`."""
+    factor, parts = worth.SAMPLES / sum(map(len, labels)), []
+    for run, own in zip(runs, labels, strict=True):
+        for label, count in zip(*np.unique(own * has_labels, return_counts=True), strict=True):
+            name = f"class{label}" if has_labels else None
+            made = run.sample(math.ceil(count * factor), label=name)
+            pixels = (made * 127.5 + 127.5).round().byte().numpy()
+            parts.append(Images(pixels, np.full(len(made), label)))
+    samples = Images(*map(np.concatenate, zip(*parts, strict=True)))
+    return samples.some(np.random.default_rng(0).permutation(len(samples.labels)))
+
+
+class Usefulness:
+    """Measures the usefulness of samples for a pretrained classifier, and for an untrained one."""
+
+    def __init__(self, judge: Judge, sites: list[Images], test: Images, spare: Images) -> None:
+        self._kinds = [judge.features, worth.untrained_features(spare.pixels)]
+        self._real = [
+            [worth.Labeled(kind(one.pixels), one.labels) for one in (test, *sites)]
+            for kind in self._kinds
+        ]
+
+    def __call__(self, samples: Images) -> list[float]:
+        return [
+            worth.usefulness(sites, worth.Labeled(kind(samples.pixels), samples.labels), test)
+            for kind, (test, *sites) in zip(self._kinds, self._real, strict=True)
+        ]
+
+
 def processor_seconds() -> float:
     return sum(os.times()[:4])
 
@@ -158,7 +213,7 @@ def parsed() -> argparse.Namespace:
     length.add_argument("--minutes", type=float, nargs="+", default=[6.8], help="of all sites")
     parser.add_argument("--ways", nargs="+", choices=WAYS, default=WAYS)
     parser.add_argument("--seeds", default="1", help="such as 1,2,3")
-    parser.add_argument("--labels", action="store_true", help="for `p2pgan score --utility`")
+    parser.add_argument("--labels", action="store_true", help="train with classes")
     parser.add_argument("--side", type=int, default=64)
     parser.add_argument("--cores", type=int, default=1)
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE")
@@ -174,11 +229,20 @@ def main() -> None:
         "ignore", "the training was too short"
     )  # the table shows the iterations
     training, judging = read(options.classes, options.side)
-    shards = shards_of(training.labels, options.sites)
-    folders = write_sites(training, shards, options.out / "sites", has_labels=options.labels)
-    judge, stages = Judge(*judging), range(len(options.iterations or options.minutes))
-    held = training.pixels[np.sort(np.concatenate(shards))]
-    print("way       seed  iterations  distance  kinds  copies  seconds  Mbit/s", flush=True)
+    third = len(judging.labels) // 3
+    test, spare = judging.some(slice(-third)), judging.some(slice(-third, None))
+    shards, has_labels = shards_of(training.labels, options.sites), options.labels
+    folders = write_sites(
+        training, shards, options.out / "sites", has_labels=has_labels, spare=spare
+    )
+    judge, stages = Judge(*test), range(len(options.iterations or options.minutes))
+    held = training.some(np.sort(np.concatenate(shards)))
+    useful = Usefulness(judge, [*map(training.some, shards)], test, spare) if has_labels else None
+    print(
+        "way       seed  iterations  distance  classes  recall  usefulness: pretrained  untrained"
+        "  membership  seconds  Mbit/s",
+        flush=True,
+    )
     distances, spent_s = defaultdict(list), defaultdict(float)
     for seed in map(int, options.seeds.split(",")):
         for way, stage in itertools.product(options.ways, stages):
@@ -186,22 +250,22 @@ def main() -> None:
             runs = [*runs_of(way, folders, place, options, seed, stage)]
             spent_s[place] += processor_seconds() - start_s
             seconds = spent_s[place]
-            sizes = [*map(len, shards)] if way == "apart" else [1]
-            counts = np.ceil(np.multiply(sizes, IMAGES / sum(sizes))).astype(int).tolist()
-            made = torch.cat([run.sample(n) for run, n in zip(runs, counts, strict=True)])
-            samples = (made * 127.5 + 127.5).round().byte().numpy()
-            samples = np.random.default_rng(0).permutation(samples)[:IMAGES]
-            verdict, summary = judge(samples), runs[0].summary
-            np.save(place / "samples.npy", samples)
-            draw(samples, verdict.labels, judging, place.with_suffix(".png"))
+            labels = [training.labels[one] for one in shards] if way == "apart" else [held.labels]
+            samples = samples_of(runs, labels, has_labels=has_labels)
+            judged, summary = samples.some(slice(IMAGES)), runs[0].summary
+            verdict = judge(judged.pixels)
+            np.savez(place / "samples.npz", images=samples.pixels, labels=samples.labels)
+            draw(judged.pixels, verdict.labels, test, place.with_suffix(".png"))
             if stage == stages[-1]:
                 distances[way].append(verdict.distance)
             # All sites' bytes over all sites' seconds is the rate of a site that has its own core.
             rate = 8e-6 * summary["traffic"]["bytes_total"] / seconds
-            copies = closeness(samples, held, judging.pixels)
+            pretrained, untrained = useful(judged) if useful else (math.nan, math.nan)
+            auc = worth.membership(samples.pixels, held.pixels, test.pixels, spare.pixels)
             print(
                 f"{way:9} {seed:4} {summary['iterations']:11} {verdict.distance:9.0f} "
-                f"{verdict.kinds:6} {copies:7.2f} {seconds:8.0f} {rate:7.1f}",
+                f"{verdict.kinds:8} {verdict.recall:7.2f} {pretrained:23.2f} {untrained:10.2f} "
+                f"{auc:11.2f} {seconds:8.0f} {rate:7.1f}",
                 flush=True,
             )
     medians = ", ".join(f"{way} {statistics.median(each):.0f}" for way, each in distances.items())

@@ -15,7 +15,7 @@ from torch.nn import functional
 
 from p2pgan.gan.scoring import dino, resnet
 
-IMAGES = 600
+IMAGES = 800
 """The number of real and of generated images that are compared."""
 
 SIDE, PATCH, BLOCKS = 112, 14, 12
@@ -56,27 +56,14 @@ def frechet_distance(one: Tensor, other: Tensor) -> float:
     return float((one.mean(0) - other.mean(0)).square().sum() + spread)
 
 
-def closeness(samples: np.ndarray, trained: np.ndarray, unseen: np.ndarray) -> float:
-    """Returns the share of samples that are nearer to a training image than to any unseen one.
-
-    It takes equally many of both. A generator that knows only their kind has 0.5, and one that
-    copies has 1.
-    """
-    count = min(len(trained), len(unseen))
-    made, *others = (
-        torch.from_numpy(images[..., ::2, ::2]).flatten(1).double()
-        for images in (samples, trained[:count], unseen[:count])
-    )
-    near, far = (torch.cdist(made, images).amin(1) for images in others)
-    return float((near < far).double().mean())
-
-
 class Verdict(NamedTuple):
     distance: float
     kinds: int
     """The number of classes that have at least a third of their due share of the samples."""
     labels: np.ndarray
     """The class that a linear classifier gives each sample."""
+    recall: float
+    """The share of real images that lie among the samples (Kynkäänniemi et al. 2019, k = 5)."""
 
 
 class Judge:
@@ -84,12 +71,21 @@ class Judge:
 
     def __init__(self, images: np.ndarray, labels: np.ndarray) -> None:
         self._network, self._labels = ClassTokens(), labels[:IMAGES]
-        self._real = self._network.of(images[:IMAGES])
+        self._latest: tuple[np.ndarray, np.ndarray] | None = None
+        self._real = torch.from_numpy(self.features(images)[:IMAGES])
         self._classifier = LogisticRegression(max_iter=300).fit(self._real.numpy(), self._labels)
 
+    def features(self, images: np.ndarray) -> np.ndarray:
+        """Returns the images' class tokens. Those of the latest images are kept."""
+        if self._latest is None or self._latest[0] is not images:
+            self._latest = images, self._network.of(images).numpy()
+        return self._latest[1]
+
     def __call__(self, samples: np.ndarray) -> Verdict:
-        tokens = self._network.of(samples[:IMAGES])
+        tokens = torch.from_numpy(self.features(samples))
         labels, due = self._classifier.predict(tokens.numpy()), np.bincount(self._labels)
         shares = np.bincount(labels, minlength=len(due)) / len(labels)
         kinds = int((shares >= due / due.sum() / 3).sum())
-        return Verdict(frechet_distance(self._real, tokens), kinds, labels)
+        radii = torch.cdist(tokens, tokens).sort().values[:, 5]
+        recall = float((torch.cdist(self._real, tokens) <= radii).any(1).double().mean())
+        return Verdict(frechet_distance(self._real, tokens), kinds, labels, recall)
