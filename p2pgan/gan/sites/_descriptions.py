@@ -6,7 +6,7 @@ A description holds, in this order:
 | --- | --- |
 | 1 or 3 | the mean color, as brightness and two axes of color |
 | 1 | the logarithm of the contrast |
-| 44 | the shape: the lowest frequencies of a thumbnail's cosine transform |
+| 44 | the shape: the lowest frequencies of the cosine transform |
 | 32 | the texture: a random projection of the frozen network's mean features |
 | 1 | the margin of a flat background, or 0 if there is none |
 
@@ -33,11 +33,10 @@ from p2pgan.pixels import to_float
 Stages = Callable[[Sequence[Tensor]], list[Tensor]]
 """Returns the frozen network's feature maps of some views of a batch."""
 
-THUMBNAIL: Final = 16
 _CONTRAST_FLOOR: Final = 0.02
 
-_SHAPE_GAIN, _TEXTURE_GAIN = 1 / 3.5, 2.8
-"""The factors that give the values a spread of about 1 in photographs and scans."""
+_TEXTURE_GAIN: Final = 2.8
+"""The factor that gives the texture's values a spread of about 1 in photographs and scans."""
 
 _NEUTRAL_IMAGES: Final = 8
 
@@ -67,7 +66,6 @@ class Describer:
 
     def __init__(self, generator: JointGenerator, stages: Stages, device: torch.device) -> None:
         self._generator, self._stages, self._device = generator, stages, device
-        self._waves = _waves(generator.channels).to(device)
         rng = np.random.RandomState(0)  # unlike `Generator`, its numbers never change
         self._neutral = self._features(_pink_noise(rng, generator.channels).to(device)).mean(0)
         projection = rng.standard_normal((len(self._neutral), generator.TEXTURES))
@@ -80,11 +78,12 @@ class Describer:
         color, contrast = tone = _tone_of(images)
         plain = standardized(images, tone)
         units = images.new_tensor([4.0, 10.0, 10.0][: generator.channels])
-        thumbnails = opponent(generator, functional.adaptive_avg_pool2d(plain, THUMBNAIL))
+        channels, rows, columns, gains = generator.basis(images)
+        amplitudes = ((opponent(generator, plain) @ columns * rows).sum(2) * channels).sum(1)
         pieces = [
             opponent(generator, color).flatten(1) * units,
             2 * (contrast.log().flatten(1) + 1.6),
-            thumbnails.flatten(1) @ self._waves,
+            amplitudes * gains / generator.side**2,
             (self._features(plain) - self._neutral) @ self._projection,
             images.new_tensor([[margin_of(one) / 2] for one in pixels]),
         ]
@@ -95,24 +94,6 @@ class Describer:
         view = functional.interpolate(plain, VIEW, mode="bilinear", antialias=True)
         means = [maps.float().mean((2, 3)) for maps in self._stages([view])]
         return torch.cat([(one + 0.01).sqrt() / math.sqrt(one.shape[1]) for one in means], 1)
-
-
-def _waves(channels: int) -> Tensor:
-    """Returns the matrix that takes a flat, standardized thumbnail to its lowest frequencies.
-
-    Color gets half the resolution of brightness, and higher frequencies are amplified.
-    """
-    steps = torch.arange(float(THUMBNAIL))
-    cosines = functional.normalize(
-        torch.cos((steps[:, None] + 0.5) * steps * math.pi / THUMBNAIL), dim=0
-    )
-    squares = (steps[:, None] ** 2 + steps**2).flatten()
-    ranks = torch.cat([squares] + [(2 * squares.sqrt() + 1).square().round()] * (channels - 1))
-    ranks[:: len(squares)] = math.inf  # the mean color is described already
-    lowest = ranks.argsort(stable=True)[: JointGenerator.WAVES]
-    transform = torch.kron(torch.eye(channels), torch.kron(cosines, cosines))
-    gains = (squares.sqrt().repeat(channels)[lowest] + 1).sqrt()
-    return transform[:, lowest] * gains * (_SHAPE_GAIN / JointGenerator.CONTRAST)
 
 
 def _pink_noise(rng: np.random.RandomState, channels: int) -> Tensor:

@@ -48,6 +48,7 @@ class JointGenerator(nn.Module):
         self.widths = [96, 96, 48, 24, 16, 8][:doublings]
         self.described = channels + 1 + self.WAVES + self.TEXTURES + 1
         """The size of a description: mean color, contrast, shape, texture and background margin."""
+        self.waves = self.lowest_waves()
         shapes = self.decoder_shapes() | self.prior_shapes()
         self.weights = nn.ParameterDict({name: torch.zeros(one) for name, one in shapes.items()})
         self.age = nn.Buffer(torch.zeros(1))
@@ -59,6 +60,17 @@ class JointGenerator(nn.Module):
         self.sizes = nn.Buffer(torch.zeros(max(1, classes), self.SLOTS, 1))
         """How many images each class has at each site, `(K, S, 1)`."""
 
+    def lowest_waves(self) -> list[tuple[int, int, int]]:
+        """Returns the channel and the two frequencies of each cosine wave in a description.
+
+        Color gets half the resolution of brightness. The mean color is described separately.
+        """
+        waves = [
+            (c, u, v) for c in range(self.channels) for u in range(9) for v in range(9) if u + v
+        ]
+        waves.sort(key=lambda one: 2 * math.hypot(*one[1:]) + 1 if one[0] else math.hypot(*one[1:]))
+        return waves[: self.WAVES]
+
     def decoder_shapes(self) -> dict[str, tuple[int, ...]]:
         """Returns the shapes of the decoder's tensors. Channels are their last dimension."""
         widths, pixels = self.widths, 4 * self.channels
@@ -69,6 +81,7 @@ class JointGenerator(nn.Module):
             "first_bias": (self.start**2 * widths[0],),
             "film": (2 * sum(widths), self.STYLE),
             "film_bias": (2 * sum(widths),),
+            "sketch_bias": (self.WAVES,),
         }
         for stage, width in enumerate(widths):
             shapes[f"place{stage}_bias"] = (self.start * 2**stage, self.start * 2**stage, width)
@@ -94,7 +107,8 @@ class JointGenerator(nn.Module):
         for block in range(self.PRIOR_BLOCKS):
             layers[f"prior_film{block}"] = (2, width, style)
             layers[f"prior_mix{block}"] = (width, width)
-        return layers | {f"{name}_bias": (math.prod(one[:-1]),) for name, one in layers.items()}
+        biases = {f"{name}_bias": (math.prod(one[:-1]),) for name, one in layers.items()}
+        return layers | biases | {"prior_center": (size, 2 * self.CODE)}
 
     def forward(self, latents: Tensor) -> Tensor:
         """Generates images from Gaussian latents `(B, Z)`. With classes, the last K values of a
@@ -155,6 +169,10 @@ class JointGenerator(nn.Module):
         """Returns what tells the prior the class and the site of each image."""
         return torch.cat([self.code(labels), self.code(slots)], 1)
 
+    def centers(self, weights: dict[str, Tensor], codes: Tensor) -> Tensor:
+        """Returns a first guess of the mean description of each class at each site."""
+        return functional.linear(codes, weights["prior_center"])
+
     def velocity(
         self, weights: dict[str, Tensor], points: Tensor, times: Tensor, codes: Tensor
     ) -> Tensor:
@@ -162,7 +180,8 @@ class JointGenerator(nn.Module):
         angles = times * torch.arange(2, self.CODE + 2, 2, device=times.device)
         given = torch.cat([angles.sin(), angles.cos(), codes], 1)
         style = functional.silu(self.dense(weights, "prior_style", given))
-        mean = 3 * self.dense(weights, "prior_mean", style)
+        # The centers are fitted by a regression of their own.
+        mean = self.centers(weights, codes).detach() + 3 * self.dense(weights, "prior_mean", style)
         points = points - times * mean
         hidden = self.dense(weights, "prior_in", points)
         for block in range(self.PRIOR_BLOCKS):
@@ -178,13 +197,40 @@ class JointGenerator(nn.Module):
         """Generates images `(B, C, H, W)` in [-1, 1] that fit the descriptions."""
         given = torch.cat([noise, descriptions[:, :-1], self.code(labels)], 1)
         style = functional.leaky_relu(self.dense(weights, "style", given), 0.2)
-        pattern = self.rgb(self.pattern(weights, noise, style)[..., : self.side, : self.side])
+        pattern = self.pattern(weights, noise, style)[..., : self.side, : self.side]
+        shape = descriptions[:, self.channels + 1 :][:, : self.WAVES]
+        pattern = self.rgb(pattern + self.sketch(shape * (1 + 4 * weights["sketch_bias"])))
         color, contrast = self.tone(descriptions)
         shift = color.clamp(-0.95, 0.95) / 1.01
         shift = ((1 + shift) / (1 - shift)).log() / 2  # the inverse of tanh
         images = 1.01 * torch.tanh(shift + pattern * (contrast / self.CONTRAST))
         # Black and white are reached exactly, and gradients still pass.
         return images + (images.clamp(-1, 1) - images).detach()
+
+    def basis(self, like: Tensor) -> tuple[Tensor, Tensor, Tensor, Tensor]:
+        """Returns each wave's channel (one-hot), its values down and across the image, and a gain.
+
+        The gain takes its amplitude to its value in a description. Waves are the last dimension.
+        """
+        channels, down, across = like.new_tensor(self.waves).unbind(1)
+        places = (torch.arange(self.side, device=like.device)[:, None] + 0.5) * (
+            math.pi / self.side
+        )
+        rows, columns = (
+            torch.cos(places * one) * (1 + one.clamp(max=1)).sqrt() for one in (down, across)
+        )
+        is_of_channel = torch.arange(self.channels, device=like.device)[:, None] == channels
+        # Fine waves are weak, and are amplified so that all values have a spread of about 1.
+        gains = 10 * (1 + (down * down + across * across).sqrt()).sqrt()
+        return is_of_channel.to(like.dtype), rows, columns, gains
+
+    def sketch(self, shape: Tensor) -> Tensor:
+        """Returns the blurred, standardized images that the shapes in descriptions stand for.
+
+        The decoder starts from them, so that the rough look of any image needs no training.
+        """
+        channels, rows, columns, gains = self.basis(shape)
+        return ((shape / gains)[:, None, None] * channels[:, None] * rows) @ columns.T
 
     def pattern(self, weights: dict[str, Tensor], noise: Tensor, style: Tensor) -> Tensor:
         """Returns standardized images in opponent colors.
@@ -251,7 +297,7 @@ class JointGenerator(nn.Module):
         gaps = (pixels[..., None] - pixels[:, :, None]).abs().amax(1)
         best = torch.exp(-127.5 * gaps).sum(2).argmax(1)
         colors = pixels.gather(2, best[:, None, None].expand(-1, self.channels, 1))[..., None]
-        margins = (2 * descriptions[:, -1]).round().clamp(1e-4, self.MARGIN_MAX) / 127.5
+        margins = (2 * descriptions[:, -1]).round().clamp(1e-4, float(self.MARGIN_MAX)) / 127.5
         offsets = images - colors
         pulls = (2 - offsets.abs().amax(1, keepdim=True) / margins[:, None, None, None]).clamp(0, 1)
         return images - pulls * offsets

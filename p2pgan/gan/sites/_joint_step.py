@@ -19,7 +19,6 @@ from typing import Final, NamedTuple
 import numpy as np
 import torch
 from torch import Tensor
-from torch.nn import functional
 
 from p2pgan.gan.hardware import arithmetic
 from p2pgan.gan.losses import Loss
@@ -33,7 +32,7 @@ from p2pgan.gan.sites._distances import relative_errors, total
 from p2pgan.gan.sites._examples import Described, Examples
 from p2pgan.gan.sites._joint import JointGenerator, Weights
 from p2pgan.gan.sites._lanes import Lanes, lanes_on
-from p2pgan.gan.sites._prior import Flow, normal
+from p2pgan.gan.sites._prior import Flow, Regression, normal, prior_loss
 from p2pgan.gan.sites._rehearsal import Attendance, Lesson, Teacher
 from p2pgan.gan.sites._remaking import WEIGHTS, distances, pixel_distance
 from p2pgan.gan.sites._roll import Roll
@@ -49,6 +48,10 @@ times, sites change the generator in the same way, and their mean is hardly shor
 
 _PATIENCE_MIN, _PATIENCE_ROUNDS = 64, 8
 """The iterations, and the rounds, without news after which another site counts as silent."""
+
+_PRIOR_RATE, _PRIOR_HASTE, _HASTY_STEPS = 1.0, 4.0, 128
+"""The factor on the prior's learning rate, that at a site's start, and the steps in which that
+falls to 0. The prior's gradients are nearly exact, so it can learn a new site quickly."""
 
 _FLOW_POINTS: Final = 64
 
@@ -74,6 +77,12 @@ class _Gradients(NamedTuple):
     of_generator: Sequence[Tensor]
 
 
+def _optimizer(name: str) -> type[Regression | RmsProp | Shampoo]:
+    if name.endswith("prior_center"):
+        return Regression
+    return RmsProp if name.endswith("_bias") else Shampoo
+
+
 class Descent:
     """Shampoo and RMSprop for a `joint-` generator, whose weights others may change at any time."""
 
@@ -84,8 +93,9 @@ class Descent:
         self._entries, self.steps = entries, 0
         self.change_P = torch.zeros(sum(entry.slot.size for entry in entries), device=device)
         """The last step."""
+        self._is_prior = [".prior_" in entry.names[0] for entry in entries]
         self._optimizers = [
-            RmsProp(change) if entry.names[0].endswith("_bias") else Shampoo(change)
+            _optimizer(entry.names[0])(change)
             for entry, change in zip(entries, self.views(self.change_P), strict=True)
         ]
 
@@ -108,9 +118,11 @@ class Descent:
         @torch.no_grad()
         def of_lane(lane: int) -> None:
             for place in range(lane, len(gradients), lanes.width):
-                self._optimizers[place].step(gradients[place], rate, self.steps)
+                own = rate * haste if self._is_prior[place] else rate
+                self._optimizers[place].step(gradients[place], own, self.steps)
 
         self.steps += 1
+        haste = max(_PRIOR_RATE, _PRIOR_HASTE * (1 - self.steps / _HASTY_STEPS))
         self.change_P.zero_()
         lanes.run([partial(of_lane, lane) for lane in range(lanes.width)])
         self.add(tensors, self.change_P)
@@ -123,13 +135,13 @@ class Descent:
 class _Learner:
     """What one site keeps between the iterations, apart from the networks."""
 
-    STATE = ("descent", "drift_P", "kept_P", "attendance")
+    STATE = ("descent", "drift_P", "kept", "attendance")
 
     def __init__(self, examples: Examples, slot: int, descent: Descent, period: int) -> None:
         self.examples, self.slot, self.descent = examples, slot, descent
         self.drift_P = torch.zeros_like(descent.change_P)
         """The change that the site has made in this round."""
-        self.kept_P = descent.change_P.new_zeros(0)
+        self.kept: list[Tensor] = []
         """The generator at the time when a site last fell silent."""
         self.attendance = Attendance(max(_PATIENCE_MIN, _PATIENCE_ROUNDS * period))
         self.lessons: list[Lesson] = []
@@ -213,9 +225,7 @@ class JointTask:
         is_warming_up = roll.iterations() < WARM_UP
         if descent.steps % min(self.period, _rehearsal.PLANNED) == 0 or not learner.lessons:
             self._attend(learner, player, roll)
-            learner.lessons = (
-                [] if is_warming_up else self._lessons(learner, tensors, roll, rngs[0])
-            )
+            learner.lessons = self._lessons(learner, tensors, roll, rngs[0])
         draws = [self._drawn(learner, rng, is_warming_up=is_warming_up) for rng in rngs]
         found = lanes.run([partial(self._gradients, learner, tensors, judge, one) for one in draws])
         for gradients in found:
@@ -235,7 +245,7 @@ class JointTask:
         # A robust rule lets no single site's clock through.
         if self.table.is_trusting and learner.attendance.note(clocks, learner.descent.steps):
             means = player.means[: len(self.entries)]
-            learner.kept_P = torch.cat([recordable(one).flatten() for one in means])
+            learner.kept = [recordable(one[0]).clone() for one in means]
 
     def _training(self, learner: _Learner, roll: Roll) -> list[int]:
         """Returns the slots of the other sites that are training."""
@@ -260,7 +270,7 @@ class JointTask:
         of_silent = int(rng.binomial(planned, len(silent) / max(1, len(silent) + len(training))))
         sizes_KS, lessons = recordable(roll.sizes_KS1)[..., 0], []
         if of_silent:
-            teacher = Teacher(descent.named(descent.views(learner.kept_P)), silent, None)
+            teacher = Teacher(descent.named(learner.kept), silent, None)
             lessons += _rehearsal.lessons(self.generator, teacher, sizes_KS, of_silent, rng)
         if training and of_silent < planned:
             drifts = descent.views(learner.drift_P)
@@ -321,7 +331,7 @@ class JointTask:
     def _prior_loss(self, weights: Weights, drawn: _Drawn) -> Tensor:
         flows = [drawn.flow] if drawn.lesson is None else [drawn.flow, drawn.lesson.flow]
         *inputs, wanted = map(torch.cat, zip(*flows, strict=True))
-        return functional.mse_loss(self.generator.velocity(weights, *inputs), wanted)
+        return prior_loss(self.generator, weights, Flow(*inputs, wanted))
 
 
 def judged(

@@ -14,6 +14,9 @@ from typing import Final, NamedTuple
 import numpy as np
 import torch
 from torch import Tensor
+from torch.nn import functional
+
+from p2pgan.gan.sites._joint import JointGenerator, Weights
 
 _CLUSTER_MAX: Final = 35
 """A cluster with more descriptions is halved, if both halves have enough patients."""
@@ -30,6 +33,35 @@ class Flow(NamedTuple):
     codes: Tensor
     """The class and the site of each point, from `JointGenerator.codes`."""
     velocities_BD: Tensor
+
+
+def prior_loss(generator: JointGenerator, weights: Weights, flow: Flow) -> Tensor:
+    """Returns the squared error of the prior's velocities, plus that of its centers."""
+    *inputs, wanted_BD = flow
+    ends_BD = flow.points_BD + (1 - flow.times_B1) * wanted_BD
+    misses_B = (generator.centers(weights, flow.codes) - ends_BD).square().sum(1)
+    error = functional.mse_loss(generator.velocity(weights, *inputs), wanted_BD)
+    return error + misses_B.mean() / (2 * flow.codes.shape[1])
+
+
+class Regression:
+    """Updates the prior's centers by plain gradient descent.
+
+    Whitening would slow down just the direction in which a site's code differs from the others',
+    because it is the same in all of that site's batches. A plain step changes the site's own
+    centers and hardly any other, so a few exchanges tell all sites apart.
+    """
+
+    STATE = ()
+    _SHARE: Final = 0.1
+    """The share of its error that a center loses in a step."""
+
+    def __init__(self, weight: Tensor) -> None:
+        self._weight = weight
+
+    def step(self, gradient: Tensor, rate: float, number: int) -> None:
+        """Takes a step, whose length depends on neither the learning rate nor its number."""
+        self._weight.add_(gradient, alpha=-self._SHARE)
 
 
 def normal(rng: np.random.Generator, *shape: int, like: Tensor) -> Tensor:

@@ -83,7 +83,7 @@ def lessons(
     """Prepares the lessons of `count` iterations, on the images of the teacher's sites."""
     slots = torch.tensor([*teacher.slots], device=sizes_KS.device)
     # Every site gets as much rehearsal, and its rare classes get more than their share.
-    chances_KS = sizes_KS[:, slots].clamp(min=0).sqrt().cpu().double().numpy()
+    chances_KS = sizes_KS[:, slots].clamp(min=0).sqrt().cpu().numpy().astype(float)
     chances = (chances_KS / chances_KS.sum(0)).ravel()
     drawn = torch.from_numpy(rng.choice(len(chances), count * _POINTS, p=chances / chances.sum()))
     labels, slots = (drawn // len(slots)).to(slots), slots[drawn % len(slots)]

@@ -15,7 +15,7 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
-from p2pgan.gan.sites._descriptions import THUMBNAIL, opponent, standardized
+from p2pgan.gan.sites._descriptions import opponent, standardized
 from p2pgan.gan.sites._distances import pooled, relative_errors, roughness_of
 from p2pgan.gan.sites._joint import JointGenerator
 
@@ -34,6 +34,7 @@ WEIGHTS: Final = {
 _BAND_EDGES: Final = (0.04, 0.08, 0.14, 0.21, 0.29, 0.37, 0.45)
 """The frequencies, in cycles per pixel, that divide each axis of the spectrum into bands."""
 
+_THUMBNAIL: Final = 16
 _POWER_FLOOR, _SPREAD_FLOOR = 2e-6, 0.05
 
 
@@ -57,7 +58,10 @@ class Look(NamedTuple):
         """Takes the statistics of images, which have these descriptions and whitened features."""
         plain = standardized(images, generator.tone(descriptions))
         maps = [one.float() for one in whitened]
-        layouts = [pooled(plain, min(THUMBNAIL, generator.side)), *(pooled(one, 2) for one in maps)]
+        layouts = [
+            pooled(plain, min(_THUMBNAIL, generator.side)),
+            *(pooled(one, 2) for one in maps),
+        ]
         return cls(
             [one.flatten(1) for one in layouts],
             [(one.std((2, 3)) + _SPREAD_FLOOR).log() for one in maps],

@@ -1,0 +1,251 @@
+"""All sites train one `joint-` generator, and average it."""
+
+import runpy
+from contextlib import nullcontext
+
+import pytest
+import torch
+from torch.overrides import TorchFunctionMode
+
+import p2pgan
+from p2pgan.errors import ConfigError
+from p2pgan.gan.cohort import calls_on
+from p2pgan.gan.sites import _joint_step, _remaking
+from p2pgan.gan.sites._lanes import Lanes
+from p2pgan.gan.sites._roll import Roll
+from p2pgan.run.results.saved import Run
+from tests.gan.sites.plans import SMALL, defaults_of, plan_of
+from tests.sites import write_shaded
+
+pytestmark = pytest.mark.usefixtures("pretrained")
+
+
+@pytest.fixture(scope="module")
+def sites(tmp_path_factory):
+    root = tmp_path_factory.mktemp("sites")
+    write_shaded(root / "a", "dark", 42, side=17)
+    write_shaded(root / "b", "light", 14, side=17)
+    return f"sites:{root}"
+
+
+@pytest.fixture(scope="module")
+def plan(sites):
+    return plan_of(sites, exchange_every=2, train__precision="float32")
+
+
+@pytest.fixture(scope="module")
+def warm(sites):
+    return simulate(sites, iterations=64)
+
+
+@pytest.fixture
+def no_warm_up(monkeypatch):
+    monkeypatch.setattr(_joint_step, "WARM_UP", 0)
+
+
+def simulate(sites, **settings):
+    return p2pgan.simulate(dataset=sites, **(SMALL | settings))
+
+
+def trained(plan, iterations, threads=1):
+    cohort = plan.cohort(plan.nodes[:1], threads=threads)
+    cohort.train(iterations)
+    return cohort.vectors["G"][0]
+
+
+def average(cohort):
+    for vectors in cohort.vectors.values():
+        vectors[:] = vectors.mean(0)
+
+
+def test_one_generator_makes_both_sites_in_their_shares(warm):
+    assert (warm.settings["model"], warm.settings["algorithm"]) == ("joint-17-gray", "gossip")
+    for node in ("0", "1"):
+        brightness = warm.sample(400, node=node).mean((1, 2, 3))
+        assert float((brightness < -0.3).float().mean()) == pytest.approx(0.75, abs=0.08)
+        assert float((brightness > 0.3).float().mean()) == pytest.approx(0.25, abs=0.08)
+    assert warm.sample(20, label="light").mean((1, 2, 3)).min() > 0.2
+
+
+@pytest.mark.usefixtures("no_warm_up")
+def test_every_loss_moves_the_generator(plan, monkeypatch):
+    cohort, moved = plan.cohort(plan.nodes, threads=1), []
+    cohort.train(2)
+    average(cohort)
+    start = cohort.state(0)
+    for name in (None, None, *_remaking.WEIGHTS):
+        cohort.restore(0, start)
+        with monkeypatch.context() as patch:
+            if name:
+                patch.setitem(_remaking.WEIGHTS, name, 0.0)
+            cohort.train(2, [0])
+        moved.append(cohort.vectors["G"][0].clone())
+    assert torch.equal(moved[0], moved[1])
+    for without in moved[2:]:
+        assert (moved[0] - without).abs().max() > 1e-5
+
+
+def test_every_trained_tensor_moves(plan):
+    generator = plan.model.generator
+    before, after = (
+        generator.views(one[None]) for one in (plan.first_vectors["G"], trained(plan, 4))
+    )
+    assert not any(map(torch.equal, before[: generator.trained], after))
+
+
+@pytest.mark.parametrize(("others", "factor"), [(0, 1), (1, 2**0.5), (3, 2), (15, 2)])
+def test_a_round_is_stretched_by_the_root_of_the_number_of_sites(plan, monkeypatch, others, factor):
+    changes, trained_values = [], plan.model.generator.parameters
+    for most in (1.0, _joint_step._STRETCH_MAX):
+        monkeypatch.setattr(_joint_step, "_STRETCH_MAX", most)
+        cohort = plan.cohort(plan.nodes[:1], threads=1)
+        roll = Roll.of(cohort.vectors["G"][0], plan.model.sites)
+        for slot in [one for one in range(20) if one != plan.size_table.slot("0")][:others]:
+            roll.sizes_KS1[0, slot], roll.presence_S[slot] = 0.01, 1
+        cohort.train(2)
+        changes.append((cohort.vectors["G"][0] - plan.first_vectors["G"])[:trained_values])
+    torch.testing.assert_close(changes[1], factor * changes[0], atol=1e-6, rtol=0)
+
+
+def test_a_round_in_pieces_equals_a_whole_one(plan):
+    cohort = plan.cohort(plan.nodes[:1], threads=1)
+    for _ in range(4):
+        cohort.train(1)
+    assert torch.equal(cohort.vectors["G"][0], trained(plan, 4))
+
+
+def test_a_site_that_has_left_is_rehearsed_and_so_not_forgotten(plan, monkeypatch):
+    monkeypatch.setattr(_joint_step, "_PATIENCE_MIN", 2)
+    monkeypatch.setattr(_joint_step, "_PATIENCE_ROUNDS", 1)
+    cohort = plan.cohort(plan.nodes, threads=1)
+    for _ in range(32):
+        cohort.train(2)
+        average(cohort)
+    start, latents = cohort.state(0), torch.randn(1, 64, plan.model.latent)
+    latents[..., -2:] = torch.tensor([0.0, 1.0])
+
+    def light():
+        views = plan.model.generator.views(cohort.vectors["G"][:1])
+        return plan.model.generator.apply(views, latents, training=False)
+
+    before, changes = light(), []
+    for has_rehearsal in (True, False):
+        cohort.restore(0, start)
+        if not has_rehearsal:
+            monkeypatch.setattr(_joint_step.JointTask, "_lessons", lambda *_: [])
+        cohort.train(30, [0])
+        changes.append(float((light() - before).abs().mean()))
+    assert changes[0] < 0.6 * changes[1]
+
+
+def test_two_cores_take_two_steps_from_the_same_weights(plan, monkeypatch):
+    with calls_on(1):
+        side_by_side = trained(plan, 5, threads=2)
+        assert torch.get_num_threads() == 1
+    assert not torch.equal(side_by_side, trained(plan, 5))
+    monkeypatch.setattr(_joint_step, "lanes_on", lambda *_: nullcontext(Lanes(2, None)))
+    assert torch.equal(side_by_side, trained(plan, 5))
+
+
+def test_a_resumed_run_equals_an_uninterrupted_one(sites, tmp_path, monkeypatch):
+    monkeypatch.setattr(_joint_step, "WARM_UP", 3)
+    settings = {"exchange_every": 2, "final": "none"}
+    whole = simulate(sites, iterations=8, **settings)
+    simulate(sites, iterations=6, out=tmp_path / "run", **settings)
+    resumed = p2pgan.simulate(resume=tmp_path / "run", iterations=8, progress=False)
+    for node in ("0", "1"):
+        one, other = (Run.open(run.path).checkpoint(node) for run in (whole, resumed))
+        assert torch.equal(one.generator, other.generator)
+        assert torch.equal(one.vectors["D"], other.vectors["D"])
+
+
+@pytest.mark.usefixtures("no_warm_up")
+def test_the_step_needs_no_float64(plan):
+    cohort = plan.cohort(plan.nodes[:1], threads=1)
+    cohort.train(1)  # the whitening is fitted once, on the CPU
+    types = set()
+
+    class Noting(TorchFunctionMode):
+        def __torch_function__(self, function, _, arguments=(), keywords=None):
+            result = function(*arguments, **keywords or {})
+            types.add(getattr(result, "dtype", None))
+            return result
+
+    with Noting():
+        cohort.train(1)
+    assert torch.float32 in types
+    assert torch.float64 not in types
+
+
+@pytest.mark.usefixtures("no_warm_up")
+def test_large_color_images_train_in_bfloat16(tmp_path, monkeypatch):
+    for module in ("sites._assembly", "hardware"):
+        monkeypatch.setattr(f"p2pgan.gan.{module}.has_bfloat16", lambda device: True)
+    write_shaded(tmp_path / "a", "dark", 12, side=100, mode="RGB")
+    plan = plan_of(f"sites:{tmp_path}")
+    assert (plan.config.model, plan.config.train.precision) == ("joint-100", "bfloat16")
+    assert trained(plan, 2, threads=2).isfinite().all()
+
+
+@pytest.mark.parametrize("ending", [".pt2", ".safetensors", ".onnx"])
+def test_an_export_makes_the_images_of_both_sites(warm, tmp_path, ending):
+    path = tmp_path / f"generator{ending}"
+    warm.export(path)
+    latents = torch.randn(5, Run.open(warm.path).model.latent - 2)
+    labels = torch.tensor([0, 1, 1, 0, 1])
+    if ending == ".onnx":
+        session = pytest.importorskip("onnxruntime").InferenceSession(path)
+        inputs = {"latents": latents.numpy(), "labels": labels.numpy()}
+        made = torch.from_numpy(session.run(None, inputs)[0])
+    elif ending == ".pt2":
+        made = torch.export.load(path).module()(latents, labels)
+    else:
+        made = runpy.run_path(path.with_suffix(".py"))["generator"](latents, labels)
+    torch.testing.assert_close(made, warm.generator()(latents, labels), atol=1e-3, rtol=0)
+
+
+@pytest.mark.parametrize(
+    "given",
+    [
+        {},
+        *({"algorithm": name} for name in ("gossip-ind", "fl-gan", "centralised", "standalone")),
+        {"robust__generator": "clipped-gossip"},
+        {"membership__joins": True},
+        {"codec__sparse": "top:0.25"},
+        {"batch_size": 1},
+        {"shell": "one node"},
+    ],
+    ids=str,
+)
+def test_one_model_serves_every_way_to_train(sites, given):
+    config = defaults_of(sites, **given)
+    assert (config.model, config.train.ema) == ("joint-17-gray", 0.997)
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        {"algorithm": "gossip-ind"},
+        {"robust": {"generator": "clipped-gossip"}},
+        {"codec": {"sparse": "rank:4"}},
+        {"clock": "virtual", "virtual": {"speeds": "lognormal:1"}, "overlay": "ring"},
+    ],
+    ids=str,
+)
+def test_every_node_learns_of_every_site(tmp_path, settings):
+    for site in "abc":
+        write_shaded(tmp_path / site, "dark", 14, side=8)
+    run = Run.open(
+        simulate(f"sites:{tmp_path}", size=8, iterations=16, exchange_every=2, **settings).path
+    )
+    for node in run.saved_nodes:
+        sizes = Roll.of(run.checkpoint(node).generator, run.model.sites).sizes_KS1
+        found = sizes[sizes > 0]
+        assert len(found) == 3
+        assert float(found.max() / found.min()) == pytest.approx(1, abs=0.01)
+
+
+@pytest.mark.parametrize("train", [{"augment": True}, {"optimizer": "sgd"}], ids=str)
+def test_settings_that_the_step_would_ignore_are_refused(sites, train):
+    with pytest.raises(ConfigError, match="its own augmentation and optimizer"):
+        simulate(sites, model="joint-17-gray", train=train)
