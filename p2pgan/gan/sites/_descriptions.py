@@ -38,7 +38,7 @@ _CONTRAST_FLOOR: Final = 0.02
 _TEXTURE_GAIN: Final = 2.8
 """The factor that gives the texture's values a spread of about 1 in photographs and scans."""
 
-_NEUTRAL_IMAGES: Final = 8
+_NEUTRAL_IMAGES: Final = 4
 
 
 def opponent(generator: JointGenerator, images: Tensor) -> Tensor:
@@ -66,10 +66,9 @@ class Describer:
 
     def __init__(self, generator: JointGenerator, stages: Stages, device: torch.device) -> None:
         self._generator, self._stages, self._device = generator, stages, device
-        rng = np.random.RandomState(0)  # unlike `Generator`, its numbers never change
-        self._neutral = self._features(_pink_noise(rng, generator.channels).to(device)).mean(0)
-        projection = rng.standard_normal((len(self._neutral), generator.TEXTURES))
-        self._projection = _TEXTURE_GAIN * torch.from_numpy(projection).float().to(device)
+        self._neutral = self._features(_pink_noise(generator).to(device)).mean(0)
+        projection = _fixed_normal(generator, len(self._neutral), generator.TEXTURES)
+        self._projection = _TEXTURE_GAIN * projection.to(device)
 
     @torch.no_grad()
     def __call__(self, pixels: np.ndarray) -> Tensor:
@@ -96,9 +95,16 @@ class Describer:
         return torch.cat([(one + 0.01).sqrt() / math.sqrt(one.shape[1]) for one in means], 1)
 
 
-def _pink_noise(rng: np.random.RandomState, channels: int) -> Tensor:
+def _fixed_normal(generator: JointGenerator, *shape: int) -> Tensor:
+    """Returns standard normal numbers that depend on no seed, and on no library's version."""
+    uniforms = generator.hashed(torch.arange(math.prod(shape))).clamp(min=1e-5)
+    normals: Tensor = torch.special.ndtri(uniforms)
+    return normals.view(shape)
+
+
+def _pink_noise(generator: JointGenerator) -> Tensor:
     """Returns standardized images with the spectrum of photographs, but without any content."""
-    white = rng.standard_normal((_NEUTRAL_IMAGES, channels, VIEW, VIEW))
-    frequencies = np.hypot(np.fft.fftfreq(VIEW)[:, None], np.fft.rfftfreq(VIEW))
-    pink = np.fft.irfft2(np.fft.rfft2(white) / (frequencies + 0.02))
-    return torch.from_numpy(JointGenerator.CONTRAST * pink / pink.std()).float()
+    white = _fixed_normal(generator, _NEUTRAL_IMAGES, generator.channels, VIEW, VIEW)
+    frequencies = torch.hypot(torch.fft.fftfreq(VIEW)[:, None], torch.fft.rfftfreq(VIEW))
+    pink: Tensor = torch.fft.irfft2(torch.fft.rfft2(white) / (frequencies + 0.02))
+    return generator.CONTRAST * pink / pink.std()

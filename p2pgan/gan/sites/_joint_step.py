@@ -330,8 +330,8 @@ class JointTask:
 
     def _prior_loss(self, weights: Weights, drawn: _Drawn) -> Tensor:
         flows = [drawn.flow] if drawn.lesson is None else [drawn.flow, drawn.lesson.flow]
-        *inputs, wanted = map(torch.cat, zip(*flows, strict=True))
-        return prior_loss(self.generator, weights, Flow(*inputs, wanted))
+        joined = Flow._make(map(torch.cat, zip(*flows, strict=True)))
+        return prior_loss(self.generator, weights, joined)
 
 
 def judged(

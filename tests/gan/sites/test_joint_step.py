@@ -115,6 +115,7 @@ def test_a_round_in_pieces_equals_a_whole_one(plan):
 
 
 def test_a_site_that_has_left_is_rehearsed_and_so_not_forgotten(plan, monkeypatch):
+    monkeypatch.setattr(_joint_step, "WARM_UP", 1000)  # its step is cheaper
     monkeypatch.setattr(_joint_step, "_PATIENCE_MIN", 2)
     monkeypatch.setattr(_joint_step, "_PATIENCE_ROUNDS", 1)
     cohort = plan.cohort(plan.nodes, threads=1)
@@ -125,7 +126,7 @@ def test_a_site_that_has_left_is_rehearsed_and_so_not_forgotten(plan, monkeypatc
     latents[..., -2:] = torch.tensor([0.0, 1.0])
 
     def light():
-        views = plan.model.generator.views(cohort.vectors["G"][:1])
+        views = plan.model.generator.views(cohort.scored[:1])
         return plan.model.generator.apply(views, latents, training=False)
 
     before, changes = light(), []
@@ -133,7 +134,7 @@ def test_a_site_that_has_left_is_rehearsed_and_so_not_forgotten(plan, monkeypatc
         cohort.restore(0, start)
         if not has_rehearsal:
             monkeypatch.setattr(_joint_step.JointTask, "_lessons", lambda *_: [])
-        cohort.train(30, [0])
+        cohort.train(60, [0])
         changes.append(float((light() - before).abs().mean()))
     assert changes[0] < 0.6 * changes[1]
 
