@@ -10,6 +10,7 @@ from p2pgan.run._reading import reading_terms
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.privacy_notice import notice
 from p2pgan.study._contributions import codec_under
+from p2pgan.study._pace import iterations_in, usual_round_s
 from p2pgan.study.folder import SiteFile
 from p2pgan.study.members import SITES_MAX, Members
 from p2pgan.text.wording import bytes_text, names_text
@@ -51,12 +52,14 @@ def described(members: Members, plan: Experiment, site: SiteFile) -> list[str]:
     privacy = notice(plan, site.name) or [
         "differential privacy: none, so weights may reveal images"
     ]
-    sent = _sent(plan, site, rotates=terms.rotates)
+    sent = [*_sent(plan, site, rotates=terms.rotates)]
+    if members._gathers_classes:
+        sent.append("the names of its classes")
     return [
         f"study {members.fingerprint} (compare this fingerprint with the other sites)",
         f"founder: `{terms.founder}`; members: {names}; it begins with {terms.sites} sites",
         *room,
-        *_model_lines(plan, _iterations(members, plan, site)),
+        *_model_lines(members, plan, _iterations(members, plan, site)),
         f"time: about {time_} on the founder's machine; {pace}",
         f"leaves this machine, encrypted and to members only: {'; '.join(sent)}",
         *([_ROTATION] if terms.rotates else []),
@@ -76,7 +79,7 @@ def _training_s(members: Members, plan: Experiment, site: SiteFile) -> float:
     return members.iteration_s * _iterations(members, plan, site)
 
 
-def _model_lines(plan: Experiment, iterations: int) -> Iterator[str]:
+def _model_lines(members: Members, plan: Experiment, iterations: int) -> Iterator[str]:
     config, images = plan.config, ""
     channels, height, width = plan.model.image_shape
     if plan.model.objective is None or plan.model.step == "own":
@@ -84,7 +87,14 @@ def _model_lines(plan: Experiment, iterations: int) -> Iterator[str]:
     yield f"model: {config.model}{images}; {iterations:,} iterations at each site"
     if images and config.revision > 4:
         yield from reading_terms(config)
-    if config.classes:
+    if members._gathers_classes:
+        so_far = names_text(config.classes or [*filter(None, plan.own_classes)], 100) or "none"
+        yield (
+            f"classes: those of all sites that the study begins with, if each has labels (so far "
+            f"{so_far}); a site that joins later cannot add any, so the founder names those "
+            "beforehand with `study new --set classes=A,B`"
+        )
+    elif config.classes:
         yield f"classes: {names_text(config.classes, 100)}; every site numbers them alike"
     elif plan.model.objective is None and not config.train.conditional:
         line = "classes: none, so the generator learns all images together and takes no label"
@@ -123,12 +133,22 @@ def _sent(plan: Experiment, site: SiteFile, *, rotates: bool) -> Iterator[str]:
             yield "what that part has learned before `--from`, perhaps from other sites' images"
         yield "a coarse sketch of the mean image of each group of similar images"
         yield "the color of each group's background, and how flat it is"
+    elif plan.model.kind.is_joint:
+        nets = "generator and discriminator" if "D" in plan.algorithm.mixed else "generator"
+        yield f"changes to the weights of the {nets}, from training on this site's images"
+        yield (
+            "within the generator, a prior that tells this site's images from the others', trained "
+            f"on Gaussians of clusters of at least {plan.config.site.min_patients} patients (or "
+            "images, without patient ids; `site.min_patients`)"
+        )
     elif len(plan.algorithm.mixed) == 1:
         yield "changes to the generator"
     else:
         yield "changes to the generator and discriminator"
     yield "this site's name, network address and progress"
-    if model_kind(plan.config.model).is_site_model:
+    if plan.model.kind.is_joint:
+        yield "the number of images in each class, rounded to a quarter octave"
+    elif model_kind(plan.config.model).is_site_model:
         yield "the rounded sizes of groups of similar images"
     if site.tells_scores(plan.config) and plan.model.objective is not None:
         yield "the loss on this site's held-out data"
@@ -145,7 +165,10 @@ def _traffic_line(members: Members, plan: Experiment, site: SiteFile) -> str:
     """
     sites = max(members.terms.sites, len({*members.current, site.name}))
     codec = codec_under(members.terms, plan)
-    rounds = -(-_iterations(members, plan, site) // plan.exchange_every)
+    every = plan.exchange_every
+    if members.terms.is_paced:
+        every = iterations_in(usual_round_s(sites, codec.bytes), members.iteration_s, every)
+    rounds = -(-_iterations(members, plan, site) // every)
     member = 4 * codec.values + (rounds - 1) * codec.bytes
     founder = member + codec.bytes + 4 * plan.model.generator.size
     progress = _PROGRESS_BYTES_S * _training_s(members, plan, site) * (sites - 1) / sites
@@ -160,4 +183,6 @@ def _traffic_line(members: Members, plan: Experiment, site: SiteFile) -> str:
         out, in_ = (sites - 1) * member, fetched
         other = f"{bytes_text(member + progress)} out if this site reaches only one other"
     line = f"traffic: about {bytes_text(out + progress)} out and {bytes_text(in_ + progress)} in"
+    if members.terms.is_paced:
+        line += " (less on a slow link)"
     return line if sites == 2 else f"{line}, with {sites} sites; {other}"

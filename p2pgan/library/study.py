@@ -62,11 +62,13 @@ from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.addresses import address_at
 from p2pgan.run import _guarantee
 from p2pgan.run._reading import common_reading
+from p2pgan.run._situation import surveys_of
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import Say
 from p2pgan.run.prepare import prepare
 from p2pgan.run.start import versions
+from p2pgan.study._classes import check_spelling, classes_of, offered_classes, united, with_classes
 from p2pgan.study._contributions import first_contribution
 from p2pgan.study.folder import Invitation, SiteFile, StudyFolder
 from p2pgan.study.links import OTHER_VERSION, WORDS_BYTES, Application, Welcome
@@ -112,7 +114,12 @@ def found(
     )
     site = _checked(site, {key: value for key, value in given.items() if is_local(key)})
     config = resolved_study(sources, site.data, sites, say).config
-    plan = _prepared(config, site, None, say)
+    is_joint = model_kind(config.model).is_joint
+    has_open_classes = given.keys().isdisjoint(("classes", "train.conditional", "start_from"))
+    classes = _own_classes(config, site) if is_joint and has_open_classes else ()
+    plan = _prepared(
+        with_classes(config, united([classes])) if classes else config, site, None, say
+    )
     room = (plan.model.sites or (1, SITES_MAX))[1]
     check(sites <= room, "--sites", f"at most the {room} sites that the model has room for", sites)
     forecast = Forecast.of(plan, is_one_node=True)
@@ -122,7 +129,7 @@ def found(
     lengths = {"iterations": iterations, "exchange_every": every, "exchange_epochs": None}
     found = {key: flat(to_tables(plan.config))[key] for key in ("model", "batch_size")}
     found |= lengths | {"score.scorer": plan.config.scorer}
-    if plan.config.classes:
+    if plan.config.classes and not classes:
         found["classes"] = plan.config.classes
     plan = replace(plan, config=with_settings(plan.config, lengths))
     tables = to_tables(with_settings(config, found))
@@ -141,6 +148,8 @@ def found(
         guarantee=_guarantee.promised(plan, site.name),
         continues=bool(config.start_from) and model_kind(config.model).has_parts,
         rotates=rotates,
+        is_paced=is_joint and given.keys().isdisjoint(("exchange_every", "exchange_epochs")),
+        classes=classes,
     )
     signer, folder = Signer(raw(pair.secret)), StudyFolder(path)
     members = Members(signer.sign(terms, ""))
@@ -154,6 +163,12 @@ def found(
         )
     _create(folder, members, site, plan)
     return described(members, plan, site)
+
+
+def _own_classes(config: RunConfig, site: SiteFile) -> tuple[str, ...]:
+    """Returns the classes that a site brings to a study that gathers them."""
+    unnamed = with_settings(with_classes(config, ()), {"data": site.data})
+    return offered_classes(surveys_of(unnamed, data_dir()))
 
 
 def _with_result(sources: Sources) -> Sources:
@@ -348,12 +363,19 @@ def join(
     if folder.read("accepted.json", list[str], []) != accepted:
         _check_free(path)
         members, welcome = _apply(ticket, None, say)
-        if not agrees(_offer(members, site, sources, say, has_ended=welcome.has_ended)):
+        classes: tuple[str, ...] = ()
+        if members._gathers_classes:
+            classes = _own_classes(_config(members, site, sources), site)
+        if not agrees(_offer(members, site, sources, classes, say, has_ended=welcome.has_ended)):
             return False
+        folder.write("classes.json", classes)
         keys.create(folder.directory.keys, site.name)
         folder.write("accepted.json", accepted)
     pair = keys.own_pair(folder.directory.keys, site.name)
-    members, welcome = _apply(ticket, (Signer(raw(pair.secret)).key, raw(pair.public)), say)
+    own_keys = Signer(raw(pair.secret)).key, raw(pair.public)
+    members, welcome = _apply(
+        ticket, own_keys, say, folder.read("classes.json", tuple[str, ...], ())
+    )
     contacts = {members.name_of(ticket.inviter) or "": ticket.address}
     site = msgspec.structs.replace(site, host=welcome.host, contacts=contacts)
     plan = _prepared(_config(members, site, sources), site, members)
@@ -365,9 +387,17 @@ def join(
 
 
 def _offer(
-    members: Members, site: SiteFile, sources: Sources, say: Say, *, has_ended: bool
+    members: Members,
+    site: SiteFile,
+    sources: Sources,
+    classes: tuple[str, ...],
+    say: Say,
+    *,
+    has_ended: bool,
 ) -> list[str]:
     """Returns the terms for a site that is about to join, with the warnings about its images.
+
+    `classes` are those that it brings, if the study gathers them.
 
     Raises:
         P2PGanError: if the site's images or its privacy do not fit the study.
@@ -377,7 +407,16 @@ def _offer(
     def sort(line: str) -> None:
         (warnings.append if line.startswith("warning") else say)(line)
 
-    plan = _prepared(_config(members, site, sources), site, members, sort)
+    config = _config(members, site, sources)
+    if members._gathers_classes:
+        check_spelling(members, classes)
+        config = with_classes(config, classes_of(members, classes))
+        if not classes:
+            warnings.append(
+                "warning: this site's images have no usable labels, so if it joins, the generator "
+                "of all sites takes no label"
+            )
+    plan = _prepared(config, site, members, sort)
     if plan.model.kind.is_pretrained:  # a site without the weights must not use up its ticket
         resnet.fetched(resnet.WEIGHTS, plan.model.name)
     _guarantee.check_within(_guarantee.promised(plan, site.name), _bound(members))
@@ -411,13 +450,15 @@ def _bound(members: Members) -> _guarantee.Guarantee | None:
     return _guarantee.of_settings(config_from(settings, at="the study's terms"))
 
 
-def _apply(ticket: Ticket, own: tuple[bytes, bytes] | None, say: Say) -> tuple[Members, Welcome]:
+def _apply(
+    ticket: Ticket, own: tuple[bytes, bytes] | None, say: Say, classes: tuple[str, ...] = ()
+) -> tuple[Members, Welcome]:
     """Contacts the site that issued `ticket`, retrying until it answers.
 
     `own` holds this site's public signing and encryption keys, to become a member; with `None`, it
     only reads the study's terms. Returns the member list and the inviter's reply.
     """
-    request = msgspec.msgpack.encode(Application(own, PROTOCOL))
+    request = msgspec.msgpack.encode(Application(own, PROTOCOL, classes))
     never, is_told = threading.Event(), False
     reasons = {
         "unknown_key": "the inviting site does not recognize this ticket",
@@ -483,7 +524,7 @@ def resumed(
     plan = _prepared(config, site, members, say)
     _guarantee.check_within(_guarantee.promised(plan, site.name), members.terms.guarantee)
     _guarantee.recorded(plan, site.name, folder.directory)
-    if site != folder.site or members.iterations:
+    if site != folder.site or members.iterations or members.terms.classes:
         with node_lock(folder.directory, site.name):
             _create(folder, members, site, plan)
     # Other commands find the site's slot in this file. The founder has none before it has a key,
@@ -592,6 +633,8 @@ def _config(members: Members, site: SiteFile, sources: Sources) -> RunConfig:
     config = sources.config((common, at), (site.settings, "this site's settings"))
     if "model" in given:
         config = with_settings(config, {"model": given["model"]})
+    if members.terms.classes:
+        config = with_classes(config, classes_of(members))
     if members.iterations and not config.privacy.is_on:
         config = with_settings(config, {"iterations": members.iterations})
     return _guarantee.with_unit(config, members.terms.guarantee)

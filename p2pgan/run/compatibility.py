@@ -425,7 +425,7 @@ _WRITTEN: Final = (
             "nodes={config.nodes}"),
     Refusal(ALL, "algorithm!=gossip|gossip-sites & clock=study",
             "`gossip-sites` or `gossip` because a study has its own exchange",
-            "name no algorithm, and sites with alike gray images train each other's parts"),
+            "name no algorithm"),
     Refusal(ALL, "final or attack.kind or replay.share or train.proximal or codec.feedback or "
             f"{SPARSE} or exchange.draw or exchange.fanout or exchange.probability or "
             "exchange.threshold or exchange.moments or exchange.weighting or score.discriminators "

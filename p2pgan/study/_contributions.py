@@ -6,6 +6,7 @@ from torch import Tensor
 from p2pgan.compression.codec import Codec
 from p2pgan.gan.sites._parts import Parts
 from p2pgan.run.experiment import Experiment
+from p2pgan.study._joint import as_contribution
 from p2pgan.study._turns import extra_formats
 from p2pgan.study.members import Terms
 from p2pgan.study.training import codec_of
@@ -19,6 +20,8 @@ def codec_under(terms: Terms, plan: Experiment) -> Codec:
 
 def first_contribution(terms: Terms, plan: Experiment, node: str) -> Tensor:
     """Returns the initial weights that the founder, or a site with an earlier part, contributes."""
+    if plan.model.kind.is_joint:
+        return as_contribution(plan.first_vectors, plan, node)
     if not plan.model.kind.has_parts:
         return torch.cat([plan.first_vectors[net] for net in plan.algorithm.mixed])
     cohort = plan.cohort([node])

@@ -7,6 +7,7 @@
     DIR/study/tickets/ID.json     an invitation by this site, without its secret
     DIR/study/own.msgpack         this site's status, contribution, accepted result and proofs
     DIR/study/others.msgpack      the latest state received from other sites
+    DIR/study/classes.json        the classes that this site has agreed to name when it joins
     DIR/study/contacts.json       other sites' addresses, as `p2pgan study address` gave them
     DIR/study/end.json            a request by `p2pgan study end`, until the site has signed it
     DIR/study/finished.json       which of the study's results the checkpoint holds (default: 1)

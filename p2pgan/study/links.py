@@ -11,8 +11,10 @@ import msgspec
 from p2pgan import __version__
 from p2pgan.daemon.network.calls import Desk, Line
 from p2pgan.daemon.network.names import is_loopback
+from p2pgan.data.images._plan import CLASSES_MAX
 from p2pgan.errors import ConfigError, RemoteProtocolError, TransportError
 from p2pgan.overlay.addresses import USUAL_PORT, with_host
+from p2pgan.study._classes import CLASS_BYTES_MAX, are_classes
 from p2pgan.study._traffic import TrafficLog
 from p2pgan.study.folder import StudyFolder
 from p2pgan.study.members import PROTOCOL, Member
@@ -21,7 +23,7 @@ from p2pgan.study.signing import Count, Key, Signed, decoded, digest_of
 
 Reply = TypeVar("Reply")
 
-_APPLICATION_BYTES: Final = 1000
+_APPLICATION_BYTES: Final = 1000 + CLASSES_MAX * CLASS_BYTES_MAX
 WORDS_BYTES: Final = 2_000_000
 """The size limit of a message, not counting its vectors."""
 
@@ -45,6 +47,8 @@ class Application(msgspec.Struct, frozen=True):
 
     keys: tuple[Key, Key] | None = None
     protocol: Count = 1
+    classes: tuple[str, ...] = ()
+    """The site's classes, if the study gathers them."""
 
 
 class Welcome(msgspec.Struct, frozen=True, kw_only=True):
@@ -287,6 +291,7 @@ class Links:
         if application.protocol != PROTOCOL:
             raise ConfigError(message=OTHER_VERSION, at=host)
         self._folder.level(members)
+        listed = members._classes or application.classes
         keys, known = application.keys, members.admitted.get(one.name)
         if keys is None or known is None or known[:2] != keys:  # else our answer was lost
             reasons = {
@@ -294,12 +299,17 @@ class Links:
                 "was withdrawn": not one.expires_s,
                 "has expired": time.time() > one.expires_s,
                 "was sent with another site's key": any(map(members.name_of, keys or ())),
+                "was sent with unusable class names": not are_classes(application.classes),
+                "came after the study had begun without some of the site's classes": (
+                    not {*application.classes} <= {*listed}
+                ),
             }
             if reason := next((text for text, holds in reasons.items() if holds), None):
                 raise ConfigError(message=f"the invitation for site `{one.name}` {reason}", at=host)
             members.check(signer, one.name, is_steward=one.is_steward, admits=True)
             if keys is not None:
-                members.change(signer, one.name, Member(*keys, one.is_steward, ticket))
+                member = Member(*keys, one.is_steward, ticket, application.classes)
+                members.change(signer, one.name, member)
                 self._folder.level(members)
         return Welcome(
             founding=members.founding,

@@ -14,6 +14,7 @@ from typing import Annotated, Any, Final, Literal, NamedTuple
 import msgspec
 
 from p2pgan.config._model_kind import model_kind
+from p2pgan.data.images._plan import CLASSES_MAX
 from p2pgan.errors import ConfigError, RemoteProtocolError
 from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.run._guarantee import Guarantee
@@ -28,6 +29,7 @@ SITES_MAX: Final = 64
 
 Amount = Annotated[float, msgspec.Meta(ge=0, le=1e15)]
 Keys = Annotated[tuple[Key, ...], msgspec.Meta(max_length=SITES_MAX)]
+Classes = Annotated[tuple[str, ...], msgspec.Meta(max_length=CLASSES_MAX)]
 
 _ENTRIES_MAX: Final = 4 * SITES_MAX
 
@@ -55,6 +57,10 @@ class Terms(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """Whether the founder began from an earlier generator with a part for each site."""
     rotates: bool = False
     """Whether sites with alike images train each other's parts (`_turns.py`)."""
+    is_paced: bool = False
+    """Whether rounds grow longer than `exchange_every` to suit the links (`_pace.py`)."""
+    classes: Classes = ()
+    """The founder's classes, if the study gathers those of its first sites (`_classes.py`)."""
 
 
 class _Stamp(msgspec.Struct):
@@ -78,13 +84,17 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     ticket: Digest = ""
     after: tuple[Digest, ...] = ()
     """The entries known at a removal. A removed steward's other entries are void."""
+    classes: Classes = ()
 
 
 class _Order(msgspec.Struct, frozen=True, kw_only=True, tag="Order"):
-    """A steward's order to start with fewer sites, to end the training, or to train further."""
+    """A steward's order to start with fewer sites, to end the training, or to train further.
+
+    The founder's list of the classes is an order too.
+    """
 
     number: Count
-    kind: Literal["start", "end", "extend"]
+    kind: Literal["start", "end", "extend", "classes"]
     stage: Count = 0
     """The number of results that the study had when the order was given."""
     remaining: Keys = ()
@@ -95,6 +105,7 @@ class _Order(msgspec.Struct, frozen=True, kw_only=True, tag="Order"):
     """The iterations that each site had in the result."""
     limit_s: Amount = 0
     """How long each site trains further at most; 0 if only its iterations count."""
+    classes: Classes = ()
 
     @property
     def total(self) -> int:
@@ -114,6 +125,8 @@ class Member(NamedTuple):
     curve: bytes
     is_steward: bool
     ticket: str = ""
+    classes: tuple[str, ...] = ()
+    """The classes that it has brought to a study that gathers them."""
 
 
 class Members:
@@ -179,6 +192,21 @@ class Members:
         return max(orders, key=lambda one: (one.stage, one.total), default=None)
 
     @property
+    def _classes(self) -> tuple[str, ...] | None:
+        """The classes that the founder has listed for the study, or `None` if it has not."""
+        lists = (
+            one.classes
+            for place, one in self.orders.items()
+            if one.kind == "classes" and self.entries[place].key == self.founding.key
+        )
+        return next(lists, None)
+
+    @property
+    def _gathers_classes(self) -> bool:
+        """Whether a site that joins now adds its classes to the study's."""
+        return bool(self.terms.classes) and self._classes is None
+
+    @property
     def number(self) -> int:
         return 1 + len(self.entries)
 
@@ -230,7 +258,7 @@ class Members:
     def order(
         self,
         signer: Signer,
-        kind: Literal["start", "end", "extend"],
+        kind: Literal["start", "end", "extend", "classes"],
         stage: int = 0,
         *,
         remaining: Iterable[str] = (),
@@ -341,7 +369,8 @@ class Members:
         founder, terms = self.founding.key, self.terms
         void = _void(changes, {place: one.key for place, one in entries.items()}, founder)
         taken = {one.name for place, one in changes.items() if one.key and place not in void}
-        admitted, removed = {terms.founder: Member(founder, terms.curve, True)}, set[str]()
+        admitted = {terms.founder: Member(founder, terms.curve, True, classes=terms.classes)}
+        removed = set[str]()
         names = {founder: terms.founder, terms.curve: terms.founder}
         for place, entry in changes.items():
             is_founders, target = entries[place].key == founder, admitted.get(entry.name)
@@ -355,7 +384,9 @@ class Members:
             if place in void or len(admitted) >= self.room:
                 removed.add(entry.name)
             is_steward = entry.is_steward and is_founders
-            admitted[entry.name] = Member(entry.key, entry.curve, is_steward, entry.ticket)
+            admitted[entry.name] = Member(
+                entry.key, entry.curve, is_steward, entry.ticket, entry.classes
+            )
             names |= {entry.key: entry.name, entry.curve: entry.name}
         self.entries, self.admitted, self._names = entries, admitted, names
         self.removed = removed - {terms.founder}

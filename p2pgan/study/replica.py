@@ -91,6 +91,10 @@ class Status(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """A random id of the site's process."""
     replaces: Tag = ""
     """The id of another process of this site, whose newer status this one has taken over."""
+    round_s: Amount = 0
+    """How long the rounds must last for its slow link to keep up (`_pace.py`); else 0."""
+    removals: Digest = ""
+    """The hash of the removals that it has applied to its checkpoints."""
 
 
 class Result(msgspec.Struct, frozen=True):
@@ -169,6 +173,8 @@ class Replica:
         """The latest letter from each member, without its bulky fields."""
         self._claims: dict[str, tuple[str, float]] = {}
         """The member that was asked for each contribution, and when."""
+        self._fetches: dict[str, tuple[str, float]] = {}
+        """The member that last delivered each site's changes, and the seconds that one takes."""
         self._spoiled: set[str] = set()
         """Contributions whose changes failed verification, and that are requested whole."""
         self._misses = Counter[str]()
@@ -375,6 +381,7 @@ class Replica:
         """
         self._follow_list()
         held = {site: self.round_of(site) for site, one in self._claims.items() if one[0] == peer}
+        self._time_fetch(peer, letter.parcel, now_s)
         self.hang_up(peer)
         if letter.refusal:
             self._say(f"warning: `{peer}` says: {letter.refusal}")
@@ -393,6 +400,17 @@ class Replica:
             self._letters[peer] = now_s, kept
         self._vote(now_s, None)
         return refusal
+
+    def _time_fetch(self, peer: str, parcel: Parcel | None, now_s: float) -> None:
+        """Notes how long `peer` has taken to deliver the changes that this site asked for."""
+        if parcel is None:
+            return
+        site = self.members.name_of(parcel.share.key) or ""
+        asked, asked_s = self._claims.get(site, ("", now_s))
+        if asked == peer:
+            size_bytes = len(parcel.whole) + sum(map(len, parcel.changes))
+            fetch_s = (now_s - asked_s) / max(1, size_bytes / self.codec.bytes)
+            self._fetches[site] = peer, (fetch_s + self._fetches.get(site, ("", fetch_s))[1]) / 2
 
     def hang_up(self, peer: str) -> None:
         """Forgets which weights were requested from `peer`, so that other sites can be asked for
@@ -568,6 +586,8 @@ class Replica:
             return f"waiting for {' and '.join(filter(None, parts))} before the study begins"
         if len(present) == 1 and (others := {*self.members.current} - {self.name}):
             return f"paused, since no other site can be reached: waiting for {names_text(others)}"
+        if self.members._gathers_classes:
+            return f"waiting for `{self.members.terms.founder}` to list the classes of all sites"
         if self.is_behind(now_s):
             return "fetching the current generator"
         # Until the founder has shared its vote, no result could be decided without it.

@@ -16,6 +16,7 @@ from torch import Tensor
 from p2pgan.compression.formats import numbers
 from p2pgan.daemon.directory import node_lock
 from p2pgan.daemon.process import with_secret
+from p2pgan.data.images._plan import CLASSES_MAX
 from p2pgan.errors import ConfigError, RecordError, RemoteProtocolError
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.sites._parts import Parts
@@ -32,6 +33,8 @@ from p2pgan.run.scoring import as_logged, scores_record
 from p2pgan.run.start import first_record
 from p2pgan.sim.output import with_relative_path
 from p2pgan.study._advice import Adviser, done_state
+from p2pgan.study._classes import classes_of
+from p2pgan.study._pace import iterations_in, next_round_s
 from p2pgan.study._traffic import TrafficLog
 from p2pgan.study._turns import Turn
 from p2pgan.study._warnings import result_warnings
@@ -128,6 +131,8 @@ class _Site:
         self._idle_since_s: float | None = None
         """When this site began to wait for the part of its next turn."""
         self._partners: list[str] = []
+        self._iteration_s = self._replica.members.iteration_s
+        """How long an iteration has taken in this site's last round."""
         self._finished = folder.read("finished.json", int, 1)
         """Which of the study's results the checkpoint holds, if the folder has a summary."""
 
@@ -212,14 +217,20 @@ class _Site:
 
     @property
     def _needs_new_plan(self) -> bool:
-        """Whether this process was prepared for other iterations or another slot than it has now.
+        """Whether this site's iterations, slot or classes have changed since it was prepared.
 
         A site's slot moves if another steward has given it to another site at the same time.
         """
         members, config, table = self._replica.members, self._plan.config, self._plan.size_table
         if table and members.size_table(table.shape).slot(self._name) != table.slot(self._name):
             return True
-        return members.iterations not in (0, config.iterations) and not config.privacy.is_on
+        is_extended = members.iterations not in (0, config.iterations) and not config.privacy.is_on
+        return is_extended or self._has_other_classes
+
+    @property
+    def _has_other_classes(self) -> bool:
+        """Whether the study has settled on other classes than this site's generator has."""
+        return self._replica.members._classes not in (None, self._plan.config.classes)
 
     def _goal(self, site: str) -> int:
         """Returns the iterations at which a site is done."""
@@ -267,6 +278,18 @@ class _Site:
             + (f"listens at {address}" if address else "does not listen; it only calls other sites")
         )
 
+    def _tell_classes(self) -> None:
+        """Says which classes the study has gathered, before this site's first round."""
+        members = self._replica.members
+        if members._classes:
+            self._say(f"the classes of all sites: {names_text(members._classes, 100)}")
+        elif members._classes is not None:
+            bare = [site for site in members.current if not members.admitted[site].classes]
+            reason = f"the sites have only one class, or more than {CLASSES_MAX}"
+            if bare:
+                reason = f"the images of {names_text(bare)} have no usable labels"
+            self._say(f"warning: the generator takes no label, because {reason}")
+
     def _stopped(self, reason: str, warnings: list[str] | None = None) -> None:
         iterations, rounds = self._made, -(-self._made // self._plan.exchange_every)
         self._record_traffic()
@@ -300,9 +323,20 @@ class _Site:
 
     def _advance(self, now_s: float) -> None:
         replica = self._replica
+        self._list_classes(now_s)
+        if self._has_other_classes:  # a result of this generator would have the wrong size
+            return
         if not replica.is_behind(now_s):
             self._means.follow(replica)
         replica.tick(now_s, lambda: self._means.generator(replica))
+
+    def _list_classes(self, now_s: float) -> None:
+        """Signs the classes of all sites, if this is the founder and the study can begin."""
+        members = self._replica.members
+        is_due = members._gathers_classes and self._name == members.terms.founder
+        if is_due and self._replica.lacking(now_s) == ([], 0):
+            members.order(self._folder.signer, "classes", classes=classes_of(members))
+            self._folder.level(members)
 
     def _order_end(self, now_s: float) -> None:
         """Signs the order that `study end` has asked for, once this site knows who is online."""
@@ -430,8 +464,17 @@ class _Site:
         elif not waiting:
             if self._awaits_part():
                 return False
-            self._train(min(max(0, left) or config.iterations, self._plan.exchange_every))
+            self._train(min(max(0, left) or config.iterations, self._round_iterations()))
         return not waiting
+
+    def _round_iterations(self) -> int:
+        """Returns the length of this site's next round."""
+        replica, every = self._replica, self._plan.exchange_every
+        if not replica.members.terms.is_paced:
+            return every
+        with self._lock:
+            round_s = next_round_s(replica, replica.present(time.monotonic()))
+        return iterations_in(round_s, self._iteration_s, every)
 
     def _in_step(self, now_s: float, waiting: str) -> str:
         """Returns why this site must wait for slower sites, or an empty string if it may train.
@@ -489,6 +532,8 @@ class _Site:
 
     def _train(self, iterations: int) -> None:
         replica, means, start_s = self._replica, self._means, time.monotonic()
+        if not self._made:
+            self._tell_classes()
         with self._lock:
             means.follow(replica)
             active = self._trainer.active(replica, replica.present(start_s))
@@ -511,6 +556,7 @@ class _Site:
             replica.contribute(change_P, iterations, spent_s=spent_s)
             means.follow(replica)
         contributed, now_s = self._made, time.monotonic()
+        self._iteration_s = (now_s - start_s) / iterations
         self._record(
             schema.RoundFinished(
                 round=turn.number if turn else -(-contributed // self._plan.exchange_every),
@@ -542,7 +588,8 @@ class _Site:
         """
         self._saved_s = time.monotonic()
         self._save_others()
-        if generator_P is not None or self._means.at_last.keys() > {""}:
+        has_trained = self._means.at_last.keys() > {""} and not self._has_other_classes
+        if generator_P is not None or has_trained:
             networks = self._networks(self._generator() if generator_P is None else generator_P)
             path = self._place.save(networks, self._plan.model)
             self._record(schema.CheckpointSaved(path=str(path), iterations=self._made))

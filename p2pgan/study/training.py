@@ -10,6 +10,7 @@ from torch import Tensor
 from p2pgan.compression.codec import Codec, Part
 from p2pgan.compression.formats import numbers, words
 from p2pgan.gan.exports import plain_generator
+from p2pgan.gan.sites._joint_step import JointTask
 from p2pgan.gan.sites._parts import Parts
 from p2pgan.gan.sites._step import PartsTask
 from p2pgan.gan.sites.groups import SizeTable
@@ -18,6 +19,7 @@ from p2pgan.node.saving import NodePlace
 from p2pgan.node.work.gossip import CohortWork, own_cohort
 from p2pgan.run.experiment import Experiment
 from p2pgan.seeds import stream
+from p2pgan.study._joint import Portion, as_contribution, joint_formats, shared_networks, with_roll
 from p2pgan.study._turns import Offer, Turn, Turns
 from p2pgan.study.replica import Replica
 
@@ -30,6 +32,8 @@ def codec_of(plan: Experiment) -> Codec:
 
     If the generator has a part for each site, a site's contribution is only its own part.
     """
+    if plan.model.kind.is_joint:
+        return Codec(tuple(joint_formats(plan)))
     if plan.model.kind.has_parts:
         slots = plan.model.sites[1]
         return Codec(tuple(Part(run.values // slots, run.format) for run in plan.codecs["G"].parts))
@@ -65,9 +69,11 @@ class Means:
         steps = {site: count for site, count in steps.items() if count > 0}
         if "" in self.at_last and not steps:
             return
-        has_parts = self._plan.model.kind.has_parts  # each site publishes its own running mean
-        mean_P = torch.zeros(1) if has_parts else replica.networks()[: generator.size]
-        if "" in self.at_last and not has_parts:
+        kind = self._plan.model.kind
+        size = generator.parameters if kind.is_joint else generator.size
+        # With parts, each site publishes its own running mean.
+        mean_P = torch.zeros(1) if kind.has_parts else replica.networks()[:size]
+        if "" in self.at_last and not kind.has_parts:
             # As in `Player.follow`, a site's first iterations are soon forgotten.
             sites, kept = max(1, sum(not one.is_done for one in replica.statuses.values())), 1.0
             for site, count in steps.items():
@@ -76,7 +82,8 @@ class Means:
                 ) ** (count / sites)
             trained = generator.parameters
             mean_P[:trained].lerp_(self.at_last[""][1][:trained], kept)
-        self.at_last |= {"": (0, mean_P)} | {site: (contributed[site], mean_P) for site in steps}
+        teacher_P = torch.zeros(1) if kind.is_joint else mean_P  # its step keeps its own teacher
+        self.at_last |= {"": (0, mean_P)} | {site: (contributed[site], teacher_P) for site in steps}
 
     def generator(self, replica: Replica) -> Tensor:
         """Returns the moving average of the generator's weights.
@@ -86,6 +93,8 @@ class Means:
         each site is assembled from the parts of the sites that remain.
         """
         mean_P, table = self.at_last[""][1].clone(), self.table(replica)
+        if self._plan.model.kind.is_joint:
+            return with_roll(mean_P, replica, self._plan)
         if table is not None and self._plan.model.kind.has_parts:
             mean_P = torch.zeros(self._plan.model.generator.size)
             parts, values = Parts.of(mean_P, table.shape), len(mean_P) // table.shape[1]
@@ -111,6 +120,8 @@ class Means:
 
         A teacher is the generator as it was when a site that is not `active` last contributed.
         """
+        if self._plan.model.kind.is_joint:
+            return shared_networks(replica, self._plan), []
         if self._plan.model.kind.slots:
             own = replica.contributions.get(replica.name)
             return torch.zeros(replica.codec.values) if own is None else own.sum_P, []
@@ -168,6 +179,8 @@ class SiteTrainer:
         rows = [cohort.vectors[net][0].detach() for net in plan.algorithm.mixed]
         for row_P, part_P in zip(rows, torch.split(networks_P, [*map(len, rows)]), strict=True):
             row_P.copy_(part_P)
+        if plan.model.kind.is_joint:
+            return self._train_jointly(iterations, sites)
         if isinstance(task := getattr(cohort, "task", None), SiteTask):
             conditional, rng = plan.config.train.conditional, stream(round_, self._node, "store")
             modules = [
@@ -182,6 +195,34 @@ class SiteTrainer:
             table = slice(generator.parameters, generator.size)
             weighted_P[table] = change_P[table]
         return weighted_P, losses
+
+    def _train_jointly(self, iterations: int, sites: int) -> tuple[Tensor, tuple[float, float]]:
+        """Trains a `joint-` model for a round of any length, and returns this site's change."""
+        plan, cohort = self._plan, self.work.row.cohort
+        task = getattr(cohort, "task", None)
+        assert isinstance(task, JointTask)
+        vectors = {net: cohort.vectors[net][0].detach() for net in plan.algorithm.mixed}
+        before = as_contribution(vectors, plan, self._node)
+        task.begin_round(iterations)
+        losses, _ = self._train_in_pieces(iterations, iterations, lambda: False)
+        change = as_contribution(vectors, plan, self._node) - before
+        for values in Portion.of(change, plan).averaged:
+            values.div_(sites)
+        return change, losses
+
+    def _train_in_pieces(
+        self, iterations: int, at_once: int, is_over: Callable[[], bool]
+    ) -> tuple[tuple[float, float], int]:
+        """Trains for `iterations`, or until the round `is_over`.
+
+        Returns the generator's and the discriminator's mean losses, and the iterations.
+        """
+        losses, counts = [], list[int]()
+        while (left := iterations - sum(counts)) and not (counts and is_over()):
+            counts.append(min(at_once, left, self._plan.exchange_every - self.work._played))
+            losses.append(self.work.train(counts[-1]))
+        loss_g, loss_d = np.average(losses, 0, counts).tolist()
+        return (loss_g, loss_d), sum(counts)
 
     def _train_part(self, shared: Tensor, iterations: int) -> tuple[Tensor, tuple[float, float]]:
         """Trains this site's part, and returns its change from the others' copy `shared`."""
@@ -217,11 +258,8 @@ class SiteTrainer:
             if newest.is_shared:
                 heads_D.copy_(newest.heads_D)
         site.follow(turn.plan_G.to(site.makers_G))
-        losses, counts = [], list[int]()
-        while (left := iterations - sum(counts)) and not (counts and is_over()):
-            most = _AT_ONCE if turn.is_shared else left
-            counts.append(min(most, left, self._plan.exchange_every - self.work._played))
-            losses.append(self.work.train(counts[-1]))
+        at_once = _AT_ONCE if turn.is_shared else iterations
+        losses, iterations = self._train_in_pieces(iterations, at_once, is_over)
         contribution = torch.zeros_like(shared)
         after = Offer.of(contribution, model)
         after.values.copy_(parts.one(site.slot))
@@ -231,5 +269,4 @@ class SiteTrainer:
         if turn.is_shared:
             after.weights_P.copy_(site.weights_P)
             after.heads_D.copy_(heads_D)
-        loss_g, loss_d = np.average(losses, 0, counts).tolist()
-        return contribution - shared, (loss_g, loss_d), sum(counts)
+        return contribution - shared, losses, iterations

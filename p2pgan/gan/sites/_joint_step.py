@@ -145,6 +145,8 @@ class _Learner:
         """The generator at the time when a site last fell silent."""
         self.attendance = Attendance(max(_PATIENCE_MIN, _PATIENCE_ROUNDS * period))
         self.lessons: list[Lesson] = []
+        self.began = 0
+        """A step at which a round has begun."""
 
 
 @dataclass(kw_only=True)
@@ -180,6 +182,13 @@ class JointTask:
         if state:
             learner = self._learners[node]
             restored(learner, unpacked(state, learner.drift_P.device))
+
+    def begin_round(self, iterations: int) -> None:
+        """Begins a round of this length, in a run whose rounds vary."""
+        self.period = iterations
+        for learner in self._learners:
+            learner.began = learner.descent.steps
+            learner.attendance.patience = max(_PATIENCE_MIN, _PATIENCE_ROUNDS * iterations)
 
     def train(self, block: Block, feed: Feed, nodes: Sequence[int], iterations: int) -> Losses:
         (index,) = nodes
@@ -254,7 +263,7 @@ class JointTask:
     def _stretch(self, learner: _Learner, tensors: Sequence[Tensor], roll: Roll) -> None:
         """Adds the last step to the round's change, and stretches that if the round is over."""
         learner.drift_P += learner.descent.change_P
-        left = -learner.descent.steps % self.period
+        left = (learner.began - learner.descent.steps) % self.period
         if not left:
             factor = min(_STRETCH_MAX, math.sqrt(1 + len(self._training(learner, roll))))
             learner.descent.add(tensors, learner.drift_P, factor - 1)

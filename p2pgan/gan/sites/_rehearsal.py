@@ -48,7 +48,7 @@ class Attendance:
 
     def __init__(self, patience: int) -> None:
         """A site counts as silent if its clock stands for `patience` of this site's iterations."""
-        self._patience = patience
+        self.patience = patience
         self._clocks: dict[int, float] = {}
         self._moved_at: dict[int, int] = {}
         self.silent: list[int] = []
@@ -59,7 +59,7 @@ class Attendance:
             if abs(clock - self._clocks.get(slot, -1)) >= 1:
                 self._clocks[slot], self._moved_at[slot] = clock, now
         before = {*self.silent}
-        self.silent = [slot for slot in clocks if now - self._moved_at[slot] >= self._patience]
+        self.silent = [slot for slot in clocks if now - self._moved_at[slot] >= self.patience]
         return not before.issuperset(self.silent)
 
 

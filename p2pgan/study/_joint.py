@@ -1,0 +1,89 @@
+"""What a site contributes to a study of a `joint-` model, and the networks that all sites share.
+
+The weights and the age are sums over all contributions. The rest of the generator's roll is put
+together from the member list, with one row from each member. So a removed site has no row, and a
+contribution keeps its size while the sites settle the study's classes.
+
+Shape letters: P trained values of the generator, D values of the discriminator, K classes.
+"""
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+import torch
+from torch import Tensor
+
+from p2pgan.compression.codec import Part
+from p2pgan.compression.formats import Exact
+from p2pgan.data.images._plan import CLASSES_MAX
+from p2pgan.gan.sites._roll import Roll
+from p2pgan.run.experiment import Experiment
+from p2pgan.study.replica import Replica
+from p2pgan.types import Net
+
+
+def joint_formats(plan: Experiment) -> list[Part]:
+    """Returns the number formats of a contribution."""
+    trained, _, *exact = _sizes(plan)
+    of_judge = plan.codecs["D"].parts if "D" in plan.algorithm.mixed else ()
+    return [Part(trained, plan.codecs["G"].parts[0].format), *of_judge, Part(sum(exact), Exact())]
+
+
+def _sizes(plan: Experiment) -> list[int]:
+    model = plan.model
+    judge = model.discriminator.size if "D" in plan.algorithm.mixed else 0
+    return [model.generator.parameters, judge, 1, 1, max(CLASSES_MAX, model.classes)]
+
+
+class Portion(NamedTuple):
+    """Views of a contribution, or of a change to it. `JointGenerator` describes the last three."""
+
+    generator_P: Tensor
+    judge_D: Tensor
+    age: Tensor
+    clock: Tensor
+    sizes_K: Tensor
+
+    @classmethod
+    def of(cls, contribution: Tensor, plan: Experiment) -> "Portion":
+        return cls(*torch.split(contribution, _sizes(plan)))
+
+    @property
+    def averaged(self) -> tuple[Tensor, ...]:
+        """The values of which the sites take the mean."""
+        return self.generator_P, self.judge_D, self.age
+
+
+def as_contribution(vectors: Mapping[Net, Tensor], plan: Experiment, node: str) -> Tensor:
+    """Returns flat networks in the layout of a contribution, with only the row of `node`."""
+    assert plan.size_table is not None
+    contribution, generator_V = torch.zeros(sum(_sizes(plan))), vectors["G"].cpu()
+    own, slot = Portion.of(contribution, plan), plan.size_table.slot(node)
+    roll = Roll.of(generator_V, plan.model.sites)
+    own.generator_P.copy_(generator_V[: len(own.generator_P)])
+    if len(own.judge_D):
+        own.judge_D.copy_(vectors["D"])
+    own.age.copy_(roll.age)
+    own.clock.copy_(roll.clocks_S[slot])
+    own.sizes_K[: len(roll.sizes_KS1)] = roll.sizes_KS1[:, slot, 0]
+    return contribution
+
+
+def shared_networks(replica: Replica, plan: Experiment) -> Tensor:
+    """Returns the flat generator, followed by the discriminator if the sites share it."""
+    total = Portion.of(replica.networks(), plan)
+    return torch.cat([with_roll(total.generator_P, replica, plan), total.judge_D])
+
+
+def with_roll(weights_P: Tensor, replica: Replica, plan: Experiment) -> Tensor:
+    """Returns the flat generator that has these trained weights, and the roll of the members."""
+    model = plan.model
+    generator_V = torch.cat([weights_P, torch.zeros(model.generator.size - len(weights_P))])
+    roll, table = Roll.of(generator_V, model.sites), replica.members.size_table(model.sites)
+    for site, contribution in sorted(replica.contributions.items()):
+        own, slot = Portion.of(contribution.sum_P, plan), table.slot(site)
+        roll.age.add_(own.age)
+        if site in replica.members.current and own.sizes_K.gt(0).any():
+            roll.sizes_KS1[:, slot, 0] = own.sizes_K[: len(roll.sizes_KS1)]
+            roll.clocks_S[slot], roll.presence_S[slot] = own.clock[0], 1
+    return generator_V
