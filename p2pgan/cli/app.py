@@ -33,6 +33,7 @@ from p2pgan.cli import (
     up,
 )
 from p2pgan.cli._advice import for_command
+from p2pgan.cli._withdraw import withdraw
 from p2pgan.cli.completion import rejoined
 from p2pgan.cli.group import group
 from p2pgan.cli.terminal import say
@@ -67,6 +68,7 @@ app.command(rich_help_panel=RESULTS)(results.score)
 app.command(rich_help_panel=RESULTS)(results.audit)
 app.command(rich_help_panel=RESULTS)(results.export)
 app.command(rich_help_panel=RESULTS)(results.personalise)
+app.command(rich_help_panel=RESULTS)(withdraw)
 app.add_typer(logs.app, name="logs", rich_help_panel=RESULTS)
 
 app.command(rich_help_panel=PREPARE)(recipes.recipes)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from p2pgan.cli._withdraw import YesOption, confirm
 from p2pgan.cli.group import group
 from p2pgan.cli.interrupts import EXIT_INTERRUPTED, ended_by_interrupt
 from p2pgan.cli.options import RUN_OPTIONS, JsonOption, Sources, with_sources
@@ -417,21 +418,27 @@ def _print_status(report: Mapping[str, Any]) -> None:
 
 
 @app.command()
-def remove(path: Folder, name: SiteName) -> None:
+def remove(path: Folder, name: SiteName, *, yes: YesOption = False) -> None:
     """Remove a member from a study for good, or withdraw its invitation.
+
+    Every site that hears of it erases that member from its result and checkpoints, as
+    `p2pgan withdraw` does. In a terminal, the command asks first.
 
     Example: p2pgan study remove chest north
     """
     from p2pgan.library import study
 
+    if lines := _removal_lines(path, name):
+        typer.echo("\n".join(lines))
+        if not yes and sys.stdin.isatty() and sys.stderr.isatty():
+            confirm(f"Remove `{name}` for good?", "study remove")
     is_member, word = study.remove(path, name), shell_word(path)
     report = study.status(path)
     current = {one["name"] for one in report["members"] if not one["is_removed"]}
     if is_member:
-        say(
-            f"removed `{name}`; this site tells the others while it runs. Removal cannot undo "
-            "training: what the generator has learned stays in it, and that site keeps its copy"
-        )
+        say(f"removed `{name}`; this site tells the others while `p2pgan study run {word}` runs")
+        if not lines and any(one["iterations"] for one in report["members"]):
+            say("what the weights have learned from that site stays in them, and it keeps its copy")
     else:
         say(f"withdrew the ticket of `{name}`")
     voters = report.get("voters", ())
@@ -443,3 +450,23 @@ def remove(path: Folder, name: SiteName) -> None:
             )
     elif voters and not report["digest"] and 2 * len(current.intersection(voters)) <= len(voters):
         say(f"no majority of the sites is left, so a result needs `p2pgan study end {word}`")
+
+
+def _removal_lines(path: Path, name: str) -> list[str]:
+    """Returns what the removal of a member erases and what it cannot; nothing if it erases nothing.
+
+    Raises:
+        ConfigError: if this site may not remove that member.
+    """
+    from p2pgan.library._withdrawing import Withdrawal
+    from p2pgan.run.results.saved import Run
+    from p2pgan.study.folder import StudyFolder
+
+    folder = StudyFolder.open(path)
+    members = folder.members()
+    if name not in members.admitted:
+        return []
+    members.check(folder.signer, name, is_steward=False, admits=False)
+    if not (members._tells_sites_apart and folder.directory.checkpoint(folder.site.name).is_file()):
+        return []
+    return Withdrawal.of(Run.open(path), name).lines()

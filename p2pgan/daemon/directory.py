@@ -28,6 +28,7 @@ from p2pgan.gan.models import as_stored
 from p2pgan.node.roles import whole_overlay
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
+from p2pgan.record._withdrawn import withdrawn
 from p2pgan.record.parts import is_there
 from p2pgan.record.reader import skimmed
 from p2pgan.record.rundir import RunDirectory, write_text_atomic
@@ -314,6 +315,10 @@ def resumed_config(
         CheckpointError: if the user-defined networks differ from those of the stored run.
     """
     at = str(directory.run_toml)
+    if withdrawn(directory):
+        hint = "train a new run on the remaining sites, with `--from` and a checkpoint of this one"
+        message = "cannot resume: a site has withdrawn from this run"
+        raise ConfigError(message=message, at=str(directory), hint=hint)
     tables = read_settings(directory.run_toml)
     if not has_its_overlay and "overlay" not in given and directory.overlay_json.is_file():
         tables["overlay"] = str(directory.overlay_json)

@@ -423,6 +423,25 @@ class Run:
             write_export(self._saved, self._node(node), path, Path(own) if own else None, _say)
         return path
 
+    def withdraw(self, site: str | int, *, force: bool = False) -> dict[str, list[str]]:
+        """Erases a site from the run's result and checkpoints, like `p2pgan withdraw`.
+
+        Returns what was `erased` and what is `remaining`, each as a list of sentences.
+
+        Args:
+            site: the site's name, or its node id.
+            force: must be true, since the erasing cannot be undone.
+        """
+        from p2pgan.library._withdrawing import Withdrawal
+
+        withdrawal = Withdrawal.of(self._saved, str(site))
+        withdrawal.check()
+        if force is not True:
+            message, hint = "a withdrawal cannot be undone", "confirm it with `force=True`"
+            raise ConfigError(message=message, at="withdraw", hint=hint)
+        erased, remaining = [*withdrawal.erased()], [*withdrawal.remaining()]
+        return {"erased": erased, "remaining": remaining + withdrawal.carry_out()}
+
     def track(self, to: str | list[str], *, follow: bool = False) -> None:
         """Sends the run's scores and losses to experiment trackers, as `p2pgan logs track` does.
 

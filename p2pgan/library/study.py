@@ -39,6 +39,7 @@ from p2pgan.data.images.cache import remember
 from p2pgan.errors import (
     ConfigError,
     DataError,
+    P2PGanError,
     RecordError,
     RemoteProtocolError,
     TransportError,
@@ -55,20 +56,24 @@ from p2pgan.library._study_room import parts_in_a_message
 from p2pgan.library._study_settings import OF_MACHINES, is_local, resolved_study, rounds_of
 from p2pgan.library._study_terms import ENDED
 from p2pgan.library._study_terms import described as described
+from p2pgan.library._withdrawing import Withdrawal
 from p2pgan.library.briefing import Forecast
 from p2pgan.library.paths import absolute, data_dir, temporary
+from p2pgan.library.remarks import warn
 from p2pgan.library.sources import Sources
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.addresses import address_at
 from p2pgan.run import _guarantee
+from p2pgan.run._min_patients import NoLargeClassError
 from p2pgan.run._reading import common_reading
 from p2pgan.run._situation import surveys_of
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import Say
-from p2pgan.run.prepare import prepare
+from p2pgan.run.prepare import check_images, prepare
+from p2pgan.run.results.saved import Run
 from p2pgan.run.start import versions
-from p2pgan.study._classes import check_spelling, classes_of, offered_classes, united, with_classes
+from p2pgan.study._classes import check_classes, classes_of, offered_classes, united, with_classes
 from p2pgan.study._contributions import first_contribution
 from p2pgan.study.folder import Invitation, SiteFile, StudyFolder
 from p2pgan.study.links import OTHER_VERSION, WORDS_BYTES, Application, Welcome
@@ -168,7 +173,15 @@ def found(
 def _own_classes(config: RunConfig, site: SiteFile) -> tuple[str, ...]:
     """Returns the classes that a site brings to a study that gathers them."""
     unnamed = with_settings(with_classes(config, ()), {"data": site.data})
-    return offered_classes(surveys_of(unnamed, data_dir()))
+    if classes := offered_classes(surveys_of(unnamed, data_dir())):
+        with suppress(P2PGanError):  # preparing the site reports it
+            try:
+                check_images(
+                    with_settings(with_classes(unnamed, classes), {"nodes": 1}), data_dir()
+                )
+            except NoLargeClassError:
+                return ()
+    return classes
 
 
 def _with_result(sources: Sources) -> Sources:
@@ -212,7 +225,8 @@ def invite(path: Path, name: str, days: float, *, is_steward: bool) -> Ticket:
 def remove(path: Path, name: str) -> bool:
     """Removes the site `name` from the study, or withdraws its pending invitation.
 
-    Returns true if a member was removed, and false if an invitation was withdrawn.
+    A removed site is erased from this folder's checkpoints as far as possible, now or by the
+    running process. Returns true if a member was removed, and false if a ticket was withdrawn.
     """
     folder = StudyFolder.open(path)
     members, invitations = folder.members(), folder.invitations()
@@ -222,12 +236,25 @@ def remove(path: Path, name: str) -> bool:
     if name in members.admitted:
         members.change(folder.signer, name, None)
         folder.level(members)
+        if members._removals and not is_locked(folder.directory, folder.site.name):
+            _erase(folder, name)
         return True
     for ticket in (ticket for ticket, one in invitations.items() if one.name == name):
         folder.write(
             f"tickets/{ticket}.json", msgspec.structs.replace(invitations[ticket], expires_s=0)
         )
     return False
+
+
+def _erase(folder: StudyFolder, name: str) -> None:
+    """Erases a removed site from the checkpoints of a site that is not running."""
+    directory = folder.directory
+    erasure = Withdrawal.of(Run.open(directory.path), name).erasure
+    with node_lock(directory, folder.site.name):
+        for line in erasure.carry_out():
+            warn(line)
+        if last := folder.read("status.json", dict[str, Any], {}):  # exports read it
+            folder.write("status.json", last | {"members": status(directory.path)["members"]})
 
 
 def start(path: Path) -> None:
@@ -364,11 +391,12 @@ def join(
         _check_free(path)
         members, welcome = _apply(ticket, None, say)
         classes: tuple[str, ...] = ()
-        if members._gathers_classes:
+        if members._gathers_classes or members._classes:
             classes = _own_classes(_config(members, site, sources), site)
+            check_classes(members, classes)
         if not agrees(_offer(members, site, sources, classes, say, has_ended=welcome.has_ended)):
             return False
-        folder.write("classes.json", classes)
+        folder.write("classes.json", classes if members._gathers_classes else ())
         keys.create(folder.directory.keys, site.name)
         folder.write("accepted.json", accepted)
     pair = keys.own_pair(folder.directory.keys, site.name)
@@ -409,7 +437,6 @@ def _offer(
 
     config = _config(members, site, sources)
     if members._gathers_classes:
-        check_spelling(members, classes)
         config = with_classes(config, classes_of(members, classes))
         if not classes:
             warnings.append(

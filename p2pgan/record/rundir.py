@@ -13,6 +13,7 @@ RUN/keys/                               key pairs that were made for the run (`d
 RUN/start.safetensors                   the initial networks, if any were given
 RUN/state.zip                           the state from which a lockstep simulation resumes
 RUN/summary.json                        the result, as `--json` prints it
+RUN/withdrawn.json                      the nodes that `p2pgan withdraw` has erased
 RUN/pictures/                           samples and curves
 """
 

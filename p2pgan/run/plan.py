@@ -7,7 +7,7 @@ import hashlib
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping
 from contextlib import AbstractContextManager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import cached_property
 
 import numpy as np
@@ -31,6 +31,7 @@ from p2pgan.mixing.algorithms import Algorithm
 from p2pgan.mixing.own_calls import OwnExchange
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family, resolve
+from p2pgan.run._slots import size_table_of
 from p2pgan.run.systems import System, system_of
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import NETS, Net
@@ -192,15 +193,7 @@ class RunPlan(ABC):
 
         Only models that generate images per site have such a table; for others this is `None`.
         """
-        shape, is_trusting = self.model.sites, self.config.robust.is_trusting
-        if not shape:
-            return None
-        # Sites may list the nodes in different orders, and must still give them the same slots.
-        nodes = sorted(self.nodes) if self.model.kind.is_joint else self.nodes
-        table, named = SizeTable.of(shape, nodes, is_trusting=is_trusting), self.overlay.graph
-        # In a study the overlay lists only this site, so the slot comes from its attribute.
-        own = {n: slot % shape[1] for n, slot in named.nodes(data="slot") if type(slot) is int}
-        return replace(table, slots={**table.slots, **own})
+        return size_table_of(self.config, self.model, self.overlay) if self.model.sites else None
 
     def for_site(self, generator_P: Tensor, node: str) -> Tensor:
         """Returns generator weights that produce only images like those of one node's site.

@@ -14,8 +14,10 @@ from p2pgan.data.images.tree import loose
 from p2pgan.errors import DataError
 from p2pgan.run.defaults import with_settings
 from p2pgan.study.members import Members
+from p2pgan.text.wording import names_text
 
-CLASS_BYTES_MAX: Final = 255
+CLASS_BYTES_MAX: Final = 160
+"""The longest name of a class that a site can bring. It bounds what an invited site may send."""
 
 
 def offered_classes(surveys: Sequence[Survey]) -> tuple[str, ...]:
@@ -32,14 +34,21 @@ def are_classes(names: Sequence[str]) -> bool:
     )
 
 
-def check_spelling(members: Members, classes: Sequence[str]) -> None:
-    """Raises a `DataError` if a joining site spells a member's class in another way."""
-    known = {name for site in members.current for name in members.admitted[site].classes}
+def check_classes(members: Members, classes: Sequence[str]) -> None:
+    """Raises a `DataError` if a joining site spells a class otherwise, or adds one too late."""
+    offers = (members.admitted[site].classes for site in members.current)
+    known = {*members._classes} if members._classes else {name for one in offers for name in one}
     meant = {loose(name): name for name in known}
     for name in sorted({*classes} - known):
         if loose(name) in meant:
             message = f"this site's class `{name}` is `{meant[loose(name)]}` in the study"
             raise DataError(message=message, at="--data", hint="rename it, and join again")
+    if members._classes and (new := {*classes} - known):
+        raise DataError(
+            message=f"the study has begun without this site's classes {names_text(new)}",
+            at="--data",
+            hint="move those images out of the folder, or ask the founder for a new study",
+        )
 
 
 def united(offers: Sequence[Sequence[str]]) -> tuple[str, ...]:

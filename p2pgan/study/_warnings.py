@@ -35,4 +35,9 @@ def status_warnings(report: Mapping[str, Any]) -> list[str]:
             f"{names_text(silent)} did not confirm this result, and may have none or another; "
             "`p2pgan study run` here and there compares them"
         )
+    if report["digest"] and report.get("unaware"):
+        lines.append(
+            f"the result at {names_text(report['unaware'])} may still make the images of a removed "
+            "site; `p2pgan study run` here and there erases them"
+        )
     return lines

@@ -137,6 +137,7 @@ class Members:
         self.terms = founding.opened(Terms, "")
         self.protocol = decoded(founding.body, _Stamp, "terms").protocol
         settings = _settings(self.terms.settings)
+        self._tells_sites_apart = bool(model_kind(str(settings.get("model"))).side)
         self.room = _room(str(settings.get("model")))
         """The number of sites that the study's model has room for, counting removed ones."""
         planned = settings.get("iterations")
@@ -240,6 +241,17 @@ class Members:
         slots = SizeTable.of(shape, ids.values(), is_trusting=True).slots
         return SizeTable(shape, {name: slots[one] for name, one in ids.items()}, is_trusting=True)
 
+    def _slots_of(self, sites: Iterable[str], shape: tuple[int, ...]) -> list[int]:
+        """Returns the slots of those of the `sites` that have one."""
+        slots = self.size_table(shape).slots if shape else {}
+        return [slots[site] for site in sorted(sites) if site in slots]
+
+    @property
+    def _removals(self) -> str:
+        """A hash of the removed sites that checkpoints must not sample; empty if there are none."""
+        has_any = self.removed and self._tells_sites_apart
+        return digest_of(" ".join(sorted(self.removed)).encode()) if has_any else ""
+
     def may_lose_vote(self, key: bytes) -> bool:
         """Returns whether the list gives a reason to drop the site with this key from the voters.
 
@@ -336,7 +348,10 @@ class Members:
             is_steward = self.admitted[name].is_steward
         if not admits and name == founder:
             reason = "the site that founded the study cannot be removed"
-            hint = "a majority finishes without it; if none is left, run `p2pgan study end DIR`"
+            hint = (
+                "a majority finishes without it; if none is left, run `p2pgan study end DIR`. To "
+                f"erase it from a result, each site runs `p2pgan withdraw DIR {name}`"
+            )
         elif is_steward and self.name_of(signer.key) != founder:
             reason = f"only the founder, `{founder}`, can appoint or remove a steward"
         elif not admits and name in self.removed:

@@ -45,6 +45,7 @@ def site_report(
         "is_forced": bool(forced_by),
         "forced_by": [members.name_of(key) or "?" for key in forced_by],
         "dissenters": replica.dissenters,
+        "removals": {site: status.removals for site, status in replica.statuses.items()},
         "has_keyed_slots": members.protocol > 1,
     }
     if members.protocol > 1:
@@ -69,8 +70,14 @@ def listed_report(
     progress; missing values get defaults.
     """
     blank = {"is_online": False, "iterations": 0, "share": 0.0, "fid": None, "confirmed": False}
+    applied = {site: one for site, one in own.get("removals", {}).items() if site != own["site"]}
     return {
         **own,
+        "unaware": [
+            site
+            for site in members.current
+            if members._removals and applied.get(site, members._removals) != members._removals
+        ],
         "fingerprint": members.fingerprint,
         "late_orders": members._late_orders,
         "sites": members.terms.sites,

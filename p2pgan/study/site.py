@@ -19,15 +19,18 @@ from p2pgan.daemon.process import with_secret
 from p2pgan.data.images._plan import CLASSES_MAX
 from p2pgan.errors import ConfigError, RecordError, RemoteProtocolError
 from p2pgan.gan.checkpoint import Checkpoint
+from p2pgan.gan.sites._erasing import erase_site
 from p2pgan.gan.sites._parts import Parts
 from p2pgan.node.results import sum_up
 from p2pgan.node.saving import NodePlace, Resumption, SealedState
 from p2pgan.protocol.early_stopping import Patience
 from p2pgan.record import schema
+from p2pgan.record._withdrawn import withdrawn
 from p2pgan.record.scores import mean_fid
 from p2pgan.record.writer import RecordWriter
 from p2pgan.run import _guarantee
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.results._erasure import Erasure
 from p2pgan.run.results.best_checkpoint import keep_if_best
 from p2pgan.run.scoring import as_logged, scores_record
 from p2pgan.run.start import first_record
@@ -131,6 +134,7 @@ class _Site:
         self._idle_since_s: float | None = None
         """When this site began to wait for the part of its next turn."""
         self._partners: list[str] = []
+        self._withdrawn = {*withdrawn(folder.directory)}
         self._iteration_s = self._replica.members.iteration_s
         """How long an iteration has taken in this site's last round."""
         self._finished = folder.read("finished.json", int, 1)
@@ -179,6 +183,7 @@ class _Site:
                 self._stopped("removed" if self._state == "removed" else reason)
         if reason == "finished" and not was_over:  # the best and the traffic have changed meanwhile
             self._sum_up(wall_s)
+        self._follow_removals()
         self._save_others()
         with self._lock:
             is_outdated = reason == "finished" and not self._holds_result
@@ -194,6 +199,7 @@ class _Site:
     def _work(self, stop: threading.Event) -> bool:
         """Trains until the study has a result, and saves it. Returns `False` if it stops before."""
         while True:
+            self._follow_removals()
             with self._lock:
                 result, earlier = self._replica.result, self._replica.status.vote.epoch[0]
                 if result is not None or stop.is_set() or self._needs_new_plan:
@@ -205,6 +211,36 @@ class _Site:
         else:
             self._finish(result, earlier + 1)
         return result is not None
+
+    def _follow_removals(self) -> None:
+        """Erases newly removed sites from this site's checkpoints, and tells the others so."""
+        replica, model = self._replica, self._plan.model
+        with self._lock:
+            removals, removed = replica.members._removals, {*replica.members.removed}
+            if removals == replica.status.removals or replica.is_out or replica.is_twin:
+                return
+            slots = replica.members._slots_of(removed, model.sites)
+        directory = self._folder.directory
+        erasure = Erasure(directory=directory, model=model, slots=slots, keeps_state=True)
+        self._candidate = None
+        if slots and erasure.checkpoints() + erasure.pictures():
+            for line in erasure.carry_out():
+                self._say(line)
+            self._say(
+                f"the checkpoints here do not sample the images of {names_text(removed)} any more; "
+                "earlier exports and samples stay as they are"
+            )
+        with self._lock:
+            replica.declare(removals=removals)
+
+    def _without_leavers(self, generator_P: Tensor) -> Tensor:
+        """Erases the sites that were removed, or have withdrawn from this folder, in place."""
+        members, model = self._replica.members, self._plan.model
+        with self._lock:
+            slots = members._slots_of(members.removed | self._withdrawn, model.sites)
+        for slot in slots:
+            erase_site(model, generator_P, slot)
+        return generator_P
 
     @property
     def _holds_result(self) -> bool:
@@ -528,7 +564,7 @@ class _Site:
 
     def _generator(self) -> Tensor:
         with self._lock:
-            return self._means.generator(self._replica)
+            return self._without_leavers(self._means.generator(self._replica))
 
     def _train(self, iterations: int) -> None:
         replica, means, start_s = self._replica, self._means, time.monotonic()
@@ -657,7 +693,7 @@ class _Site:
 
     def _finish(self, result: Result, number: int) -> None:
         """Scores and saves a result. `number` says which of the study's results it is."""
-        generator_P = numbers(result.generator)
+        generator_P = self._without_leavers(numbers(result.generator).clone())
         self._enter("scoring the result")
         self._candidate = self._times + 1, *self._score(self._times + 1, generator_P)
         self._save(generator_P)
@@ -666,7 +702,7 @@ class _Site:
         with self._lock:
             self._publish()
             warnings = [*result_warnings(self._report), *self._shortfalls(result)]
-            warnings += self._outdated_parts(generator_P)
+            warnings += self._outdated_parts(numbers(result.generator))
         for line in warnings:
             self._say(f"warning: {line}")
         self._stopped("finished", warnings or None)
@@ -713,6 +749,7 @@ class _Site:
         needed_s = time.monotonic()  # when this site last had a reason to stay
         limit = "" if wait_s == float("inf") else f" for {duration_text(wait_s)}"
         while self._holds_result and not stop.wait(_TICK_S):
+            self._follow_removals()
             with self._lock:
                 self._check()
                 self._judge_candidate()
@@ -722,16 +759,23 @@ class _Site:
                 may_miss_extension = self._may_miss_extension(wait_s)
             missing = [one["name"] for one in rows if not (one["confirmed"] or one["is_removed"])]
             missing = [site for site in missing if site != self._name] + invited
+            unaware = self._report["unaware"]
             if self._report["is_forced"]:  # the others are taken to be gone
                 missing = [site for site in missing if site in self._present]
+                unaware = [site for site in unaware if site in self._present]
             if missing:
                 self._enter(
                     f"finished; offering the result to {names_text(missing)}{limit}; Ctrl-C stops "
                     "that, and `p2pgan study run` offers it again"
                 )
+            elif unaware:
+                self._enter(
+                    f"finished; waiting{limit} to tell {names_text(unaware)} of a removal, which "
+                    "needs `p2pgan study run` there; Ctrl-C stops that"
+                )
             elif may_miss_extension:
                 self._enter("finished; asking the other sites whether the study goes on")
-            if missing or may_miss_extension or not rows or self._candidate is not None:
+            if missing or unaware or may_miss_extension or not rows or self._candidate is not None:
                 needed_s = time.monotonic()
             if time.monotonic() > min(end_s, needed_s + _LINGER_S):
                 return

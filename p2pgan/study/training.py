@@ -10,6 +10,7 @@ from torch import Tensor
 from p2pgan.compression.codec import Codec, Part
 from p2pgan.compression.formats import numbers, words
 from p2pgan.gan.exports import plain_generator
+from p2pgan.gan.sites._erasing import erase_site
 from p2pgan.gan.sites._joint_step import JointTask
 from p2pgan.gan.sites._parts import Parts
 from p2pgan.gan.sites._step import PartsTask
@@ -110,9 +111,8 @@ class Means:
             for site in replica.contributions.keys() & table.slots:
                 (rows_SV,) = table.view(replica.contributions[site].sum_P)
                 table.view(mean_P)[0, table.slot(site)] = rows_SV[rows_SV[:, 0].argmax()]
-        if table is not None:
-            for site in replica.members.removed & table.slots.keys():
-                table.view(mean_P)[:, table.slot(site)] = 0
+        for slot in replica.members._slots_of(replica.members.removed, self._plan.model.sites):
+            erase_site(self._plan.model, mean_P, slot)
         return mean_P
 
     def _start(self, replica: Replica, active: Collection[str]) -> tuple[Tensor, list[Tensor]]:

@@ -71,6 +71,8 @@ def test_commands_that_train_and_use_a_generator(terminal, monkeypatch):
     outcome = json.loads(Path("audit.json").read_text())["outcome"]
     terminal.run("p2pgan export run --out generator.safetensors")
     assert json.loads(Path("generator.json").read_text())["audit"]["outcome"] == outcome
+    assert "cannot erase" in terminal.run("p2pgan withdraw run south --yes")
+    assert not Path("run/report.html").exists()
 
 
 def test_commands_that_simulate_and_read_a_log(terminal):

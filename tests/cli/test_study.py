@@ -12,10 +12,12 @@ import msgspec
 import pytest
 
 from p2pgan.errors import P2PGanError
+from p2pgan.gan.sites._erasing import slots_with_images
 from p2pgan.library import study
 from p2pgan.library.sources import Sources
 from p2pgan.overlay import files as overlay_files
 from p2pgan.record.rundir import RunDirectory, records_of
+from p2pgan.run.results.saved import Run
 from p2pgan.study.folder import SiteFile, StudyFolder
 from p2pgan.study.signing import Ticket
 from tests.daemon.forked import Forked
@@ -134,6 +136,36 @@ def test_a_killed_site_continues_and_one_that_comes_after_the_end_gets_the_resul
     for name in "ac":
         done(f"sample {name} --out {name}.npy")
     assert Path("a.npy").read_bytes() == Path("c.npy").read_bytes()
+
+
+def test_a_removal_after_the_end_reaches_the_result_of_every_site_that_hears_of_it(found):
+    small = "--model pixel-8-gray --set score.scorer=random --set score.samples=8"
+    found("a", "-i 4 --sites 3 --set score.times=1", small)
+    with (
+        start("run a") as a,
+        start(joining("b", invited("b"))) as b,
+        start(joining("c", invited("c"))) as c,
+    ):
+        finish(a, b, c)
+
+    def generator(name):
+        return Run.open(Path(name)).checkpoint(name).generator
+
+    pair = Run.open(Path("a")).model
+    table = StudyFolder(Path("a")).members().size_table(pair.sites)
+    done("study remove a c")
+    assert status("a")["unaware"] == ["b"]
+    assert len(slots_with_images(pair, generator("b"))) == 3
+    with start("run a") as a:
+        wait_until(lambda: "to tell `b` of a removal" in a.output, a)
+        with start("run b") as b:
+            finish(a, b)
+    assert slots_with_images(pair, generator("b")) == {table.slot("a"), table.slot("b")}
+    assert generator("a").equal(generator("b"))
+    assert (status("a")["unaware"], list(Path("b").rglob("samples/*.png"))) == ([], [])
+
+    done("withdraw b a --yes")  # nobody can remove the founder
+    assert slots_with_images(pair, generator("b")) == {table.slot("b")}
 
 
 def test_a_private_study_needs_only_an_epsilon_and_its_audit_names_the_receiver(found):

@@ -25,7 +25,12 @@ def run_both(founder, other):
     saved = [Run.open(Path(command.split()[1])) for command in (founder, other)]
     one, other = (run.checkpoint(run.saved_nodes[0]).generator for run in saved)
     assert torch.equal(one, other)
-    return Parts.of(one, saved[0].model.sites)
+    return one, saved[0].model
+
+
+def parts_of_both(founder, other):
+    generator, model = run_both(founder, other)
+    return Parts.of(generator, model.sites)
 
 
 def status(folder):

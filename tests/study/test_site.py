@@ -41,6 +41,7 @@ def plan_of(*, sites=(), is_private=False):
     generator = SimpleNamespace(size=VALUES, parameters=VALUES - 2)
     config = SimpleNamespace(
         iterations=10,
+        classes=(),
         train=SimpleNamespace(ema=0.9),
         privacy=SimpleNamespace(is_on=is_private),
         score=SimpleNamespace(every=None, times=3),
@@ -152,6 +153,7 @@ def site(replicas, monkeypatch):
         _fids={},
         _say=lambda line: None,
         _publish=lambda: None,
+        _withdrawn=set(),
         _save=lambda: done.append("save"),
         _train=train,
         _score=score,

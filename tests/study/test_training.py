@@ -18,31 +18,32 @@ from p2pgan.study.replica import Replica
 from p2pgan.study.training import Means, SiteTrainer
 from tests.docs.terminal import done
 from tests.sites import write_shaded
-from tests.study.processes import free_address, run_both
+from tests.study.processes import free_address, parts_of_both
 from tests.study.world import founded, signer
 
 
 @pytest.mark.usefixtures("pretrained")
-def test_a_default_study_of_64_pixels_ends_with_both_parts_and_goes_on(tmp_path, monkeypatch):
+def test_a_study_of_parts_of_64_pixels_ends_with_both_parts_and_goes_on(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     write_shaded(Path("images/a"), "dark", 40, side=64)
     write_shaded(Path("images/b"), "light", 40, side=64)
     address = free_address()
     small = "-i 24 --set exchange_every=8 --set score.scorer=random --set score.samples=32"
-    done(f"study new a --data images/a --name a --address {address} {small} --set score.times=1")
+    small += " --set score.times=1"
+    done(f"study new a --data images/a --name a --address {address} {small} --set revision=5")
     ticket = done("study invite a b").strip()
-    parts = run_both("run a", f"join b {ticket} --data images/b --address none --yes")
+    parts = parts_of_both("run a", f"join b {ticket} --data images/b --address none --yes")
     assert sorted(parts.iterations()) == [0] * 6 + [24, 24]
     brightness = p2pgan.open("b").sample(60).mean((1, 2, 3))
     assert 0.25 < float((brightness > 0.2).float().mean()) < 0.75
     assert float((brightness.abs() > 0.2).float().mean()) > 0.9
-    assert sorted(run_both("extend a --iterations 8", "run b").iterations())[-2:] == [32, 32]
+    assert sorted(parts_of_both("extend a --iterations 8", "run b").iterations())[-2:] == [32, 32]
 
     # The sites have equally many images, and each must still go on from its own part.
-    small = small.replace("-i 24", "-i 1 --set score.times=1 --from a")
+    small = small.replace("-i 24", "-i 1 --from a")
     done(f"study new a2 --data images/a --name a --address {address} {small}")
     joining = f"join b2 {done('study invite a2 b').strip()} --data images/b --address none --yes"
-    assert min(sorted(run_both("run a2", f"{joining} --from b").iterations())[-2:]) > 32
+    assert min(sorted(parts_of_both("run a2", f"{joining} --from b").iterations())[-2:]) > 32
     assert 0.25 < float((p2pgan.open("b2").sample(60).mean((1, 2, 3)) > 0.2).float().mean()) < 0.75
 
 

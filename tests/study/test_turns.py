@@ -27,7 +27,7 @@ from p2pgan.study.site import _Site
 from p2pgan.study.training import Means, SiteTrainer
 from tests.docs.terminal import done
 from tests.sites import write_shaded
-from tests.study.processes import free_address, run_both
+from tests.study.processes import free_address, parts_of_both
 from tests.study.world import copy_of, founded, member, signer
 
 SLOTS, GROUPS, POOL = 6, 6, "acd"
@@ -313,7 +313,7 @@ def test_a_turn_goes_on_from_the_offered_part_and_heads_until_another_site_ends_
 
 @pytest.mark.usefixtures("pretrained")
 @pytest.mark.parametrize("is_alike", [True, False])
-def test_a_default_study_rotates_and_sends_discriminators_only_among_alike_sites(
+def test_a_study_of_parts_rotates_and_sends_discriminators_only_among_alike_sites(
     tmp_path, monkeypatch, is_alike
 ):
     monkeypatch.chdir(tmp_path)
@@ -322,10 +322,11 @@ def test_a_default_study_rotates_and_sends_discriminators_only_among_alike_sites
             write_shaded(Path("images", site), own, 20 + number, side=17)
     small = "-i 48 --set exchange_every=8 --set score.scorer=random --set score.samples=32"
     founding = f"study new a --data images/a --name a --address {free_address()} {small}"
+    founding += " --model parts-17-gray-x8"
     terms = done(f"{founding} --set score.times=1 --set classes=dark,light --set batch_size=2")
     assert "rotation: sites with alike images that" in terms
     ticket = done("study invite a b").strip()
-    parts = run_both("run a", f"join b {ticket} --data images/b --address none --yes")
+    parts = parts_of_both("run a", f"join b {ticket} --data images/b --address none --yes")
     assert bool(parts.routes_KSJ.any()) == is_alike
     run = p2pgan.open("b")
     assert run.sample(20, label="dark").mean((1, 2, 3)).max() < -0.3

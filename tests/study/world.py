@@ -24,7 +24,7 @@ def member(name, *, is_steward=False):
     return Member(signer(name).key, hashlib.sha256(name.encode()).digest(), is_steward)
 
 
-def founded(names="abc", *, sites=None, settings="", limit_s=0):
+def founded(names="abc", *, sites=None, settings="", limit_s=0, classes=()):
     """The member list of a study that the first name has founded."""
     terms = Terms(
         founder=names[0],
@@ -34,6 +34,7 @@ def founded(names="abc", *, sites=None, settings="", limit_s=0):
         wait_s=60,
         training_s=1,
         limit_s=limit_s,
+        classes=classes,
     )
     members = Members(signer(names[0]).sign(terms, ""))
     for name in names[1:]:

@@ -155,7 +155,7 @@ def _divided(
     offsets_MD = values_MD[places] - values_MD[places].mean(0)
     direction_D = torch.linalg.eigh(offsets_MD.T @ offsets_MD).eigenvectors[:, -1]
     smallest = max(least, _CLUSTER_MAX // 2 - 1)
-    cuts = torch.arange(smallest, len(places) - smallest + 1)
+    cuts = torch.arange(smallest, max(smallest, len(places) - smallest + 1))
     if not len(cuts):
         return [places]
     along_M, order_M = (offsets_MD @ direction_D).sort(stable=True)

@@ -20,6 +20,7 @@ from p2pgan.errors import ConfigError, RecordError
 from p2pgan.gan.checkpoint import Checkpoint, save
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.mixing.algorithms import ALGORITHMS
+from p2pgan.record._withdrawn import withdrawn
 from p2pgan.record.rundir import to_json, write_text_atomic
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.results.saved import Run
@@ -130,7 +131,7 @@ def _nodes(run: Run, data: str | None) -> list[str]:
         message = f"cannot fine-tune a run with `{got}`: its nodes have no generator of their own"
         raise ConfigError(message=message, at=at)
     known = dict.fromkeys([*run.overlay.nodes, *run.saved_nodes])
-    members = [node for node in known if node != COORDINATOR]
+    members = [node for node in known if node not in (COORDINATOR, *withdrawn(run.directory))]
     nodes = [node for node in members if run.directory.checkpoint(node).is_file()]
     if run.saved_nodes == [COORDINATOR] and config.dataset != OWN:
         nodes = members

@@ -36,6 +36,7 @@ from p2pgan.gan.scoring.quality import Quality
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
+from p2pgan.record._withdrawn import check_erased, withdrawn
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.defaults import is_built_in
 from p2pgan.run.experiment import Experiment
@@ -252,7 +253,8 @@ class Run:
         saved = self.saved_nodes
         if saved == [COORDINATOR]:
             return []
-        return [node for node in self.overlay.nodes if node not in saved]
+        expected = {*self.overlay.nodes} - {*saved, *withdrawn(self.directory)}
+        return [node for node in self.overlay.nodes if node in expected]
 
     def checkpoint(self, node: str) -> Checkpoint:
         """Loads a node's saved networks.
@@ -265,7 +267,11 @@ class Run:
         if node not in known:
             at = str(self.directory.path)
             raise unknown_name(RecordError, "a node of the run", node, sorted(known), at)
+        check_erased(self.directory)
         path = self.file(node)
+        if not path.is_file() and node in withdrawn(self.directory):
+            message, hint = "this node's site has withdrawn from the run", "choose another node"
+            raise CheckpointError(message=message, at=str(path.parent), hint=hint)
         if self.kept != "last" and not path.is_file():
             raise _not_kept(self.kept, path.parent)
         return load(path, self.model)

@@ -75,7 +75,7 @@ def test_only_the_light_model_rotates_and_a_run_from_either_keeps_it(alike, mode
 @pytest.mark.parametrize(("sites", "model"), [(2, "parts-17-deep-x8"), (20, "projected-17")])
 def test_a_study_of_color_images_does_not_rotate(alike, tmp_path, sites, model):
     founding = f"study new {tmp_path / 'a'} --data {alike / 'a'} --address {free_address()}"
-    terms = done(f"{founding} --sites {sites} -i 4000 {QUICK}")
+    terms = done(f"{founding} --sites {sites} -i 4000 --set revision=5 {QUICK}")
     assert model in terms
     assert "rotation" not in terms
 
@@ -93,5 +93,5 @@ def test_a_study_from_a_checkpoint_takes_its_model_and_classes(alike, tmp_path):
     start = Run.open(tmp_path / "run").directory.checkpoint("0")
     founding = f"study new {tmp_path / 'a'} --data {alike / 'a'} --address {free_address()}"
     terms = done(f"{founding} --from {start} -i 8 {QUICK}")
-    assert "parts-17-deep-x" in terms
+    assert "joint-17" in terms
     assert "classes: `dark` and `light`" in terms

@@ -1,0 +1,171 @@
+"""Withdraws a site from a run's result, and words what that erases and what it cannot."""
+
+from collections.abc import Iterator
+from contextlib import ExitStack
+from dataclasses import dataclass
+
+from p2pgan.config._model_kind import model_kind
+from p2pgan.config._sites import node_of
+from p2pgan.daemon.directory import node_lock
+from p2pgan.errors import ConfigError, unknown_name
+from p2pgan.inspect._named import site_names
+from p2pgan.mixing.algorithms import algorithm
+from p2pgan.overlay import files as overlay_files
+from p2pgan.record._withdrawn import note_withdrawal, withdrawn
+from p2pgan.record.writer import exclusive
+from p2pgan.run._slots import size_table_of
+from p2pgan.run.results._erasure import Erasure
+from p2pgan.run.results.saved import Run
+from p2pgan.study.folder import StudyFolder
+from p2pgan.text.escaping import printable, shell_word
+from p2pgan.text.wording import count_text
+from p2pgan.types import COORDINATOR
+
+
+@dataclass(frozen=True, kw_only=True)
+class Withdrawal:
+    """The withdrawal of one site from the result in one directory, before it is carried out."""
+
+    run: Run
+    node: str
+    erasure: Erasure
+    has_rotated: bool
+    """Whether parts may have trained on other sites' images than their own."""
+
+    @classmethod
+    def of(cls, run: Run, site: str) -> "Withdrawal":
+        """Plans the withdrawal of the site with this name or node id. It changes nothing.
+
+        Raises:
+            P2PGanError: if the run has no such site, or its generator cannot do without it.
+        """
+        if not model_kind(run.config.model).side:
+            raise ConfigError(
+                message="nothing can be erased: this model does not tell the sites' data apart",
+                at=str(run.directory),
+                hint="train again without that site",
+            )
+        is_study = StudyFolder(run.directory.path).exists
+        return cls._of_study(run, site) if is_study else cls._of_run(run, site)
+
+    @classmethod
+    def _of_study(cls, run: Run, site: str) -> "Withdrawal":
+        members = StudyFolder(run.directory.path).members()
+        if site not in members.admitted:
+            raise unknown_name(ConfigError, "a site of the study", site, members.admitted, "SITE")
+        slots = members._slots_of([site], run.model.sites)
+        erasure = Erasure(directory=run.directory, model=run.model, slots=slots, keeps_state=True)
+        has_rotated = members.terms.rotates or members.terms.continues
+        return cls(run=run, node=site, erasure=erasure, has_rotated=has_rotated)
+
+    @classmethod
+    def _of_run(cls, run: Run, site: str) -> "Withdrawal":
+        names, table = site_names(run.directory), size_table_of(run.config, run.model, run.overlay)
+        node, nodes = node_of(names, site), _known_nodes(run)
+        if node not in nodes:
+            known = [names.get(one, one) for one in nodes]
+            raise unknown_name(ConfigError, "a site of the run", site, known, "SITE")
+        others = [one for one in nodes if one != node and one not in withdrawn(run.directory)]
+        if twin := next((one for one in others if table.slot(one) == table.slot(node)), None):
+            message = f"the generator does not tell `{site}` from `{names.get(twin, twin)}`"
+            raise ConfigError(message=message, at="SITE", hint="train again without that site")
+        # A daemon's directory may hold no other checkpoint than that of the site itself.
+        is_spare = bool({*run.saved_nodes} - {node})
+        erasure = Erasure(
+            directory=run.directory,
+            model=run.model,
+            slots=[table.slot(node)],
+            nodes=[node] * is_spare,
+        )
+        has_rotated = bool(algorithm(run.config.algorithm).swapped or run.config.start_from)
+        return cls(run=run, node=node, erasure=erasure, has_rotated=has_rotated)
+
+    def check(self) -> None:
+        """Raises a `ConfigError` unless the directory has a result that can do without the site."""
+        run, erasure, at = self.run, self.erasure, str(self.run.directory)
+        folder = StudyFolder(run.directory.path)
+        is_member = folder.exists and self.node in folder.members().current
+        if is_member and not run.directory.summary.is_file():
+            remove = f"p2pgan study remove {shell_word(at)} {self.node}"
+            hint = f"a steward takes the site out with `{remove}`"
+            raise ConfigError(message="this study has no result yet", at=at, hint=hint)
+        last = (
+            run.directory.checkpoint(one) for one in run.saved_nodes if one not in erasure.nodes
+        )
+        if not any(erasure.held_slots(path) - {*erasure.slots} for path in last):
+            message = "no generator here makes the images of any other site, so none would be left"
+            raise ConfigError(message=message, at=at, hint="delete the whole directory instead")
+
+    def carry_out(self) -> list[str]:
+        """Erases the site, and returns a warning for each checkpoint that is unreadable.
+
+        Raises:
+            P2PGanError: if the run is still running, or a file cannot be replaced or deleted.
+        """
+        directory = self.run.directory
+        with ExitStack() as locks:
+            locks.enter_context(exclusive(directory.path))
+            for folder in directory.path.glob("nodes/*/"):
+                locks.enter_context(node_lock(directory, folder.name))
+            note_withdrawal(directory, self.node, is_finished=False)
+            warnings = self.erasure.carry_out()
+            note_withdrawal(directory, self.node, is_finished=True)
+        return warnings
+
+    def erased(self) -> Iterator[str]:
+        """Yields a line for each kind of thing that the withdrawal erases."""
+        kind, erasure = self.run.model.kind, self.erasure
+        own = "the site's image counts"
+        if kind.has_parts:
+            own = "the site's groups and its part"
+            own += ", unless that part makes other sites' images" * self.has_rotated
+        elif kind.is_fitted:
+            own = "the site's statistics"
+        yield f"in every checkpoint, {own}, so that its images are not sampled any more"
+        if self.run.class_names:
+            yield "any class that no other site has"
+        if erasure.nodes:
+            yield "the checkpoints of the site's own node"
+        if pictures := erasure.pictures():
+            yield f"{count_text(len(pictures), 'file')} with stored samples or previews"
+        if not erasure.keeps_state:
+            yield "the state for resuming, so only a new run with `--from` can train further"
+
+    def remaining(self) -> Iterator[str]:
+        """Yields a line for each kind of thing that the withdrawal cannot erase."""
+        kind, directory = self.run.model.kind, self.run.directory
+        if kind.has_parts and self.has_rotated:
+            yield "what other parts have learned from its images, in a rotation or an earlier run"
+        elif not (kind.has_parts or kind.is_fitted):
+            yield (
+                "what the averaged weights have learned from its images: whoever holds them can "
+                "still make such images, and only training again without the site prevents that"
+            )
+        yield "earlier exports, samples and reports, and any other copy of the run"
+        if self.erasure.keeps_state:
+            yield (
+                f"the signed weights of all sites in {directory.path / 'study'}, which the study "
+                "needs to go on, so pass on only a new export"
+            )
+        if directory.start.is_file():
+            yield f"{directory.start}, the weights that this run began with"
+        yield "the site's name and scores in the log, and any of its images on this machine"
+
+    def lines(self) -> list[str]:
+        """Returns both lists for the user."""
+        name = site_names(self.run.directory).get(self.node, self.node)
+        lines = [
+            f"withdrawing `{name}` from {self.run.directory} erases:",
+            *(f"  {line}" for line in self.erased()),
+            "it cannot erase:",
+            *(f"  {line}" for line in self.remaining()),
+        ]
+        return [*map(printable, lines)]
+
+
+def _known_nodes(run: Run) -> list[str]:
+    """Returns the nodes that have trained in a run, also those that joined it later."""
+    nodes = [*run.overlay.nodes, *run.saved_nodes, *withdrawn(run.directory)]
+    for path in sorted(run.directory.path.glob(f"nodes/*/{run.directory.overlay_json.name}")):
+        nodes += overlay_files.read(path).nodes
+    return [node for node in dict.fromkeys(nodes) if node != COORDINATOR]

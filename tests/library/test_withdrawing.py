@@ -1,0 +1,148 @@
+"""A site withdraws from the result of a run."""
+
+import shutil
+from pathlib import Path
+
+import numpy as np
+import pytest
+import torch
+
+import p2pgan
+from p2pgan.daemon.directory import node_lock
+from p2pgan.errors import CheckpointError, ConfigError, RecordError
+from p2pgan.gan.checkpoint import load
+from p2pgan.gan.models import model
+from p2pgan.gan.sites._erasing import erase_site, slots_with_images
+from p2pgan.gan.sites._parts import Parts
+from p2pgan.run._slots import size_table_of
+from p2pgan.run.results import _erasure
+from p2pgan.run.results.saved import Run
+from tests.docs import terminal
+from tests.docs.terminal import done
+from tests.sites import write_shaded
+
+QUICK = "-i 4 --set exchange_every=2 --set score.scorer=random --set score.samples=8"
+
+
+def trained(root, options):
+    write_shaded(root / "north", "dark", side=8)
+    write_shaded(root / "south", "light", side=8)
+    done(f"train {root / 'north'} {root / 'south'} --out {root / 'run'} {QUICK} {options}")
+    return root / "run"
+
+
+@pytest.fixture(scope="module")
+def stored(tmp_path_factory):
+    return trained(tmp_path_factory.mktemp("sites"), "--model pixel-8-gray --set score.times=2")
+
+
+@pytest.fixture
+def path(stored, tmp_path):
+    return Path(shutil.copytree(stored, tmp_path / "run"))
+
+
+def contents(path):
+    return {file: file.read_bytes() for file in path.rglob("*") if file.is_file()}
+
+
+def slots_in(path):
+    """Returns the slots that any generator in any checkpoint samples, and that of `north`."""
+    run, slots = Run.open(path), set()
+    for file in path.rglob("*.safetensors"):
+        saved = load(file, run.model)
+        for generator in (saved.vectors["G"], saved.generator):
+            slots |= slots_with_images(run.model, generator)
+    return slots, {size_table_of(run.config, run.model, run.overlay).slot("0")}
+
+
+@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("name", ["joint-8-gray", "parts-8-gray-x3", "mixture-4-gray-x3"])
+def test_erasing_a_site_only_zeroes_values_and_leaves_every_other_site(name, seed):
+    pair, rng = model(name), np.random.default_rng(seed)
+    before = torch.from_numpy(rng.uniform(0.1, 0.9, pair.generator.size)).float()
+    after, slot = before.clone(), int(rng.integers(pair.sites[1]))
+    erase_site(pair, after, slot)
+    assert slots_with_images(pair, after) == {*range(pair.sites[1])} - {slot}
+    assert after[after != before].eq(0).all()
+    if pair.kind.has_parts:
+        was, now = Parts.of(before, pair.sites), Parts.of(after, pair.sites)
+        assert not now.one(slot).any()
+        assert all(now.one(one).equal(was.one(one)) for one in {0, 1, 2} - {slot})
+
+
+def test_a_part_stays_if_it_makes_the_images_of_another_site():
+    pair = model("parts-8-gray-x3")
+    generator = torch.full((pair.generator.size,), 0.5)
+    parts = Parts.of(generator, pair.sites)
+    parts.routes_KSJ[0, 0, 0] = 1
+    erase_site(pair, generator, 1)
+    assert parts.weights_SP[1].all()
+    assert not parts.codes_KSC[:, 1].any()
+
+
+@pytest.mark.usefixtures("pretrained")
+@pytest.mark.parametrize("options", ["--model joint-8-gray", "--model parts-8-gray-x2"])
+def test_nothing_stored_makes_or_shows_a_site_that_has_withdrawn(tmp_path, options):
+    path = trained(tmp_path, f"{options} --set score.times=1")
+    printed = done(f"withdraw {path} south --yes")
+    assert ("averaged weights" in printed) == ("joint" in options)
+    slots, north = slots_in(path)
+    assert slots == north
+    assert not any(load(file, Run.open(path).model).kept for file in path.rglob("*.safetensors"))
+    left = {file.relative_to(path).as_posix() for file in contents(path)}
+    assert not [name for name in left if "sample" in name or name.startswith(("state", "real"))]
+    result = terminal.p2pgan(f"sample {path} --count 4 --out {tmp_path / 'samples'}")
+    assert [folder.name for folder in (tmp_path / "samples").iterdir()] == ["dark"]
+    assert "had arrived" not in result.stderr
+
+
+def test_nothing_is_erased_without_consent_or_while_a_node_runs(path):
+    before, run = contents(path), p2pgan.open(path)
+    assert "--yes" in str(terminal.p2pgan(f"withdraw {path} south").exception)
+    with pytest.raises(ConfigError, match="force=True"):
+        run.withdraw("south")
+    with pytest.raises(ConfigError, match="did you mean `south`"):
+        run.withdraw("sout", force=True)
+    with node_lock(Run.open(path).directory, "0"), pytest.raises(RecordError, match="running"):
+        run.withdraw("south", force=True)
+    assert contents(path) == before
+
+
+def test_the_rest_of_the_run_stays_usable_but_cannot_resume_or_lose_its_last_site(path):
+    run = p2pgan.open(path)
+    assert run.withdraw(1, force=True).keys() == {"erased", "remaining"}
+    assert (run.nodes, len(run.sample(3))) == (["0"], 3)
+    assert (
+        "south" in done(f"logs report {path} --out {path}.html") + Path(f"{path}.html").read_text()
+    )
+    with pytest.raises(CheckpointError, match="has withdrawn"):
+        run.sample(node="south")
+    assert "has withdrawn" in str(terminal.p2pgan(f"train --resume {path} -i 8").exception)
+    with pytest.raises(ConfigError, match="none would be left"):
+        run.withdraw("north", force=True)
+    start = path / "nodes/0/checkpoint.safetensors"
+    north = Run.open(path).config.dataset.removeprefix("sites:").split("north")[0] + "north"
+    done(f"train {north} --from {start} --out {path}-2 {QUICK} --set score.times=1")
+
+
+def test_an_interrupted_withdrawal_refuses_to_sample_until_it_is_finished(path, monkeypatch):
+    def fail(file, *_):
+        raise CheckpointError(message="the disk is full", at=str(file))
+
+    with monkeypatch.context() as patch:
+        patch.setattr(_erasure, "save", fail)
+        with pytest.raises(CheckpointError):
+            p2pgan.open(path).withdraw("south", force=True)
+    with pytest.raises(RecordError, match="interrupted"):
+        p2pgan.open(path).sample()
+    (path / "nodes/0/best.safetensors").write_bytes(b"damaged")
+    assert "best.safetensors" in p2pgan.open(path).withdraw("south", force=True)["remaining"][-1]
+    (path / "nodes/0/best.safetensors").unlink()
+    slots, north = slots_in(path)
+    assert slots == north
+
+
+def test_a_model_that_does_not_tell_sites_apart_is_refused(tmp_path):
+    run = p2pgan.simulate(nodes=2, iterations=2, out=tmp_path / "run")
+    with pytest.raises(ConfigError, match="nothing can be erased"):
+        run.withdraw(0, force=True)

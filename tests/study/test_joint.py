@@ -1,0 +1,192 @@
+"""A study of the `joint-` model: contributions, the length of rounds, and the classes."""
+
+import json
+from collections import Counter
+from pathlib import Path
+
+import numpy as np
+import pytest
+import torch
+
+import p2pgan
+from p2pgan.config.toml import config_from
+from p2pgan.data.images.sources import Survey
+from p2pgan.errors import DataError
+from p2pgan.gan.sites._roll import Roll
+from p2pgan.node.saving import NodePlace
+from p2pgan.overlay import files as overlay_files
+from p2pgan.run.prepare import prepare
+from p2pgan.run.results.saved import Run
+from p2pgan.study import _classes, _pace
+from p2pgan.study._contributions import first_contribution
+from p2pgan.study.replica import Replica
+from p2pgan.study.training import Means, SiteTrainer, codec_of
+from tests.docs.terminal import done
+from tests.sites import write_shaded
+from tests.study.processes import free_address, run_both, status
+from tests.study.world import CODEC, VALUES, Site, call, founded, member, sent, signer
+
+
+@pytest.mark.usefixtures("pretrained")
+def test_a_site_adds_its_share_of_the_weights_and_only_its_own_row(tmp_path):
+    members, replicas, trainers = founded("abc"), {}, {}
+    for name, count in zip("abc", (16, 32, 64), strict=True):
+        slot = members.size_table((1, 256, 1)).slot(name)
+        tables = {"graph": {"name": "study"}, "nodes": [{"id": name, "slot": slot}], "edges": []}
+        overlay_files.write(overlay_files.from_node_link(tables, ""), tmp_path / "overlay.json")
+        settings = {
+            "data": str(write_shaded(tmp_path / name, "dark", count, side=8)),
+            "overlay": str(tmp_path / "overlay.json"),
+            "model": "joint-8-gray",
+            "exchange_every": 2,
+        }
+        plan = prepare(config_from(settings, at="test"), tmp_path)
+        replicas[name] = Replica(members, signer(name), codec_of(plan), lambda: None, print)
+        replicas[name].contributions = replicas["a"].contributions
+        place = NodePlace(node=name, run="run", checkpoint=tmp_path / "saved", boot="")
+        trainers[name] = SiteTrainer(plan, place)
+    a, table, means = replicas["a"], members.size_table(plan.model.sites), Means(plan, {})
+    a.contribute(first_contribution(members.terms, plan, "a"), 0, is_exact=True)
+    size, trained = plan.model.generator.size, plan.model.generator.parameters
+
+    def round_of(names):
+        start, teachers = means._start(a, {"a"})
+        assert not teachers
+        ends = []
+        for name in names:
+            change, _ = trainers[name].train(start, 3, [], len(names), 1)
+            replicas[name].contribute(change, 3)
+            ends.append(trainers[name].work.row.cohort.vectors["G"][0].detach().clone())
+        means.follow(a)
+        shared = means._start(a, {"a"})[0][:size]
+        assert torch.allclose(shared[:trained], torch.stack(ends).mean(0)[:trained], atol=1e-5)
+        return Roll.of(shared, plan.model.sites), ends
+
+    for _ in range(2):
+        roll, ends = round_of("abc")
+    assert (roll.iterations(), roll.clocks()) == (6, {table.slot(name): 6 for name in "abc"})
+    for name, end in zip("abc", ends, strict=True):
+        own = table.view(end)[:, table.slot(name)]
+        assert torch.equal(roll.sizes_KS1[:, table.slot(name)], own)
+
+    members.change(signer("a"), "b", None)
+    _, ends = round_of("ac")
+    for generator in (*ends, means.generator(a)):
+        assert Roll.of(generator, plan.model.sites).clocks().keys() == {*map(table.slot, "ac")}
+
+
+@pytest.mark.parametrize("sites", [2, 3, 5, 16, 64])
+@pytest.mark.parametrize("iteration_s", [0.02, 0.1])
+def test_a_site_receives_about_8_mbit_a_second_with_any_number_of_sites(sites, iteration_s):
+    iterations = _pace.iterations_in(_pace.usual_round_s(sites, 830_000), iteration_s, 8)
+    assert 5e6 < 8 * 830_000 * (sites - 1) / (iterations * iteration_s) <= 8e6
+
+
+def test_all_sites_lengthen_their_rounds_while_the_link_of_one_is_slow():
+    members = founded("abc")
+    a, b, c = (Site(name, members) for name in "abc")
+    usual_s, now_s = _pace.usual_round_s(3, CODEC.bytes), 0.0
+
+    def round_s(delay_s):
+        """Lets `b` fetch the others' changes through `a`, each of which takes `delay_s`."""
+        nonlocal now_s
+        for site in (a, c):
+            site.replica.contribute(torch.ones(VALUES), 1)
+        call(c, a, now_s, times=4)
+        for _ in range(4):
+            answer = a.replica.answer("b", sent(b.replica.letter("a", now_s)), now_s)
+            now_s += delay_s
+            b.replica.read("a", sent(answer), now_s)
+        own_s = _pace.next_round_s(b.replica, [*"abc"])
+        for site in (b, c):
+            call(site, a, now_s, times=2)
+        assert [_pace.next_round_s(site.replica, [*"abc"]) for site in (a, c)] == [own_s] * 2
+        return own_s
+
+    assert round_s(0) == usual_s
+    assert 2 * 3 < [round_s(3) for _ in range(6)][-1] < 2 * 3 * 1.3
+    assert _pace.next_round_s(a.replica, [*"ac"]) < usual_s  # the slow site is offline
+    assert [round_s(1000) for _ in range(2)] == [60, 60]
+    assert [round_s(0) for _ in range(40)][-1] == usual_s
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_the_classes_are_those_of_all_first_sites_and_never_change_once_listed(seed):
+    rng, members = np.random.default_rng(seed), founded("a", classes=("k0",))
+    offers = [{"k0"}]
+    for name in "bcd":
+        offers.append({f"k{one}" for one in rng.integers(5, size=rng.integers(6))})
+        members.change(
+            signer("a"), name, member(name, is_steward=True)._replace(classes=(*offers[-1],))
+        )
+    names = sorted(set().union(*offers))
+    expected = (*names,) if all(offers) and names[1:] else ()
+    assert _classes.classes_of(members) == expected
+    members.order(signer("b"), "classes", classes=("forged", "list"))
+    assert members._gathers_classes
+    members.order(signer("a"), "classes", classes=expected)
+    members.change(signer("a"), "e", member("e")._replace(classes=("late",)))
+    members.change(signer("a"), "c", None)
+    assert (_classes.classes_of(members), members._gathers_classes) == (expected, False)
+
+
+def test_no_site_trains_before_the_founder_has_listed_the_classes():
+    members = founded("ab", classes=("x",))
+    a, b = Site("a", members), Site("b", members)
+    call(b, a, times=3)
+    assert "to list the classes" in b.replica.obstacle(0)
+    a.members.order(signer("a"), "classes", classes=("x", "y"))
+    call(b, a)
+    assert "classes" not in b.replica.obstacle(0)
+
+
+def test_labels_that_are_no_classes_stay_at_the_site_and_spellings_must_agree():
+    def offered(labels):
+        return _classes.offered_classes([Survey((1, 8, 8), Counter(labels))])
+
+    assert offered({"b": 39, "a": 1}) == ("a", "b")
+    assert (
+        offered({"smith": 3, "jones": 5}) == offered(dict.fromkeys(map(str, range(51)), 99)) == ()
+    )
+    assert not any(_classes.are_classes([name]) for name in ("", "a\nb", "x" * 256, "\ud800"))
+    members = founded("a", classes=("normal",))
+    with pytest.raises(DataError, match="`Normal` is `normal` in the study"):
+        _classes.check_classes(members, ["Normal", "covid"])
+    _classes.check_classes(members, ["covid"])
+    members.order(signer("a"), "classes", classes=("normal", "other"))
+    with pytest.raises(DataError, match="has begun without this site's classes `covid`"):
+        _classes.check_classes(members, ["covid", "normal"])
+
+
+@pytest.mark.usefixtures("pretrained")
+def test_a_founder_whose_classes_are_all_too_small_gets_a_study_without_classes(tmp_path):
+    for shade in ("dark", "light"):
+        write_shaded(tmp_path / "images", shade, 24, side=17)
+    founding = f"study new {tmp_path / 'a'} --data {tmp_path / 'images'} --address none -i 8"
+    assert "classes: none" in done(
+        f"{founding} --set site.min_patients=30 --set score.scorer=random"
+    )
+
+
+@pytest.mark.usefixtures("pretrained")
+def test_a_default_study_makes_all_sites_classes_until_a_site_is_removed(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    write_shaded(Path("images/a"), "dark", 30, side=17)
+    write_shaded(Path("images/b"), "light", 30, side=17)
+    small = "-i 16 --set score.scorer=random --set score.samples=16 --set score.times=1"
+    terms = done(f"study new a --data images/a --name a --address {free_address()} {small}")
+    for words in ("joint-17-gray", "and discriminator", "quarter octave", "at least 10 patients"):
+        assert words in terms
+    assert "room" not in terms
+    ticket = done("study invite a b").strip()
+    generator, model = run_both("run a", f"join b {ticket} --data images/b --address none --yes")
+    assert [*Roll.of(generator, model.sites).clocks().values()] == [16, 16]
+    assert p2pgan.open("a").classes == p2pgan.open("b").classes == ("dark", "light")
+
+    assert "cannot erase" in done("study remove a b")
+    done("export a --out generator.safetensors")
+    exported = json.loads(Path("generator.json").read_text())
+    assert exported["missing_classes"] == ["light"]
+    assert sorted(one["is_removed"] for one in exported["study"]["members"]) == [False, True]
+    assert status("a")["unaware"] == []
+    assert Run.open(Path("a")).checkpoint("a").state  # so that the study can be extended
