@@ -97,6 +97,7 @@ class Situation:
             "averaging coordinator": chosen.is_federated,
             "peers": bool(chosen.mixed) and not chosen.has_coordinator,
             "alone": not chosen.groups and not chosen.has_coordinator,
+            "one site": kind.is_joint and self.way != "study" and self.slots(kind) == 1,
             "many nodes": (config.nodes or 0) > _MANY_NODES,
             "period in passes": config.exchange_epochs is not None,
             "conditional": config.train.conditional,
