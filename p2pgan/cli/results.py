@@ -221,7 +221,7 @@ def _write_folder(sampler: "Sampler", count: int, label: int | None, out: Path) 
     from rich.console import Console
     from rich.progress import BarColumn, MofNCompleteColumn, Progress, TimeRemainingColumn
 
-    from p2pgan.gan.sampler import even_shares, lacks_text, unknown_classes
+    from p2pgan.gan.sampler import even_shares, unknown_classes
     from p2pgan.run.results.export import folder_names, shares, write_folder
 
     console = Console(stderr=True)
@@ -237,7 +237,6 @@ def _write_folder(sampler: "Sampler", count: int, label: int | None, out: Path) 
             and (known := sorted(set(range(len(sampler.class_names))) - lacking))
             and lacking
         ):
-            say(printable(lacks_text(sampler.class_names, lacking)))
             wanted = dict(zip(known, even_shares(count, len(known)), strict=True))
         write_folder(sampler, wanted, out, lambda more: bar.advance(task, more))
     for name, folder in zip(sampler.class_names, folder_names(sampler.class_names), strict=True):

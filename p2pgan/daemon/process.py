@@ -46,8 +46,8 @@ from p2pgan.record.writer import RecordWriter
 from p2pgan.run._guarantee import recorded
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
+from p2pgan.run.results._gaps import Gaps, gaps_of
 from p2pgan.text.escaping import shell_word
-from p2pgan.text.wording import names_text
 from p2pgan.types import COORDINATOR
 
 EXIT_DONE: Final = 0
@@ -58,6 +58,11 @@ _DIVERGED: Final = "diverged"
 
 EXIT_ALONE: Final = 3
 """Exit status of a node that finished alone, or without a neighbor whose images it needs."""
+
+_OTHER_IMAGES: Final = (
+    "warning: this node's slot of the generator holds other images than its own, from an earlier "
+    "start or from a node that lists the overlay in another order; start all nodes anew"
+)
 
 ABORTED: Final = "aborted"
 """The stop reason after a second interrupt."""
@@ -194,25 +199,32 @@ def _lacks_others(plan: NodePlan, experiment: Experiment, log: Log, say: Say) ->
     if log.is_site:
         for line in log.absences.warnings():
             say(f"warning: {line}")
-    if missing := _missing_sites(plan, experiment):
-        count = len(experiment.nodes)
-        say(
-            f"warning: the generator makes the images of only {count - len(missing)} of the "
-            f"{count} sites: nothing has arrived from {names_text(missing)}"
-        )
-    return bool(missing) or (log.is_site and log.absences.spoil_result)
+    gaps = _gaps(plan, experiment)
+    for line in gaps.warnings:
+        say(line)
+    return gaps.lacks_site or (log.is_site and log.absences.spoil_result)
 
 
-def _missing_sites(plan: NodePlan, experiment: Experiment) -> list[str]:
-    """Returns the nodes that the saved generator knows nothing of, if it tells sites apart."""
+def _gaps(plan: NodePlan, experiment: Experiment) -> Gaps:
+    """Returns what the saved generator has not learned, if it tells sites apart."""
     table, path = experiment.size_table, RunDirectory(plan.directory).checkpoint(plan.node)
     is_shared = "G" in experiment.algorithm.mixed or experiment.algorithm.is_split
     if table is None or not (
         is_shared and experiment.system.is_owner(plan.node) and path.is_file()
     ):
-        return []
-    sizes_KSJ = table.view(load(path, experiment.model).vectors["G"])
-    return [node for node in experiment.nodes if not (sizes_KSJ[:, table.slot(node)] > 0).any()]
+        return Gaps([])
+    model, vector_V = experiment.model, load(path, experiment.model).vectors["G"]
+    slots = {node: table.slot(node) for node in experiment.nodes}
+    classes = experiment.class_names if experiment.config.train.conditional else ()
+    gaps = gaps_of(experiment.config, model, vector_V, slots, classes)
+    if model.kind.has_parts and plan.node in experiment.shards:
+        data = experiment.lessons
+        own = optional.site_steps.Lessons(
+            data.images, data.labels, {plan.node: experiment.shards[plan.node]}
+        )
+        if optional.site_steps.has_other_groups(experiment.config, model, own, vector_V, table):
+            return Gaps([*gaps.warnings, _OTHER_IMAGES], lacks_site=True)
+    return gaps
 
 
 def _log_server(

@@ -36,6 +36,7 @@ from p2pgan.gan.modules.network import ModuleNetwork
 from p2pgan.gan.modules.state import seeded
 from p2pgan.gan.modules.task_network import Samples, TaskNetwork
 from p2pgan.gan.networks import Network
+from p2pgan.gan.sampler import unknown_classes
 from p2pgan.gan.sites._generator import PartsGenerator
 from p2pgan.gan.sites._joint import JointGenerator
 from p2pgan.gan.sites.networks import SiteGenerator
@@ -49,17 +50,27 @@ from p2pgan.user_code import blamed
 
 
 class Conditional(nn.Module):
-    """Generates an image of the requested class (numbered from 0) from each latent."""
+    """Generates an image of the requested class (numbered from 0) from each latent.
 
-    def __init__(self, layers: nn.Module, classes: int) -> None:
+    Asking for one of the `missing` classes, which the generator has not learned, is an error.
+    """
+
+    def __init__(self, layers: nn.Module, classes: int, missing: tuple[int, ...] = ()) -> None:
         super().__init__()
-        self.layers, self.classes = layers, classes
+        self.layers, self.classes, self.missing = layers, classes, missing
 
     def forward(self, latents: Tensor, labels: Tensor | None = None) -> Tensor:
-        if labels is None:  # all classes in turn
-            labels = torch.arange(latents.shape[0], device=latents.device) % self.classes
-        wanted = torch.diag(latents.new_ones(self.classes))[labels]
-        images: Tensor = self.layers(torch.cat([latents, wanted], dim=1))
+        known = [label for label in range(self.classes) if label not in self.missing]
+        codes = torch.diag(latents.new_ones(self.classes))
+        codes = codes[known] if self.missing else codes
+        if labels is None:  # all learned classes in turn
+            labels = torch.arange(latents.shape[0], device=latents.device) % len(known)
+        elif self.missing:  # a traced graph fails too, because it looks for a row past the last
+            rows = [known.index(k) if k in known else len(known) for k in range(self.classes)]
+            labels = torch.tensor(rows, device=latents.device)[labels]
+            if not torch.compiler.is_compiling() and (labels == len(known)).any():
+                raise ValueError(f"the generator has not learned the labels {self.missing}")
+        images: Tensor = self.layers(torch.cat([latents, codes[labels]], dim=1))
         return images
 
 
@@ -93,11 +104,20 @@ class PlainGenerator:
     """The number of classes that can be requested; 0 if the generator is unconditional."""
     input_shape: tuple[int, ...] = ()
     """The shape of one input of a single network; empty for a generator."""
+    missing: tuple[int, ...] = ()
+    """The labels of the classes that the generator has not learned."""
+
+    @property
+    def first_label(self) -> int:
+        """The first class that can be requested."""
+        return min({*range(self.classes)} - {*self.missing}, default=0)
 
     @property
     def module(self) -> nn.Module:
         """The module that maps latents (and class labels, if conditional) to images."""
-        return Conditional(self.layers, self.classes).eval() if self.classes else self.layers
+        if not self.classes:
+            return self.layers
+        return Conditional(self.layers, self.classes, self.missing).eval()
 
     @property
     def own(self) -> Adapter | None:
@@ -121,7 +141,7 @@ class PlainGenerator:
         if self.input_shape:
             return {"inputs": torch.ones(2, *self.input_shape)}
         latents = {"latents": torch.ones(2, self.latent)}
-        labels = {"labels": torch.zeros(2, dtype=torch.int64)}
+        labels = {"labels": torch.full((2,), self.first_label)}
         return latents | labels if self.classes else latents
 
     @property
@@ -138,7 +158,8 @@ class PlainGenerator:
         if self.classes:
             parts["torch"], parts["names"] = "import torch\n", "Tensor, nn"
             parts["definition"] = f"\n\n{inspect.getsource(Conditional)}\n"
-            parts["made"] = f"Conditional(layers, {self.classes})"
+            missing = f", missing={self.missing}" if self.missing else ""
+            parts["made"] = f"Conditional(layers, {self.classes}{missing})"
         for kind in (Skip, _ToUnitRange):
             if f"{kind.__name__}(" in self.code:
                 parts["names"] = "Tensor, nn"
@@ -189,7 +210,9 @@ def plain_generator(model: Model, vector_P: Tensor, *, conditional: bool) -> Pla
             parts = translated(model.generator)
             layers, code = with_weights(model.generator, parts, vector_P), _code(parts)
         shape = model.image_shape if model.objective and not model.step else ()
-        generator = PlainGenerator(layers, code, model.latent - classes, classes, shape)
+        unknown = tuple(unknown_classes(model, vector_P))
+        missing = unknown if len(unknown) < classes else ()  # an untrained generator knows none
+        generator = PlainGenerator(layers, code, model.latent - classes, classes, shape, missing)
         images = generator.module(*generator.inputs.values())
     if not (vector_P.isfinite().all() and images.isfinite().all()):
         raise diverged("saved networks")

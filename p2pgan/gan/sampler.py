@@ -88,14 +88,17 @@ class Sampler:
             count: K, the images per frame. Each has its own path, generator and class.
             latents: L, the number of latents on each path.
             frames: the number of frames from one latent to the next.
-            label: the class of all images; `None` cycles through the classes.
+            label: the class of all images; `None` cycles through the learned classes.
         Raises:
             CheckpointError: if a generator has diverged.
         """
         rng, classes = stream(self.seed, EVERYONE, "interpolation"), len(self.class_names)
         z_KLZ = torch.from_numpy(rng.standard_normal((count, latents, self.model.latent), "f"))
-        in_turn_K = torch.arange(count) % max(classes, 1)
-        labels_K = in_turn_K if label is None else torch.full((count,), label)
+        self._check_learned(label)
+        vectors = self.generators.values()
+        unknown = {one for vector_P in vectors for one in unknown_classes(self.model, vector_P)}
+        known = sorted({*range(classes)} - unknown) if label is None else [label]
+        labels_K = torch.tensor(known or [0])[torch.arange(count) % max(len(known), 1)]
         counts = even_shares(count, len(self.generators))
         for frame in range(latents * frames):
             start, step = divmod(frame, frames)
@@ -109,16 +112,19 @@ class Sampler:
                 [_finite(part, node) for node, z in dealt if len(z) for part in self._of(node, z)]
             )
 
-    def _parts(self, count: int, label: int | None, first: int = 0) -> Iterator[tuple[str, Floats]]:
-        counts = even_shares(count, len(self.generators), first)
+    def _check_learned(self, label: int | None) -> None:
         for node, vector_P in self.generators.items():
-            if count and label is not None and label in unknown_classes(self.model, vector_P):
+            if label is not None and label in unknown_classes(self.model, vector_P):
                 raise CheckpointError(
                     message=f"the generator has not learned the class `{self.class_names[label]}`, "
                     "because no site has enough images of it",
                     at=f"node `{node}`",
                     hint="choose other classes with `--class`",
                 )
+
+    def _parts(self, count: int, label: int | None, first: int = 0) -> Iterator[tuple[str, Floats]]:
+        counts = even_shares(count, len(self.generators), first)
+        self._check_learned(label if count else None)
         for node, share in zip(self.generators, counts, strict=True):
             name = self.stream or node
             name = name if label is None else f"{name}/{label}"  # no node's name has a slash
@@ -144,8 +150,8 @@ def _finite(images: Floats, node: str) -> Floats:
 def unknown_classes(model: Model, vector_P: Tensor) -> list[int]:
     """Returns the labels of the classes that a generator cannot make, for lack of training images.
 
-    Only the `projected-*`, `pixel-*` and `mixture-*` models record class counts in their flat
-    weights `vector_P`. For other models the list is empty.
+    Only site models and mixtures record class counts in their flat weights `vector_P`.
+    For other models the list is empty.
     """
     if not (model.sites and model.classes):
         return []
@@ -158,5 +164,5 @@ def unknown_classes(model: Model, vector_P: Tensor) -> list[int]:
 
 def lacks_text(names: Sequence[str], labels: Iterable[int]) -> str:
     """Returns the warning that the generator cannot make the classes with these labels."""
-    lacking = names_text([names[label] for label in labels])
+    lacking = names_text([names[label] for label in labels], len(names))
     return f"warning: the generator makes no images of {lacking}: no site has enough of them"

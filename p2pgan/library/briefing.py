@@ -102,6 +102,11 @@ class Forecast(NamedTuple):
                 "anew from a copy of one; after a rotation, only a rotation of the same sites in "
                 "the same order goes on"
             )
+        if model_kind(config.model).is_joint and config.start_from:
+            lines.append(
+                "start: the generator goes on without a new warm-up, and will make only the images "
+                "of this run's sites; what it has learned from others stays in its weights"
+            )
         if config.train.conditional and model_kind(config.model).is_site_model and not _done:
             lines.append(
                 f"classes: {len(experiment.class_names)} (exports will include their names); "

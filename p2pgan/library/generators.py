@@ -19,7 +19,7 @@ from p2pgan.files import write_atomic
 from p2pgan.gan.checkpoint import with_local
 from p2pgan.gan.exports import KINDS, TENSORS, endings
 from p2pgan.gan.modules._dependence import for_export
-from p2pgan.gan.sampler import Sampler, lacks_text, unknown_classes
+from p2pgan.gan.sampler import Sampler
 from p2pgan.gan.scoring.quality import Copies
 from p2pgan.inspect._named import site_names
 from p2pgan.inspect.pictures import tiles
@@ -57,6 +57,8 @@ class Choice:
 def choose(run: Run, node: str | None, *, everybody: bool) -> Choice:
     """Selects the generators to use: that of `node`, all (`everybody`), or else the best scored.
 
+    `run.say` is warned of what they have not learned.
+
     Raises:
         ConfigError: if both `node` and `everybody` are given.
         RecordError, CheckpointError: if the run has no usable saved generator.
@@ -66,9 +68,11 @@ def choose(run: Run, node: str | None, *, everybody: bool) -> Choice:
         raise ConfigError(message="choose either one node or all nodes, not both", at="--everybody")
     if node is None and not everybody:
         best = taken(run, None)
+        warn_if_unfinished(run, [best.node], run.say)
         return Choice([best.node], str(best))
     names = site_names(run.directory)
     nodes = ensemble(run) if node is None else [node_of(names, node)]
+    warn_if_unfinished(run, nodes, run.say)
     first = printable(names.get(nodes[0], f"node {nodes[0]}"))
     text = f"{len(nodes)} nodes together" if nodes[1:] else first
     return Choice(nodes, text if run.kept == "last" else f"{text}, {run.kept} checkpoint")
@@ -186,9 +190,7 @@ def write_export(run: Run, node: str | None, out: Path, data: Path | None, say: 
     """
     chosen = taken(run, node)
     copies = None if run.is_single else _compared(run, chosen.node, data, say)
-    if lacking := unknown_classes(run.model, run.checkpoint(chosen.node).generator):
-        say(f"{lacks_text(run.class_names, lacking)}; the export gives wrong images for them")
-    warn_if_unfinished(run, chosen.node, say)
+    warn_if_unfinished(run, [chosen.node], say)
     noun = "network" if run.is_single else "generator"
     if run.model.step == "own":
         saved, noun = run.checkpoint(chosen.node), "task"

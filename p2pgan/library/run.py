@@ -89,6 +89,7 @@ class Run:
         self._saved = opened
         self._own = node
         """The default node, if this run belongs to a `Node`."""
+        self._said: set[str] = set()
         self._images = images
         """Images in memory, kept so that `export` can check for copies of them."""
         if self._has_networks and opened.config.model:
@@ -178,7 +179,8 @@ class Run:
         """Returns a node's generator (default: `best`), on the CPU, frozen and in eval mode.
 
         For your own networks, it is a copy of your module. A built-in generator takes latents `(B,
-        run.latent)`, and labels `(B,)` if the run has `classes`.
+        run.latent)`, and labels `(B,)` if the run has `classes`. It raises a `ValueError` for a
+        class that it has not learned.
 
         Raises:
             RecordError: if the run has no such node.
@@ -186,8 +188,7 @@ class Run:
         """
         if self._is_plain_gan:
             return cast(PlainGan, self.task(node)).generator
-        self._saved.check_generates()
-        return self._saved.module(self._node(node))
+        return self._saved.module(self._choice(node, everybody=False).nodes[0])
 
     def network(self, node: str | int | None = None) -> nn.Module:
         """Returns a node's trained non-GAN network, on the CPU and in eval mode.
@@ -500,9 +501,16 @@ class Run:
     def _worded(self, document: dict[str, Any]) -> dict[str, Any]:
         return dict(worded(document, self._saved.config.scorer))
 
+    def _say_once(self, line: str) -> None:
+        if line not in self._said:
+            self._said.add(line)
+            _say(line)
+
     def _choice(self, node: str | int | None, *, everybody: bool) -> generators.Choice:
         named = None if everybody and node is None else self._node(node)
-        return generators.choose(replace(self._saved, say=_say), named, everybody=everybody)
+        return generators.choose(
+            replace(self._saved, say=self._say_once), named, everybody=everybody
+        )
 
     def _sampler(
         self,

@@ -3,6 +3,7 @@
 import math
 import time
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, Unpack
@@ -10,7 +11,7 @@ from typing import Any, Final, Unpack
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.values import check
-from p2pgan.errors import ConfigError
+from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.gan.models import is_single
 from p2pgan.library._run_warnings import with_warnings
 from p2pgan.library._unfinished import warn_if_unfinished
@@ -29,6 +30,7 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import defaults
 from p2pgan.run.images import Say
 from p2pgan.run.results import saved, sheets
+from p2pgan.run.results.best_node import taken
 from p2pgan.run.resume import stored_config
 from p2pgan.sim.interrupt import deferred_sigterm
 from p2pgan.sim.lockstep.simulation import Simulation
@@ -142,9 +144,9 @@ def train_sites(
     watch = _Watch(start_s, minutes, rounds, say)
     finished = run_lockstep(forecast.experiment, place, tracking, is_shown, watch=watch.after_round)
     sheets.draw_comparison(forecast.experiment, finished.directory)
-    if model_kind(config.model).has_parts:
-        run = saved.Run.open(finished.directory.path)
-        warn_if_unfinished(run, run.saved_nodes[0], say if is_shown else warn)
+    run = saved.Run.open(finished.directory.path)
+    with suppress(CheckpointError, RecordError):  # the summary reports a run without a result
+        warn_if_unfinished(run, [taken(run, None).node], say if is_shown else warn)
     return finished.directory
 
 

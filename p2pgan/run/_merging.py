@@ -4,13 +4,15 @@ Shape letters: V values of a network.
 """
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from typing import Any
 
 from torch import Tensor
 
 from p2pgan.gan.sites._parts import Parts, iterations_of, take_newer
+from p2pgan.gan.sites._roll import Roll, keeping_newest_rows
 from p2pgan.mixing._newest import NewestWins, Versions
 from p2pgan.mixing.mixers import MeritFunction, Mixer, mixer
 from p2pgan.run.plan import RunPlan
@@ -25,6 +27,17 @@ def mixer_of(plan: RunPlan, net: Net, start_V: Tensor, merit: MeritFunction) -> 
     if net == "G" and plan.model.kind.merging == "newest":
         return NewestWins(partial(take_newer, shape=plan.model.sites), partial(versions_of, plan))
     return mixer(plan.config.robust, net, start_V, merit)
+
+
+def rows_kept(
+    plan: RunPlan, node: str, net: Net, own_E: Tensor, arrivals: Iterable[Tensor]
+) -> AbstractContextManager[None]:
+    """Returns a context after which a peer's `joint-` generator has the newest row of each site."""
+    table, size = plan.size_table, plan.model.networks[net].size
+    if net != "G" or table is None or not (plan.model.kind.is_joint and table.is_trusting):
+        return nullcontext()
+    own, *others = (Roll.of(vector_E[:size], table.shape) for vector_E in (own_E, *arrivals))
+    return keeping_newest_rows(own, others, table.slot(node))
 
 
 def versions_of(plan: RunPlan, generator_V: Tensor) -> Versions:

@@ -31,6 +31,7 @@ from p2pgan.gan.latents import LatentSource, LatentStreams
 from p2pgan.gan.models import CLASSIFIERS, Model, model
 from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.gan.sites._parts import Parts
+from p2pgan.gan.sites._roll import Roll
 from p2pgan.gan.stores import Store, Stores, StoreSettings, origin_of
 from p2pgan.gan.tasks import Task
 from p2pgan.run.batches import PrivacyCost, PrivateBatches, RealBatches, ShardBatches
@@ -205,7 +206,9 @@ class Experiment(RunPlan):
         if self.model.name in CLASSIFIERS and self._given_model.digest() != self.model.digest():
             vectors["G"] = for_unit_range(self.model, vectors["G"])
         # The sites of the earlier run are not those of this one.
-        if self.size_table is not None and not self.model.kind.has_parts:
+        if self.model.kind.is_joint:
+            Roll.of(vectors["G"], self.model.sites).clear_rows()
+        elif self.size_table is not None and not self.model.kind.has_parts:
             self.size_table.view(vectors["G"]).zero_()
         if not all(vector_P.isfinite().all() for vector_P in vectors.values()):
             raise CheckpointError(

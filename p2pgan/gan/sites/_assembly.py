@@ -31,7 +31,7 @@ from p2pgan.gan.models import Model
 from p2pgan.gan.modules.network import ModuleNetwork
 from p2pgan.gan.scoring import resnet
 from p2pgan.gan.sites._clusters import narrow_clusters
-from p2pgan.gan.sites._descriptions import Describer
+from p2pgan.gan.sites._descriptions import Describer, Stages
 from p2pgan.gan.sites._examples import Examples
 from p2pgan.gan.sites._features import Features
 from p2pgan.gan.sites._generator import PartsGenerator
@@ -41,7 +41,7 @@ from p2pgan.gan.sites._parts import AGE_UNIT, Parts
 from p2pgan.gan.sites._pools import divided
 from p2pgan.gan.sites._roll import Roll
 from p2pgan.gan.sites._rotation import Handed
-from p2pgan.gan.sites._site import WARM_UP, paired_iterations
+from p2pgan.gan.sites._site import WARM_UP, Site, paired_iterations
 from p2pgan.gan.sites._sketches import sketches_of, used_rows
 from p2pgan.gan.sites._step import PartsTask
 from p2pgan.gan.sites.groups import Groups, SizeTable
@@ -137,10 +137,8 @@ def _joint_task(
     )
 
 
-def examples_of(
-    config: RunConfig, model: Model, data: Lessons, device: torch.device
-) -> list[Examples]:
-    """Returns each node's images as the step of a `joint-` model sees them."""
+def describer_of(config: RunConfig, model: Model, device: torch.device) -> tuple[Describer, Stages]:
+    """Returns what describes images for a `joint-` model, and the frozen network that it uses."""
     backbone, precision = _backbone(model.name, device), config.train.precision
     if precision == "bfloat16" and has_bfloat16(device):
         backbone.bfloat16()  # once, and not in every pass
@@ -151,7 +149,16 @@ def examples_of(
             return [maps for view in views for maps in frozen(view)]
 
     generator = cast(JointGenerator, cast(ModuleNetwork, model.generator).layers[0].module)
-    describe, labels = Describer(generator, stages, device), data.labels * bool(model.classes)
+    return Describer(generator, stages, device), stages
+
+
+def examples_of(
+    config: RunConfig, model: Model, data: Lessons, device: torch.device
+) -> list[Examples]:
+    """Returns each node's images as the step of a `joint-` model sees them."""
+    generator = cast(JointGenerator, cast(ModuleNetwork, model.generator).layers[0].module)
+    describe, stages = describer_of(config, model, device)
+    labels = data.labels * bool(model.classes)
     return [
         Examples(
             images=data.images,
@@ -173,6 +180,18 @@ def has_alike_sites(config: RunConfig, model: Model, data: Lessons) -> bool:
     sketches = [sketches_of(groups) for groups in _groups(config, model, data)]
     plan = divided({slot: used_rows(own_GE) for slot, own_GE in enumerate(sketches)})
     return any((parts_G != slot).any() for slot, parts_G in plan.items())
+
+
+def has_other_groups(
+    config: RunConfig, model: Model, data: Lessons, vector_V: Tensor, table: SizeTable
+) -> bool:
+    """Returns whether a `parts-` generator has other groups in the slot of the site in `data`."""
+    ((node, shard),), (groups,) = data.shards.items(), _groups(config, model, data)
+    (layer,) = cast(ModuleNetwork, model.generator).layers
+    site = Site(
+        cast(PartsGenerator, layer.module), table.slot(node), groups, shard, is_rotation=False
+    )
+    return site.is_displaced(Parts.of(vector_V, model.sites))
 
 
 def _groups(config: RunConfig, model: Model, data: Lessons) -> list[Groups]:

@@ -26,7 +26,7 @@ def erase_site(model: Model, generator_V: Tensor, slot: int) -> None:
     _table(model, generator_V)[:, slot] = 0
     if model.kind.is_joint:
         roll = Roll.of(generator_V, model.sites)
-        roll.clocks_S[slot] = roll.presence_S[slot] = 0
+        roll.clocks_S[slot] = roll.editions_S[slot] = roll.presence_S[slot] = 0
     elif model.kind.has_parts:
         parts = Parts.of(generator_V, model.sites)
         parts.editions_S[slot] = parts.routes_KSJ[:, slot] = parts.codes_KSC[:, slot] = 0

@@ -55,6 +55,8 @@ class JointGenerator(nn.Module):
         """How long the generator has trained, in units of 65,536 iterations."""
         self.clocks = nn.Buffer(torch.zeros(self.SLOTS))
         """How long each site has trained it, in the same units."""
+        self.editions = nn.Buffer(torch.zeros(self.SLOTS))
+        """How often each site has begun anew, which restarts its clock, in the same units."""
         self.presence = nn.Buffer(torch.zeros(self.SLOTS))
         """The factor by which averaging has shrunk each site's clock and image counts."""
         self.sizes = nn.Buffer(torch.zeros(max(1, classes), self.SLOTS, 1))

@@ -35,7 +35,7 @@ from p2pgan.gan.sites._lanes import Lanes, lanes_on
 from p2pgan.gan.sites._prior import Flow, Regression, normal, prior_loss
 from p2pgan.gan.sites._rehearsal import Attendance, Lesson, Teacher
 from p2pgan.gan.sites._remaking import WEIGHTS, distances, pixel_distance
-from p2pgan.gan.sites._roll import Roll
+from p2pgan.gan.sites._roll import Roll, Tenure
 from p2pgan.gan.sites._shampoo import RmsProp, Shampoo
 from p2pgan.gan.sites._site import WARM_UP
 from p2pgan.gan.sites.groups import SizeTable
@@ -135,10 +135,11 @@ class Descent:
 class _Learner:
     """What one site keeps between the iterations, apart from the networks."""
 
-    STATE = ("descent", "drift_P", "kept", "attendance")
+    STATE = ("descent", "drift_P", "kept", "attendance", "tenure")
 
     def __init__(self, examples: Examples, slot: int, descent: Descent, period: int) -> None:
         self.examples, self.slot, self.descent = examples, slot, descent
+        self.tenure = Tenure()
         self.drift_P = torch.zeros_like(descent.change_P)
         """The change that the site has made in this round."""
         self.kept: list[Tensor] = []
@@ -202,6 +203,9 @@ class JointTask:
             torch.enable_grad(),
             lanes_on(roll.age.device, iterations) as lanes,
         ):
+            clusters = learner.examples.clusters
+            with torch.inference_mode():
+                learner.tenure.note(roll, learner.slot, clusters, learner.descent.steps)
             judge, losses = Bound(block.critics.player), list[tuple[Tensor, Tensor]]()
             while left := iterations - len(losses):
                 ends = (
@@ -243,7 +247,7 @@ class JointTask:
             descent.step(tensors, gradients.of_generator, self.rate, lanes)
             self._stretch(learner, tensors, roll)
             with torch.inference_mode():
-                roll.sign(learner.slot, descent.steps)
+                roll.sign(learner.slot, descent.steps, learner.tenure.began)
                 player.correct()
                 player.follow()
         return [(gradients.loss_d, gradients.loss_g) for gradients in found]

@@ -16,7 +16,6 @@ from typing import Final, NamedTuple
 import torch
 from torch import Tensor
 
-from p2pgan.gan.models import Model
 from p2pgan.gan.sites._generator import PartsGenerator
 
 AGE_UNIT: Final = 2**16
@@ -24,12 +23,11 @@ AGE_UNIT: Final = 2**16
 still exact."""
 
 _AGE_MAX: Final = 1e4
-_ITERATIONS_MIN: Final = 300
 
 
 def iterations_of(ages: Tensor) -> list[int]:
     """Returns the iterations that some ages stand for."""
-    return [round(age * AGE_UNIT) for age in ages.clamp(0, _AGE_MAX).tolist()]
+    return [round(age * AGE_UNIT) for age in ages.nan_to_num(0).clamp(0, _AGE_MAX).tolist()]
 
 
 class Parts(NamedTuple):
@@ -99,29 +97,6 @@ class Parts(NamedTuple):
     def _views(self, slot: int) -> list[Tensor]:
         rows = [table[:, slot] for table in self._tables]
         return [self.weights_SP[slot], self.ages_S[slot], self.editions_S[slot], *rows]
-
-
-def shortness(model: Model, vector_V: Tensor, sites: int = 1) -> str:
-    """Returns a sentence if a generator is unfinished, and else "".
-
-    It is so if it lacks the part of one of its `sites`, or if a part has trained too briefly.
-    """
-    if not model.kind.has_parts:
-        return ""
-    parts = Parts.of(vector_V, model.sites)
-    if 0 < (present := int((parts.sizes_KSJ.sum((0, 2)) > 0).sum())) < sites:
-        return (
-            f"this generator makes the images of only {present} of the {sites} sites, because it "
-            "was saved before the other parts had arrived; use the last checkpoint of a run that "
-            "has finished with `final=average`"
-        )
-    least = min(iterations_of(parts.ages_S[parts.makers()[parts.sizes_KSJ > 0]]), default=0)
-    if least >= _ITERATIONS_MIN:
-        return ""
-    return (
-        f"the training was too short: a part has had only {least:,} iterations, and images need "
-        f"about {_ITERATIONS_MIN} to become recognizable; train for longer"
-    )
 
 
 def take_newer(own_V: Tensor, other_V: Tensor, shape: tuple[int, ...]) -> None:

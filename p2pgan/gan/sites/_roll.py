@@ -5,20 +5,37 @@ writes its own row with a presence of 1. Averaging with a copy that lacks the ro
 and its presence alike, so the next site can restore it, and the row spreads without a message of
 its own.
 
-Shape letters: V values of the generator, K classes, S slots.
+A peer can be started afresh, or on other images, while the others hold its old row. It then begins
+a new *edition* of the row, with its clock at 0. Between peers, the newer copy of a row therefore
+replaces the older one (`keeping_newest_rows`). The roll holds nothing that identifies images.
+
+Shape letters: V values of the generator, K classes, S slots, D description.
 """
 
 import math
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from typing import Final, NamedTuple
 
 import torch
 from torch import Tensor
 
 from p2pgan.gan.sites._parts import AGE_UNIT, iterations_of
+from p2pgan.gan.sites._prior import Clusters
 from p2pgan.gan.sites.groups import SIZE_UNIT
 
 _PRESENCE_MIN: Final = 1e-6
 _SIZE_MAX: Final = 1e3
+
+_CLOCK_MIN, _CLOCK_AMPLE = 150, 2000
+"""The iterations that a site needs at least until its images are made, and those that always do."""
+
+_SHARE_MIN, _SHARE_RENEWED = 1 / 6, 1 / 3
+"""The share of the longest clock that a site needs, because the published weights are a running
+mean. It is larger after a new edition, whose images must displace the earlier ones."""
+
+_SKETCH_STEP, _SKETCH_MOVED = 0.25, 2.0
+"""The rounding of a class's mean description, and the distance at which its images are others."""
 
 
 class Roll(NamedTuple):
@@ -26,19 +43,22 @@ class Roll(NamedTuple):
 
     age: Tensor
     clocks_S: Tensor
+    editions_S: Tensor
     presence_S: Tensor
     sizes_KS1: Tensor
 
     @classmethod
     def of(cls, vector_V: Tensor, shape: tuple[int, ...]) -> "Roll":
         """Finds the roll in the flat weights of a generator whose table of sizes has this shape."""
-        counts = [1, shape[1], shape[1], math.prod(shape)]
-        age, clocks_S, presence_S, sizes = torch.split(vector_V[-sum(counts) :], counts)
-        return cls(age, clocks_S, presence_S, sizes.view(shape))
+        counts = [1, *[shape[1]] * 3, math.prod(shape)]
+        age, clocks_S, editions_S, presence_S, sizes = vector_V[-sum(counts) :].split_with_sizes(
+            counts
+        )
+        return cls(age, clocks_S, editions_S, presence_S, sizes.view(shape))
 
     def iterations(self) -> int:
         """Returns for how many iterations the generator has trained."""
-        return iterations_of(self.age.nan_to_num(0))[0]
+        return iterations_of(self.age)[0]
 
     def clocks(self) -> dict[int, float]:
         """Returns the iterations of each site that has images in the roll, by its slot."""
@@ -58,7 +78,106 @@ class Roll(NamedTuple):
         self.presence_S.copy_(self.sizes_KS1.sum((0, 2)) > 0)
         self.clocks_S.mul_(factors_S * self.presence_S).clamp_(0, _SIZE_MAX)
 
-    def sign(self, slot: int, own: int) -> None:
-        """Notes that the site in `slot` has just finished its iteration number `own`."""
+    def restored(self) -> "Roll":
+        """Returns a restored copy."""
+        copy = Roll(*(tensor.nan_to_num(0, 0, 0) for tensor in self))
+        copy.restore()
+        return copy
+
+    def behind(self, *, is_young: bool) -> list[int]:
+        """Returns the slots of the sites that have trained too little for their images to be made.
+
+        In a generator that `is_young` as a whole, they are only those far behind the others.
+        """
+        clocks = self.clocks()
+        longest, least = max(clocks.values(), default=0), 0 if is_young else _CLOCK_MIN
+
+        def needed(slot: int) -> float:
+            share = _SHARE_RENEWED if self.editions_S[slot] else _SHARE_MIN
+            return max(least, min(share * longest, _CLOCK_AMPLE))
+
+        return [slot for slot, clock in clocks.items() if round(clock) < needed(slot)]
+
+    def take_newer(self, other: "Roll", own: int | None = None) -> None:
+        """Copies the rows of which the restored roll `other` has a later edition or clock.
+
+        The row in the slot `own` is this site's and stays. A newer copy of it is left from before a
+        restart, and is outdone by a new edition.
+        """
+        is_same_S = other.editions_S == self.editions_S
+        is_newer_S = other.editions_S > self.editions_S
+        is_newer_S |= is_same_S & (other.clocks_S > self.clocks_S)
+        if own is not None and is_newer_S[own]:
+            self.editions_S[own] = other.editions_S[own] + 1 / AGE_UNIT
+            is_newer_S[own] = False
+        for mine_S, others_S in zip(self[1:-1], other[1:-1], strict=True):
+            mine_S[is_newer_S] = others_S[is_newer_S]
+        self.sizes_KS1[:, is_newer_S] = other.sizes_KS1[:, is_newer_S]
+
+    def put_rows(self, other: "Roll") -> None:
+        """Replaces all sites' rows by those of `other`. The age stays."""
+        for mine, others in zip(self[1:], other[1:], strict=True):
+            mine.copy_(others)
+
+    def clear_rows(self) -> None:
+        """Removes all sites. The age stays."""
+        for tensor in self[1:]:
+            tensor.zero_()
+
+    def sign(self, slot: int, own: int, began: int = 0) -> None:
+        """Notes that the site in `slot` has just finished its iteration number `own`.
+
+        It has had its present images since the iteration `began`.
+        """
         self.age.fill_(max(own, self.iterations() + 1) / AGE_UNIT)
-        self.clocks_S[slot], self.presence_S[slot] = own / AGE_UNIT, 1
+        self.clocks_S[slot], self.presence_S[slot] = (own - began) / AGE_UNIT, 1
+
+
+def newest_rows(rolls: Iterable[Roll], own: int | None = None) -> Roll:
+    """Returns a copy of the first roll, of the site in the slot `own`, with the newest rows."""
+    newest, *others = (roll.restored() for roll in rolls)
+    for other in others:
+        newest.take_newer(Roll(*(tensor.to(newest.age) for tensor in other)), own)
+    return newest
+
+
+@contextmanager
+def keeping_newest_rows(roll: Roll, arrivals: Iterable[Roll], own: int) -> Iterator[None]:
+    """Lets its body average the roll of the site in the slot `own`, and then mends the rows."""
+    newest = newest_rows([roll, *arrivals], own)
+    yield
+    roll.put_rows(newest)
+
+
+class Tenure:
+    """Notices that a site has resumed with other images. What it keeps never leaves the site."""
+
+    STATE = ("began", "_sketches")
+
+    def __init__(self) -> None:
+        self.began = 0
+        """The site's iterations before it got its present images."""
+        self._sketches: dict[int, list[float]] = {}
+        """The rounded mean description of each class at that time."""
+
+    def note(self, roll: Roll, slot: int, clusters: Clusters, now: int) -> None:
+        """Begins a new edition of the site's row if a class is new, gone or much changed."""
+        sketches, before = _sketches_of(clusters), self._sketches
+        if sketches.keys() == before.keys() and all(
+            math.dist(sketches[label], before[label]) < _SKETCH_MOVED for label in before
+        ):
+            return
+        self._sketches = sketches
+        if before:
+            self.began = now
+            roll.editions_S[slot] += 1 / AGE_UNIT
+
+
+def _sketches_of(clusters: Clusters) -> dict[int, list[float]]:
+    labels_G, means_GD = clusters.labels_G.cpu(), clusters.means_GD.cpu()
+    chances_G, sketches = torch.from_numpy(clusters.chances_G).float(), {}
+    for label in sorted({*labels_G.tolist()}):
+        shares_G = chances_G * (labels_G == label)
+        mean_D = shares_G @ means_GD / shares_G.sum()
+        sketches[label] = ((mean_D / _SKETCH_STEP).round() * _SKETCH_STEP).tolist()
+    return sketches

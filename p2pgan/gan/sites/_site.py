@@ -23,6 +23,7 @@ from p2pgan.gan.sites._shampoo import RmsProp, Shampoo
 from p2pgan.gan.sites._sketches import SKETCH, codes_of, latent_axes, sketches_of
 from p2pgan.gan.sites.groups import SIZE_UNIT, Groups
 from p2pgan.pixels import to_float
+from p2pgan.text.notes import note
 
 WARM_UP: Final = 64
 """The number of warm-up iterations."""
@@ -44,6 +45,15 @@ _LOOKED_AT: Final = 1024
 
 _SAME_SKETCH: Final = 0.01
 """The distance below which two codes are taken for those of the same group."""
+
+_DISPLACED: Final = (
+    "the other nodes hold a part that this site has trained on other images, and the result will "
+    "show those too; to be rid of them, start all nodes anew"
+)
+_ANEW: Final = (
+    "a site's groups match no part of the checkpoint, so its part begins anew with the warm-up; "
+    "that also happens to a class of over 2,000 images if the site's place or the seed has changed"
+)
 
 
 def paired_iterations(images: int, batch: int, *, is_deep: bool = False) -> int:
@@ -108,6 +118,8 @@ class Site:
         """
         age = parts.iterations()[self.held]
         if age > self.iterations:
+            if self.is_displaced(parts):
+                note(_DISPLACED, "this site's part")
             if not self.steps:
                 self._keep_makers(parts)
             self._go_on(parts.weights_SP[self.held], age)
@@ -117,6 +129,10 @@ class Site:
             self._inherit(parts, given)
         else:
             self._go_on(parts.weights_SP[self.slot], 0)
+
+    def is_displaced(self, parts: Parts) -> bool:
+        """Returns whether the site's slot holds the groups of other images."""
+        return _SAME_SKETCH <= self._distance(parts, self.slot) < math.inf
 
     def _inherit(self, parts: Parts, given: Parts) -> None:
         """Starts from the part of the earlier run's site that has the most similar groups.
@@ -130,18 +146,25 @@ class Site:
             is_learned = True
             is_awaited_S = parts.ages_S == 0  # until their holders send newer ones
             parts.weights_SP[is_awaited_S] = given.weights_SP.to(self.codes)[is_awaited_S]
+        if not is_learned:
+            note(_ANEW, "--from")
         self._go_on(given.weights_SP[best], given.iterations()[best] if is_learned else 0)
 
     def _gap(self, parts: Parts, slot: int) -> float:
         """Returns how much the site's groups differ from those in a slot; 0 if they are equal."""
         sizes_G = parts.sizes_KSJ[:, slot].flatten().to(self.codes)
+        miscount = float((sizes_G * SIZE_UNIT - self.groups.sizes_KJ.flatten()).abs().sum())
+        gap = self._distance(parts, slot)
+        return 0 if gap < _SAME_SKETCH and miscount < 1 else gap + _SAME_SKETCH
+
+    def _distance(self, parts: Parts, slot: int) -> float:
+        """Returns the mean distance from the site's sketches to the nearest ones in a slot."""
+        sizes_G = parts.sizes_KSJ[:, slot].flatten().to(self.codes)
         if not (sizes_G > 0).any():
             return math.inf
         others = parts.codes_KSC[:, slot].reshape(len(self.codes), -1).to(self.codes)[sizes_G > 0]
         offsets = self.codes[self._is_used_G, None, :SKETCH] - others[:, :SKETCH]
-        gap = float(offsets.norm(dim=2).amin(1).mean())
-        miscount = float((sizes_G * SIZE_UNIT - self.groups.sizes_KJ.flatten()).abs().sum())
-        return 0 if gap < _SAME_SKETCH and miscount < 1 else gap + _SAME_SKETCH
+        return float(offsets.norm(dim=2).amin(1).mean())
 
     def _keep_makers(self, parts: Parts) -> bool:
         """Leaves the groups with the parts that make them in `parts`, if the rotation can go on."""

@@ -33,7 +33,7 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.instructions import OwnMix
 from p2pgan.record.schema import Recognition
-from p2pgan.run._merging import Details, MergeNotes, details_of, mixer_of, versions_of
+from p2pgan.run._merging import Details, MergeNotes, details_of, mixer_of, rows_kept, versions_of
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.round import Round
@@ -272,7 +272,10 @@ class CohortWork(ScoredWork):
                 else:
                     sent = {o.arrival.peer: parts[o.exchange] for o in whole if o.exchange in parts}
                     vectors = {peer: came.vector_P for peer, came in sent.items()}
-                    with counts_guarded(self._experiment.size_table, net, own_E, vectors):
+                    with (
+                        counts_guarded(self._experiment.size_table, net, own_E, vectors),
+                        rows_kept(self._experiment, self._node, net, own_E, vectors.values()),
+                    ):
                         merged = self._mixers[net](own_E, list(parts.values()), order.own)
                 notes.add(net, self._mixers[net], [*parts], merged)
             # Adding half a difference can make a second moment negative.
@@ -327,7 +330,10 @@ class CohortWork(ScoredWork):
     def _replace(self, arrival: Arrival) -> None:
         for net in arrival.nets:
             vector_E = self._vector(arrival, net)
-            with self._experiment.mixing(net, self._own(net), {arrival.peer: vector_E}):
+            with (
+                self._experiment.mixing(net, self._own(net), {arrival.peer: vector_E}),
+                rows_kept(self._experiment, self._node, net, self._own(net), [vector_E]),
+            ):
                 self._own(net).copy_(vector_E)
             self._mixers[net].begin(self._own(net))
 

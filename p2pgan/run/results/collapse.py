@@ -9,8 +9,8 @@ from typing import Final, Literal
 import torch
 from torch import Tensor
 
-from p2pgan.gan.sites._parts import shortness
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.results._gaps import shortness
 from p2pgan.seeds import EVERYONE
 
 VARIETY_IMAGES: Final = 32

@@ -27,6 +27,7 @@ from p2pgan.gan.modules.task import has
 from p2pgan.gan.sampler import Sampler, Shares, even_shares, unknown_classes
 from p2pgan.gan.scoring.quality import Copies
 from p2pgan.gan.sites._parts import Parts
+from p2pgan.gan.sites._roll import Roll
 from p2pgan.record.rundir import to_json
 from p2pgan.run import _guarantee
 from p2pgan.run._guarantee import Guarantee
@@ -147,9 +148,11 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
     vector_P = checkpoint.generator
     if run.model.kind.slots:
         vector_P = _without_order(run.model, vector_P)
+    elif run.model.kind.is_joint:
+        vector_P = _without_clocks(run.model, vector_P)
     generator = plain_generator(run.model, vector_P, conditional=config.train.conditional)
-    names = run.class_names
-    note = f"all of class {names[0]!r}" if names else ""
+    names, label = run.class_names, generator.first_label
+    note = f"all of class {names[label]!r}" if names else ""
     scores = {"fid": taken.fid, "ms": taken.ms, "samples": taken.samples, "scorer": taken.scorer}
     if taken.fid_all is not None:
         scores["fid_all"] = taken.fid_all
@@ -166,7 +169,7 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
         "missing_classes": [names[k] for k in unknown_classes(run.model, checkpoint.generator)],
         "scores": None if taken.fid is None else scores,
         "copies": found and {"images": found.images, "near": found.near, "many": found.are_many},
-        "usage": usage(generator, Path(out.name), note=note).splitlines(),
+        "usage": usage(generator, Path(out.name), label, note).splitlines(),
         "p2pgan": __version__,
     }
     about |= {"digest": digest_of(checkpoint.generator), "privacy": privacy_of(run)}
@@ -192,12 +195,20 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
         if task is not None:  # its batches may have any form
             del about["input_shape"]
         about = worded(about, config.scorer)
-    return Export(encode(generator, out.suffix, to_json(about)), usage(generator, out, note=note))
+    return Export(encode(generator, out.suffix, to_json(about)), usage(generator, out, label, note))
 
 
 def digest_of(generator_P: Tensor) -> str:
     """Returns the SHA-256 of a generator's flat weights, which identifies it in reports."""
     return hashlib.sha256(words(generator_P)).hexdigest()
+
+
+def _without_clocks(model: Model, vector_P: Tensor) -> Tensor:
+    """Returns the same `joint-` generator, without when and for how long each site has trained."""
+    plain_P = vector_P.clone()
+    for tensor in Roll.of(plain_P, model.sites)[:-1]:
+        tensor.zero_()
+    return plain_P
 
 
 def _without_order(model: Model, vector_P: Tensor) -> Tensor:

@@ -9,6 +9,7 @@ classes.
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 from typing import Any, NamedTuple
 
@@ -24,6 +25,7 @@ from p2pgan.gan.scoring.quality import FIGURES, Quality
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.sites._parts import take_newer
+from p2pgan.gan.sites._roll import Roll, newest_rows
 from p2pgan.mixing._newest import Versions
 from p2pgan.mixing.averaging import (
     Rows,
@@ -118,6 +120,8 @@ class Lockstep(Simulation):
         self._movements = [one for one in watched if one is not None]
         self._silent: frozenset[int] = frozenset()
         """Nodes that send nothing in this round (`exchange.threshold`)."""
+        self._diverged: frozenset[int] = frozenset()
+        """The sites of a site model that are left out of all exchanges, as a daemon's gate does."""
         self._round = Round(experiment, self.cohort, range(len(self.rank.own)))
         self._attackers, self._lossy = Attackers(experiment), LossyExchange(experiment, self.rank)
         self._federation: optional.fl_lockstep.Federation | None = None
@@ -147,14 +151,73 @@ class Lockstep(Simulation):
 
     @property
     def generator(self) -> Tensor:
-        first_V, model = self.cohort.scored[0], self.experiment.model
+        model, scored = self.experiment.model, self.cohort.scored
+        first_V, *others = [scored[place] for place in self._places(self._sound)] or [scored[0]]
         if model.kind.merging != "newest":
             return first_V
         # The first node may not have heard of the other parts yet.
         newest_V = first_V.clone()
-        for own_V in self.cohort.scored:
+        for own_V in others:
             take_newer(newest_V, own_V, model.sites)
         return newest_V
+
+    @property
+    def _sound(self) -> list[int]:
+        return [index for index in range(self.rank.nodes) if index not in self._diverged]
+
+    def _find_diverged(self) -> frozenset[int]:
+        """Returns the nodes of a site model whose networks are not finite, unless all are so."""
+        if not self.experiment.model.kind.is_site_model:
+            return frozenset()
+        sums_O = sum(self.cohort.vectors[net].sum(1) for net in NETS)
+        sums_N = self.rank.gather(torch.as_tensor(sums_O).cpu().double().numpy()[:, None])[:, 0]
+        is_sound_N = np.isfinite(sums_N)
+        return frozenset(np.flatnonzero(~is_sound_N).tolist() if is_sound_N.any() else ())
+
+    def _unite(self) -> bool:
+        if (united_OV := self._united()) is not None:
+            self.cohort.scored.copy_(united_OV)
+        return united_OV is not None
+
+    def _united(self) -> Tensor | None:
+        """Returns the generators of a site model as averaging after the training would leave them.
+
+        It is `None` unless the run is meant to have one result, and the last step has not made it.
+        """
+        plan, config, sound = self.experiment, self.experiment.config, self._sound
+        is_owed = self.last_step is None and (config.final == "average" or config.score.patience)
+        is_shared = plan.model.kind.is_site_model and "G" in plan.algorithm.mixed
+        is_plain = config.robust.is_trusting and not (self._attackers or self._federation)
+        if not (is_owed and is_shared and is_plain and sound[1:] and not config.allow_disconnected):
+            return None
+        united_OV, places = self.cohort.scored.clone(), self._places(sound)
+        if plan.model.kind.merging == "newest":
+            united_OV[places] = self.generator
+            return united_OV
+        with self._with_newest_clocks(united_OV):
+            self.rank.mix(mixing_rows(self._among_sound([sound] * self.rank.nodes)), united_OV)
+        return united_OV
+
+    @contextmanager
+    def _with_newest_clocks(self, generators_OV: Tensor) -> Iterator[None]:
+        """Lets its body average `joint-` generators, and then undoes that for the sites' clocks."""
+        model, rolls = self.experiment.model, []
+        if model.kind.is_joint and self.experiment.config.robust.is_trusting:
+            rolls = [Roll.of(generators_OV[at], model.sites) for at in self._places(self._sound)]
+        clocks_S = newest_rows(rolls).clocks_S if rolls else torch.zeros(0)
+        yield
+        for roll in rolls:
+            roll.restore()
+            roll.clocks_S.copy_(roll.clocks_S.maximum(clocks_S) * roll.presence_S)
+
+    def _among_sound(self, arrivals: Arrivals) -> Arrivals:
+        """Returns each node's senders, without the messages from or to a node that has diverged."""
+        if not self._diverged:
+            return arrivals
+        return [
+            [source for source in sources if self._diverged.isdisjoint((source, node))]
+            for node, sources in enumerate(arrivals)
+        ]
 
     def _honest_generators(self) -> Iterable[Tensor]:
         nodes, hostile = self.experiment.nodes, self.experiment.attackers
@@ -256,7 +319,9 @@ class Lockstep(Simulation):
                 agreed, origin = self._agree()
             else:
                 self.scored_round = None  # averaging outdates the scores
-                self._average()
+                with self._with_newest_clocks(self.cohort.vectors["G"]):
+                    self._average()
+                self.cohort.scored.copy_(self.cohort.vectors["G"])
             self.score()
             self._keep_best()
             if self.experiment.config.score.final_samples:
@@ -364,10 +429,10 @@ class Lockstep(Simulation):
             self._flush()
         self.on_round(self)
 
-    def _checkpoints(self) -> Iterator[Checkpoint]:
+    def _checkpoints(self, united_OV: Tensor | None = None) -> Iterator[Checkpoint]:
         matrices: dict[str, Tensor] = {net: self.cohort.vectors[net] for net in NETS}
-        if self.experiment.config.train.ema:
-            matrices["ema"] = self.cohort.scored
+        if self.experiment.config.train.ema or united_OV is not None:
+            matrices["ema"] = self.cohort.scored if united_OV is None else united_OV
         nodes, local = self.experiment.nodes, []
         if self.experiment.model.step == "own":
             own = (self.experiment.local_state(nodes[index]) for index in self.rank.own)
@@ -378,7 +443,8 @@ class Lockstep(Simulation):
             yield replace(saved, local=local[index]) if local else saved
 
     def _save(self) -> None:
-        for checkpoint in self._checkpoints():
+        # A run may be killed at any time, and these checkpoints are then its result.
+        for checkpoint in self._checkpoints(self._united()):
             self._write_checkpoint(checkpoint, self.experiment.model)
         self.saved_iterations = self.iterations
 
@@ -395,6 +461,9 @@ class Lockstep(Simulation):
             changed = map(Versions.since, self._versions(), untrained)
             parts = {index: dict(one.parts) for index, one in enumerate(changed)}
         self.round += 1
+        self._diverged = self._find_diverged()
+        if weights and self._diverged and (total := sum(weights.get(i, 0) for i in self._sound)):
+            weights = {i: share / total for i, share in weights.items() if i not in self._diverged}
         algorithm, config = self.experiment.algorithm, self.experiment.config
         groups, swapped = algorithm.due(self.round, config), algorithm.swaps_due(self.round, config)
         with self._timed("exchange_s"):
@@ -445,7 +514,7 @@ class Lockstep(Simulation):
             for net in nets:
                 self._attackers.poison(net, self.cohort.exchanged[net])
             return self._federation.aggregate(weights)
-        heard = self._heard(self._arrivals(nets))
+        heard = self._heard(self._among_sound(self._arrivals(nets)))
         if not nets:
             self._send_images(heard.arrivals)
             return heard
@@ -470,6 +539,9 @@ class Lockstep(Simulation):
         A node that does not swap is its own partner.
         """
         sources = self._tours.swap(self.experiment.overlay.neighbor_indices(), self._rng)
+        if self._diverged:
+            pairs = enumerate(sources)
+            sources = [j if self._diverged.isdisjoint((i, j)) else i for i, j in pairs]
         kept = self.experiment.config.swap.kept
         for net in swapped:
             exchanged_OE = self.cohort.exchanged[net]

@@ -227,7 +227,7 @@ class _Run:
         except KeyboardInterrupt:
             if not self.ranks.is_alone and not self.is_agreed:
                 raise  # the other ranks cannot be notified in the middle of a round
-            if simulation.scored_round != simulation.round:
+            if simulation._unite() or simulation.scored_round != simulation.round:
                 simulation.score()
             return not (self.is_agreed and _is_whole(simulation))
         return False

@@ -1,5 +1,6 @@
 """The base of both lockstep engines: the loop over rounds, the log and time accounting."""
 
+import math
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
@@ -126,7 +127,10 @@ class Simulation(ABC):
                 self.score()
             if self.scored_round == self.round and self.scores:
                 self._keep_best()
-                self.patience.note(spread([one.fid for one in self.scores]).mean)
+                fids = [one.fid for one in self.scores]
+                if self.experiment.model.kind.is_site_model:  # the sound sites go on alone
+                    fids = [*filter(math.isfinite, fids)] or fids
+                self.patience.note(spread(fids).mean)
             with self._timed("log_s"):
                 if self._is_saved_now():
                     self._save()
@@ -135,6 +139,8 @@ class Simulation(ABC):
                 self.offer_state()
             self.on_round(self)
         if self.patience.is_over and self.scored_round != self.round:  # resumed with lower limit
+            self.score()
+        if self.experiment.config.final == "none" and self._unite():
             self.score()
         if self.experiment.config.score.final_samples:
             self.measure()
@@ -148,6 +154,13 @@ class Simulation(ABC):
             self.offer_state()  # first, so that saved networks always have a state to resume
             with self._timed("log_s"):
                 self._save()
+
+    def _unite(self) -> bool:
+        """Gives every node the work of all sites, if the run ends without its usual last step.
+
+        Returns whether the generators have changed, which outdates their scores.
+        """
+        return False
 
     def _has_diverged(self) -> bool:
         """Returns whether no honest generator is finite, in which case training cannot recover."""

@@ -4,9 +4,11 @@ import numpy as np
 import pytest
 import torch
 
+from p2pgan.config.run import RunConfig
 from p2pgan.gan.models import model
 from p2pgan.gan.sites._generator import PartsGenerator
-from p2pgan.gan.sites._parts import AGE_UNIT, Parts, keeping_newest, shortness
+from p2pgan.gan.sites._parts import AGE_UNIT, Parts, keeping_newest
+from p2pgan.run.results._gaps import gaps_of, shortness
 
 SHAPE, VALUES = (2, 5, 3), 7
 
@@ -51,7 +53,8 @@ def test_only_parts_that_make_images_can_be_too_young():
     assert "only 40 iterations" in shortness(pair, vector)
     parts.sizes_KSJ[:, 2] = 0
     assert not shortness(pair, vector)
-    assert "only 2 of the 3 sites" in shortness(pair, vector, 3)
+    slots = {"a": 0, "b": 1, "c": 2}
+    assert "only 2 of the 3 sites" in gaps_of(RunConfig(), pair, vector, slots, ()).warnings[0]
 
 
 def test_one_part_moves_between_generators_whole():
