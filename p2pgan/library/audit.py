@@ -13,6 +13,7 @@ import numpy as np
 import torch
 
 from p2pgan import __version__
+from p2pgan.config.training import SiteConfig
 from p2pgan.daemon.network.keys import Keyring, folder_of
 from p2pgan.data.datasets import Dataset
 from p2pgan.data.images.cache import private
@@ -31,6 +32,7 @@ from p2pgan.pixels import ImagesU8, to_float, to_uint8
 from p2pgan.record import schema
 from p2pgan.record.rundir import records_of, to_json
 from p2pgan.run.results._audit_answers import answers
+from p2pgan.run.results._audited_joint import JointAuditor
 from p2pgan.run.results._audited_sites import Subject, audited_sites
 from p2pgan.run.results._stored_privacy import audit_of, guarantee_here
 from p2pgan.run.results._worth import Worth, known_classes
@@ -61,6 +63,12 @@ _IN_WORDS: Final = {
     "progress": "name, address, progress and votes",
 }
 
+_PRIOR: Final = "the prior's nearest description"
+_DISCRIMINATOR: Final = "the discriminator that has left the machine"
+
+_RECOGNIZED: Final = 6
+"""A class of fewer patients is a leak by itself, because its samples are likenesses of them."""
+
 _GENERATED: Final = "Generated images"
 _REAL: Final = "The closest samples, above their nearest REAL training images"
 
@@ -86,17 +94,20 @@ def audit(evaluation: Evaluation, out: Path, *, shows_real: bool = False) -> dic
     sampler = run.sampler([node], run.config.seed)
     subject = audited_sites(run, node, sampler, evaluation.data, data_dir())
     run.say("comparing samples with the real images, and training small classifiers")
-    sites, pictures = _checked(evaluation, sampler, subject)
+    left = _what_left(run, node, subject.names)
+    is_split = run.config.algorithm in ALGORITHMS and algorithm(run.config.algorithm).is_split
+    sent = " ".join(row["what"] for row in left)
+    has_sent = is_split or _IN_WORDS["D"] in sent or _IN_WORDS["feedback"] in sent
+    sites, of_heads, pictures = _checked(
+        evaluation, sampler, subject, has_sent_heads=has_sent and not is_split
+    )
     if _have_changed(run, subject):
         run.say(f"warning: {_CHANGED}")
         for site in sites:
             if site["outcome"] != "leak":
                 site |= {"outcome": "inconclusive", "reason": _CHANGED}
-    worst, left = min(sites, key=_severity), _what_left(run, node, subject.names)
-    is_split = run.config.algorithm in ALGORITHMS and algorithm(run.config.algorithm).is_split
-    sent = " ".join(row["what"] for row in left)
-    of_weights = []
-    if is_split or _IN_WORDS["D"] in sent or _IN_WORDS["feedback"] in sent:
+    worst, of_weights = min(sites, key=_severity), sorted(of_heads, key=_severity)[:1]
+    if has_sent and not of_weights:
         of_weights.append(_of_discriminator(evaluation, node))
     outcome = min([worst, *of_weights], key=_severity)["outcome"]
     verdict = {
@@ -174,22 +185,33 @@ def _store(run: Run, node: str, verdict: Row) -> None:
 
 
 def _checked(
-    evaluation: Evaluation, whole: Sampler, subject: Subject
-) -> tuple[list[Row], dict[str, ImagesU8]]:
-    """Checks each site for leaks. Returns its findings, and the pictures of the page by title."""
+    evaluation: Evaluation, whole: Sampler, subject: Subject, *, has_sent_heads: bool
+) -> tuple[list[Row], list[Row], dict[str, ImagesU8]]:
+    """Checks each site for leaks.
+
+    Returns the findings by site, the attacks on the discriminator of a `joint-` model with each
+    site's images, and the pictures of the page by title.
+    """
     scorer = load_scorer(evaluation.run.config.scorer, torch.device("cpu"))
     parts = sum(len(site.sampler.generators) for site in subject.sites)
     each = evaluation.samples or max(_SAMPLES_MIN, min(_SAMPLES, _SAMPLES_MAX // parts))
     mixed = _of_all_classes(whole, max(2 * _SHOWN, each // 4))
-    rows, closest = [], []
+    rows, of_heads, closest = [], [], []
     for site in subject.sites:
         count = each * len(site.sampler.generators)
         auditor = Auditor(site.sampler, site.data, scorer, count, mixed, len(subject.sites))
         rows.append({"name": site.name, **_findings(auditor, site.data, subject.classes)})
+        if whole.model.kind.is_joint:
+            joint = JointAuditor(evaluation.run.config, site.sampler, site.data, len(subject.sites))
+            rows[-1] = _with_statistics(rows[-1], joint)
+            if has_sent_heads:
+                judge_P = evaluation.run.checkpoint(evaluation.choice.nodes[0]).vectors.get("D")
+                if judge_P is not None:
+                    of_heads.append(_row(_DISCRIMINATOR, *joint.attack_on_heads(judge_P)))
         closest.append(auditor._closest(_SHOWN))
     pairs = closest[rows.index(min(rows, key=_severity))]
     shown = mixed[np.linspace(0, len(mixed) - 1, 2 * _SHOWN, dtype=int)]
-    return rows, {_GENERATED: shown, _REAL: np.concatenate(pairs)}
+    return rows, of_heads, {_GENERATED: shown, _REAL: np.concatenate(pairs)}
 
 
 def _of_all_classes(sampler: Sampler, count: int) -> ImagesU8:
@@ -240,6 +262,23 @@ def _findings(auditor: Auditor, data: Dataset, classes: tuple[str, ...]) -> Row:
     }
 
 
+def _with_statistics(findings: Row, auditor: JointAuditor) -> Row:
+    """Adds the checks of a `joint-` generator's roll and prior to a site's findings."""
+    statistics, attack = auditor.statistics(), _row(_PRIOR, *auditor.attack_on_prior())
+    findings = findings | {"statistics": statistics, "attacks": [*findings["attacks"], attack]}
+    if attack["outcome"] == "leak":
+        findings |= {"outcome": "leak", "reason": None}
+    fewest = min((count for count in statistics.values() if count is not None), default=None)
+    if fewest is not None and fewest < (usual := SiteConfig().min_patients):
+        outcome = "leak" if fewest < _RECOGNIZED else "inconclusive"
+        reason = (
+            f"the generator has statistics of only {count_text(fewest, 'patient')}, and with "
+            f"fewer than {usual} (`site.min_patients`) its samples can single them out"
+        )
+        findings = min(findings | {"outcome": outcome, "reason": reason}, findings, key=_severity)
+    return findings
+
+
 def _copies_row(auditor: Auditor, space: str, found: FoundCopies) -> Row:
     is_doubtful = False
     if found.are_many and not found.exact:
@@ -288,7 +327,7 @@ def _row(name: str, found: Attack, planted: Attack | None) -> dict[str, Any]:
 
 
 def _of_discriminator(evaluation: Evaluation, node: str) -> dict[str, Any]:
-    run, name = evaluation.run, "the discriminator that has left the machine"
+    run, name = evaluation.run, _DISCRIMINATOR
     plan = run.prepared(data_dir(), run.config.score, evaluation.data)(node)
     vector_P = run.checkpoint(node).vectors.get("D")
     if vector_P is None or node not in plan.shards or plan.model.sites or plan.algorithm.is_split:
@@ -332,8 +371,9 @@ def _what_left(run: Run, node: str, names: Mapping[str, str]) -> list[dict[str, 
             what = " and ".join([*(_IN_WORDS[net] for net in sorted(nets)), "progress"])
         sent[peer, what] += size
     keys = _keys(run, node, {peer for peer, _ in sent})
-    if run.model.kind.has_parts:
-        sent = Counter({(peer, _with_parcels(what)): size for (peer, what), size in sent.items()})
+    if run.model.kind.has_parts or run.model.kind.is_joint:
+        worded = _with_roll if run.model.kind.is_joint else _with_parcels
+        sent = Counter({(peer, worded(what)): size for (peer, what), size in sent.items()})
     return [
         {
             "to": names.get(peer, peer) or "neighbors",
@@ -343,6 +383,16 @@ def _what_left(run: Run, node: str, names: Mapping[str, str]) -> list[dict[str, 
         }
         for (peer, what), size in sorted(sent.items())
     ]
+
+
+def _with_roll(what: str) -> str:
+    """Adds what the generator of a `joint-` model carries to a description of a message."""
+    if _IN_WORDS["G"] not in what:
+        return what
+    return (
+        f"{what}, with a model of each class's images at each site, their rounded number, and the "
+        "site's iterations"
+    )
 
 
 def _with_parcels(what: str) -> str:

@@ -14,10 +14,15 @@ def answers(document: Row) -> dict[str, Any]:
     sites = document["sites"]
     copies, membership = _copies(sites), _membership(sites, document["discriminator"])
     reasons = [answer for answer in (copies, membership) if answer.startswith("Yes")]
-    if not reasons:
-        reasons = [f"For `{one['name']}`, {one['reason']}." for one in sites if one["reason"]]
-        if any(row["outcome"] == "inconclusive" for row in document["discriminator"]):
-            reasons.append("A discriminator has left the machine, and no attack could test it.")
+    explained = [
+        one for one in sites if one["reason"] and (not reasons or one["outcome"] == "leak")
+    ]
+    is_settled = bool(reasons) or any(one["outcome"] == "leak" for one in explained)
+    reasons += [f"For `{one['name']}`, {one['reason']}." for one in explained]
+    if not is_settled and any(
+        row["outcome"] == "inconclusive" for row in document["discriminator"]
+    ):
+        reasons.append("A discriminator has left the machine, and no attack could test it.")
     return {
         "reasons": reasons,
         "quality": _quality(sites),
@@ -84,7 +89,7 @@ def _membership(sites: list[Row], of_weights: list[Row]) -> str:
         return [site for site in sites if any(row["outcome"] == outcome for row in site["attacks"])]
 
     if leaking := having("leak"):
-        return f"Yes, an attack on the samples recognizes training images of {_names(leaking)}."
+        return f"Yes, an attack on the generator recognizes training images of {_names(leaking)}."
     if any(row["outcome"] == "leak" for row in of_weights):
         return "Yes, an attack on the discriminator recognizes its training images."
     if weak := having("inconclusive"):
@@ -99,7 +104,8 @@ def _left(document: Row) -> str:
     if not document["left"]:
         return f"The log has no record of anything that `{document['site']}` has sent."
     receivers = names_text([*dict.fromkeys(row["to"] for row in document["left"])])
+    judges = " That includes its discriminator, or its verdicts." * bool(document["discriminator"])
     return (
         f"`{document['site']}` sent no image files, but what it learned from them {protection} "
-        f"differential privacy went to {receivers}."
+        f"differential privacy went to {receivers}.{judges}"
     )

@@ -17,6 +17,7 @@ from p2pgan.gan.sampler import Sampler
 from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import site_names
+from p2pgan.run.results._audited_joint import learned_part
 from p2pgan.run.results._site_images import held_out_of, images_of
 from p2pgan.run.results.saved import Run
 
@@ -70,7 +71,7 @@ def audited_sites(run: Run, node: str, whole: Sampler, path: str | None, data_di
     data, table = plan.dataset, plan.size_table
     classes = plan.own_classes or plan.class_names or LABELS.get(data.name, ())
     if is_own_site:
-        site = Site(node, data, _parts(whole, table, node))
+        site = _site(node, data, _parts(whole, table, node))
         return Subject(data=data, sites=[site], classes=classes)
     names = site_names(config, plan.nodes)
     if not plan.tests:  # the nodes have shards of one data set, and no names but their ids
@@ -78,7 +79,7 @@ def audited_sites(run: Run, node: str, whole: Sampler, path: str | None, data_di
     owners = {names[one]: partial(_images_at, plan, one) for one in plan.shards}
     sites = [Site("all sites", data, whole)]
     if (plan.tests or table) and not plan.algorithm.is_pooled:
-        sites = [Site(names[n], _images_at(plan, n), _parts(whole, table, n)) for n in plan.shards]
+        sites = [_site(names[n], _images_at(plan, n), _parts(whole, table, n)) for n in plan.shards]
     return Subject(
         data=data,
         sites=sites,
@@ -89,6 +90,10 @@ def audited_sites(run: Run, node: str, whole: Sampler, path: str | None, data_di
         has_own_images=bool(plan.tests),
         plan=plan,
     )
+
+
+def _site(name: str, data: Dataset, sampler: Sampler) -> Site:
+    return Site(name, learned_part(data, sampler), sampler)
 
 
 def _is_same(path: str, other: str) -> bool:

@@ -14,6 +14,12 @@ from p2pgan.run.images import RunImages, Say, has_own, own_images, shared_images
 from p2pgan.run.results.saved import Run
 
 
+def one_of_each(patients: Labels, rng: np.random.Generator) -> Labels:
+    """Returns the index of one random image of each patient, in random order."""
+    order = rng.permutation(len(patients))
+    return rng.permutation(order[np.unique(patients[order], return_index=True)[1]])
+
+
 def held_out_of(plan: Experiment, node: str) -> Labels:
     """Returns the indices of a node's held-out images.
 

@@ -40,7 +40,7 @@ from p2pgan.gan.scoring.utility import Labels
 from p2pgan.pixels import ImagesU8, to_float, to_uint8
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.results._site_images import held_out_of
+from p2pgan.run.results._site_images import held_out_of, one_of_each
 from p2pgan.run.results._worth import Worth, held_out_patients
 from p2pgan.run.results.evaluation import synthetic_set
 from p2pgan.seeds import EVERYONE, stream
@@ -61,12 +61,6 @@ for copies and for the attacks, and the standard deviation of the noise on those
 
 _PLANTED_MAX, _PLANTING_STEPS, _PLANTING_S = 16, 400, 20.0
 """Limits of the leak planted in a discriminator: its images, training steps and seconds."""
-
-
-def _one_of_each(patients: Labels, rng: np.random.Generator) -> Labels:
-    """Returns the index of one random image of each patient, in random order."""
-    order = rng.permutation(len(patients))
-    return rng.permutation(order[np.unique(patients[order], return_index=True)[1]])
 
 
 class Auditor:
@@ -104,7 +98,7 @@ class Auditor:
         self._patients = torch.from_numpy(data.patients_of(np.arange(len(data.images))))
         self._training = thumbnails(data.images)
         self._search = Search(self._training, self._patients)
-        firsts = _one_of_each(self._patients.numpy(), rng)
+        firsts = one_of_each(self._patients.numpy(), rng)
         described = max(200, _DESCRIBED // sites)
         rest = rng.permutation(np.setdiff1d(np.arange(len(data.images)), firsts))
         self._described = np.concatenate([firsts, rest])[:described]
@@ -131,7 +125,7 @@ class Auditor:
         is taken for another slice of it.
         """
         patients = held_out_patients(self._data)
-        chosen = _one_of_each(patients, self._rng)
+        chosen = one_of_each(patients, self._rng)
         if self._data.test_patients is not None:
             are_new = ~np.isin(patients[chosen], self._patients)
             return chosen[are_new if are_new.any() else slice(1)][:_LOOKED_UP]
@@ -349,8 +343,8 @@ def attack_on_discriminator(
     """
     data, rng = plan.dataset, stream(plan.config.seed, node, "audit")
     shard, tests = plan.shards[node], held_out_of(plan, node)
-    members = data.images[shard[_one_of_each(data.patients_of(shard), rng)[:_DESCRIBED]]]
-    tests = tests[_one_of_each(held_out_patients(data)[tests], rng)[:_DESCRIBED]]
+    members = data.images[shard[one_of_each(data.patients_of(shard), rng)[:_DESCRIBED]]]
+    tests = tests[one_of_each(held_out_patients(data)[tests], rng)[:_DESCRIBED]]
 
     def attack(asked_P: Tensor, *groups: ImagesU8) -> Attack:
         shown = (torch.from_numpy(to_float(images)) for images in groups)
