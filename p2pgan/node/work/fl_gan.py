@@ -16,6 +16,8 @@ from p2pgan.compression.formats import words
 from p2pgan.errors import RemoteProtocolError
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.cohort import RowViews
+from p2pgan.gan.sites._counts import counts_guarded
+from p2pgan.mixing._moving_average import follow_round
 from p2pgan.mixing.fl_gan import Server, combined, fair, shares, stretch
 from p2pgan.mixing.robust import rule_for
 from p2pgan.mixing.secure_keys import WORD, clipped, decode, encode
@@ -138,20 +140,22 @@ class ModelWork(CoordinatorWork):
             vectors = vectors or [part(self._experiment, update, net) for update in updates]
             begun_E, size = None if is_delta else model_P, self._networks[net].size
             mean_E = combined(self._rules[net], vectors, weights_K, begun_E, size)
-            server.step(mean_E.to(server.model_P), deltas=is_delta)
+            pairs = zip(updates, vectors, strict=True)
+            sent = {update.peer: model_P + one if is_delta else one for update, one in pairs}
+            with counts_guarded(self._experiment.size_table, net, server.model_P, sent):
+                server.step(mean_E.to(server.model_P), deltas=is_delta)
             without_negative_moments(server.model_P, self._networks[net])
+        before = self._iterations
         self._rounds += 1
-        self._follow(self._experiment.exchange_every)
+        self._follow(self._iterations - before)
         exchanges = [update.exchange for update in updates]
         return dict(zip(exchanges, weights_K.tolist(), strict=True))
 
     def _follow(self, iterations: float) -> None:
-        """Updates the generator's moving average, if one is kept, as `Player.follow` would."""
+        """Updates the generator's moving average, if one is kept, after some `iterations`."""
         if ema := self._experiment.config.train.ema:
-            decay = min(ema, self._iterations / (self._iterations + 9)) ** iterations
             trained, generator_P = self._networks["G"].parameters, self._vector("G")
-            self._mean_P[:trained].lerp_(generator_P[:trained], 1 - decay)
-            self._mean_P[trained:] = generator_P[trained:]
+            follow_round(self._mean_P, generator_P, trained, ema, iterations, self._iterations)
 
     def score(self) -> NodeScores:
         return self._score_model({"G": self._mean_P, "D": self._vector("D")}, self._iterations)

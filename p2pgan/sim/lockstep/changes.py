@@ -52,7 +52,8 @@ class ChangeFederation(Federation):
         for net, server in self._servers.items():
             model_P, size = server.model_P, self._networks[net].size
             vectors = applied(self._experiment, updates, net, model_P)
-            server.step(combined(self._rules[net], vectors, weights_K, model_P, size))
+            mean_P = combined(self._rules[net], vectors, weights_K, model_P, size)
+            self._step(net, mean_P, dict(zip(weights, vectors, strict=True)))
             self._exchanged[net][:] = self._sent(net)
         return dict(zip(weights, weights_K.tolist(), strict=True))
 

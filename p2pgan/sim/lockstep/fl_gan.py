@@ -15,7 +15,8 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan.mixing.fl_gan import Server, mean_rows, robust_mean, select, shares, stretch
+from p2pgan.gan.sites._counts import counts_guarded
+from p2pgan.mixing.fl_gan import Server, combined, mean_rows, select, shares, stretch
 from p2pgan.mixing.robust import rule_for
 from p2pgan.mixing.secure_keys import rounded
 from p2pgan.run.experiment import Experiment
@@ -52,6 +53,9 @@ class Federation:
         self._rng = stream(experiment.config.seed, EVERYONE, "selection")
         self._networks = experiment.model.networks
         self._rules = {net: rule_for(experiment.config.robust, net) for net in NETS}
+        self._table, self._nodes = experiment.size_table, experiment.nodes
+        self._is_guarded = self._table is not None and not self._table.is_trusting
+        has_step = settings.momentum or settings.step_size != 1 or has_changes or self._is_guarded
         self._servers = {
             net: Server(
                 matrix_OP[0].clone(),
@@ -60,7 +64,7 @@ class Federation:
                 step_size=settings.step_size,
             )
             for net, matrix_OP in exchanged.items()
-            if settings.momentum or settings.step_size != 1 or self._rules[net] or has_changes
+            if has_step or self._rules[net]
         }
         self._kept = settings.elastic
         self._elastic: dict[tuple[Net, int], Tensor] | None = {} if self._kept else None
@@ -113,19 +117,27 @@ class Federation:
         own = self._rank.own
         sending = [index - own.start for index in chosen if index in own]
         self._workers[net].round_(matrix_OP, sending)
-        if rule is None or server is None:
+        sent = {}
+        if server is None or (rule is None and not self._is_guarded):
             self._rank.mix(mean_rows(chosen, weights_K, len(self._samples)), matrix_OP)
             mean_P = matrix_OP[0]
         else:
             updates, size = self._rank.rows(chosen, matrix_OP), self._networks[net].size
-            mean_P = robust_mean(rule, updates, weights_K, server.model_P, size)
+            mean_P = combined(rule, updates, weights_K, server.model_P, size)
+            sent = dict(zip(chosen, updates, strict=True))
         if server is not None:
-            server.step(mean_P)
+            self._step(net, mean_P, sent)
             matrix_OP.copy_(server.model_P.expand_as(matrix_OP))
         coordinator = self._coordinator[net]
         if not coordinator.codec.is_exact:
             coordinator.round_(matrix_OP[:1])
             matrix_OP[1:] = matrix_OP[0]
+
+    def _step(self, net: Net, mean_P: Tensor, sent: Mapping[int, Tensor]) -> None:
+        """Takes the coordinator's step. `sent` has the workers' networks, by node index."""
+        server, by_node = self._servers[net], {self._nodes[i]: one for i, one in sent.items()}
+        with counts_guarded(self._table, net, server.model_P, by_node):
+            server.step(mean_P)
 
     def _round(self, weights: Weights, matrix_OP: Tensor, limit: float) -> None:
         """Rounds this process's selected workers' networks to fixed point, as secure sums do.

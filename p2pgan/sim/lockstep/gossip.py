@@ -26,6 +26,7 @@ from p2pgan.gan.scoring.scores import Scores
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.sites._parts import take_newer
 from p2pgan.gan.sites._roll import Roll, newest_rows
+from p2pgan.mixing._moving_average import follow_round
 from p2pgan.mixing._newest import Versions
 from p2pgan.mixing.averaging import (
     Rows,
@@ -455,6 +456,7 @@ class Lockstep(Simulation):
         with self._timed("train_s"):
             if self._federation and weights is not None:
                 self._federation.begin(weights)
+            mean_P = self.cohort.scored[0].clone() if self._has_common_average else None
             self._round.start(self.round, self._places(i for i in trained if self._iterations_N[i]))
             untrained = self._versions()
             losses = self._train(trained)
@@ -471,6 +473,8 @@ class Lockstep(Simulation):
             self._round.end(self.iterations - iterations_before)
             exchanges = [(nets, self._exchange(nets, weights)) for nets in groups]
             sources = self._swap(swapped) if swapped else ()
+            if mean_P is not None:
+                self._follow(mean_P, self.iterations - iterations_before)
         train_s = self.costs.train_s - before.train_s
         exchange_s = self.costs.exchange_s - before.exchange_s
         with self._timed("exchange_s"):  # any time here is spent waiting for other ranks
@@ -485,6 +489,18 @@ class Lockstep(Simulation):
                 self._record_entries(log, log.between_partners(sources, 1 - config.swap.kept))
             self._record_askings()
             self._record_round(figures_NK, trained, parts)
+
+    @property
+    def _has_common_average(self) -> bool:
+        """Whether the generator's moving average is the coordinator's, and not each node's own."""
+        plan = self.experiment
+        return bool(self._federation and plan.config.train.ema and plan.model.kind.is_joint)
+
+    def _follow(self, mean_P: Tensor, added: int) -> None:
+        """Updates the coordinator's moving average after a round, and gives it to every node."""
+        trained, ema = self.experiment.model.generator.parameters, self.experiment.config.train.ema
+        follow_round(mean_P, self.cohort.vectors["G"][0], trained, ema, added, self.iterations)
+        self.cohort.scored.copy_(mean_P)
 
     def _train(self, trained: Sequence[int]) -> Losses:
         """Trains the nodes with indices `trained` for a round; returns this process's losses."""
