@@ -31,6 +31,7 @@ from p2pgan.mixing import fl_gan as fl_rules
 from p2pgan.mixing import md_gan as md_rules
 from p2pgan.gan import judges as judges
 from p2pgan.run import md_gan as md_parties
+from p2pgan.run import _md_joint as md_joint
 from p2pgan.run import updates as updates
 from p2pgan.node import coordinated as coordinated
 from p2pgan.protocol.coordinator import settings as coordinator_settings
@@ -38,6 +39,8 @@ from p2pgan.protocol.coordinator import machines as coordinator_machines
 from p2pgan.sim.lockstep import fl_gan as fl_lockstep
 from p2pgan.sim.lockstep import changes as changes_lockstep
 from p2pgan.sim.lockstep import md_gan as md_lockstep
+from p2pgan.sim.lockstep import _md_joint as md_joint_lockstep
+from p2pgan.node.work import _md_joint as md_joint_work
 
 # Privacy and shared statistics
 from p2pgan.gan import privacy as privacy
@@ -129,6 +132,9 @@ __all__ = [
     "last_step_lockstep",
     "last_step_machine",
     "local_state",
+    "md_joint",
+    "md_joint_lockstep",
+    "md_joint_work",
     "md_lockstep",
     "md_parties",
     "md_rules",

@@ -121,4 +121,5 @@ class SplitConfig(Table, frozen=True, kw_only=True):
     Their indices are sent too, so only a fraction below 0.5 saves traffic."""
     images: Annotated[Literal["float32", "bytes"], LATER] = "float32"
     """Generated batches travel as `float32`, or rounded to `bytes`, which halves the traffic
-    between coordinator and workers."""
+    between coordinator and workers. A `joint-` model then rounds dense feedback too, which leaves
+    about a third."""

@@ -386,7 +386,12 @@ def _what_left(run: Run, node: str, names: Mapping[str, str]) -> list[dict[str, 
 
 
 def _with_roll(what: str) -> str:
-    """Adds what the generator of a `joint-` model carries to a description of a message."""
+    """Adds what a `joint-` model's generator or feedback carries to a description of a message."""
+    if _IN_WORDS["feedback"] in what:
+        return (
+            f"{what}, with blends and drawn descriptions of each cluster of images, and the "
+            "rounded number of images in each class"
+        )
     if _IN_WORDS["G"] not in what:
         return what
     return (

@@ -410,7 +410,8 @@ class SplitSettings(TypedDict, total=False):
     Their indices are sent too, so only a fraction below 0.5 saves traffic."""
     images: Literal["float32", "bytes"]
     """Generated batches travel as `float32`, or rounded to `bytes`, which halves the traffic
-    between coordinator and workers."""
+    between coordinator and workers. A `joint-` model then rounds dense feedback too, which leaves
+    about a third."""
 
 
 class RobustSettings(TypedDict, total=False):

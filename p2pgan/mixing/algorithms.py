@@ -114,7 +114,7 @@ TRAITS: Final[Mapping[Family, Traits]] = {
         ("partition", *PERIODS, *HOSTILE, *_JUDGES, "judges.reminding", "md.", "coordinator."),
         last_step_reads=(), daemons_read=("coordinator.",), system="split", is_tuned=False,
         keeps="private_outputs gradient_feedback sent_networks individual_updates",
-        needs=f"{_OF_GANS} member_table one_process real_networks"),
+        needs="discriminator member_table one_process real_networks"),
 }
 # fmt: on
 

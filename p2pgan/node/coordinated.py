@@ -1,11 +1,11 @@
 """Assembles the coordinator and the workers of FL-GAN and MD-GAN."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Final
 
 import numpy as np
 
+from p2pgan import optional
 from p2pgan.mixing.fl_gan import asked, count, select
 from p2pgan.mixing.md_gan import first_places, moved, replacement
 from p2pgan.mixing.secure_sum import least_of, most_bytes
@@ -63,6 +63,8 @@ class _FlGan:
     def __init__(self, experiment: Experiment, place: NodePlace) -> None:
         self.experiment, self.place = experiment, place
         self._config = experiment.config.fl
+        self.is_plain = self.is_plain_at_workers = experiment.is_plain
+        """Whether all that the coordinator, or a worker, receives is float32 numbers."""
 
     def sizes(self) -> FlGan:
         model_bytes = sum(codec.bytes for codec in self.experiment.codecs.values())
@@ -117,13 +119,19 @@ class _MdGan:
     def __init__(self, experiment: Experiment, place: NodePlace) -> None:
         self.experiment, self.place = experiment, place
         self._parties = Parties(experiment)
+        self.is_plain = experiment.is_plain
+        self.is_plain_at_workers = experiment.is_plain and experiment.config.md.images != "bytes"
+
+    def _payload_bytes(self) -> tuple[int, int]:
+        payloads = Payloads.of(self._parties)
+        return payloads.batches_bytes, payloads.feedback_bytes
 
     def sizes(self) -> MdGan:
         parties, config = self._parties, self.experiment.config
-        payloads, kinds = Payloads.of(parties), range(len(parties.kinds))
+        (batches_bytes, feedback_bytes), kinds = self._payload_bytes(), range(len(parties.kinds))
         return MdGan(
-            batches_bytes=payloads.batches_bytes,
-            feedback_bytes=payloads.feedback_bytes,
+            batches_bytes=batches_bytes,
+            feedback_bytes=feedback_bytes,
             move_bytes=tuple(discriminator_bytes(parties, kind) for kind in kinds),
             discriminators=parties.discriminators,
             grows=config.md.discriminators is None,
@@ -162,14 +170,43 @@ class _MdGan:
         return CriticWork(self._parties, self.place)
 
 
+class _JointMdGan(_MdGan):
+    """Builds MD-GAN's parts for a `joint-` model, whose payloads hold more than images."""
+
+    def __init__(self, experiment: Experiment, place: NodePlace) -> None:
+        super().__init__(experiment, place)
+        self.is_plain = self.is_plain_at_workers
+
+    def _payload_bytes(self) -> tuple[int, int]:
+        payloads = optional.md_joint.JointPayloads.of(self._parties)
+        return payloads.batches_bytes, payloads.feedback_bytes
+
+    def coordinator_gate(self) -> Inspection:
+        return optional.md_joint_work.coordinator_gate(self._parties)
+
+    def worker_gate(self) -> Inspection:
+        return optional.md_joint_work.worker_gate(self._parties)
+
+    def coordinator_work(self) -> tuple[Callable[[], NodeWork], Snapshot]:
+        return partial(optional.md_joint_work.JointGeneratorWork, self._parties, self.place), {}
+
+    def worker_work(self) -> NodeWork:
+        return optional.md_joint_work.JointCriticWork(self._parties, self.place)
+
+
 _System = _FlGan | _MdGan
-_SYSTEMS: Final[Mapping[str, type[_System]]] = {"federated": _FlGan, "split": _MdGan}
+
+
+def _system_of(plan: Experiment, place: NodePlace) -> _System:
+    if not plan.algorithm.is_split:
+        return _FlGan(plan, place)
+    return (_JointMdGan if plan.model.kind.is_joint else _MdGan)(plan, place)
 
 
 def machine_inputs(plan: Experiment, place: NodePlace, known: KnownMembers | None) -> MachineInputs:
     """Returns the settings for the state machine of a coordinator or a worker."""
     role = _coordinator if place.node == COORDINATOR else _worker
-    return role(_SYSTEMS[plan.algorithm.system](plan, place), known)
+    return role(_system_of(plan, place), known)
 
 
 def work_of(plan: Experiment, place: NodePlace) -> tuple[Callable[[], NodeWork], Snapshot]:
@@ -178,7 +215,7 @@ def work_of(plan: Experiment, place: NodePlace) -> tuple[Callable[[], NodeWork],
     The second result holds the weights that the node may send before it has run any job. It is
     empty except for an FL-GAN coordinator.
     """
-    sides = _SYSTEMS[plan.algorithm.system](plan, place)
+    sides = _system_of(plan, place)
     return sides.coordinator_work() if place.node == COORDINATOR else (sides.worker_work, {})
 
 
@@ -187,7 +224,6 @@ def _worker(system: _System, known: KnownMembers | None) -> MachineInputs:
     config = experiment.config
     neighbors = neighbors_of(experiment, experiment.overlay, place.node)
     since = known.since if known is not None else 0
-    has_bytes = isinstance(system, _MdGan) and config.md.images == "bytes"
     settings = WorkerSettings(
         identity=identity_of(experiment, place),
         # The coordinator introduces the other workers.
@@ -203,7 +239,7 @@ def _worker(system: _System, known: KnownMembers | None) -> MachineInputs:
         drain_s=config.daemon.drain_s,
         alone_s=config.coordinator.wait_s,
         common=sum_settings(experiment, place, ways=1),
-        is_plain=experiment.is_plain and not has_bytes,
+        is_plain=system.is_plain_at_workers,
         inspect=system.worker_gate(),
     )
     return MachineInputs(settings)
@@ -240,7 +276,7 @@ def _coordinator(system: _System, known: KnownMembers | None) -> MachineInputs:
         is_again=sealed is not None,
         wait_s=config.daemon.wait_s,
         drain_s=config.daemon.drain_s,
-        is_plain=experiment.is_plain,
+        is_plain=system.is_plain,
         inspect=system.coordinator_gate(),
     )
     return MachineInputs(settings, partial(sealed_with, [rng]))

@@ -183,6 +183,11 @@ class NodeWork:
         """Returns encoded generated images for each MD-GAN discriminator index in `slots`."""
         self._cannot(slots)
 
+    def generate_for(self, slots: Sequence[int], workers: Sequence[str]) -> tuple[bytes, ...]:
+        """Does what `generate` does, knowing the worker that holds each discriminator."""
+        del workers
+        return self.generate(slots)
+
     def learn(self, feedback: Sequence[do.Feedback]) -> Sequence[int]:
         """Updates MD-GAN's generator with the feedback (image gradients) of the discriminators.
 
@@ -310,7 +315,7 @@ def _split(
 ) -> ev.Event:
     match job:
         case do.Generate():
-            return ev.Generated(payloads=work.generate(job.slots))
+            return ev.Generated(payloads=work.generate_for(job.slots, job.workers))
         case do.Learn():
             return ev.LearningDone(refused=tuple(work.learn(job.feedback)))
         case do.MakeDiscriminator():

@@ -202,6 +202,8 @@ class Generate(Instruction, frozen=True, kw_only=True):
 
     iteration: int
     slots: tuple[int, ...]
+    workers: tuple[str, ...] = ()
+    """The worker that holds each of them."""
 
 
 class Feedback(Value, frozen=True, kw_only=True):

@@ -27,7 +27,7 @@ from p2pgan.run import compatibility
 from p2pgan.run._min_patients import NoLargeClassError
 from p2pgan.run._situation import SMALL_SIDE, Situation, has_own_images, surveys_of
 from p2pgan.run.components import Clock
-from p2pgan.run.defaults import DIGITS, KEYS, TABLE, Found, Shell, with_settings
+from p2pgan.run.defaults import DIGITS, JOINT_ROW, KEYS, TABLE, Found, Shell, with_settings
 from p2pgan.run.prepare import check_images, prepare_all
 from p2pgan.types import NETS
 
@@ -140,9 +140,9 @@ def _by_table(run: Situation, fetch: Fetch | None = None) -> Resolved:
         resolved.take({"model": name}, resolved.reasons["model"])
     if run.config.privacy.is_on:
         _take_private(resolved, fetch)
-    elif run.config.md.asynchronous and (small := resolved.run.small_model_name()):
-        resolved.take({"model": small}, "it fits your images")
-    is_tuned = not _is_untuned(run.config) or is_single(resolved.config.model)
+    elif run.config.md.asynchronous:
+        _take_asynchronous(resolved, fetch)
+    is_tuned = not _is_untuned(resolved.config) or is_single(resolved.config.model)
     held = _held_back(resolved.run)
     for row in TABLE:
         traits = resolved.run.traits
@@ -246,6 +246,14 @@ def _gains_from_rotation(resolved: Resolved) -> bool:
     return False
 
 
+def _take_asynchronous(resolved: Resolved, fetch: Fetch | None) -> None:
+    """Takes the model of asynchronous MD-GAN, for which only the `joint-` models are tuned."""
+    if resolved.run.traits.issuperset(JOINT_ROW.when):
+        _apply(resolved, JOINT_ROW.values, JOINT_ROW.why, set(), fetch)
+    if small := resolved.run.small_model_name():
+        resolved.take({"model": small}, "it fits your images")
+
+
 def _take_private(resolved: Resolved, fetch: Fetch | None) -> None:
     """Takes the defaults of a private run, and notes which of them came from the images."""
     config, sites, before = resolved.config, resolved.run.sites, {*resolved.values}
@@ -315,7 +323,8 @@ def _for_mixture(resolved: Resolved) -> dict[str, Any]:
 
 
 def _is_untuned(config: RunConfig) -> bool:
-    return config.privacy.is_on or config.md.asynchronous or config.virtual.train != "networks"
+    is_stale = config.md.asynchronous and not model_kind(config.model).is_joint
+    return config.privacy.is_on or is_stale or config.virtual.train != "networks"
 
 
 def _clock(config: RunConfig) -> Clock | None:

@@ -120,6 +120,7 @@ _C: Final = Component
 COMPONENTS: Final = (
     *map(_of_family, get_args(Family)),
     _C("this algorithm", f"{ALWAYS} & model!=parts", {"swap"}, "explicit_gradients"),
+    _C("this algorithm", f"{ALWAYS} & model!=joint", {"split"}, "explicit_gradients"),
     _C("a schedule or an own draw", ALWAYS, {"own draw"}, "member_table", "plain_mean"),
     _C("an own mixer", ALWAYS, {"own mixer"}, "member_table one_process",
        "plain_mean individual_updates averaged_arrivals"),

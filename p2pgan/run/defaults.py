@@ -136,13 +136,17 @@ _SMALL_SITES: Final = "the images of small sites are learned too"
 _BETTER: Final = "a moving average makes better images"
 _ONE_RESULT: Final = "all nodes end with the same generator"
 
+JOINT_ROW: Final = _Row(
+    (*_IMAGES, "revision 6"), {"model": _JOINT_MODEL}, "the best model for your images"
+)
+
 # fmt: off
 TABLE: Final = (
     _Row(("study", "own images"), {"size": _SMALL_SIZE},
         "a study needs a model that tells sites apart", unless=("over 16 pixels", "named model")),
     _Row((*_IMAGES, "revision 5", "gossip-swap"), {"model": _PARTS_MODEL, **_WHOLE_SWAPS},
         "the model that a rotation trains", unless=("joins", "named model")),
-    _Row((*_IMAGES, "revision 6"), {"model": _JOINT_MODEL}, "the best model for your images"),
+    JOINT_ROW,
     _Row((*_IMAGES, "revision 5"), {"model": _PARTS_MODEL, "algorithm": "gossip-sites"},
         "the best model of revision 5", unless=("joins", "named model", "revision 6")),
     _Row(_IMAGES, {"model": _PROJECTED_MODEL}, "the best model that this run can train"),
@@ -150,8 +154,11 @@ TABLE: Final = (
     _Row(("own images",), {"model": _SMALL_MODEL}, "it fits your images"),
     _Row(("site model",), {"algorithm": "gossip-sites"}, "this model's discriminators stay local",
         unless=("joint",)),
+    _Row(("joint", "md-gan"), {"exchange_every": 32}, "moves take little of the traffic",
+        unless=("period in passes",)),
+    _Row(("joint", "md-gan"), {"md.images": "bytes"}, "about a third of the traffic"),
     _Row(("joint",), {"exchange_every": 8}, _TUNED, unless=("period in passes", "alone")),
-    _Row(("joint",), {"codec.format": "int8"}, _LESS_TRAFFIC, unless=("alone",)),
+    _Row(("joint",), {"codec.format": "int8"}, _LESS_TRAFFIC, unless=("alone", "md-gan")),
     _Row(("joint", "peers"), {"exchange.fixed_points": False}, _TUNED,
         unless=("study", "one site")),
     _Row(("joint", "peers"), {"exchange.weighting": "uniform"}, _SMALL_SITES, unless=("study",)),

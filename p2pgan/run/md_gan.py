@@ -313,14 +313,14 @@ class Payloads:
         return _restored(*_rounded(images)) if self.has_bytes else images
 
     def batch_values(self, data: bytes, device: torch.device | str = "cpu") -> Tensor:
-        """Decodes a message of two generated batches into one flat tensor.
+        """Decodes a message of generated batches into one flat tensor.
 
-        The tensor holds the first batch's pixels and labels, followed by those of the second.
+        The tensor holds the first batch's pixels and labels, followed by those of any second.
         """
         values = numbers(data, device)
         if not self.has_bytes:
             return values
-        batches = values.view(2, -1)
+        batches = values.view(-1, self._image_words + self.labels)
         scales, pixels, labels = batches.tensor_split([1, self._image_words], 1)
         images = _restored(scales, pixels.view(torch.uint8)[:, : self.values])
         return torch.cat([images, labels], 1).flatten()

@@ -9,6 +9,7 @@ from typing import ClassVar, Final, NamedTuple, TypeVar
 
 from p2pgan import optional
 from p2pgan.compression import codec
+from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import common_settings
 from p2pgan.mixing.algorithms import Algorithm, Family, algorithm
@@ -263,6 +264,8 @@ class MdGan(Star):
 
     def quorum(self, nodes: int) -> Quorum:
         md, discriminators = self.config.md, self.round_nodes(nodes)
+        if model_kind(self.config.model).is_joint:  # the rule sees gradients of the weights
+            return Quorum(discriminators, "discriminators")
         batches = optional.md_rules.batch_count(md.batches, discriminators, md.logarithm)
         return Quorum(discriminators // batches, "discriminators that judge the same batch")
 

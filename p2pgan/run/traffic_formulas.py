@@ -18,6 +18,7 @@ import msgspec
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.models import OWN_MODELS, model
 from p2pgan.gan.networks import Network
+from p2pgan.gan.sites._joint import JointGenerator
 from p2pgan.mixing.algorithms import Family, algorithm
 from p2pgan.record.traffic import Prediction
 from p2pgan.run.plan import for_classes, model_of
@@ -29,6 +30,10 @@ BYTES_PER_VALUE = 4
 
 WITH_MOMENTS = 3
 """The factor by which Adam's two moments enlarge a network that is sent."""
+
+_FLOW_POINTS: Final = 32
+"""The points of the prior's flow in the feedback of a `joint-` model. Each has a label, a time, a
+place and a velocity."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -334,13 +339,16 @@ def _periods(made: RunExtent, every: int) -> int:
 def _batches_bytes(config: RunConfig) -> int:
     """Returns the size of the two generated batches that an MD-GAN worker gets per iteration.
 
-    Labels are included in a conditional run. With `md.images=bytes`, each batch has a float32 scale
-    and a byte per pixel value, padded to a multiple of 4.
+    A `joint-` model sends one batch, with its stage, labels and descriptions. Other models include
+    labels in a conditional run. With `md.images=bytes`, each batch has a float32 scale and a byte
+    per pixel value, padded to a multiple of 4.
     """
     batch = config.batch_size or 0
     words = batch * math.prod(model_of(config).image_shape)
     if config.md.images == "bytes":
         words = 1 + math.ceil(words / BYTES_PER_VALUE)
+    if model_of(config).kind.is_joint:
+        return BYTES_PER_VALUE * (words + 1 + batch * (1 + _described(config)))
     return BYTES_PER_VALUE * 2 * (words + batch * config.train.conditional)
 
 
@@ -348,15 +356,27 @@ def _feedback_bytes(config: RunConfig) -> int:
     """Returns the size of an MD-GAN worker's feedback: its gradient for one batch of images.
 
     With `md.share` below 1, only the largest values and their indices count. With any `judges.rule`
-    but `mean`, a logit per image is added.
+    but `mean`, a logit per image is added. A `joint-` model adds image counts, wishes and points of
+    its prior's flow, and rounds a dense gradient to `int8` with `md.images=bytes`.
     """
-    values = (config.batch_size or 0) * math.prod(model_of(config).image_shape)
+    pair, batch = model_of(config), config.batch_size or 0
+    values = batch * math.prod(pair.image_shape)
     if config.md.share < 1:
         share = Fraction(config.md.share).limit_denominator(10**6)  # 0.07 is 7/100
         values = 2 * max(1, math.ceil(values * share))
+    elif pair.kind.is_joint and config.md.images == "bytes":
+        values = math.ceil(values / 128) + math.ceil(values / BYTES_PER_VALUE)
     if config.judges.rule != "mean":
-        values += config.batch_size or 0
+        values += batch
+    if pair.kind.is_joint:
+        values += max(1, pair.classes) + (batch + 2 * _FLOW_POINTS) * (1 + _described(config))
     return BYTES_PER_VALUE * values
+
+
+def _described(config: RunConfig) -> int:
+    """Returns the size of a `joint-` model's description of an image."""
+    pair = model_of(config)
+    return pair.latent - pair.classes - JointGenerator.CHOOSERS - JointGenerator.NOISE
 
 
 def _moved_bytes(config: RunConfig) -> list[int]:

@@ -11,6 +11,7 @@ from typing import NoReturn
 import numpy as np
 
 from p2pgan import optional
+from p2pgan.config._model_kind import model_kind
 from p2pgan.config.robust import rule_text
 from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import Dataset
@@ -251,6 +252,7 @@ def check_rules(config: RunConfig, chosen: Algorithm, nodes: int) -> None:
     """Rejects a robust aggregation rule if the coordinator gets too few updates for it to work."""
     check(config, None, chosen)
     quorum = system_of(config, chosen).quorum(nodes)
+    shares_batches = chosen.is_split and not model_kind(config.model).is_joint
     if quorum:
         for key, text in _robust_rules(config).items():
             optional.robust.check_rows(text, key, *quorum)
@@ -262,7 +264,7 @@ def check_rules(config: RunConfig, chosen: Algorithm, nodes: int) -> None:
                     message=f"`{text}` needs at least {rows_min(rule)} {quorum.source} to outvote "
                     f"an attacker, and this run has {quorum.size}",
                     at=key,
-                    hint="use more `--nodes`" + (", or `md.batches=1`" if chosen.is_split else ""),
+                    hint="use more `--nodes`" + ", or `md.batches=1`" * shares_batches,
                 )
 
 

@@ -76,7 +76,7 @@ def times_of(rng: np.random.Generator, count: int, like: Tensor) -> Tensor:
 
 @dataclass(frozen=True)
 class Clusters:
-    """The Gaussians of a site's descriptions. They never leave the site."""
+    """The Gaussians of a site's descriptions. Only MD-GAN sends draws from them."""
 
     labels_G: Tensor
     means_GD: Tensor

@@ -127,10 +127,14 @@ class GeneratorWork(CoordinatorWork):
             run=self._place.run,
             node=COORDINATOR,
             iterations=self._iterations,
-            kept={"G.moments": row_E[size : 3 * size]},
+            kept=self._kept(),
             state=kept.encode(),
         )
         return self._place.save(checkpoint, self._parties.experiment.model)
+
+    def _kept(self) -> dict[str, torch.Tensor]:
+        size = self._parties.experiment.model.generator.size
+        return {"G.moments": self._row_1E[0, size : 3 * size]}
 
     @property
     def _iterations(self) -> int:

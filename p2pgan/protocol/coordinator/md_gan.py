@@ -299,8 +299,11 @@ class MdGanCoordinator(CoordinatorMachine):
 
     def _generate(self, slots: list[int]) -> None:
         self._enter(Cause.PLACED)
-        self._generating = tuple(slots)
-        self._core.emit(do.Generate(iteration=self._updates + 1, slots=self._generating))
+        self._generating, live = tuple(slots), self._live()
+        workers = tuple(live[slot] for slot in slots)
+        self._core.emit(
+            do.Generate(iteration=self._updates + 1, slots=self._generating, workers=workers)
+        )
 
     def _generated(self, event: ev.Generated) -> None:
         if len(event.payloads) != len(self._generating):

@@ -27,7 +27,7 @@ from p2pgan.gan.judges import Opinion, Reminder
 from p2pgan.gan.latents import LatentSource
 from p2pgan.gan.md_gan import Batches, Fakes, criticise, dense, sparse
 from p2pgan.gan.networks import Network
-from p2pgan.gan.players import UpdateCounts
+from p2pgan.gan.players import Player, UpdateCounts
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.training_step import Batch, Critics, DiscriminatorStep, Logits
 from p2pgan.mixing.averaging import distances_from_mean
@@ -97,6 +97,11 @@ class Panel:
             block.judged.append(result.judged)
             opinions += result.opinions
         return opinions
+
+    @property
+    def players(self) -> list[Player]:
+        """The loaded discriminators of each block. A `joint-` model has blocks of one."""
+        return [block.critics.player for block in self._blocks]
 
     def losses(self) -> Losses:
         """Returns the mean losses since the last call. At least one iteration must have run."""
@@ -174,7 +179,8 @@ class Panel:
 
     def _set(self, rows_NE: Tensor, steps: int) -> None:
         self._rows_NE = rows_NE
-        most = self._parties.experiment.config.engine.block_nodes or len(rows_NE)
+        plan = self._parties.experiment
+        most = 1 if plan.model.kind.is_joint else plan.config.engine.block_nodes or len(rows_NE)
         self._blocks = []
         for rows in even(len(rows_NE), -(-len(rows_NE) // most)):
             own = slice(rows.start, rows.stop)
@@ -224,7 +230,7 @@ class MdGanLockstep(Simulation):
     Its arguments are those of `Simulation`.
     """
 
-    STATE = (
+    STATE: tuple[str, ...] = (
         "workers",
         "places",
         "_draws",
@@ -242,6 +248,7 @@ class MdGanLockstep(Simulation):
         experiment, seed = self.experiment, self.experiment.config.seed
         self.parties = parties = Parties(experiment)
         self._payloads = Payloads.of(parties)
+        self._sizes = self._payloads.batches_bytes, self._payloads.feedback_bytes
         self.workers = list(experiment.nodes)
         """The living workers, in the run's order."""
         self._draws = parties.draws()
@@ -555,10 +562,10 @@ class MdGanLockstep(Simulation):
 
     def _count_iterations(self, count: int) -> None:
         """Adds to the traffic counters what real nodes would have sent in `count` iterations."""
-        layout = self._payloads
+        batches_bytes, feedback_bytes = self._sizes
         for worker in self.places.values():
-            self._sent("batches", COORDINATOR, worker, count, layout.batches_bytes)
-            self._sent("feedback", worker, COORDINATOR, count, layout.feedback_bytes)
+            self._sent("batches", COORDINATOR, worker, count, batches_bytes)
+            self._sent("feedback", worker, COORDINATOR, count, feedback_bytes)
 
     def _record_move(self, slot: int, sender: str, receiver: str) -> None:
         """Logs that discriminator number `slot` moved between two workers, and counts its bytes."""

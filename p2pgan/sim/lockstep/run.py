@@ -44,10 +44,17 @@ from p2pgan.text.wording import count_text
 _SAVING_RATIO: Final = 20
 """Timed checkpoints are spaced so that training takes at least this many times as long."""
 
+
+def _split(experiment: Experiment, *arguments: Any) -> Simulation:
+    if experiment.model.kind.is_joint:
+        return optional.md_joint_lockstep.JointLockstep(experiment, *arguments)
+    return optional.md_lockstep.MdGanLockstep(experiment, *arguments)
+
+
 ENGINES: Final[Mapping[SystemName, Callable[..., Simulation]]] = {
     "peers": Lockstep,
     "federated": Lockstep,
-    "split": lambda *arguments: optional.md_lockstep.MdGanLockstep(*arguments),
+    "split": _split,
 }
 
 
