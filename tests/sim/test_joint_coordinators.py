@@ -153,6 +153,7 @@ def test_fl_gan_daemons_do_what_lockstep_does(sites, tmp_path, given):
         coordinator.average([came(w.pack()[0], node, nets=NETS) for node, w in workers.items()])
         coordinator = restarted(coordinator, ModelWork, plan, plan.model)
         means.append(load(coordinator.save(SEALED), plan.model))
+    assert counts_of(plan, workers["0"]._own("G")).count_nonzero() == 3
     apart, trained = means[1], plan.model.generator.parameters
     by_hand = torch.lerp(means[0].ema, apart.vectors["G"], 1 - 3 / (3 + 9))
     torch.testing.assert_close(apart.ema[:trained], by_hand[:trained])

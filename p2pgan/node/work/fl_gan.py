@@ -64,6 +64,15 @@ class UpdateWork(CohortWork):
         for net, own_E in own.items():
             stretch(self._own(net), own_E, kept)
 
+    def _replace(self, arrival: Arrival) -> None:
+        """Under a robust rule, takes all sites' image counts, which the coordinator has guarded."""
+        if self._experiment.config.robust.is_trusting:
+            super()._replace(arrival)
+            return
+        for net in arrival.nets:
+            self._own(net).copy_(self._vector(arrival, net))
+            self._mixers[net].begin(self._own(net))
+
     def pack(self) -> tuple[bytes, int]:
         """Returns the encoded update for the coordinator, and the worker's number of images.
 
