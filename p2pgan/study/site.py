@@ -21,6 +21,7 @@ from p2pgan.errors import ConfigError, RecordError, RemoteProtocolError
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.sites._erasing import erase_site
 from p2pgan.gan.sites._parts import Parts
+from p2pgan.gan.sites._site import WARM_UP
 from p2pgan.node.results import sum_up
 from p2pgan.node.saving import NodePlace, Resumption, SealedState
 from p2pgan.protocol.early_stopping import Patience
@@ -37,7 +38,7 @@ from p2pgan.run.start import first_record
 from p2pgan.sim.output import with_relative_path
 from p2pgan.study._advice import Adviser, done_state
 from p2pgan.study._classes import classes_of
-from p2pgan.study._pace import iterations_in, next_round_s
+from p2pgan.study._pace import Pace, iterations_in
 from p2pgan.study._traffic import TrafficLog
 from p2pgan.study._turns import Turn
 from p2pgan.study._warnings import result_warnings
@@ -135,8 +136,9 @@ class _Site:
         """When this site began to wait for the part of its next turn."""
         self._partners: list[str] = []
         self._withdrawn = {*withdrawn(folder.directory)}
+        self._pace = Pace(self._replica)
         self._iteration_s = self._replica.members.iteration_s
-        """How long an iteration has taken in this site's last round."""
+        """How long an iteration has taken in this site's last round; at first, at the founder."""
         self._finished = folder.read("finished.json", int, 1)
         """Which of the study's results the checkpoint holds, if the folder has a summary."""
 
@@ -482,6 +484,7 @@ class _Site:
                 replica.declare(is_done=True)
                 self._save()
             self._judge_candidate()
+            length = self._round_iterations(now_s)
             obstacle, current = replica.obstacle(now_s), replica.members.current
             done = sum(replica.iterations().get(site, 0) for site in current)
             wanted = max(1, sum(map(self._goal, current)))
@@ -500,17 +503,15 @@ class _Site:
         elif not waiting:
             if self._awaits_part():
                 return False
-            self._train(min(max(0, left) or config.iterations, self._round_iterations()))
+            self._train(min(max(0, left) or config.iterations, length))
         return not waiting
 
-    def _round_iterations(self) -> int:
+    def _round_iterations(self, now_s: float) -> int:
         """Returns the length of this site's next round."""
-        replica, every = self._replica, self._plan.exchange_every
-        if not replica.members.terms.is_paced:
+        every = self._plan.exchange_every
+        if not self._replica.members.terms.is_paced:
             return every
-        with self._lock:
-            round_s = next_round_s(replica, replica.present(time.monotonic()))
-        return iterations_in(round_s, self._iteration_s, every)
+        return iterations_in(self._pace.round_s(now_s), self._iteration_s, every)
 
     def _in_step(self, now_s: float, waiting: str) -> str:
         """Returns why this site must wait for slower sites, or an empty string if it may train.
@@ -592,7 +593,8 @@ class _Site:
             replica.contribute(change_P, iterations, spent_s=spent_s)
             means.follow(replica)
         contributed, now_s = self._made, time.monotonic()
-        self._iteration_s = (now_s - start_s) / iterations
+        if contributed - iterations >= WARM_UP:  # earlier iterations are far cheaper
+            self._iteration_s = (now_s - start_s) / iterations
         self._record(
             schema.RoundFinished(
                 round=turn.number if turn else -(-contributed // self._plan.exchange_every),

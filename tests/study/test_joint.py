@@ -84,8 +84,8 @@ def test_a_site_receives_about_8_mbit_a_second_with_any_number_of_sites(sites, i
 
 def test_all_sites_lengthen_their_rounds_while_the_link_of_one_is_slow():
     members = founded("abc")
-    a, b, c = (Site(name, members) for name in "abc")
-    usual_s, now_s = _pace.usual_round_s(3, CODEC.bytes), 0.0
+    a, b, c = sites = [Site(name, members) for name in "abc"]
+    paces, now_s = [_pace.Pace(site.replica) for site in sites], 0.0
 
     def round_s(delay_s):
         """Lets `b` fetch the others' changes through `a`, each of which takes `delay_s`."""
@@ -95,19 +95,36 @@ def test_all_sites_lengthen_their_rounds_while_the_link_of_one_is_slow():
         call(c, a, now_s, times=4)
         for _ in range(4):
             answer = a.replica.answer("b", sent(b.replica.letter("a", now_s)), now_s)
-            now_s += delay_s
+            now_s += delay_s if answer.parcel else 0
             b.replica.read("a", sent(answer), now_s)
-        own_s = _pace.next_round_s(b.replica, [*"abc"])
-        for site in (b, c):
-            call(site, a, now_s, times=2)
-        assert [_pace.next_round_s(site.replica, [*"abc"]) for site in (a, c)] == [own_s] * 2
-        return own_s
+        for site in sites:
+            site.replica.declare()
+        for _ in range(2):
+            for site in (c, b, c):
+                call(site, a, now_s, times=2)
+            length_s = paces[1].round_s(now_s)
+        assert {pace.round_s(now_s) for pace in paces} == {length_s}
+        return length_s
 
+    usual_s = _pace.usual_round_s(3, CODEC.bytes)
     assert round_s(0) == usual_s
     assert 2 * 3 < [round_s(3) for _ in range(6)][-1] < 2 * 3 * 1.3
-    assert _pace.next_round_s(a.replica, [*"ac"]) < usual_s  # the slow site is offline
     assert [round_s(1000) for _ in range(2)] == [60, 60]
-    assert [round_s(0) for _ in range(40)][-1] == usual_s
+    assert [round_s(0) for _ in range(30)][-1] == usual_s
+
+
+def test_rounds_double_while_another_site_has_not_fetched_their_changes():
+    members = founded("ab")
+    a, b = Site("a", members), Site("b", members)
+    pace, now_s, lengths_s = _pace.Pace(a.replica), 0.0, []
+    call(b, a, times=4)
+    for _ in range(6):
+        lengths_s.append(max(1, pace.round_s(now_s)))
+        now_s += lengths_s[-1]
+        a.replica.contribute(torch.ones(VALUES), 1)
+    assert lengths_s == [1, 1, 1, 2, 4, 8]
+    call(b, a, now_s, times=4)
+    assert pace.round_s(now_s) < 1
 
 
 @pytest.mark.parametrize("seed", range(20))
