@@ -57,7 +57,7 @@ def overlay_now(
     """Returns the current overlay, after the nodes in `joined` arrived and those in `gone` left.
 
     The edges come from `adjacency_now`. Node and edge attributes are copied from `base`, the
-    initial overlay.
+    initial overlay. A node that has joined gets the attribute `join_order`, from 1.
 
     Raises:
         OverlayError: if no node is left.
@@ -65,6 +65,7 @@ def overlay_now(
     links = adjacency_now(base, joined, gone, mend=mend)
     graph = nx.Graph()
     graph.add_nodes_from((node, base.graph.nodes.get(node, {})) for node in links)
+    nx.set_node_attributes(graph, {node: since for since, node in joined}, "join_order")
     for node, peers in links.items():
         for peer in sorted(peers):
             graph.add_edge(node, peer, **(base.graph.get_edge_data(node, peer) or {}))

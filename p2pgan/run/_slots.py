@@ -10,10 +10,19 @@ from p2pgan.overlay.graph import Overlay
 
 def size_table_of(config: RunConfig, model: Model, overlay: Overlay) -> SizeTable:
     """Returns the table of image counts, with the slots of the overlay's nodes."""
-    # Sites may list the nodes in different orders, and must still give them the same slots.
-    nodes = sorted(overlay.nodes) if model.kind.is_joint or config.revision > 5 else overlay.nodes
+    nodes = _in_order(overlay) if model.kind.is_joint or config.revision > 5 else overlay.nodes
     table = SizeTable.of(model.sites, nodes, is_trusting=config.robust.is_trusting)
     # In a study the overlay lists only this site, so the slot comes from its attribute.
     named = overlay.graph.nodes(data="slot")
     own = {node: slot % model.sites[1] for node, slot in named if type(slot) is int}
     return replace(table, slots={**table.slots, **own})
+
+
+def _in_order(overlay: Overlay) -> list[str]:
+    """Returns the nodes in the order in which they choose slots, however the overlay lists them.
+
+    Nodes that have joined come last, so that they never take the slot of one that is training.
+    """
+    arrivals = overlay.graph.nodes(data="join_order")
+    places = {node: since if type(since) is int else 0 for node, since in arrivals}
+    return sorted(places, key=lambda node: (places[node], node))

@@ -18,6 +18,7 @@ from p2pgan.daemon.network.transport import Transport
 from p2pgan.daemon.up.processes import NodeProcesses
 from p2pgan.daemon.up.supervisor import UpOptions, gathered, reserve_ports
 from p2pgan.errors import ConfigError, OverlayError, TransportError
+from p2pgan.gan.models import model
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.formats import nodelink
 from p2pgan.overlay.generate import generate
@@ -34,6 +35,7 @@ from p2pgan.record.schema import (
     VectorMixed,
     VectorReceived,
 )
+from p2pgan.run._slots import size_table_of
 from p2pgan.run.prepare import prepare, with_worker
 from tests.daemon.forked import node_start
 from tests.daemon.logs import bodies
@@ -240,3 +242,16 @@ def test_a_worker_comes_to_a_coordinator_that_runs(
             process.terminate()
             assert process.wait(30) == 0
         assert "refused" not in process.output
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_a_newcomer_never_takes_or_moves_the_slot_of_an_earlier_node(tmp_path, seed):
+    joint, rows, before = model("joint-8-gray"), [], {}
+    for since, number in enumerate(np.random.default_rng(seed).permutation(30), 1):
+        new = joining.newcomer(charter(*rows), f"site-{number}")
+        config = joining.settle(CONFIG, RunDirectory(tmp_path), new)
+        slots = size_table_of(config, joint, overlay_files.read(Path(config.overlay))).slots
+        assert before.items() <= slots.items()
+        assert len({*slots.values()}) == len(slots)
+        rows.append(Member(node=new.node, address=address(10 + since), since=since))
+        before = slots

@@ -1,6 +1,7 @@
 """The last step between machines, without sockets."""
 
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any
 
 import numpy as np
@@ -13,7 +14,8 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import MAX_HEADER_BYTES, decode, encode
 from p2pgan.protocol.gossip.last_step import PART_BYTES, _parts
 from p2pgan.protocol.links.handshake import MAX_FAULTS
-from p2pgan.protocol.messages import MAX_LISTED, MAX_SCORE, Message, Trained, Votes, Waits
+from p2pgan.protocol.messages import MAX_LISTED, MAX_SCORE, Member, Message, Trained, Votes, Waits
+from tests.protocol.company import Company
 
 PAIR = [("A", "B")]
 RING = [("A", "B"), ("B", "C"), ("C", "D"), ("D", "A")]
@@ -450,3 +452,36 @@ def test_work_that_nobody_asked_for_is_our_own_fault(
     party = met(party_of, last_step)
     with pytest.raises(LocalProtocolError, match="training"):
         party.tell("A", event)
+
+
+@pytest.mark.parametrize("edges", [PAIR, RING], ids=["pair", "ring"])
+@pytest.mark.parametrize("share", [0.2, 0.9, 1.1], ids=["early", "late", "while averaging"])
+def test_a_node_that_joins_takes_part_in_the_last_average(last_step, edges, share):
+    def averaging(edges):
+        step = last_step("average", edges, rounds=40)
+        return lambda node: replace(step(node), round_s=0.5)
+
+    company = Company(edges, iterations=40, last_step=averaging(edges))
+    rounds = company.members["A"].settings.rounds
+    company.start()
+    company.run(share * rounds)
+    rows = [*company.members["A"].machine.members(), Member(node="N", address="", since=1)]
+    grown = [(a, b) for a, peers in company.view(rows).neighbors.items() for b in peers]
+    company.come("N", "A", iterations=40, last_step=averaging(grown)("N"))
+    company.slower["N"] = 4  # the others must wait for it, longer than they would for a dead node
+    company.settle()
+    company.check_closed()
+    assert not company.logged("peer_refused")
+    for member in company.members.values():
+        assert member.kinds("node_stopped")[0]["reason"] == "finished"
+        assert member.kinds("scores")[-1]["after"] == "average"
+
+    def averaged(node, kind):
+        records = company.members[node].kinds(kind)
+        return {fields["exchange"] for fields in records if fields["round"] > rounds}
+
+    founders = company.base.nodes
+    sent = set().union(*(averaged(node, "vector_sent") for node in founders))
+    mixed = set().union(*(averaged(node, "vector_mixed") for node in founders))
+    assert len(averaged("N", "vector_sent") & mixed) >= 10
+    assert len(averaged("N", "vector_mixed") & sent) >= 5
