@@ -23,6 +23,9 @@ app = group("Start one daemon, or query and control running ones.")
 
 Wish = NodeOptions  # its released name
 
+_OF_A_NODE = ("node", "peer", "relay")
+"""The fields of a reply that hold a node's id."""
+
 HttpOption = Annotated[
     str | None,
     typer.Option(
@@ -149,7 +152,7 @@ def status(run: RunOption = None, control: ControlOption = None, json: JsonOptio
     """
     from p2pgan.daemon.control import StatusRequest
 
-    answers = _ask_all(_queried(run, control), StatusRequest())
+    answers = _answers(_queried(run, control), control, StatusRequest(), as_json=json)
     vectors = ("sent", "received", "dropped")
     columns = ("node", "phase", "round", "iterations", "ready", "alive", *vectors, "keys")
     rows = [_at_a_glance(answer) for answer in answers]
@@ -215,7 +218,7 @@ def peers(run: RunOption = None, control: ControlOption = None, json: JsonOption
     """
     from p2pgan.daemon.control import PeersRequest
 
-    answers = _ask_all(_queried(run, control), PeersRequest())
+    answers = _answers(_queried(run, control), control, PeersRequest(), as_json=json)
     vectors = ("sent", "received", "mixed", "judged", "dropped")
     columns = ["node", "peer", "state", *vectors, "faults", "keys"]
     rows: list[dict[str, Any]] = []
@@ -248,7 +251,7 @@ def scores(
     from p2pgan.config.scorers import metrics_of, worded
     from p2pgan.daemon.control import ScoresRequest
 
-    answers = _ask_all(_queried(run, control), ScoresRequest(now=now))
+    answers = _answers(_queried(run, control), control, ScoresRequest(now=now), as_json=json)
     if now and any("error" not in answer for answer in answers):
         say("scoring was requested; these are the previous scores, so ask again later")
     scorer = max((answer.get("scorer", "") for answer in answers), default="")
@@ -276,7 +279,7 @@ def pause(run: RunOption = None, control: ControlOption = None, json: JsonOption
     """
     from p2pgan.daemon.control import PauseRequest
 
-    _command(_controls(run, control), PauseRequest(), "pauses", as_json=json)
+    _command(run, control, PauseRequest(), "pauses", as_json=json)
 
 
 @app.command()
@@ -287,7 +290,7 @@ def resume(run: RunOption = None, control: ControlOption = None, json: JsonOptio
     """
     from p2pgan.daemon.control import ResumeRequest
 
-    _command(_controls(run, control), ResumeRequest(), "goes on", as_json=json)
+    _command(run, control, ResumeRequest(), "goes on", as_json=json)
 
 
 @app.command()
@@ -300,7 +303,7 @@ def checkpoint(
     """
     from p2pgan.daemon.control import CheckpointRequest
 
-    _command(_controls(run, control), CheckpointRequest(), "saves soon", as_json=json)
+    _command(run, control, CheckpointRequest(), "saves soon", as_json=json)
 
 
 @app.command()
@@ -311,29 +314,41 @@ def stop(run: RunOption = None, control: ControlOption = None, json: JsonOption 
     """
     from p2pgan.daemon.control import StopRequest
 
-    _command(_controls(run, control), StopRequest(), "stops", as_json=json)
+    _command(run, control, StopRequest(), "stops", as_json=json)
 
 
-def _command(controls: dict[str, str], request: "Request", granted: str, *, as_json: bool) -> None:
+def _command(
+    run: Path | None, control: str | None, request: "Request", granted: str, *, as_json: bool
+) -> None:
     """Sends a request, such as to pause, to running nodes, and prints their replies.
 
-    `controls` maps node ids to control addresses. `granted` is the text shown for a node that
-    agrees.
+    `granted` is the text shown for a node that agrees.
     """
-    answers = _ask_all(controls, request)
+    answers = _answers(run, control, request, as_json=as_json)
     for answer in answers:
         answer.setdefault("answer", granted)
     _print(answers, ("node", "answer"), as_json=as_json)
 
 
-def _queried(run: Path | None, control: str | None) -> dict[str, str]:
-    """Returns the control address of each node to query, by node id, for a read-only command.
+def _queried(run: Path | None, control: str | None) -> Path | None:
+    """Returns the run that a read-only command queries: the latest, unless an option is given."""
+    return latest_run(of_daemons=True) if run is None and control is None else run
 
-    If neither `run` nor `control` is given, it uses the nodes of the latest run.
-    """
-    if run is None and control is None:
-        run = latest_run(of_daemons=True)
-    return _controls(run, control)
+
+def _answers(
+    run: Path | None, control: str | None, question: "Request", *, as_json: bool
+) -> list[dict[str, Any]]:
+    """Asks the selected nodes, and returns their replies. Only JSON keeps ids for sites' names."""
+    from p2pgan.inspect._named import site_names
+    from p2pgan.record.rundir import RunDirectory
+
+    answers = _ask_all(_controls(run, control), question)
+    names = {} if run is None or as_json else site_names(RunDirectory.open(run))
+    for answer in answers if names else ():
+        links = answer.get("peers")  # a status has only their number
+        for row in (answer, *(links if isinstance(links, list | tuple) else ())):
+            row |= {key: names[row[key]] for key in _OF_A_NODE if row.get(key) in names}
+    return answers
 
 
 def _controls(run: Path | None, control: str | None) -> dict[str, str]:

@@ -115,14 +115,19 @@ def site_names(log: Log) -> Names:
 
 def relabeled(overlay: "Overlay", log: Log) -> "Overlay":
     """Returns a run's overlay with its nodes called as in the records of `log`."""
-    if not (isinstance(log, _Retold) and log.names):
+    return with_site_names(overlay, log) if isinstance(log, _Retold) else overlay
+
+
+def with_site_names(overlay: "Overlay", log: Log) -> "Overlay":
+    """Returns a run's overlay with its sites' names in place of node ids."""
+    if not (names := site_names(log)):
         return overlay
     from p2pgan.overlay.files import from_node_link, to_node_link
 
     tables = to_node_link(overlay)
     for row in (*tables["nodes"], *tables["edges"]):
         for key in row.keys() & {"id", "source", "target"}:
-            row[key] = log.names.get(row[key], row[key])
+            row[key] = names.get(row[key], row[key])
     return from_node_link(tables, str(log))
 
 

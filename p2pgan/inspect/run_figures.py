@@ -8,7 +8,7 @@ from typing import Any
 
 import numpy.typing as npt
 
-from p2pgan.inspect._named import site_names
+from p2pgan.inspect._named import site_names, with_site_names
 from p2pgan.inspect.algorithms import as_used
 from p2pgan.inspect.pictures import recognition_figure, samples_figure, scores_figure
 from p2pgan.inspect.summary import summarise
@@ -49,7 +49,7 @@ def draw_run(
     figures["scores"] = curves()
     if any(point.time_s is not None for point in summary.curves.scores):
         figures["scores-time"] = curves(by_time=True)
-    figures["overlay"] = overlay_figure(as_used(overlay, algorithm))
+    figures["overlay"] = overlay_figure(as_used(with_site_names(overlay, directory), algorithm))
     if recognitions.last:
         figures["discriminators"] = recognition_figure(recognitions)
     paths = [directory.pictures / f"{name}.png" for name in figures]

@@ -1,8 +1,13 @@
 """Sites in the subfolders of one folder have their names in every view and call."""
 
+import json
+
 import pytest
 
 import p2pgan
+from p2pgan.inspect import run_figures
+from p2pgan.overlay.files import read
+from p2pgan.record.rundir import RunDirectory
 from tests.docs.terminal import p2pgan as command
 from tests.sites import write_shaded
 
@@ -36,3 +41,28 @@ def test_a_name_chooses_the_generator_of_its_site(run, tmp_path):
     assert (run.sample(2, node="south") == run.sample(2, node="1")).all()
     result = command(f"sample {run.path} --node south --count 2 --out {tmp_path / 'a.png'}")
     assert "of south" in result.output
+
+
+def test_the_picture_of_the_overlay_shows_the_names(run, monkeypatch):
+    directory, drawn = RunDirectory(run.path), []
+    monkeypatch.setattr(run_figures, "overlay_figure", drawn.append)
+    monkeypatch.setattr(run_figures, "publish", lambda figure, path: None)
+    algorithm = directory.read_run_toml()["algorithm"]
+    run_figures.draw_run(directory, read(directory.overlay_json), algorithm, {})
+    assert {*drawn[0].nodes} - {"coordinator"} == {"north", "south"}
+
+
+def test_the_node_commands_show_the_names_and_keep_the_ids_in_json(run, monkeypatch):
+    def answers(*_):
+        link = {"peer": "1", "outward": "direct", "inward": "direct", "is_encrypted": False}
+        return [{"node": "0", "peers": (link,)}]
+
+    monkeypatch.setattr("p2pgan.cli.node._logged_controls", lambda run: {})
+    monkeypatch.setattr("p2pgan.cli.node._ask_all", answers)
+    assert command(f"node peers --run {run.path}").stdout.split("\n")[1].split()[:2] == [
+        "north",
+        "south",
+    ]
+    assert "north" in command(f"node pause --run {run.path}").stdout
+    (node,) = json.loads(command(f"node peers --run {run.path} --json").stdout)["nodes"]
+    assert (node["node"], node["peers"][0]["peer"]) == ("0", "1")

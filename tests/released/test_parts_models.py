@@ -1,13 +1,16 @@
 """A rotation and a study of a `parts-` model that version 0.3.0 wrote open, sample and train on."""
 
+import math
 import tarfile
 from pathlib import Path
 
 import numpy as np
 import pytest
 
+from p2pgan.dashboard.run_list import RunRow, _Entry
 from p2pgan.gan.sites._parts import Parts
 from p2pgan.library import study
+from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.results.saved import Run
 from tests.docs.terminal import done, p2pgan
 from tests.study.processes import run_stored, status
@@ -61,3 +64,15 @@ def test_the_summary_of_a_rotating_study_names_the_rotation():
     log = Path("study/nodes/b/events.jsonl")
     log.write_text(log.read_text().replace('["G","D"]', '["G"]'))  # no site has taken turns
     assert "gossip-sites on" in p2pgan("logs summary study").output
+
+
+@pytest.mark.parametrize("has_summary", [True, False])
+def test_the_list_of_runs_names_the_rotation(has_summary):
+    directory = RunDirectory(Path("study"))
+    if not has_summary:
+        directory.summary.unlink()
+    entry = _Entry(directory, (), RunRow(name="study"))
+    entry.refresh()
+    if not has_summary:
+        entry.read(until_s=math.inf)
+    assert entry.row.about.startswith("rotation of parts")
