@@ -50,12 +50,7 @@ RESUME_HELP = "Resume a stopped or crashed run (alone: the latest); `-i TOTAL` e
 PARTITION_HELP = "iid, by-class, by-class:K, dirichlet:ALPHA or quantity:ALPHA."
 
 RUN_OPTIONS: dict[str, Any] = {
-    "algorithm": _named(
-        "algorithm",
-        "{}, or your own as FILE.py:NAME. "
-        "Your own images get gossip-sites, or gossip-swap if they are gray and sites are alike.",
-        "gossip",
-    ),
+    "algorithm": _named("algorithm", "{}, or your own as FILE.py:NAME.", "gossip"),
     "nodes": _option(int, "Number of nodes.", "--nodes", "-n", default="by the overlay, or 10"),
     "overlay": _named("overlay", OVERLAY_HELP, "complete"),
     "allow_disconnected": _option(bool, "Accept a disconnected overlay.", "--allow-disconnected"),
@@ -65,19 +60,19 @@ RUN_OPTIONS: dict[str, Any] = {
     "labels": _option(str, "A table of your images' classes and patients, such as a CSV file."),
     "partition": _named("partition", PARTITION_HELP, "iid"),
     "model": _named(
-        "model", "{}, or your own as FILE.py:NAME.", "by the data set; parts-… for your images"
+        "model", "{}, or your own as FILE.py:NAME.", "by the data set; joint-… for your images"
     ),
     "start_from": _option(str, "Start all nodes from this checkpoint.", "--from"),
     "iterations": _option(int, "Generator steps per node.", "--iterations", "-i", default="3000"),
     "exchange_every": _option(
-        int, "Iterations between exchanges.", default="20, or by the algorithm"
+        int, "Iterations between exchanges.", default="20, or by the model and algorithm"
     ),
     "exchange_epochs": _option(float, "Epochs between exchanges, instead of iterations."),
     "batch_size": _option(int, "Images per step.", default="by the model"),
     "final": _option(
         Literal["none", "agree", "average"],
         "After training, all nodes adopt the best networks (agree) or average theirs.",
-        default="none",
+        default="none; average for your images",
     ),
     "seed": _option(int, "Seed of all random draws.", default="0"),
     "device": _named("device", "Where to train: {} or cuda:N.", "auto"),

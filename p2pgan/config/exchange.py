@@ -50,7 +50,8 @@ class CodecConfig(Table, frozen=True, kw_only=True):
     format: Literal["float32", "bfloat16", "int8"] = "float32"
     """Number format of the weights and moments that are sent. `float32`: 4 bytes, exact.
     `bfloat16`: 2 bytes, within 0.8%. `int8`: 1.03 bytes, within 0.8% of the largest of 128 adjacent
-    values; batch-norm statistics stay exact. New `gossip-sites` runs default to `int8`.
+    values; batch-norm statistics stay exact. New runs of `gossip-sites`, and most of a `joint-`
+    model, default to `int8`.
     """
     factored: bool = False
     """Send only the row and column means of Adam's second moments, which takes almost no

@@ -38,8 +38,8 @@ class RunConfig(Table, frozen=True, kw_only=True):
 
     algorithm: str = "gossip"
     """The algorithm by which nodes train together. On the command line it may also be your own,
-    `FILE.py:NAME`. New runs of a site model default to `gossip-sites`, or to `gossip-swap` if
-    sites have alike images and the model is not a `-deep` one."""
+    `FILE.py:NAME`. New runs of a `parts-`, `projected-` or `pixel-` model default to
+    `gossip-sites`. A `parts-` model that is not `-deep` gets `gossip-swap` if sites are alike."""
     nodes: Annotated[int | None, SOME] = None
     """Number of nodes; `None`: as many as the overlay file has, or else 10."""
     overlay: Annotated[str, LOCAL] = "complete"
@@ -80,7 +80,7 @@ class RunConfig(Table, frozen=True, kw_only=True):
     exchange_every: Annotated[int | None, SOME] = None
     """Iterations between exchanges. `None`: derived from `exchange_epochs`, or else 20 (24 for
     `gossip-sites`, 1 for `gossip-swap`, 5 for `gossip-feedback`). New `gossip` runs of more than 20
-    nodes on built-in data default to 5, and new `gossip-sites` runs of site models to 32."""
+    nodes on built-in data default to 5. Site models have their own, which `p2pgan config` shows."""
     exchange_epochs: Annotated[float | None, POSITIVE] = None
     """Passes over a node's shard between exchanges. Set this or `exchange_every`, not both."""
     batch_size: Annotated[int | None, SOME] = None
@@ -88,8 +88,8 @@ class RunConfig(Table, frozen=True, kw_only=True):
     A `parts-` model doubles the batch once its pairs have ended."""
     final: Literal["none", "agree", "average"] = "none"
     """An optional phase after gossip training: the nodes `agree` on the best node's networks, or
-    `average` theirs until all are nearly equal. New `gossip-sites` runs default to `average`,
-    and so does `gossip-swap` with a `parts-` model."""
+    `average` theirs until all are nearly equal. New runs of `gossip-sites` default to `average`,
+    and so do peers that exchange a `joint-` or `parts-` model."""
     seed: int = 0
     """The seed of all random numbers in the run."""
     device: Annotated[str, _DEVICE, LOCAL] = "auto"

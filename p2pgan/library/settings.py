@@ -138,7 +138,8 @@ class CodecSettings(TypedDict, total=False):
     format: Literal["float32", "bfloat16", "int8"]
     """Number format of the weights and moments that are sent. `float32`: 4 bytes, exact.
     `bfloat16`: 2 bytes, within 0.8%. `int8`: 1.03 bytes, within 0.8% of the largest of 128 adjacent
-    values; batch-norm statistics stay exact. New `gossip-sites` runs default to `int8`.
+    values; batch-norm statistics stay exact. New runs of `gossip-sites`, and most of a `joint-`
+    model, default to `int8`.
     """
     factored: bool
     """Send only the row and column means of Adam's second moments, which takes almost no
@@ -729,7 +730,7 @@ class Settings(TypedDict, total=False):
     exchange_every: int | None
     """Iterations between exchanges. `None`: derived from `exchange_epochs`, or else 20 (24 for
     `gossip-sites`, 1 for `gossip-swap`, 5 for `gossip-feedback`). New `gossip` runs of more than 20
-    nodes on built-in data default to 5, and new `gossip-sites` runs of site models to 32."""
+    nodes on built-in data default to 5. Site models have their own, which `p2pgan config` shows."""
     exchange_epochs: float | None
     """Passes over a node's shard between exchanges. Set this or `exchange_every`, not both."""
     batch_size: int | None
@@ -737,8 +738,8 @@ class Settings(TypedDict, total=False):
     A `parts-` model doubles the batch once its pairs have ended."""
     final: Literal["none", "agree", "average"]
     """An optional phase after gossip training: the nodes `agree` on the best node's networks, or
-    `average` theirs until all are nearly equal. New `gossip-sites` runs default to `average`,
-    and so does `gossip-swap` with a `parts-` model."""
+    `average` theirs until all are nearly equal. New runs of `gossip-sites` default to `average`,
+    and so do peers that exchange a `joint-` or `parts-` model."""
     seed: int
     """The seed of all random numbers in the run."""
     device: str

@@ -104,6 +104,7 @@ class Situation:
             "hinge or nonsaturating": config.train.loss in ("hinge", "nonsaturating"),
             "other draw": kind.is_site_model and _has_other_draw(config),
             "early stopping": config.score.patience > 0,
+            "score gate": bool(config.robust.score_gate) and "algorithm" not in self.given,
             "joins": "membership.joins" in self.given and config.membership.joins,
             "own samples": config.samples != SamplesConfig(),
         }

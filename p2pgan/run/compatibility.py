@@ -402,7 +402,7 @@ _WRITTEN: Final = (
             "`float32` because this run does not support it",
             "your own networks can use `torch.autocast` themselves"),
     _only_its_algorithms("parts", "other algorithms average what only one site may write",
-                         "use a `projected-` model"),
+                         "use a `joint-` model"),
     Refusal({"swap"}, "swap.kept!=0 & model=parts",
             "0 because a part of the generator travels whole with each discriminator",
             "set `swap.kept=0`", "model={config.model}"),

@@ -87,7 +87,7 @@ def _threads(run: Situation) -> int | None:
     return threads if threads > 1 else None
 
 
-_JOINT_MODEL: Final = Found("`joint-SIDE`", lambda run: run.model_name("joint"))
+_JOINT_MODEL: Final = Found("`joint-SIDE[-gray]`", lambda run: run.model_name("joint"))
 _PARTS_MODEL: Final = Found(
     f"`parts-SIDE-deep-xSITES` for up to {TRAITS['parts'].slots_max} sites, or `-gray-xSITES`",
     lambda run: run.model_name("parts"),
@@ -146,6 +146,8 @@ TABLE: Final = (
         "a study needs a model that tells sites apart", unless=("over 16 pixels", "named model")),
     _Row((*_IMAGES, "revision 5", "gossip-swap"), {"model": _PARTS_MODEL, **_WHOLE_SWAPS},
         "the model that a rotation trains", unless=("joins", "named model")),
+    _Row((*JOINT_ROW.when, "score gate"), {**JOINT_ROW.values, "algorithm": "gossip-sites"},
+        "the score gate needs discriminators that stay local", unless=("named model",)),
     JOINT_ROW,
     _Row((*_IMAGES, "revision 5"), {"model": _PARTS_MODEL, "algorithm": "gossip-sites"},
         "the best model of revision 5", unless=("joins", "named model", "revision 6")),

@@ -13,9 +13,10 @@ from p2pgan.cli.app import app
 from p2pgan.comparison._design import WAYS
 from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.comparison.grid import Grid
-from p2pgan.config.toml import flat, read_settings, to_tables
+from p2pgan.config.toml import flat, read_settings, to_tables, to_toml
+from p2pgan.daemon import joining
 from p2pgan.daemon.up.processes import NodeProcesses
-from p2pgan.errors import ConfigError
+from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.gan.models import model
 from p2pgan.library import briefing
 from p2pgan.library._comparing import Planner
@@ -25,6 +26,7 @@ from p2pgan.library.node_options import NodeOptions, Role
 from p2pgan.library.node_plan import plan_node
 from p2pgan.library.sources import Sources
 from p2pgan.mixing.algorithms import ALGORITHMS
+from p2pgan.protocol.links.charter import Charter
 from p2pgan.run import compatibility, prepare
 from tests.sites import write_shaded
 
@@ -259,3 +261,27 @@ def test_a_late_daemon_with_a_new_class_names_the_option_that_settles_it(sites, 
         first.pause()
         with pytest.raises(ConfigError, match="classes=both,north,south"):
             p2pgan.Node("b", data=south, out=tmp_path / "b", **common).start()
+
+
+def test_the_score_gate_keeps_the_best_model(sites, tmp_path):
+    gated = {"robust": {"score_gate": 1}, "iterations": 2, "exchange_every": 1, "score": QUICK}
+    by_simulate(sites["gray"], gated, tmp_path / "run")
+    stored = read_settings(tmp_path / "run" / "run.toml")
+    assert (stored["model"], stored["algorithm"]) == ("joint-24-gray", "gossip-sites")
+
+
+def test_a_node_that_joins_gets_the_defaults_of_the_run(sites, tmp_path, monkeypatch):
+    overlay, (north, south) = write_overlay(tmp_path / "two.json", "ab"), sites["labeled"]
+    first, running = planned(tmp_path, overlay, "a", str(north), daemon={"wait_s": 0})
+    assert (running.model.kind.is_joint, first.config.final) == (True, "average")
+    told = {"config": to_toml(first.config), "overlay": first.overlay_file.read_text()}
+    monkeypatch.setattr(joining, "ask", lambda *_, **__: Charter(run=first.run, members=(), **told))
+
+    def joined(node, data):
+        places = ("tcp://127.0.0.1:*", None, None, tmp_path / node)
+        wish = NodeOptions(node, Role.auto, *places, False, None, False, str(data))
+        return plan_node(Sources({}), wish, "tcp://127.0.0.1:1", lambda line: None)[1]
+
+    assert joined("c", north).architecture == running.architecture
+    with pytest.raises(P2PGanError, match="south"):
+        joined("d", south)
