@@ -12,7 +12,7 @@ from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.gan.hardware import cores
 from p2pgan.gan.models import model
 from p2pgan.library._resolving import resolved
-from p2pgan.library._study_settings import resolved_study, rounds_of
+from p2pgan.library._study_settings import founding_classes, resolved_study, rounds_of
 from p2pgan.library.grids import base_of
 from p2pgan.library.paths import PathLike, data_dir, temporary
 from p2pgan.library.sources import Sources
@@ -22,6 +22,7 @@ from p2pgan.run._situation import has_own_images, surveys_of
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.images import Say
 from p2pgan.run.prepare import prepare, with_model
+from p2pgan.study._classes import united
 
 Command = Literal["simulate", "train", "compare", "up", "node", "study"]
 
@@ -65,7 +66,7 @@ def _resolved_for(
         if len(data) > 1:
             message = f"a study takes the images of its founder, but {len(data)} paths were given"
             raise ConfigError(message=message, at="--data", hint="give one, or use `--for train`")
-        return resolved_study(sources, str(data[0]) if data else None, _sites(sources), say)
+        return _of_study(sources, str(data[0]) if data else None, say)
     if command == "node":
         facts: dict[str, Any] = {}
         if len(data) > 1:  # the daemons tell each other about their images
@@ -83,6 +84,15 @@ def _resolved_for(
     result = resolved(base, sources, "all nodes", say)
     if "score.final_samples" not in flat(sources.given()):
         result.reasons["score.final_samples"] = "a comparison measures the final quality"
+    return result
+
+
+def _of_study(sources: Sources, data: str | None, say: Say) -> Resolved:
+    """Returns the settings of a study that only its founder has entered so far."""
+    result = resolved_study(sources, data, _sites(sources), say)
+    if classes := united([founding_classes(result.config, flat(sources.given()), data)]):
+        why = "the study gathers the classes of its sites, and these are yours"
+        result.take({"classes": [*classes], "train.conditional": True}, why)
     return result
 
 

@@ -1,18 +1,27 @@
 """The settings of a study: those that a new one gets, and those that each site chooses."""
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
+from p2pgan.config._model_kind import model_kind
 from p2pgan.config._windows import COMMON_READING
+from p2pgan.config.run import RunConfig
+from p2pgan.errors import P2PGanError
 from p2pgan.library._resolving import resolved
 from p2pgan.library._study_room import slots_for
+from p2pgan.library.paths import data_dir
 from p2pgan.library.sources import Sources
+from p2pgan.run._min_patients import NoLargeClassError
 from p2pgan.run._resolver import Resolved
+from p2pgan.run._situation import surveys_of
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import Say
+from p2pgan.run.prepare import check_images
+from p2pgan.study._classes import offered_classes, with_classes
 from p2pgan.study._turns import is_long_enough, turn_iterations
 
 OF_MACHINES: Final = ("data", "device", "daemon", "engine", "log", "site", "start_from")
@@ -42,6 +51,28 @@ def resolved_study(sources: Sources, data: str | None, sites: int, say: Say) -> 
     if line := sources.unread(result.config, "study"):
         say(line)
     return result
+
+
+def own_classes(config: RunConfig, data: str | None) -> tuple[str, ...]:
+    """Returns the classes that a site brings to a study that gathers them."""
+    unnamed = with_settings(with_classes(config, ()), {"data": data})
+    if classes := offered_classes(surveys_of(unnamed, data_dir())):
+        with suppress(P2PGanError):  # preparing the site reports it
+            try:
+                check_images(
+                    with_settings(with_classes(unnamed, classes), {"nodes": 1}), data_dir()
+                )
+            except NoLargeClassError:
+                return ()
+    return classes
+
+
+def founding_classes(
+    config: RunConfig, given: Mapping[str, Any], data: str | None
+) -> tuple[str, ...]:
+    """Returns the classes that the founder brings, if the new study gathers those of its sites."""
+    is_open = given.keys().isdisjoint(("classes", "train.conditional", "start_from"))
+    return own_classes(config, data) if is_open and model_kind(config.model).is_joint else ()
 
 
 def rounds_of(

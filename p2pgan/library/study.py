@@ -39,7 +39,6 @@ from p2pgan.data.images.cache import remember
 from p2pgan.errors import (
     ConfigError,
     DataError,
-    P2PGanError,
     RecordError,
     RemoteProtocolError,
     TransportError,
@@ -53,7 +52,14 @@ from p2pgan.gan.models import (
 )
 from p2pgan.gan.scoring import resnet
 from p2pgan.library._study_room import parts_in_a_message
-from p2pgan.library._study_settings import OF_MACHINES, is_local, resolved_study, rounds_of
+from p2pgan.library._study_settings import (
+    OF_MACHINES,
+    founding_classes,
+    is_local,
+    own_classes,
+    resolved_study,
+    rounds_of,
+)
 from p2pgan.library._study_terms import ENDED
 from p2pgan.library._study_terms import described as described
 from p2pgan.library._withdrawing import Withdrawal
@@ -64,16 +70,14 @@ from p2pgan.library.sources import Sources
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.addresses import address_at
 from p2pgan.run import _guarantee
-from p2pgan.run._min_patients import NoLargeClassError
 from p2pgan.run._reading import common_reading
-from p2pgan.run._situation import surveys_of
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import Say
-from p2pgan.run.prepare import check_images, prepare
+from p2pgan.run.prepare import prepare
 from p2pgan.run.results.saved import Run
 from p2pgan.run.start import versions
-from p2pgan.study._classes import check_classes, classes_of, offered_classes, united, with_classes
+from p2pgan.study._classes import check_classes, classes_of, united, with_classes
 from p2pgan.study._contributions import first_contribution
 from p2pgan.study.folder import Invitation, SiteFile, StudyFolder
 from p2pgan.study.links import OTHER_VERSION, WORDS_BYTES, Application, Welcome
@@ -120,8 +124,7 @@ def found(
     site = _checked(site, {key: value for key, value in given.items() if is_local(key)})
     config = resolved_study(sources, site.data, sites, say).config
     is_joint = model_kind(config.model).is_joint
-    has_open_classes = given.keys().isdisjoint(("classes", "train.conditional", "start_from"))
-    classes = _own_classes(config, site) if is_joint and has_open_classes else ()
+    classes = founding_classes(config, given, site.data)
     plan = _prepared(
         with_classes(config, united([classes])) if classes else config, site, None, say
     )
@@ -168,20 +171,6 @@ def found(
         )
     _create(folder, members, site, plan)
     return described(members, plan, site)
-
-
-def _own_classes(config: RunConfig, site: SiteFile) -> tuple[str, ...]:
-    """Returns the classes that a site brings to a study that gathers them."""
-    unnamed = with_settings(with_classes(config, ()), {"data": site.data})
-    if classes := offered_classes(surveys_of(unnamed, data_dir())):
-        with suppress(P2PGanError):  # preparing the site reports it
-            try:
-                check_images(
-                    with_settings(with_classes(unnamed, classes), {"nodes": 1}), data_dir()
-                )
-            except NoLargeClassError:
-                return ()
-    return classes
 
 
 def _with_result(sources: Sources) -> Sources:
@@ -392,7 +381,7 @@ def join(
         members, welcome = _apply(ticket, None, say)
         classes: tuple[str, ...] = ()
         if members._gathers_classes or members._classes:
-            classes = _own_classes(_config(members, site, sources), site)
+            classes = own_classes(_config(members, site, sources), site.data)
             check_classes(members, classes)
         if not agrees(_offer(members, site, sources, classes, say, has_ended=welcome.has_ended)):
             return False
