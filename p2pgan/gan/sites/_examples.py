@@ -64,12 +64,14 @@ class Examples:
     def _classes(self) -> tuple[list[np.ndarray], np.ndarray]:
         """The places in `shard` of each class's images, and how often training draws the class.
 
-        That goes by the square root of its size, so that a rare class gets enough training.
+        That goes by the square root of its size, but is at least about half of an even share, so
+        that a rare class gets enough training.
         """
         labels = self.labels[self.shard]
         members = [np.flatnonzero(labels == label) for label in np.unique(labels)]
         roots = np.sqrt([len(one) for one in members])
-        return members, roots / roots.sum()
+        chances = np.maximum(roots / roots.sum(), 0.5 / len(roots))
+        return members, chances / chances.sum()
 
     @cached_property
     def _clustered(self) -> list[np.ndarray]:
