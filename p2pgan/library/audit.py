@@ -98,9 +98,14 @@ def audit(evaluation: Evaluation, out: Path, *, shows_real: bool = False) -> dic
     is_split = run.config.algorithm in ALGORITHMS and algorithm(run.config.algorithm).is_split
     sent = " ".join(row["what"] for row in left)
     has_sent = is_split or _IN_WORDS["D"] in sent or _IN_WORDS["feedback"] in sent
-    sites, of_heads, pictures = _checked(
-        evaluation, sampler, subject, has_sent_heads=has_sent and not is_split
-    )
+    (sites, pictures), of_heads = _checked(evaluation, sampler, subject), []
+    if run.model.kind.is_joint:
+        judge_P = run.checkpoint(node).vectors.get("D") if has_sent and not is_split else None
+        for place, (_, images, own) in enumerate(subject.sites):
+            auditor = JointAuditor(run.config, own, images, len(sites))
+            sites[place] = _with_statistics(sites[place], auditor)
+            if judge_P is not None:
+                of_heads.append(_row(_DISCRIMINATOR, *auditor.attack_on_heads(judge_P)))
     if _have_changed(run, subject):
         run.say(f"warning: {_CHANGED}")
         for site in sites:
@@ -185,33 +190,22 @@ def _store(run: Run, node: str, verdict: Row) -> None:
 
 
 def _checked(
-    evaluation: Evaluation, whole: Sampler, subject: Subject, *, has_sent_heads: bool
-) -> tuple[list[Row], list[Row], dict[str, ImagesU8]]:
-    """Checks each site for leaks.
-
-    Returns the findings by site, the attacks on the discriminator of a `joint-` model with each
-    site's images, and the pictures of the page by title.
-    """
+    evaluation: Evaluation, whole: Sampler, subject: Subject
+) -> tuple[list[Row], dict[str, ImagesU8]]:
+    """Checks each site for leaks. Returns its findings, and the pictures of the page by title."""
     scorer = load_scorer(evaluation.run.config.scorer, torch.device("cpu"))
     parts = sum(len(site.sampler.generators) for site in subject.sites)
     each = evaluation.samples or max(_SAMPLES_MIN, min(_SAMPLES, _SAMPLES_MAX // parts))
     mixed = _of_all_classes(whole, max(2 * _SHOWN, each // 4))
-    rows, of_heads, closest = [], [], []
+    rows, closest = [], []
     for site in subject.sites:
         count = each * len(site.sampler.generators)
         auditor = Auditor(site.sampler, site.data, scorer, count, mixed, len(subject.sites))
         rows.append({"name": site.name, **_findings(auditor, site.data, subject.classes)})
-        if whole.model.kind.is_joint:
-            joint = JointAuditor(evaluation.run.config, site.sampler, site.data, len(subject.sites))
-            rows[-1] = _with_statistics(rows[-1], joint)
-            if has_sent_heads:
-                judge_P = evaluation.run.checkpoint(evaluation.choice.nodes[0]).vectors.get("D")
-                if judge_P is not None:
-                    of_heads.append(_row(_DISCRIMINATOR, *joint.attack_on_heads(judge_P)))
         closest.append(auditor._closest(_SHOWN))
     pairs = closest[rows.index(min(rows, key=_severity))]
     shown = mixed[np.linspace(0, len(mixed) - 1, 2 * _SHOWN, dtype=int)]
-    return rows, of_heads, {_GENERATED: shown, _REAL: np.concatenate(pairs)}
+    return rows, {_GENERATED: shown, _REAL: np.concatenate(pairs)}
 
 
 def _of_all_classes(sampler: Sampler, count: int) -> ImagesU8:
