@@ -74,7 +74,7 @@ class SiteConfig(Table, frozen=True, kw_only=True):
     folder, or a column."""
     test_share: Annotated[float, INSIDE_ONE] = 0.1
     """Fraction of the images that is held out for scoring."""
-    min_patients: Annotated[int, SOME, LATER] = 10
+    min_patients: Annotated[int, SOME, LATER] = 16
     """The fewest patients, or images if there are no patient ids, that a statistic which leaves a
     site may describe. A `joint-` model leaves out a site's classes with fewer."""
     share_classes: bool = False

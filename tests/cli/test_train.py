@@ -44,7 +44,7 @@ def test_unlike_sites_give_one_generator_and_a_sheet():
     for said in (
         "north: ",
         "`dark` 24",
-        "model: parts-32-deep-x2 for",
+        "model: joint-32 for",
         "Mbit/s",
         "p2pgan export run",
     ):
@@ -174,8 +174,8 @@ def test_other_commands_take_paths_and_say_what_they_will_do(words, nodes):
 def test_config_shows_what_a_run_gets():
     listed = json.loads(run("config", "--data", "north", "--data", "south", "--json").stdout)
     values = {setting["key"]: setting["value"] for setting in listed}
-    assert (values["model"], values["algorithm"]) == ("parts-32-deep-x2", "gossip-sites")
-    assert (values["train.loss"], values["exchange_every"]) == ("hinge", 64)
+    assert (values["model"], values["algorithm"]) == ("joint-32", "gossip")
+    assert (values["train.loss"], values["exchange_every"]) == ("hinge", 8)
     assert '"hinge", plain "nonsaturating"' in run("config", "train.loss").stdout
 
 

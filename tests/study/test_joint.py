@@ -39,6 +39,7 @@ def test_a_site_adds_its_share_of_the_weights_and_only_its_own_row(tmp_path):
             "overlay": str(tmp_path / "overlay.json"),
             "model": "joint-8-gray",
             "exchange_every": 2,
+            "site": {"min_patients": 10},
         }
         plan = prepare(config_from(settings, at="test"), tmp_path)
         replicas[name] = Replica(members, signer(name), codec_of(plan), lambda: None, print)
@@ -192,7 +193,7 @@ def test_a_default_study_makes_all_sites_classes_until_a_site_is_removed(tmp_pat
     write_shaded(Path("images/b"), "light", 30, side=17)
     small = "-i 16 --set score.scorer=random --set score.samples=16 --set score.times=1"
     terms = done(f"study new a --data images/a --name a --address {free_address()} {small}")
-    for words in ("joint-17-gray", "and discriminator", "quarter octave", "at least 10 patients"):
+    for words in ("joint-17-gray", "and discriminator", "quarter octave", "at least 16 patients"):
         assert words in terms
     assert "room" not in terms
     ticket = done("study invite a b").strip()

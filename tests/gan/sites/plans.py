@@ -8,12 +8,14 @@ SMALL = {
     "batch_size": 2,
     "progress": False,
     "engine": {"threads": 1},
+    "site": {"min_patients": 10},
     "score": {"scorer": "random", "samples": 32, "times": 1},
 }
 
 
 def defaults_of(sites, shell="all nodes", **given):
     given = {"dataset": sites, **{key.replace("__", "."): value for key, value in given.items()}}
+    given = {"site.min_patients": 10} | given
     config = with_settings(RunConfig(), given)
     return with_settings(config, best_settings(config, given, shell, None))
 
