@@ -1,6 +1,7 @@
 """Counts the rounds that a node trains without each of its neighbors.
 
-While a neighbor is absent, the node's generator gradually forgets that neighbor's images.
+While a neighbor is absent, the node's generator learns nothing of that neighbor's images, and one
+that does not rehearse them gradually forgets them.
 """
 
 from collections import Counter
@@ -78,7 +79,7 @@ class Absences:
         lines = [never] if self._unheard else []
         lines += [
             f"`{peer}` was absent in {self._missed[peer]} of {self._round} rounds, in which the "
-            "generator forgets its images"
+            "generator did not learn its images"
             for peer in self._gone(_WARNED)
         ]
         return [f"{line} ({hint})" for line in lines[:1]] + lines[1:]

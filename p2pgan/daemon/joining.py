@@ -144,7 +144,7 @@ def settings_of(charter: Charter) -> dict[str, Any]:
             message="this run's generator has a part for each of its first nodes, and none for a "
             "node that joins",
             at="--join",
-            hint="start the run with a `projected-` model, or run a `p2pgan study`",
+            hint="start the run with a `joint-` model, or run a `p2pgan study`",
         )
     common = {key: value for key, value in tables.items() if key not in LOCAL_KEYS}
     score = tables.get("score")

@@ -7,6 +7,8 @@ from functools import cached_property
 from pathlib import Path
 from typing import Final, Literal
 
+import msgspec
+
 from p2pgan.config._model_kind import TRAITS, Family, ModelKind, model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import own_code
@@ -21,11 +23,14 @@ from p2pgan.data.own import site_places
 from p2pgan.errors import ConfigError, OverlayError
 from p2pgan.gan.models import Model, fitting_model, fitting_site_model, is_single, model
 from p2pgan.mixing.algorithms import algorithm
+from p2pgan.mixing.peer_selection import permutation
+from p2pgan.overlay.resolve import is_family
 from p2pgan.overlay.schedules import schedule_of
 from p2pgan.run._reading import reading_rules
 from p2pgan.run.images import held_images
 from p2pgan.run.prepare import with_model
 from p2pgan.run.systems import system_of
+from p2pgan.seeds import EVERYONE, stream
 
 Way = Literal["all nodes", "daemon", "study"]
 """What a command starts: all nodes of a run, one daemon, or the founding site of a study."""
@@ -97,7 +102,7 @@ class Situation:
             "averaging coordinator": chosen.is_federated,
             "peers": bool(chosen.mixed) and not chosen.has_coordinator,
             "alone": not chosen.groups and not chosen.has_coordinator,
-            "one site": kind.is_joint and self.way != "study" and self.slots(kind) == 1,
+            "partners for all": kind.is_joint and self.way != "study" and self._has_partners,
             "many nodes": (config.nodes or 0) > _MANY_NODES,
             "period in passes": config.exchange_epochs is not None,
             "conditional": config.train.conditional,
@@ -110,6 +115,19 @@ class Situation:
         }
         names = {self.way, self.model.name, kind.family, chosen.name, config.train.loss}
         return names | {trait for trait in holds if holds[trait]}
+
+    @property
+    def _has_partners(self) -> bool:
+        """Whether each node can send to one neighbor and receive from one, unlike in a star."""
+        config = self.config
+        if kind_of(config.dataset) == SITES and config.nodes is None and is_family(config.overlay):
+            config = msgspec.structs.replace(config, nodes=len(self.sites))
+        if config.overlay == "complete" and config.nodes is not None:
+            return config.nodes > 1
+        with suppress(OverlayError):
+            neighbors = system_of(config).overlay().neighbor_indices()
+            return bool(permutation(fixed_points=False)(neighbors, stream(0, EVERYONE, "draws")))
+        return False
 
     def model_name(self, family: Family) -> str:
         """Returns the name of the family's model for the run's images and sites.

@@ -1,4 +1,4 @@
-"""Describes an image by about 80 numbers, on which the decoder of a `joint-` model is conditioned.
+"""Describes an image by about 60 numbers, on which the decoder of a `joint-` model is conditioned.
 
 A description holds, in this order:
 
@@ -6,12 +6,12 @@ A description holds, in this order:
 | --- | --- |
 | 1 or 3 | the mean color, as brightness and two axes of color |
 | 1 | the logarithm of the contrast |
-| 44 | the shape: the lowest frequencies of the cosine transform |
+| 28 | the shape: the lowest frequencies of the cosine transform |
 | 32 | the texture: a random projection of the frozen network's mean features |
 | 1 | the margin of a flat background, or 0 if there is none |
 
 Nothing in it is fitted to data, so sites need not agree on anything, and can join at any time.
-Descriptions never leave their site.
+No real image's description leaves its site.
 
 Shape letters: B batch, C H W image, D description.
 """

@@ -27,7 +27,7 @@ class JointGenerator(nn.Module):
     CHOOSERS, NOISE, SLOTS = 4, 64, 256
     """The latent values that choose the class and the site, those that vary what a description
     leaves open, and the number of rows for sites in the table of image counts."""
-    WAVES, TEXTURES = 44, 32
+    WAVES, TEXTURES = 28, 32
     """The values of a description that give the image's shape, and those that give its texture."""
     CODE, STYLE, GRAINS = 16, 128, 4
     """The size of a class's or site's code, that of the hidden layer which all stages of the
@@ -83,7 +83,7 @@ class JointGenerator(nn.Module):
             "first_bias": (self.start**2 * widths[0],),
             "film": (2 * sum(widths), self.STYLE),
             "film_bias": (2 * sum(widths),),
-            "sketch_bias": (self.WAVES,),
+            "sketch": (1,),
         }
         for stage, width in enumerate(widths):
             shapes[f"place{stage}_bias"] = (self.start * 2**stage, self.start * 2**stage, width)
@@ -201,7 +201,7 @@ class JointGenerator(nn.Module):
         style = functional.leaky_relu(self.dense(weights, "style", given), 0.2)
         pattern = self.pattern(weights, noise, style)[..., : self.side, : self.side]
         shape = descriptions[:, self.channels + 1 :][:, : self.WAVES]
-        pattern = self.rgb(pattern + self.sketch(shape * (1 + 4 * weights["sketch_bias"])))
+        pattern = self.rgb(pattern + self.sketch(shape * weights["sketch"]))
         color, contrast = self.tone(descriptions)
         shift = color.clamp(-0.95, 0.95) / 1.01
         shift = ((1 + shift) / (1 - shift)).log() / 2  # the inverse of tanh
@@ -229,7 +229,8 @@ class JointGenerator(nn.Module):
     def sketch(self, shape: Tensor) -> Tensor:
         """Returns the blurred, standardized images that the shapes in descriptions stand for.
 
-        The decoder starts from them, so that the rough look of any image needs no training.
+        A new decoder starts from them, so that the rough look of any image needs no training. They
+        fade out, because a drawn shape is often one that no real image has.
         """
         channels, rows, columns, gains = self.basis(shape)
         return ((shape / gains)[:, None, None] * channels[:, None] * rows) @ columns.T
@@ -315,6 +316,7 @@ def new_joint(channels: int, side: int, classes: int) -> JointGenerator:
     weights, last = generator.weights, len(generator.widths) - 1
     for name in ("style", "first", "first_bias"):
         weights[name].normal_(std=0.051)
+    weights["sketch"].fill_(1)
     line = torch.tensor([1.0, 3.0, 3.0, 1.0])
     for stage in range(last + 1):
         weights[f"grain{stage}"].normal_(std=0.35 / 2**stage)

@@ -49,9 +49,12 @@ times, sites change the generator in the same way, and their mean is hardly shor
 _PATIENCE_MIN, _PATIENCE_ROUNDS = 64, 8
 """The iterations, and the rounds, without news after which another site counts as silent."""
 
-_PRIOR_RATE, _PRIOR_HASTE, _HASTY_STEPS = 1.0, 4.0, 128
-"""The factor on the prior's learning rate, that at a site's start, and the steps in which that
-falls to 0. The prior's gradients are nearly exact, so it can learn a new site quickly."""
+_PRIOR_HASTE, _HASTY_STEPS = 4.0, 128
+"""The factor on the prior's learning rate at a site's start, and the steps within which it falls to
+1. The prior's gradients are nearly exact, so it can learn a new site quickly."""
+
+_SKETCH_DECAY: Final = 0.1
+"""The weight decay by which the sketch fades out in some hundred iterations. No loss trains it."""
 
 _FLOW_POINTS: Final = 64
 
@@ -78,7 +81,7 @@ class _Gradients(NamedTuple):
 
 
 def _optimizer(name: str) -> type[Regression | RmsProp | Shampoo]:
-    if name.endswith("prior_center"):
+    if name in ("prior_center", "sketch"):
         return Regression
     return RmsProp if name.endswith("_bias") else Shampoo
 
@@ -93,10 +96,10 @@ class Descent:
         self._entries, self.steps = entries, 0
         self.change_P = torch.zeros(sum(entry.slot.size for entry in entries), device=device)
         """The last step."""
-        self._is_prior = [".prior_" in entry.names[0] for entry in entries]
+        self._names = [entry.names[0].rpartition(".")[2] for entry in entries]
         self._optimizers = [
-            _optimizer(entry.names[0])(change)
-            for entry, change in zip(entries, self.views(self.change_P), strict=True)
+            _optimizer(name)(change)
+            for name, change in zip(self._names, self.views(self.change_P), strict=True)
         ]
 
     def views(self, values_P: Tensor) -> list[Tensor]:
@@ -107,8 +110,8 @@ class Descent:
 
     def named(self, tensors: Sequence[Tensor]) -> Weights:
         """Returns stored tensors in the form that the generator's methods take."""
-        pairs = zip(self._entries, tensors, strict=True)
-        return {entry.names[0].rpartition(".")[2]: entry.for_module(one) for entry, one in pairs}
+        triples = zip(self._names, self._entries, tensors, strict=True)
+        return {name: entry.for_module(one) for name, entry, one in triples}
 
     def step(
         self, tensors: Sequence[Tensor], gradients: Sequence[Tensor], rate: float, lanes: Lanes
@@ -118,11 +121,13 @@ class Descent:
         @torch.no_grad()
         def of_lane(lane: int) -> None:
             for place in range(lane, len(gradients), lanes.width):
-                own = rate * haste if self._is_prior[place] else rate
-                self._optimizers[place].step(gradients[place], own, self.steps)
+                name = self._names[place]
+                own = rate * haste if name.startswith("prior") else rate
+                gradient = _SKETCH_DECAY * tensors[place] if name == "sketch" else gradients[place]
+                self._optimizers[place].step(gradient, own, self.steps)
 
         self.steps += 1
-        haste = max(_PRIOR_RATE, _PRIOR_HASTE * (1 - self.steps / _HASTY_STEPS))
+        haste = max(1.0, _PRIOR_HASTE * (1 - self.steps / _HASTY_STEPS))
         self.change_P.zero_()
         lanes.run([partial(of_lane, lane) for lane in range(lanes.width)])
         self.add(tensors, self.change_P)

@@ -142,7 +142,12 @@ class SizeTable:
         return cls(shape, slots, is_trusting)
 
     def slot(self, node: str) -> int:
-        return self.slots.get(node, _hashed(node) % self.shape[1])
+        """Returns a node's slot. An unknown node gets the first free one from its hash on."""
+        if node in self.slots:
+            return self.slots[node]
+        taken, count = {*self.slots.values()}, self.shape[1]
+        places = [(_hashed(node) + step) % count for step in range(count)]
+        return next((place for place in places if place not in taken), places[0])
 
     def view(self, vector: Tensor) -> Tensor:
         """Returns a (class, site, cluster) view of the image counts in a generator's weights."""

@@ -107,6 +107,20 @@ def test_a_round_is_stretched_by_the_root_of_the_number_of_sites(plan, monkeypat
     torch.testing.assert_close(changes[1], factor * changes[0], atol=1e-6, rtol=0)
 
 
+def test_the_sketch_fades_out_whatever_the_images_are(plan):
+    layer = plan.model.generator.with_weights(trained(plan, 10))
+    assert float(layer.weights["sketch"]) == pytest.approx(0.99**10)
+
+
+@pytest.mark.parametrize(
+    ("overlay", "sits_out"), [("complete", False), ("ring", False), ("star", True)]
+)
+def test_a_node_sits_a_round_out_only_where_the_overlay_demands_it(tmp_path, overlay, sits_out):
+    for site in "abcd":
+        write_shaded(tmp_path / site, "dark", 14, side=17)
+    assert defaults_of(f"sites:{tmp_path}", overlay=overlay).exchange.fixed_points == sits_out
+
+
 def test_a_round_in_pieces_equals_a_whole_one(plan):
     cohort = plan.cohort(plan.nodes[:1], threads=1)
     for _ in range(4):
