@@ -49,7 +49,7 @@ _MANUAL = (_PACKAGE if (_PACKAGE / "docs").is_dir() else _PACKAGE.parent) / "doc
 """The manual's folder: inside the package in a wheel, and beside it in a checkout."""
 
 app = group(
-    "Train one generative model on the data of many nodes, by gossip between peers.",
+    "Train one image generator (a GAN) on the images of many sites, by gossip between peers.",
     name="p2pgan",
     epilog="\b\nA first run: p2pgan simulate quickstart\nYour own images: p2pgan train PATH\n"
     f"The manual: {_MANUAL}",

@@ -60,7 +60,10 @@ RUN_OPTIONS: dict[str, Any] = {
     "labels": _option(str, "A table of your images' classes and patients, such as a CSV file."),
     "partition": _named("partition", PARTITION_HELP, "iid"),
     "model": _named(
-        "model", "{}, or your own as FILE.py:NAME.", "by the data set; joint-… for your images"
+        "model",
+        "joint-SIDE or joint-SIDE-gray for images of SIDE pixels, another model that "
+        "`p2pgan config model` lists, or your own as FILE.py:NAME.",
+        "by the data set; joint-… for your images",
     ),
     "start_from": _option(str, "Start all nodes from this checkpoint.", "--from"),
     "iterations": _option(int, "Generator steps per node.", "--iterations", "-i", default="3000"),

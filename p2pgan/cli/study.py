@@ -375,7 +375,7 @@ def _say(line: str) -> None:
 
 @app.command()
 def status(path: Folder, json: JsonOption = False) -> None:
-    """Show a study's members, their progress and the result's checksum.
+    """Show a study's members, their progress and the result's digest.
 
     Example: p2pgan study status chest
     """

@@ -56,8 +56,9 @@ def train(
 ) -> None:
     """Train one generator on your own images.
 
-    Each PATH holds the images of one participant, and all participants are simulated on this
-    machine. A single PATH gives ordinary, undistributed training. Subfolders are image classes.
+    Each PATH holds the images of one site, and all sites are simulated on this machine. A single
+    PATH gives ordinary, undistributed training. Subfolders are image classes. The sites gossip,
+    unless `--set algorithm=NAME` chooses another algorithm.
 
     Example: p2pgan train ./north ./south ./east --minutes 20
     """

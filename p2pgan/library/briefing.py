@@ -99,8 +99,8 @@ class Forecast(NamedTuple):
         if model_kind(config.model).has_parts and config.start_from:
             lines.append(
                 "start: a site with the same images goes on with its part, and any other starts "
-                "anew from a copy of one; after a rotation, only a rotation of the same sites in "
-                "the same order goes on"
+                "anew from a copy of one; sites that have rotated also start anew, unless this "
+                "run rotates the same sites in the same order"
             )
         if model_kind(config.model).is_joint and config.start_from:
             lines.append(

@@ -509,7 +509,7 @@ def _parts(mixing: Mixing) -> Iterator[str]:
 def _facts(mixing: Mixing) -> Iterator[str]:
     nodes, rounds = len(mixing.nodes), f"{mixing.first_round} to {mixing.last_round}"
     yield f"{' and '.join(mixing.nets)}: rounds {rounds} of {count_text(nodes, 'node')}"
-    yield f"spectral gap: {number_text(mixing.gap)} a round (0: never equal, 1: at once)"
+    yield f"spectral gap: {number_text(mixing.gap)} (share of the disagreement removed per round)"
     if mixing.overlay_gap is not None:
         yield (
             f"  {number_text(mixing.overlay_gap)} if all averaged with all their neighbors in every"
@@ -518,7 +518,7 @@ def _facts(mixing: Mixing) -> Iterator[str]:
     if mixing.median_reach is not None:
         median = number_text(mixing.median_reach)
         noun = "round" if mixing.median_reach == 1 else "rounds"
-        yield f"reach: a node's training is with everybody after {median} {noun} (median)"
+        yield f"reach: a node's training reaches all nodes in {median} {noun} (median)"
     missed = [node for node, rounds in mixing.reach.items() if rounds is None]
     if missed:
         yield f"  {len(missed)} of {nodes} did not reach everybody: {_named(missed)}"
@@ -558,7 +558,8 @@ def _about_distances(mixing: Mixing) -> str:
 
 
 def _steps(mixing: Mixing) -> Iterator[str]:
-    yield f"That is {number_text(mixing.steps)} such steps apart, on average over the looks."
+    times = number_text(mixing.steps)
+    yield f"The mean consensus distance is {times} times as far as a round moves a node."
     if mixing.overlay_steps is not None:
         yield (
             f"  {number_text(mixing.overlay_steps)} if all averaged with all their neighbors in "
