@@ -370,8 +370,8 @@ A new run takes these tuned values for the keys that you leave unset, and stores
 **To see what your run gets, pass its options to `p2pgan config`.**
 
 `--set defaults=plain` selects the untuned values of the [configuration page](configuration.md)
-instead. All recipes except `quickstart` use those. DP-SGD and asynchronous MD-GAN take only a model
-that fits the images.
+instead. All recipes except `quickstart` use those. DP-SGD takes only a model that fits the images,
+and so does asynchronous MD-GAN, unless that is a `joint-` model.
 
 The rows apply from top to bottom, and the first row that sets a key wins. A row is skipped if it
 names a different loss from the run's, or if it [conflicts](compatibility.md) with your settings.
@@ -380,8 +380,12 @@ A run that thus gets a weaker model says so, and why.
 
 DEFAULTS_FOOT = """
 - *Own images* are all data other than `digits`, `mnist` and `cifar10`.
-- A *site model* is a `parts-`, `projected-` or `pixel-` [model](models.md#site-models).
-- *Parts* means a `parts-` model, and *named model* that the run's `model` is set.
+- A *site model* is a [`joint-` model](../methods/generator.md) or an [older one](older.md).
+- *Joint* and *parts* mean a model of that family, and *named model* that the run's `model` is set.
+  With a `parts-` model, alike sites may [rotate](older.md#the-rotation) if you name no algorithm.
+- *Revision 5* means 5 or later. New runs have revision 6.
+- *Peers* means an algorithm that averages without a coordinator, and *alone* one that sends no
+  networks. *Partners for all* means that each node can send to one neighbor and receive from one.
 - *Class folders* means that every site has classes, and that there are 2 to 50 classes with 20
   images each on average.
 - *All classes seen* means `iid` shards, `centralised` or `gossip-swap`.
@@ -396,9 +400,7 @@ DEFAULTS_FOOT = """
 
 Daemons with their own images [tell each other](../guides/daemons.md#sites-with-their-own-images)
 their size, color and class names, and so get the defaults of a simulation of the same folders.
-
-With `--set revision=5`, a daemon instead takes the few defaults that releases before 0.4 gave it,
-and can pair with a node of such a release that has the same options.
+Those of [an earlier revision](older.md#revisions-and-versions) do not.
 """
 
 

@@ -66,7 +66,7 @@ class RunConfig(Table, frozen=True, kw_only=True):
     or `quantity:ALPHA`."""
     model: str | None = None
     """The networks to train. On the command line it may also be your own, `FILE.py:FUNCTION`.
-    `None`: chosen to fit the data; new runs on your own images over 16 pixels get a site model.
+    `None`: chosen to fit the data; new runs on your own images over 16 pixels get `joint-SIDE`.
     """
     size: Annotated[int | None, between(8, 256), LOCAL, LATER] = None
     """Image side in pixels, 8 to 256, of the model that a new run chooses for your own images.
@@ -101,12 +101,9 @@ class RunConfig(Table, frozen=True, kw_only=True):
     """`best`: a new run gets the best known values for the keys that you do not set, as `p2pgan
     config` shows them. `plain`: it gets the defaults listed here, which are those of 0.1.0."""
     revision: Annotated[int, between(1, 6), LOCAL] = 6
-    """Selects the behavior of older versions for stored runs; leave it unset. Replays of 0.1.0 use
-    1, which restores that version's `gossip-ind` partners, norm check and records. Runs stored with
-    2 keep their shorter last step. Those stored with 4 or less keep their way of reading images,
-    the step and exchange of their site models, and the input range of their classifiers. Those
-    stored with 5 keep the splits, masks and label tables that they found by name.
-    """
+    """Selects the behavior of the version that began a stored run. Set it to 5 to pair a node with
+    one of release 0.3.0, or to get that release's default, a `parts-` model. The manual's page on
+    older models and versions lists what each revision keeps."""
     train: TrainConfig = TrainConfig()
     exchange: ExchangeConfig = ExchangeConfig()
     swap: SwapConfig = SwapConfig()

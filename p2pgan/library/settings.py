@@ -751,12 +751,9 @@ class Settings(TypedDict, total=False):
     """`best`: a new run gets the best known values for the keys that you do not set, as `p2pgan
     config` shows them. `plain`: it gets the defaults listed here, which are those of 0.1.0."""
     revision: int
-    """Selects the behavior of older versions for stored runs; leave it unset. Replays of 0.1.0 use
-    1, which restores that version's `gossip-ind` partners, norm check and records. Runs stored with
-    2 keep their shorter last step. Those stored with 4 or less keep their way of reading images,
-    the step and exchange of their site models, and the input range of their classifiers. Those
-    stored with 5 keep the splits, masks and label tables that they found by name.
-    """
+    """Selects the behavior of the version that began a stored run. Set it to 5 to pair a node with
+    one of release 0.3.0, or to get that release's default, a `parts-` model. The manual's page on
+    older models and versions lists what each revision keeps."""
     train: TrainSettings
     exchange: ExchangeSettings
     swap: SwapSettings

@@ -5,7 +5,8 @@ import shlex
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-GUIDES = {page.stem: page for page in [ROOT / "README.md", *sorted(ROOT.glob("docs/guides/*.md"))]}
+OTHER_GUIDES = [ROOT / "README.md", ROOT / "docs/methods/uneven-data.md"]
+GUIDES = {page.stem: page for page in [*OTHER_GUIDES, *sorted(ROOT.glob("docs/guides/*.md"))]}
 
 FENCE = re.compile(r"^```([^\n]*)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 INDENTED = re.compile(r"(?:^ {4}\S.*\n?)+", re.MULTILINE)
