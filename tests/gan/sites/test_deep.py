@@ -9,7 +9,7 @@ from p2pgan.gan.sites import _site
 from p2pgan.gan.sites._assembly import cheap_iterations
 from p2pgan.run.results.saved import Run
 from tests.docs.terminal import done
-from tests.gan.sites.plans import SMALL, defaults_of, plan_of
+from tests.gan.sites.parts_plans import SMALL, defaults_of, plan_of
 from tests.sites import write_shaded
 from tests.study.processes import free_address
 

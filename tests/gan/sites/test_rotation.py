@@ -25,6 +25,7 @@ from tests.sites import write_shaded
 SLOTS, GROUPS = 5, 6
 ALIKE = (0, 2, 3)
 SMALL = {
+    "revision": 5,
     "size": 8,
     "batch_size": 2,
     "progress": False,

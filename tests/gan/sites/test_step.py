@@ -16,7 +16,7 @@ from p2pgan.gan.sites._lanes import Lanes
 from p2pgan.gan.sites._parts import Parts
 from p2pgan.library.briefing import Forecast
 from p2pgan.run.results.saved import Run
-from tests.gan.sites.plans import SMALL, defaults_of, plan_of
+from tests.gan.sites.parts_plans import SMALL, defaults_of, plan_of
 from tests.sites import write_shaded
 
 pytestmark = pytest.mark.usefixtures("pretrained")
