@@ -213,14 +213,17 @@ class JointTask:
                 learner.tenure.note(roll, learner.slot, clusters, learner.descent.steps)
             judge, losses = Bound(block.critics.player), list[tuple[Tensor, Tensor]]()
             while left := iterations - len(losses):
-                ends = (
-                    one - learner.descent.steps % one for one in (self.period, _rehearsal.PLANNED)
-                )
+                played = self._played(learner)
+                ends = (one - played % one for one in (self.period, _rehearsal.PLANNED))
                 count = min(left, lanes.width, *ends)
                 losses += self._iterate(learner, (player, judge), roll, feed, lanes, count)
                 with torch.inference_mode():
                     block.critics.player.correct()
         return Losses.mean_of(losses)
+
+    def _played(self, learner: _Learner) -> int:
+        """Returns the iterations of this round so far. No lesson outlasts it, so none is saved."""
+        return (learner.descent.steps - learner.began) % self.period
 
     def _iterate(
         self,
@@ -241,7 +244,7 @@ class JointTask:
         ]
         rngs = [_rng_from(feed) for _ in range(count)]
         is_warming_up = roll.iterations() < WARM_UP
-        if descent.steps % min(self.period, _rehearsal.PLANNED) == 0 or not learner.lessons:
+        if self._played(learner) % _rehearsal.PLANNED == 0 or not learner.lessons:
             self._attend(learner, player, roll)
             learner.lessons = self._lessons(learner, tensors, roll, rngs[0])
         draws = [self._drawn(learner, rng, is_warming_up=is_warming_up) for rng in rngs]

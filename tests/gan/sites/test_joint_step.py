@@ -128,6 +128,20 @@ def test_a_round_in_pieces_equals_a_whole_one(plan):
     assert torch.equal(cohort.vectors["G"][0], trained(plan, 4))
 
 
+@pytest.mark.parametrize("period", [3, 10])
+def test_a_site_that_is_restored_after_a_round_trains_the_same(sites, period):
+    plan = plan_of(sites, exchange_every=period, train__precision="float32")
+    cohort, resumed = (plan.cohort(plan.nodes[:1], threads=1) for _ in range(2))
+    roll = Roll.of(cohort.vectors["G"][0], plan.model.sites)
+    other = plan.size_table.slot("1")
+    roll.sizes_KS1[1, other], roll.presence_S[other] = 0.01, 1
+    cohort.train(period)
+    resumed.restore(0, cohort.state(0))
+    for one in (cohort, resumed):
+        one.train(2)
+    assert torch.equal(cohort.vectors["G"], resumed.vectors["G"])
+
+
 def test_a_site_that_has_left_is_rehearsed_and_so_not_forgotten(plan, monkeypatch):
     monkeypatch.setattr(_joint_step, "WARM_UP", 1000)  # its step is cheaper
     monkeypatch.setattr(_joint_step, "_PATIENCE_MIN", 2)
