@@ -7,6 +7,7 @@ import torch
 from p2pgan.errors import ConfigError, RemoteProtocolError
 from p2pgan.gan.sites import _split_step
 from p2pgan.gan.sites._examples import Described
+from p2pgan.gan.sites._roll import Roll
 from p2pgan.gan.sites._split_step import FLOW_POINTS, Answer, Stage
 from p2pgan.node.work._md_joint import coordinator_gate, worker_gate
 from p2pgan.protocol.frames import Arrival
@@ -142,6 +143,17 @@ def test_malformed_feedback_changes_nothing(sites):
         payloads.read_feedback(data, CPU)
     assert coordinator.learn({"a": data}) == ["a"]
     assert torch.equal(row, parties.generator_row())
+
+
+def test_a_late_worker_is_credited_only_with_its_own_answers(sites):
+    parties, rng = parties_of(sites), np.random.default_rng(0)
+    payloads, row, plan = JointPayloads.of(parties), parties.generator_row(), parties.experiment
+    coordinator = JointCoordinator(parties, parties.source(row).player)
+    for workers in ("0", "0", "01"):
+        coordinator.learn({one: payloads.feedback(answer_of(payloads, rng)) for one in workers})
+    roll = Roll.of(row[0, : plan.model.generator.size], plan.model.sites)
+    assert roll.iterations() == 3
+    assert roll.clocks() == {plan.size_table.slot("0"): 3, plan.size_table.slot("1"): 1}
 
 
 def test_the_images_of_a_lost_worker_are_not_forgotten(sites, monkeypatch):

@@ -183,7 +183,8 @@ class JointSource:
         for worker, answer in answers.items():
             self._wishes[worker] = answer.wishes
             self.table.write(roll.sizes_KS1, worker, answer.sizes_K1)
-            roll.sign(self.table.slot(worker), descent.steps)
+            slot = self.table.slot(worker)
+            roll.sign(slot, round(float(roll.clocks_S[slot]) * AGE_UNIT) + 1)  # its own answers
         roll.age.fill_((age + 1) / AGE_UNIT)  # all workers together have made one step
         with torch.inference_mode():
             self.player.steps = descent.steps
