@@ -123,7 +123,7 @@ class Withdrawal:
             own = "the site's statistics"
         yield f"in every checkpoint, {own}, so that its images are not sampled any more"
         if self.run.class_names:
-            yield "any class that no other site has"
+            yield "the image counts of any class that no other site has, which is then refused"
         if erasure.nodes:
             yield "the checkpoints of the site's own node"
         if pictures := erasure.pictures():
@@ -149,6 +149,8 @@ class Withdrawal:
             )
         if directory.start.is_file():
             yield f"{directory.start}, the weights that this run began with"
+        if self.run.class_names:
+            yield "the names of its classes, which the settings and every new export still list"
         yield "the site's name and scores in the log, and any of its images on this machine"
 
     def lines(self) -> list[str]:

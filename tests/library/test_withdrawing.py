@@ -85,6 +85,7 @@ def test_a_part_stays_if_it_makes_the_images_of_another_site():
 def test_nothing_stored_makes_or_shows_a_site_that_has_withdrawn(tmp_path, options):
     path = trained(tmp_path, f"{options} --set score.times=1")
     printed = done(f"withdraw {path} south --yes")
+    assert "names of its classes" in printed.partition("cannot erase")[2]
     assert ("averaged weights" in printed) == ("joint" in options)
     slots, north = slots_in(path)
     assert slots == north
