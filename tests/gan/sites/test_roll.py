@@ -14,6 +14,7 @@ import torch
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.sites._parts import AGE_UNIT
+from p2pgan.gan.sites._rehearsal import Attendance
 from p2pgan.gan.sites._roll import Roll, Tenure, keeping_newest_rows
 from p2pgan.overlay.files import from_node_link
 from p2pgan.run.plan import size_table_of
@@ -166,3 +167,20 @@ def test_a_site_that_starts_afresh_and_never_trains_is_missing(pair):
     assert lacks_site
     assert "nothing has arrived from `b`" in site
     assert "no images of `y` and `z`" in classes
+
+
+def test_a_damaged_roll_leaves_the_rows_usable_and_the_own_one_whole(pair):
+    (own, other), rng = pair, np.random.default_rng(0)
+    start, attendance = own.vector.clone(), Attendance(1)
+    values = [np.nan, np.inf, -np.inf, -1, -1 / AGE_UNIT, 0, 1e-40, 2e-6, 1, 3e38]
+    for now in range(100):
+        own.vector.copy_(start)
+        forged = torch.tensor(rng.choice(values, len(start) - LEARNED), dtype=torch.float32)
+        other.vector[LEARNED:] = forged
+        own.receive(other)
+        gaps_at(own)
+        own.roll.restore()
+        attendance.note(own.roll.clocks(), now)
+        assert all(one.isfinite().all() and one.min() >= 0 for one in own.roll[1:])
+        sizes = Roll.of(start, SHAPE).sizes_KS1
+        assert own.roll.sizes_KS1[:, own.slot].equal(sizes[:, own.slot])
