@@ -74,7 +74,7 @@ class Absences:
 
     def warnings(self) -> list[str]:
         """Returns warnings about neighbors that never connected or missed many rounds."""
-        hint = "`p2pgan study` waits for sites, and keeps what they have contributed"
+        hint = "`p2pgan study` lets an absent site make up its iterations later"
         never = f"{names_text(self._unheard)} never took part, and the generator lacks those images"
         lines = [never] if self._unheard else []
         lines += [

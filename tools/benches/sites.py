@@ -1,4 +1,4 @@
-"""The default model for 64 x 64 images, on one node, against the ceiling and a plain loop.
+"""The `parts-` model for 64 x 64 images, on one node, against the ceiling and a plain loop.
 
     python -m tools.benches.sites
 
@@ -38,7 +38,12 @@ CPU, BATCH, STEPS = torch.device("cpu"), 6, 32
 def ours(threads: int) -> Callable[[int], object]:
     images = np.random.default_rng(0).integers(256, size=(300, 1, 64, 64), dtype=np.uint8)
     held = hold({"": [ArrayPart(images, ())]})
-    given = {"dataset": held.name, "algorithm": "centralised", "score.scorer": "random"}
+    given = {
+        "dataset": held.name,
+        "algorithm": "centralised",
+        "revision": 5,  # its default model is that of the plain loop
+        "score.scorer": "random",
+    }
     config = with_settings(RunConfig(), given)
     plan = prepare(with_settings(config, best_settings(config, given, "all nodes", Path())), Path())
     cohort = plan.cohort(plan.nodes, threads=threads)

@@ -33,7 +33,7 @@ NEAR: Final = 0.01
 
 TOO_MANY: Final = 0.05
 """The fraction of copies above which a generator counts as memorizing. Memorizing generators had
-three in ten or more, and others none (`docs/guides/generators.md`)."""
+three in ten or more, and others none (`docs/results/attacks.md`)."""
 
 
 _DUPLICATE: Final = 0.15

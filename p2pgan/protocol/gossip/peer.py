@@ -141,8 +141,8 @@ class PeerMachine(Machine):
     def _begin_unless_alone(self) -> None:
         """Starts training, or stops with an error if a resumed site can reach no neighbor.
 
-        A site is a node with data that the others lack. Training alone on its own images, it would
-        make the shared generator forget theirs.
+        A site is a node with data that the others lack. Alone, it would spend the run's iterations
+        on its own images, and a generator that does not rehearse the others' would forget them.
         """
         was_shared = self._settings.is_site and bool(self._exchanges.met) and self._iterations > 0
         if was_shared and not (self._neighborhood.ready() or self._is_finished()):
