@@ -32,10 +32,12 @@ ADVICE: Final = (
 )
 
 _EARLIER_RELEASE: Final = (
-    "hint: if the other node runs a release before 0.4, start this one with `--set revision=5`"
+    "hint: if the other node runs a release before 0.4 or has `revision=5`, start this one with "
+    "`--set revision=5`"
 )
-_OF_DEFAULTS: Final = ("architecture", "classes", "images", "scorer")
-"""The reasons for a refusal that the defaults of another release can cause."""
+_OF_DEFAULTS: Final = ("architecture", "classes", "images", "run", "scorer")
+"""The reasons for a refusal that the defaults of another release can cause. A run's default name
+derives from its settings, so it is among them."""
 
 
 class Log:
