@@ -28,6 +28,7 @@ from p2pgan.config.scorers import (
     samples_of,
     titles_of,
 )
+from p2pgan.inspect.algorithms import traits_of
 from p2pgan.inspect.summary import QUALITY_FIGURES
 from p2pgan.inspect.terminal.tables import least_share_text, quality_head
 from p2pgan.library.generators import COPIES_WARNING
@@ -344,7 +345,10 @@ def _cost_lines(summary: Mapping[str, Any]) -> list[str]:
         length = f"the run took {duration_text(speed['wall_s'])}"
         if not traffic["bytes_total"]:
             return [length]
-        return [f"{length}, and each site sent about {bytes_text(traffic['bytes_per_node'])}"]
+        sent = f"{length}, and each site sent about {bytes_text(traffic['bytes_per_node'])}"
+        if traits_of(summary["algorithm"]).has_coordinator:
+            return [f"{sent}, with its share of what the coordinator sent"]
+        return [sent]
     networks = networks_of(summary["scorer"])
     distances = ", ".join(
         f"{net.upper()} {consensus[net]:.2f}" if len(networks) > 1 else f"{consensus[net]:.2f}"

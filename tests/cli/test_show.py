@@ -134,6 +134,13 @@ def test_a_run_on_sites_ends_without_the_terms_of_mixing(summary, model, tmp_pat
     assert not any(term in text for term in ("consensus", "vector", "node-iterations"))
 
 
+@pytest.mark.parametrize("algorithm", ["gossip", "fl-gan", "md-gan"])
+def test_a_sites_traffic_says_if_it_counts_a_coordinators(summary, algorithm, tmp_path, capsys):
+    text = printed(summary | {"dataset": "sites:scans", "algorithm": algorithm}, tmp_path, capsys)
+    assert "each site sent" in text
+    assert ("coordinator" in text) == (algorithm != "gossip")
+
+
 def test_what_was_not_measured(
     summary: dict[str, Any], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -420,6 +420,8 @@ class MixingAnalysis:
             yield f"weights depended on the networks{lesser if together else ''}"
         if is_own(config["algorithm"]) and len(self._course.nets) > 1:
             yield "if generator and discriminator got different weights, the smaller is logged"
+        if (final := config.get("final", "none")) != "none":
+            yield f"only training is counted, not the last step (`--final {final}`) that follows it"
         if self._is_attacked:
             yield "attackers sent forged networks: the columns show whose vectors were mixed in"
         if self._course.is_federated and config.get("fl", {}).get("momentum"):

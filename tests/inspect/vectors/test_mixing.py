@@ -107,6 +107,12 @@ def test_networks_that_are_exchanged_apart_are_told_apart(logged: Logged) -> Non
     assert only(mixing_of(directory, nets=("D",))).nets == ("D",)
 
 
+@pytest.mark.parametrize("final", ["none", "average", "agree"])
+def test_it_says_that_a_last_step_is_left_out(logged: Logged, final: str) -> None:
+    directory = logged([finished(node, 1) for node in "abc"], final=final)
+    assert ("not the last step" in mixing_text(mixing_of(directory))) == (final != "none")
+
+
 def test_a_coordinator_needs_no_overlay(logged: Logged) -> None:
     way = f"a>{COORDINATOR}"
     records = [sent(way, 1), mixed(way, 1, 1.0), finished("a", 1), finished("b", 1)]
