@@ -263,6 +263,10 @@ def _joining(
             raise
         hint = "this path came from the node you joined; give yours with `--dataset folder:PATH`"
         raise error.changed(hint=hint) from None
+    except DataError as error:
+        if "`classes`" in (error.hint or ""):  # a newcomer cannot change the run's classes
+            check_classes(config, flat(sources.given()))
+        raise
     if new.is_worker:
         experiment = with_worker(experiment, new.node, new.since)
     join_directory(experiment, directory, charter.run, new.node, resume=options.resume)

@@ -283,5 +283,5 @@ def test_a_node_that_joins_gets_the_defaults_of_the_run(sites, tmp_path, monkeyp
         return plan_node(Sources({}), wish, "tcp://127.0.0.1:1", lambda line: None)[1]
 
     assert joined("c", north).architecture == running.architecture
-    with pytest.raises(P2PGanError, match="south"):
+    with pytest.raises(P2PGanError, match=r"start all nodes again.*classes=both,north,south"):
         joined("d", south)
