@@ -65,11 +65,13 @@ def test_a_node_of_revision_5_and_one_with_plain_defaults_are_of_the_same_run(tm
 @pytest.mark.parametrize(
     ("options", "key"),
     [
-        ({"batch_size": 1}, "batch_size"),
-        ({"train": {"ema": 0.9}}, "train.ema"),
+        ({"revision": 5, "batch_size": 1}, "batch_size"),
+        ({"revision": 5, "train": {"ema": 0.9}}, "train.ema"),
+        ({"train": {"augment": True}}, "train.augment"),
         ({"train": {"optimizer": "sgd"}}, "train.optimizer"),
         ({"batch_size": 4}, None),
-        ({"algorithm": "fl-gan"}, "fl-gan"),
+        ({"revision": 5, "algorithm": "fl-gan"}, "fl-gan"),
+        ({"algorithm": "fl-gan"}, None),
         ({"algorithm": "gossip-swap"}, None),
         ({"model": "projected-24-gray", "train": {"ema": 0.9}}, None),
         ({"revision": 4, "train": {"ema": 0.9}}, None),

@@ -97,7 +97,8 @@ def test_the_model_fits_the_usual_image(tmp_path, size, color, model, site_model
     ending = "-x1" if site_model.endswith("-gray") else "-deep-x1"
     with_parts = site_model.replace("projected-", "parts-") + ending
     expected = with_parts if site_model.startswith("projected-") else site_model
-    assert best(dataset=f"sites:{tmp_path}")["model"] == expected
+    assert best(dataset=f"sites:{tmp_path}", revision=5)["model"] == expected
+    assert best(dataset=f"sites:{tmp_path}")["model"] == site_model.replace("projected-", "joint-")
     assert best("earlier node", data=str(scans), algorithm="gossip-sites")["model"] == site_model
     assert best(dataset=f"sites:{tmp_path}", algorithm="gossip-swap")["model"] == expected
     assert best(dataset=f"sites:{tmp_path}", algorithm="gossip-swap", revision=4)["model"] == model
@@ -106,7 +107,7 @@ def test_the_model_fits_the_usual_image(tmp_path, size, color, model, site_model
 
 def test_arrays_tell_their_size(tmp_path):
     np.save(tmp_path / "x.npy", np.full((6, 64, 64), 200, np.uint8))
-    assert best(data=str(tmp_path / "x.npy"))["model"] == "parts-64-gray-x10"
+    assert best(data=str(tmp_path / "x.npy"))["model"] == "joint-64-gray"
 
 
 def test_no_default_clashes_with_other_settings():
