@@ -13,6 +13,7 @@ from p2pgan import optional
 from p2pgan.compression.codec import Codec
 from p2pgan.gan.cohort import adam_of
 from p2pgan.gan.networks import Network
+from p2pgan.gan.sites._roll import VALUE_MAX, Roll
 from p2pgan.mixing.norms import Segment, UsualNorms
 from p2pgan.node.saving import NodePlace
 from p2pgan.protocol import instructions as do
@@ -166,6 +167,22 @@ def _stride(plan: RunPlan, net: Net) -> float:
     return gain * adam_of(train, plan.model, net).learning_rate * math.sqrt(steps)
 
 
+def _parts_of(plan: RunPlan, net: Net, vector_P: Tensor, values: int) -> list[Segment]:
+    """Returns the `network_parts` of one of a run's networks.
+
+    The counts in a `joint-` generator's roll jump when a large or old site is first heard of, so
+    their reference is the most that a roll can hold.
+    """
+    network = plan.model.networks[net]
+    parts = network_parts(network, vector_P, values, _stride(plan, net))
+    if net == "G" and plan.model.kind.is_joint:
+        for place, name in enumerate(Roll._fields, network.trained):
+            if name != "presence_S":
+                size = parts[place].values
+                parts[place] = Segment(size, VALUE_MAX * math.sqrt(size))
+    return parts
+
+
 def of_networks(design: RunPlan, seat: NodePlace) -> Inspection:
     """Builds the check that refuses received network weights whose norm is unusually large.
 
@@ -173,12 +190,7 @@ def of_networks(design: RunPlan, seat: NodePlace) -> Inspection:
     resumes. Gossip peers and FL-GAN nodes use this check.
     """
     own = design.first_vectors if seat.resumption is None else seat.resumption.checkpoint.vectors
-    parts = {
-        net: network_parts(
-            design.model.networks[net], own[net], design.exchanged_size(net), _stride(design, net)
-        )
-        for net in NETS
-    }
+    parts = {net: _parts_of(design, net, own[net], design.exchanged_size(net)) for net in NETS}
     return _of_written(design, lambda arrival: [(net, parts[net]) for net in arrival.nets])
 
 
@@ -204,7 +216,7 @@ def _of_changes(plan: RunPlan) -> Inspection:
     pieces = []
     for net, network in plan.model.networks.items():
         stride, size = _stride(plan, net), network.parameters
-        parts = network_parts(network, plan.first_vectors[net], network.size, stride)
+        parts = _parts_of(plan, net, plan.first_vectors[net], network.size)
         changes = Segment(size, stride * math.sqrt(size), varies=True)
         pieces.append((net, [changes, *parts[network.trained :]]))
 

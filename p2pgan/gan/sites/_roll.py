@@ -25,7 +25,12 @@ from p2pgan.gan.sites._prior import Clusters
 from p2pgan.gan.sites.groups import SIZE_UNIT
 
 _PRESENCE_MIN: Final = 1e-6
-_SIZE_MAX: Final = 1e3
+
+VALUE_MAX: Final = 1e3
+"""The largest value in a restored roll: 10 million images in a class, or 65 million iterations."""
+
+_EDITIONS_AHEAD: Final = 64
+"""The most editions by which one merge advances a row. A copy that lags catches up in steps."""
 
 _CLOCK_MIN, _CLOCK_AMPLE = 150, 2000
 """The iterations that a site needs at least until its images are made, and those that always do."""
@@ -73,15 +78,29 @@ class Roll(NamedTuple):
         """
         is_present_S = self.presence_S > _PRESENCE_MIN
         factors_S = is_present_S / self.presence_S.clamp(min=_PRESENCE_MIN)
-        self.sizes_KS1.mul_(factors_S[:, None]).clamp_(0, _SIZE_MAX)
+        self.sizes_KS1.mul_(factors_S[:, None]).clamp_(0, VALUE_MAX)
         self.sizes_KS1.mul_(self.sizes_KS1 > 0.5 / SIZE_UNIT)
         self.presence_S.copy_(self.sizes_KS1.sum((0, 2)) > 0)
-        self.clocks_S.mul_(factors_S * self.presence_S).clamp_(0, _SIZE_MAX)
+        self.clocks_S.mul_(factors_S * self.presence_S).clamp_(0, VALUE_MAX)
+        self.age.clamp_(max=VALUE_MAX)
 
     def restored(self) -> "Roll":
         """Returns a restored copy."""
         copy = Roll(*(tensor.nan_to_num(0, 0, 0) for tensor in self))
         copy.restore()
+        return copy
+
+    def credible(self, known: "Roll") -> "Roll":
+        """Returns a copy of a peer's roll, cut to what a site that holds `known` can believe.
+
+        A peer mends its rows after every merge, so they are whole or empty. Any other row is
+        dropped, because restoring it would magnify values that the norm gate has seen as small.
+        """
+        copy = Roll(*(tensor.to(known.age).nan_to_num(0, 0, 0) for tensor in self))
+        is_sound_S = (copy.presence_S == 0) | ((copy.presence_S - 1).abs() < 0.5)
+        copy.presence_S.mul_(is_sound_S)
+        most_S = known.editions_S + _EDITIONS_AHEAD / AGE_UNIT
+        copy.editions_S.copy_(copy.editions_S.minimum(most_S) * is_sound_S)
         return copy
 
     def behind(self, *, is_young: bool) -> list[int]:
@@ -144,7 +163,7 @@ def newest_rows(rolls: Iterable[Roll], own: int | None = None) -> Roll:
 @contextmanager
 def keeping_newest_rows(roll: Roll, arrivals: Iterable[Roll], own: int) -> Iterator[None]:
     """Lets its body average the roll of the site in the slot `own`, and then mends the rows."""
-    newest = newest_rows([roll, *arrivals], own)
+    newest = newest_rows([roll, *(one.credible(roll) for one in arrivals)], own)
     yield
     roll.put_rows(newest)
 

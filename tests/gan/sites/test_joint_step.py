@@ -13,6 +13,8 @@ from p2pgan.gan.cohort import calls_on
 from p2pgan.gan.sites import _joint_step, _remaking
 from p2pgan.gan.sites._lanes import Lanes
 from p2pgan.gan.sites._roll import Roll
+from p2pgan.mixing.norms import UsualNorms
+from p2pgan.node import vectors
 from p2pgan.run.results.saved import Run
 from tests.gan.sites.plans import SMALL, defaults_of, plan_of
 from tests.sites import write_shaded
@@ -54,8 +56,8 @@ def trained(plan, iterations, threads=1):
 
 
 def average(cohort):
-    for vectors in cohort.vectors.values():
-        vectors[:] = vectors.mean(0)
+    for rows in cohort.vectors.values():
+        rows[:] = rows.mean(0)
 
 
 def test_one_generator_makes_both_sites_in_their_shares(warm):
@@ -105,6 +107,20 @@ def test_a_round_is_stretched_by_the_root_of_the_number_of_sites(plan, monkeypat
         cohort.train(2)
         changes.append((cohort.vectors["G"][0] - plan.first_vectors["G"])[:trained_values])
     torch.testing.assert_close(changes[1], factor * changes[0], atol=1e-6, rtol=0)
+
+
+def test_the_norm_gate_admits_any_restored_roll(plan):
+    start = plan.first_vectors["G"]
+    usual = UsualNorms(vectors._parts_of(plan, "G", start, len(start)), 10)
+    assert all(usual.admit("1", start.numpy(), round, 0) for round in range(40))
+    largest = start.clone()
+    roll = Roll.of(largest, plan.model.sites)
+    for counts in (roll.age, roll.clocks_S, roll.sizes_KS1):
+        counts.fill_(1e30)
+    roll.presence_S.fill_(1)
+    assert not usual.admit("1", largest.numpy(), 40, 0)
+    roll.restore()
+    assert usual.admit("1", largest.numpy(), 41, 0)
 
 
 def test_the_sketch_fades_out_whatever_the_images_are(plan):

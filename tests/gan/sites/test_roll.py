@@ -184,3 +184,25 @@ def test_a_damaged_roll_leaves_the_rows_usable_and_the_own_one_whole(pair):
         assert all(one.isfinite().all() and one.min() >= 0 for one in own.roll[1:])
         sizes = Roll.of(start, SHAPE).sizes_KS1
         assert own.roll.sizes_KS1[:, own.slot].equal(sizes[:, own.slot])
+
+
+def test_a_merge_magnifies_no_row_and_an_owner_outdoes_any_edition(pair):
+    own, other = pair
+    free, start = min({*range(SHAPE[1])} - {own.slot, other.slot}), other.vector.clone()
+    other.roll.sizes_KS1[0, free], other.roll.presence_S[free] = 0.01, 2e-6
+    other.roll.clocks_S[free], other.roll.editions_S[:] = 0.01, 900
+    own.receive(other)
+    assert own.roll.clocks().keys() == {own.slot, other.slot}
+    other.vector.copy_(start)
+    play(pair, 3)
+    assert own.roll.clocks() == other.roll.clocks() == {own.slot: 920, other.slot: 920}
+
+
+def test_a_worker_takes_the_shrunk_rows_of_a_coordinators_mean(pair):
+    own, other = pair
+    own.start_afresh()
+    with keeping_newest_rows(
+        own.roll, [Roll.of(other.vector / 64, SHAPE)], own.slot, is_adopted=True
+    ):
+        pass
+    assert own.roll.clocks() == {other.slot: 800}
