@@ -10,16 +10,17 @@ from p2pgan.config._model_kind import model_kind
 from p2pgan.config._windows import COMMON_READING
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import P2PGanError
+from p2pgan.gan.models import model
 from p2pgan.library._resolving import resolved
 from p2pgan.library._study_room import slots_for
 from p2pgan.library.paths import data_dir
 from p2pgan.library.sources import Sources
-from p2pgan.run._min_patients import NoLargeClassError
+from p2pgan.run._min_patients import NoLargeClassError, large_classes
 from p2pgan.run._resolver import Resolved
 from p2pgan.run._situation import surveys_of
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.images import Say
+from p2pgan.run.images import Say, own_images, unheard
 from p2pgan.run.prepare import check_images
 from p2pgan.study._classes import offered_classes, with_classes
 from p2pgan.study._turns import is_long_enough, turn_iterations
@@ -54,16 +55,21 @@ def resolved_study(sources: Sources, data: str | None, sites: int, say: Say) -> 
 
 
 def own_classes(config: RunConfig, data: str | None) -> tuple[str, ...]:
-    """Returns the classes that a site brings to a study that gathers them."""
+    """Returns the classes that a site brings to a study that gathers them.
+
+    Every member learns them with the site's name, so they lack those that the site leaves out.
+    """
     unnamed = with_settings(with_classes(config, ()), {"data": data})
     if classes := offered_classes(surveys_of(unnamed, data_dir())):
         with suppress(P2PGanError):  # preparing the site reports it
+            alone = with_settings(with_classes(unnamed, classes), {"nodes": 1})
             try:
-                check_images(
-                    with_settings(with_classes(unnamed, classes), {"nodes": 1}), data_dir()
-                )
+                check_images(alone, data_dir())
             except NoLargeClassError:
                 return ()
+            if model_kind(config.model).is_joint:
+                images = own_images(alone, model(config.model or "").image_shape, unheard)
+                return large_classes(alone, images.dataset, classes)
     return classes
 
 

@@ -5,17 +5,28 @@ that site's shard. A `parts-` model trains on all images, with a warning.
 """
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
 
 import numpy as np
 
+from p2pgan import optional
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
-from p2pgan.data._small_classes import at_site, classes_text, patients_text, small_classes
+from p2pgan.data._small_classes import (
+    at_site,
+    classes_text,
+    patients_by_class,
+    patients_text,
+    small_classes,
+)
 from p2pgan.data.datasets import Dataset
+from p2pgan.data.images.sources import TEST_MIN
 from p2pgan.data.types import Indices
 from p2pgan.errors import DataError
 from p2pgan.gan.sites._clusters import CLUSTER_MIN
-from p2pgan.run._reading import Say
+from p2pgan.run._reading import Say, read_sites, wanted_shape
+from p2pgan.run._situation import surveys_of
 from p2pgan.text.wording import names_text
 
 _KEY = "site.min_patients"
@@ -68,11 +79,66 @@ def protected(
             "the setting if the images are not private",
         )
     if listed:
-        say(
-            f"warning: classes with {fewer} at a site are left out of its training, because the "
-            f"generator could give them away (`{_KEY}`): {listed}"
-        )
+        say(_left_out_text(fewer, listed))
     return kept
+
+
+def large_classes(config: RunConfig, data: Dataset, names: Sequence[str]) -> tuple[str, ...]:
+    """Returns the names of the classes that a site with the images `data` may train on."""
+    counts = patients_by_class(data)
+    return tuple(names[k] for k, count in counts.items() if count >= config.site.min_patients)
+
+
+def without_unlisted(
+    config: RunConfig, shape: tuple[int, int, int], say: Say
+) -> "tuple[dict[str, optional.own_images.OwnImages], str | None] | None":
+    """Reads a site's images like `read_sites`, without the small classes that the run lacks.
+
+    A site can thus keep the name of a class that it leaves out to itself. Returns `None` unless the
+    run lacks some of the site's small classes, and has all of its large ones.
+    """
+    if not (config.train.conditional and config.classes):
+        return None
+    found = {name for survey in surveys_of(config, Path()) for name in survey.labels}
+    if not (unlisted := sorted(found - {*config.classes})):
+        return None
+    names, lines = (*config.classes, *unlisted), list[str]()
+    wanted = replace(wanted_shape(config, shape), classes=names)
+    try:
+        sites, plan = read_sites(config, wanted, lines.append)
+    except DataError:  # the caller reports why the images do not fit the run's own classes
+        return None
+    ((site, own),) = sites.items()
+    large = large_classes(config, own.dataset, names)
+    data = _of_first_classes(own.dataset, len(config.classes))
+    if not large or {*large} & {*unlisted} or len(data.test_labels) < TEST_MIN:
+        return None
+    fewer = f"fewer than {patients_text(data, config.site.min_patients)}"
+    for line in (*lines, _left_out_text(fewer, classes_text({"": unlisted}))):
+        say(line)
+    return {site: optional.own_images.OwnImages(data, config.classes)}, plan
+
+
+def _of_first_classes(data: Dataset, count: int) -> Dataset:
+    """Returns `data` with only the training and test images whose labels are below `count`."""
+    kept, tests = data.labels < count, data.test_labels < count
+    return replace(
+        data,
+        images=data.images[kept],
+        labels=data.labels[kept],
+        patients=None if data.patients is None else data.patients[kept],
+        test_images=data.test_images[tests],
+        test_labels=data.test_labels[tests],
+        test_patients=None if data.test_patients is None else data.test_patients[tests],
+        classes=count,
+    )
+
+
+def _left_out_text(fewer: str, listed: str) -> str:
+    return (
+        f"warning: classes with {fewer} at a site are left out of its training, because the "
+        f"generator could give them away (`{_KEY}`): {listed}"
+    )
 
 
 def _check_enough(data: Dataset, shard: Indices, site: str, least: int) -> None:

@@ -14,6 +14,7 @@ import msgspec
 import numpy as np
 
 from p2pgan import optional
+from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import OF_SINGLE
 from p2pgan.config.values import check
@@ -200,7 +201,14 @@ def own_images(config: RunConfig, shape: tuple[int, int, int], say: Say) -> RunI
             at="--data",
             hint="give the path of its images, such as `--data ./scans`",
         )
-    sites, plan = read_sites(config, wanted_shape(config, shape), say)
+    try:
+        sites, plan = read_sites(config, wanted_shape(config, shape), say)
+    except DataError:
+        is_site = config.data is not None and model_kind(config.model).is_joint
+        read = is_site and optional.min_patients.without_unlisted(config, shape, say)
+        if not read:
+            raise
+        sites, plan = read
     with reading_rules(config):
         images = _joined(config, sites) if config.data is None else _alone(config, sites)
     return replace(images, plan=plan)

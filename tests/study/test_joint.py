@@ -9,12 +9,15 @@ import pytest
 import torch
 
 import p2pgan
+from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from
 from p2pgan.data.images.sources import Survey
 from p2pgan.errors import DataError
 from p2pgan.gan.sites._roll import Roll
 from p2pgan.node.saving import NodePlace
 from p2pgan.overlay import files as overlay_files
+from p2pgan.run.defaults import with_settings
+from p2pgan.run.images import own_images
 from p2pgan.run.prepare import prepare
 from p2pgan.run.results.saved import Run
 from p2pgan.study import _classes, _pace
@@ -184,6 +187,31 @@ def test_a_founder_whose_classes_are_all_too_small_gets_a_study_without_classes(
     assert "classes: none" in done(
         f"{founding} --set site.min_patients=30 --set score.scorer=random"
     )
+
+
+@pytest.mark.usefixtures("pretrained")
+def test_the_name_of_a_class_that_a_site_leaves_out_stays_at_the_site(tmp_path):
+    images, folder = tmp_path / "images", tmp_path / "a"
+    for shade in ("dark", "light"):
+        write_shaded(images, shade, 30, side=17)
+    write_shaded(tmp_path / "other", "dark", 3, side=18)
+    (tmp_path / "other" / "dark").rename(images / "finding")
+    done(f"study new {folder} --data {images} --address none -i 8 --set score.scorer=random")
+    stored = b"".join(path.read_bytes() for path in folder.rglob("*") if path.is_file())
+    assert b"finding" not in stored
+
+    def read(classes):
+        values = {"data": str(images), "model": "joint-17-gray"}
+        config = with_settings(_classes.with_classes(RunConfig(), classes), values)
+        return own_images(config, (1, 17, 17), lines.append).dataset
+
+    lines = []
+    data = read(["dark", "light"])
+    assert (data.classes, len(data.labels) + len(data.test_labels)) == (2, 60)
+    assert "left out" in lines[-1]
+    assert "`finding`" in lines[-1]
+    with pytest.raises(DataError, match="light"):
+        read(["dark", "finding"])
 
 
 @pytest.mark.usefixtures("pretrained")
