@@ -30,14 +30,20 @@ def mixer_of(plan: RunPlan, net: Net, start_V: Tensor, merit: MeritFunction) -> 
 
 
 def rows_kept(
-    plan: RunPlan, node: str, net: Net, own_E: Tensor, arrivals: Iterable[Tensor]
+    plan: RunPlan,
+    node: str,
+    net: Net,
+    own_E: Tensor,
+    arrivals: Iterable[Tensor],
+    *,
+    is_adopted: bool = False,
 ) -> AbstractContextManager[None]:
     """Returns a context after which a peer's `joint-` generator has the newest row of each site."""
     table, size = plan.size_table, plan.model.networks[net].size
     if net != "G" or table is None or not (plan.model.kind.is_joint and table.is_trusting):
         return nullcontext()
     own, *others = (Roll.of(vector_E[:size], table.shape) for vector_E in (own_E, *arrivals))
-    return keeping_newest_rows(own, others, table.slot(node))
+    return keeping_newest_rows(own, others, table.slot(node), is_adopted=is_adopted)
 
 
 def versions_of(plan: RunPlan, generator_V: Tensor) -> Versions:

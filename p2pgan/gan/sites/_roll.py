@@ -161,9 +161,17 @@ def newest_rows(rolls: Iterable[Roll], own: int | None = None) -> Roll:
 
 
 @contextmanager
-def keeping_newest_rows(roll: Roll, arrivals: Iterable[Roll], own: int) -> Iterator[None]:
-    """Lets its body average the roll of the site in the slot `own`, and then mends the rows."""
-    newest = newest_rows([roll, *(one.credible(roll) for one in arrivals)], own)
+def keeping_newest_rows(
+    roll: Roll, arrivals: Iterable[Roll], own: int, *, is_adopted: bool = False
+) -> Iterator[None]:
+    """Lets its body average the roll of the site in the slot `own`, and then mends the rows.
+
+    A generator that `is_adopted` replaces the site's own. It may be a coordinator's mean, whose
+    rows have shrunk, so its roll is trusted as its weights are.
+    """
+    if not is_adopted:
+        arrivals = [one.credible(roll) for one in arrivals]
+    newest = newest_rows([roll, *arrivals], own)
     yield
     roll.put_rows(newest)
 

@@ -332,7 +332,9 @@ class CohortWork(ScoredWork):
             vector_E = self._vector(arrival, net)
             with (
                 self._experiment.mixing(net, self._own(net), {arrival.peer: vector_E}),
-                rows_kept(self._experiment, self._node, net, self._own(net), [vector_E]),
+                rows_kept(
+                    self._experiment, self._node, net, self._own(net), [vector_E], is_adopted=True
+                ),
             ):
                 self._own(net).copy_(vector_E)
             self._mixers[net].begin(self._own(net))
