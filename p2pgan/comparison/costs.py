@@ -103,7 +103,8 @@ def costs_text(comparison: GridResults, curves: Curves) -> str:
     goals = " or ".join(dict.fromkeys(number_text(goal) for _, goal, _ in rated))
     explanation = (
         f"The cost until the nodes' mean FID first reaches the given multiple of {goals}, the"
-        " final FID of the centralized GAN."
+        " last FID of the centralized GAN. These are the scores during training, which may use"
+        " fewer samples than the ranking."
     )
     title = "## Bytes until as good as a centralized GAN"
     return "\n\n".join((title, explanation, markdown_table(header, rows)))
