@@ -123,7 +123,7 @@ def setting_faults(text):
     assigned = re.findall(r"(?:--set |`)([a-z_.]+)=([^\s`]*)", text)
     for key, value in assigned + [(key, "") for key in re.findall(r"`(\w+\.[a-z_]+)`", text)]:
         is_setting = f"--set {key}" in text or key in keys() or key.split(".")[0] in TABLES
-        if is_setting and key not in keys() and not re.search(r"\.(json|toml|py|csv)$", key):
+        if is_setting and key not in keys() and not re.search(r"\.(json|toml|py|csv|txt)$", key):
             yield f"there is no setting `{key}`"
         elif key in keys() and is_literal(value):
             try:

@@ -53,6 +53,7 @@ SITES = "--data sites/a --data sites/b"
 NODE = "node start --overlay two.json --id 0 --set daemon.wait_s=0 -i 2"
 OVERLAY = "overlay new complete -n 2 --address-base tcp://127.0.0.1:1 --out two.json"
 STUDY = "study new s --address 127.0.0.1:1 -i 2"
+FIVE = "--data five --set site.min_patients=3"
 PRIVATE = "--set privacy.noise=1"
 
 # fmt: off
@@ -102,12 +103,13 @@ SITUATIONS = [
     Situation(f"{NODE} --dataset folder:sites/a --batch-size 4", "`--data`", "--data sites/a",
               "--dataset folder:sites/a", OVERLAY),
     Situation(f"{NODE} --data wide", "--set site.fit=pad", before=OVERLAY),
-    Situation(f"{STUDY} --data five", "--set batch_size=…", "--set batch_size=2"),
+    Situation(f"{STUDY} --data five", "--set site.min_patients=3"),
+    Situation(f"{STUDY} {FIVE}", "--set batch_size=…", "--set batch_size=2"),
     Situation(f"{STUDY} --data sites/a", "study new --set classes=A,B",
               "--set classes=digit-0,digit-1"),
     Situation("study run s", "`batch_size=…` in a new study",
-              "study new t --address none -i 2 --data five --set batch_size=2",
-              before=f"{STUDY} --data five"),
+              f"study new t --address none -i 2 {FIVE} --set batch_size=2",
+              before=f"{STUDY} {FIVE}"),
     Situation("study run finished/a --data finished/images/a --set iterations=40",
               "p2pgan study extend DIR -i MORE",
               "study extend finished/a --data finished/images/a -i 4"),

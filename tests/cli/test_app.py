@@ -43,8 +43,8 @@ def test_help_lists_daily_commands_first() -> None:
     assert result.exit_code == 0
     assert re.findall(r"(?m)^(\w[\w ]+):$", result.stdout)[1:3] == ["Train", "Results"]
     assert " ".join(re.findall(r"(?m)^  ([a-z]+)  ", result.stdout)) == (
-        "train simulate compare up runs dashboard sample score audit export personalise logs "
-        "recipes config data overlay doctor study keys node"
+        "train simulate compare up runs dashboard sample score audit export personalise "
+        "withdraw logs recipes config data overlay doctor study keys node"
     )
     assert Path(result.stdout.partition("The manual: ")[2].strip(), "reference").is_dir()
 

@@ -52,7 +52,7 @@ def test_the_guide_works_as_written(tmp_path, monkeypatch):
         for site in sites.values():
             assert site.wait() == 0, site.output
         printed = [run(machine, command) for machine, command, _ in results]
-        assert len(list(Path("samples").glob("*.png"))) == 1000
+        assert len(list(Path("samples").glob("digit-*/*.png"))) == 1000
         exported = json.loads(Path("generator.json").read_text())["study"]
         assert [one["iterations"] for one in exported["members"]] == [8] * 3
         assert all(exported["digest"] in text for text in printed[:2])

@@ -421,7 +421,7 @@ class MixingAnalysis:
         if is_own(config["algorithm"]) and len(self._course.nets) > 1:
             yield "if generator and discriminator got different weights, the smaller is logged"
         if (final := config.get("final", "none")) != "none":
-            yield f"only training is counted, not the last step (`--final {final}`) that follows it"
+            yield f"only training is counted, not the last step (`final={final}`) that follows it"
         if self._is_attacked:
             yield "attackers sent forged networks: the columns show whose vectors were mixed in"
         if self._course.is_federated and config.get("fl", {}).get("momentum"):
@@ -511,7 +511,7 @@ def _parts(mixing: Mixing) -> Iterator[str]:
 def _facts(mixing: Mixing) -> Iterator[str]:
     nodes, rounds = len(mixing.nodes), f"{mixing.first_round} to {mixing.last_round}"
     yield f"{' and '.join(mixing.nets)}: rounds {rounds} of {count_text(nodes, 'node')}"
-    yield f"spectral gap: {number_text(mixing.gap)} (share of the disagreement removed per round)"
+    yield f"spectral gap: {number_text(mixing.gap)} a round (0: never equal, 1: at once)"
     if mixing.overlay_gap is not None:
         yield (
             f"  {number_text(mixing.overlay_gap)} if all averaged with all their neighbors in every"
