@@ -520,7 +520,7 @@ def _facts(mixing: Mixing) -> Iterator[str]:
     if mixing.median_reach is not None:
         median = number_text(mixing.median_reach)
         noun = "round" if mixing.median_reach == 1 else "rounds"
-        yield f"reach: a node's training reaches all nodes in {median} {noun} (median)"
+        yield f"reach: a node's training is with everybody after {median} {noun} (median)"
     missed = [node for node, rounds in mixing.reach.items() if rounds is None]
     if missed:
         yield f"  {len(missed)} of {nodes} did not reach everybody: {_named(missed)}"
@@ -560,8 +560,7 @@ def _about_distances(mixing: Mixing) -> str:
 
 
 def _steps(mixing: Mixing) -> Iterator[str]:
-    times = number_text(mixing.steps)
-    yield f"The mean consensus distance is {times} times as far as a round moves a node."
+    yield f"That is {number_text(mixing.steps)} such steps apart, on average over the looks."
     if mixing.overlay_steps is not None:
         yield (
             f"  {number_text(mixing.overlay_steps)} if all averaged with all their neighbors in "

@@ -212,9 +212,9 @@ def test_a_page_for_few_nodes() -> None:
     assert mixing_text([mixing()]) == "\n".join(
         [
             "G: rounds 1 to 40 of 3 nodes",
-            "spectral gap: 0.25 (share of the disagreement removed per round)",
+            "spectral gap: 0.25 a round (0: never equal, 1: at once)",
             "  0.5 if all averaged with all their neighbors in every round",
-            "reach: a node's training reaches all nodes in 4 rounds (median)",
+            "reach: a node's training is with everybody after 4 rounds (median)",
             "  1 of 3 did not reach everybody: `n0`",
             "influence on the others, 1 being an even share:",
             "  `n2` 0.67, `n1` 0.33, `n0` 0.00",
@@ -233,7 +233,7 @@ def test_a_page_for_few_nodes() -> None:
             "1             1          0.9",
             "2             1          0.9",
             "",
-            "The mean consensus distance is 1.8 times as far as a round moves a node.",
+            "That is 1.8 such steps apart, on average over the looks.",
             "  0.6 if all averaged with all their neighbors in every round",
             "",
             "Vectors that were mixed, by how many rounds old they were:",
