@@ -224,7 +224,8 @@ def test_daemons_with_unlike_folders_get_the_settings_of_a_simulation(sites, tmp
     with ThreadPoolExecutor(3) as pool:
         nodes = [*pool.map(lambda n: planned(tmp_path, overlay, n, str(folders[n])), folders)]
     assert len({(plan.run, experiment.architecture) for plan, experiment in nodes}) == 1
-    sources = Sources({"iterations": 2, "score": QUICK}).with_sites([*folders.values()])
+    given = {"iterations": 2, "overlay": "star", "score": QUICK}
+    sources = Sources(given).with_sites([*folders.values()])
     simulated = prepare.prepare_all(
         resolved(sources.config(), sources, "all nodes", print).config, tmp_path
     )
