@@ -210,12 +210,11 @@ def test_with_a_coordinator_there_is_no_last_step(tmp_path: Path, algorithm: str
         check_algorithm(experiment_of(tmp_path, algorithm, final="agree"))
 
 
-def test_fl_gan_has_no_running_mean(tmp_path: Path) -> None:
-    """Workers throw theirs away with the round, and the coordinator has none."""
-    train = TrainConfig(ema=0.9)
-    check_algorithm(experiment_of(tmp_path, "md-gan", train=train))
-    with pytest.raises(ConfigError, match=r"train\.ema"):
-        check_algorithm(experiment_of(tmp_path, "fl-gan", train=train))
+@pytest.mark.parametrize("algorithm", ["md-gan", "fl-gan"])
+def test_a_coordinator_keeps_a_running_mean(tmp_path: Path, algorithm: str) -> None:
+    experiment = experiment_of(tmp_path, algorithm, train=TrainConfig(ema=0.9))
+    check_algorithm(experiment)
+    assert experiment.initial_rows(1)["G"].shape[1] == 2 * experiment.model.generator.size
 
 
 def test_pushes_keep_no_sums(tmp_path: Path) -> None:

@@ -69,6 +69,7 @@ def test_one_generator_makes_both_sites_in_their_shares(warm):
     assert warm.sample(20, label="light").mean((1, 2, 3)).min() > 0.2
 
 
+@pytest.mark.always
 @pytest.mark.usefixtures("no_warm_up")
 def test_every_loss_moves_the_generator(plan, monkeypatch):
     cohort, moved = plan.cohort(plan.nodes, threads=1), []
