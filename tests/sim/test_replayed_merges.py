@@ -228,10 +228,20 @@ def test_the_newer_part_wins(clock, steps, alike, algorithm, seed):
     assert has_moved == (algorithm == "gossip-swap")
     check_the_view(run)
     if not has_moved:  # then a log that names no parts tells the same
-        named = spread_of(RunDirectory.open(run.path), TRAINING)
+        named = in_rounds(run)
         log = run.path / "events.jsonl"
         log.write_text(re.sub(r',"parts":\{.*?\}', "", log.read_text()))
-        assert spread_of(RunDirectory.open(run.path), TRAINING) == named
+        assert in_rounds(run) == named
+
+
+def in_rounds(run):
+    """Returns how a run's parts have spread, without the seconds.
+
+    Those depend on which of a round's merges gets the credit for a part that two of them brought.
+    """
+    spread = spread_of(RunDirectory.open(run.path), TRAINING)
+    delays = {site: (one.median_rounds, one.longest_rounds) for site, one in spread.delays.items()}
+    return delays, spread.lacking, spread.held
 
 
 def check_the_view(run):
