@@ -118,7 +118,7 @@ def test_an_iteration_never_waits_for_the_gpu(gpu, name):
 
 
 @pytest.mark.usefixtures("pretrained")
-def test_the_default_model_for_own_images_never_waits_after_its_warm_up(gpu, monkeypatch):
+def test_a_projected_model_never_waits_after_its_warm_up(gpu, monkeypatch):
     monkeypatch.setattr("p2pgan.gan.sites.task._WARM_UP", 0)
     given = FEATURES["site model"] | {"model": "projected-16-gray", "algorithm": "centralised"}
     waits = []
@@ -127,6 +127,21 @@ def test_the_default_model_for_own_images_never_waits_after_its_warm_up(gpu, mon
         p2pgan.simulate(**SMALL | given | {"iterations": every, "exchange_every": every})
         waits.append(gpu.waits - before)
     assert waits[1] >= waits[2] > 0
+
+
+@pytest.mark.usefixtures("pretrained")
+@pytest.mark.parametrize(
+    ("algorithm", "clock"),
+    [("gossip", "lockstep"), ("gossip", "virtual"), ("fl-gan", "lockstep"), ("md-gan", "lockstep")],
+)
+def test_the_default_model_for_own_images_trains(gpu, monkeypatch, algorithm, clock):
+    monkeypatch.setattr("p2pgan.gan.sites._joint_step.WARM_UP", 2)
+    monkeypatch.setattr("p2pgan.gan.sites._split_step.WARM_UP", 2)
+    data = torch.utils.data.TensorDataset(images(), torch.arange(120) % 2)
+    given = {"model": "joint-16-gray", "data": data, "score": UNTRAINED, "iterations": 4}
+    run = p2pgan.simulate(**SMALL | given, algorithm=algorithm, clock=clock)
+    assert gpu.waits
+    assert run.sample(2, label=1).isfinite().all()
 
 
 @pytest.mark.parametrize("name", ["default", "site model", "task"])
@@ -153,9 +168,10 @@ def test_a_gpu_that_is_not_there_is_refused(gpu):
     assert caught.value.at == "--device cuda:1"
 
 
+@pytest.mark.usefixtures("pretrained")
 def test_the_doctor_compares_the_gpu_with_the_cpu(gpu, tmp_path):
     result = CliRunner().invoke(
         app, ["doctor", "--device", "cuda", "--json", "--out", str(tmp_path)]
     )
     trials = [one for one in json.loads(result.stdout)["findings"] if "agreement" in one["found"]]
-    assert [one["verdict"] for one in trials] == ["ok"] * 4
+    assert [one["verdict"] for one in trials] == ["ok"] * 6

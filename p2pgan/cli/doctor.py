@@ -81,9 +81,16 @@ def doctor(
 
 def _device(device: str) -> Iterator["Finding"]:
     from p2pgan.daemon.doctor import Finding
+    from p2pgan.gan.scoring import resnet
     from p2pgan.run.device_check import trials
 
-    for trial in trials(device):
+    check, has_pretrained = "the model for own images", True
+    try:
+        resnet.fetched(resnet.WEIGHTS, check)
+    except ConfigError as error:
+        has_pretrained = False
+        yield Finding(check=check, verdict="warning", found=error.message, hint=error.hint or "")
+    for trial in trials(device, has_pretrained=has_pretrained):
         is_right = trial.agreement >= _AGREEMENT_MIN
         yield Finding(
             check=trial.name,

@@ -3,7 +3,7 @@
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, cast
 
 import numpy as np
 import torch
@@ -13,7 +13,9 @@ from p2pgan import optional
 from p2pgan.config.run import RunConfig
 from p2pgan.data.images.arrays import ArrayPart
 from p2pgan.data.memory import hold
-from p2pgan.gan.models import model
+from p2pgan.gan.models import Model, model
+from p2pgan.gan.modules.network import ModuleNetwork
+from p2pgan.gan.sites._joint import JointGenerator
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.prepare import prepare
 
@@ -22,8 +24,10 @@ _TRIALS: Final = (
     ("cnn-mnist-small", "float32"),
     ("pixel-64", "float32"),
     ("pixel-64", "bfloat16"),
+    ("joint-64", "float32"),
+    ("joint-64", "bfloat16"),
 )
-_STEPS: Final = 3
+_STEPS, _IMAGES = 3, 16
 
 
 class Trial(NamedTuple):
@@ -31,41 +35,60 @@ class Trial(NamedTuple):
 
     name: str
     agreement: float
-    """The cosine similarity of the generator's updates on the device and on the CPU in float32."""
+    """The cosine similarity of the generator's changes on the device and on the CPU in float32."""
     per_s: float
     cpu_per_s: float
 
 
-def trials(device: str) -> Iterator[Trial]:
+def trials(device: str, *, has_pretrained: bool = True) -> Iterator[Trial]:
     """Trains a few test models on `device` and on the CPU, and yields a comparison for each.
 
+    The default model for own images is among them, if the machine `has_pretrained` weights.
+
     Raises:
-        ConfigError: if there is no such device.
+        ConfigError: if there is no such device, or the pretrained weights are missing.
     """
     for name, precision in _TRIALS:
-        change_P, per_s = _trained(name, device, {"train.precision": precision})
-        wanted_P, cpu_per_s = _trained(name, "cpu", {})
-        agreement = float(torch.cosine_similarity(change_P, wanted_P, dim=0))
+        if model(name).kind.is_pretrained and not has_pretrained:
+            continue
+        change, per_s = _trained(name, device, {"train.precision": precision})
+        wanted, cpu_per_s = _trained(name, "cpu", {})
+        agreement = float(torch.cosine_similarity(change, wanted, dim=0))
         yield Trial(f"{name}, {precision}", agreement, per_s, cpu_per_s)
 
 
 def _trained(name: str, device: str, more: dict[str, str]) -> tuple[Tensor, float]:
     """Trains the model `name` for a few steps on random images, with the extra settings `more`.
 
-    Returns the change in the generator's flat weights, and the speed in iterations per second.
+    Returns the change in the generator (`_state`), and the speed in iterations per second.
     """
     pair = model(name)
     images = np.random.default_rng(0).integers(256, size=(200, *pair.image_shape), dtype=np.uint8)
     held = hold({"": [ArrayPart(images, ())]})
     settings = {"model": name, "dataset": held.name, "algorithm": "centralised", "device": device}
-    # Adam would turn the rounding of a tiny gradient into a whole step.
-    settings |= {"train.optimizer": "sgd", "score.scorer": "random", **more}
+    settings |= {"score.scorer": "random", **more}
+    if not pair.kind.is_joint:  # Adam would turn the rounding of a tiny gradient into a whole step
+        settings["train.optimizer"] = "sgd"
     plan = prepare(with_settings(RunConfig(), settings), Path())
-    cohort, trained = plan.cohort(plan.nodes), pair.generator.parameters
+    cohort = plan.cohort(plan.nodes)
     if pair.sites:  # its warm-up would leave the discriminator out
         optional.site_steps.skip_warm_up(pair, cohort)
-    before_P = cohort.vectors["G"][0, :trained].clone()
+    before = _state(pair, cohort.vectors["G"][0])
     cohort.train(_STEPS)
-    change_P, start_s = (cohort.vectors["G"][0, :trained] - before_P).cpu(), time.perf_counter()
+    change, start_s = _state(pair, cohort.vectors["G"][0]) - before, time.perf_counter()
     cohort.train(_STEPS)  # it returns losses, and so waits for the device
-    return change_P, _STEPS / (time.perf_counter() - start_s)
+    return change, _STEPS / (time.perf_counter() - start_s)
+
+
+def _state(pair: Model, vector_V: Tensor) -> Tensor:
+    """Returns a generator's flat weights on the CPU, or for a `joint-` model some of its images.
+
+    That model's optimizer magnifies the rounding in just those directions that no image depends on.
+    """
+    if not pair.kind.is_joint:
+        return vector_V[: pair.generator.parameters].cpu().clone()
+    generator = cast(JointGenerator, cast(ModuleNetwork, pair.generator).with_weights(vector_V))
+    rng, sizes = np.random.default_rng(0), (generator.NOISE, generator.described)
+    noise, descriptions = (torch.from_numpy(rng.normal(size=(_IMAGES, n))).float() for n in sizes)
+    labels = torch.zeros(_IMAGES, dtype=torch.long)
+    return generator.decode(dict(generator.weights), noise, descriptions, labels).flatten()

@@ -1,4 +1,4 @@
-"""The `parts-` model for 64 x 64 images, on one node, against the ceiling and a plain loop.
+"""The default model for 64 x 64 color images, on one node, against the ceiling and a plain loop.
 
     python -m tools.benches.sites
 
@@ -24,26 +24,23 @@ from p2pgan.gan.cohort import calls_on
 from p2pgan.gan.hardware import has_bfloat16
 from p2pgan.gan.scoring import resnet
 from p2pgan.gan.sites._assembly import skip_warm_up
-from p2pgan.gan.sites._discriminator import PartsDiscriminator
+from p2pgan.gan.sites._descriptions import standardized
+from p2pgan.gan.sites._discriminator import JointDiscriminator
 from p2pgan.gan.sites._features import augmented, whitening
-from p2pgan.gan.sites._generator import new_parts
-from p2pgan.gan.sites._step import WEIGHTS, _distances, _Seen
+from p2pgan.gan.sites._joint import new_joint
+from p2pgan.gan.sites._prior import Flow, prior_loss
+from p2pgan.gan.sites._remaking import WEIGHTS, Look, distances, pixel_distance
 from p2pgan.run.defaults import best_settings, with_settings
 from p2pgan.run.prepare import prepare
 from tools.benches.worker import convolution_gflops
 
-CPU, BATCH, STEPS = torch.device("cpu"), 6, 32
+CPU, BATCH, POINTS, STEPS = torch.device("cpu"), 6, 64, 32
 
 
 def ours(threads: int) -> Callable[[int], object]:
-    images = np.random.default_rng(0).integers(256, size=(300, 1, 64, 64), dtype=np.uint8)
+    images = np.random.default_rng(0).integers(256, size=(300, 3, 64, 64), dtype=np.uint8)
     held = hold({"": [ArrayPart(images, ())]})
-    given = {
-        "dataset": held.name,
-        "algorithm": "centralised",
-        "revision": 5,  # its default model is that of the plain loop
-        "score.scorer": "random",
-    }
+    given = {"dataset": held.name, "algorithm": "centralised", "score.scorer": "random"}
     config = with_settings(RunConfig(), given)
     plan = prepare(with_settings(config, best_settings(config, given, "all nodes", Path())), Path())
     cohort = plan.cohort(plan.nodes, threads=threads)
@@ -52,23 +49,18 @@ def ours(threads: int) -> Callable[[int], object]:
 
 
 def plain() -> Callable[[int], object]:
-    weights = resnet.read_weights(resnet.fetched(resnet.WEIGHTS, "bench"))
-    frozen = resnet.ResNetFeatures(weights, np.random.default_rng(0)).requires_grad_(False)
-    maker, judge = new_parts(1, 64, 0, 1), PartsDiscriminator(1)
-    part = {name: one.detach().clone() for name, one in maker.tensors(maker.weights).items()}
-    trained = [one.requires_grad_() for one in part.values()]
-    adams = [torch.optim.Adam(each, fused=True) for each in (judge.parameters(), trained)]
+    tensors = resnet.read_weights(resnet.fetched(resnet.WEIGHTS, "bench"))
+    frozen = resnet.ResNetFeatures(tensors, np.random.default_rng(0)).requires_grad_(False)
+    maker = new_joint(3, 64, 0)
+    judge, weights = JointDiscriminator(1, maker.described + maker.CODE), dict(maker.weights)
+    adams = [torch.optim.Adam(one.parameters(), fused=True) for one in (judge, maker)]
+    whitenings = [*map(whitening, frozen.stages(torch.rand(32, 3, 64, 64)))]
+    labels, slots = torch.zeros(BATCH).long(), torch.zeros(POINTS).long()
 
-    def stages(images: Tensor) -> list[Tensor]:
-        maps = functional.max_pool2d(frozen.first(resnet.normalised(images)), 3, 2, 1).relu()
-        return [fine := frozen.blocks[0](maps), frozen.blocks[2](fine)]
-
-    whitenings = [*map(whitening, stages(torch.rand(8, 1, 64, 64)))]
-
-    def seen(images: Tensor) -> _Seen:
-        maps = stages(images)
-        pairs = zip(maps, whitenings, strict=True)
-        return _Seen(maps, [functional.conv2d(one, *matrix) for one, matrix in pairs])
+    def seen(images: Tensor, descriptions: Tensor, uniforms: Tensor) -> list[Tensor]:
+        (views,) = augmented(standardized(images, maker.tone(descriptions))[None], iter(uniforms))
+        pairs = zip(frozen.stages(views[0]), whitenings, strict=True)
+        return [functional.conv2d(one, *matrix) for one, matrix in pairs]
 
     def descend(adam: torch.optim.Adam, terms: list[Tensor]) -> None:
         adam.zero_grad()
@@ -76,20 +68,25 @@ def plain() -> Callable[[int], object]:
         torch.autograd.backward(loss, inputs=adam.param_groups[0]["params"])
         adam.step()
 
-    def train(steps: int) -> None:
-        for _ in range(steps):
-            noise, code = torch.randn(2, BATCH, 64)
-            real, fake = torch.rand(BATCH, 1, 64, 64), maker.decode(part, noise, code)
-            (views,) = augmented(torch.stack([real, fake]), iter(torch.rand(3, 1, 1)))
-            of_real, of_fake = seen(views[0].detach()), seen(views[1])
-            terms = [(1 - one).relu() for one in judge(of_real.whitened, code)]
-            made = [maps.detach() for maps in of_fake.whitened]
-            descend(adams[0], terms + [(1 + one).relu() for one in judge(made, code)])
-            losses = _distances(real, fake, of_real, of_fake, BATCH)
-            terms = [WEIGHTS[name] * loss for name, loss in losses.items()]
-            descend(adams[1], terms + [-one for one in judge(of_fake.whitened, code)])
+    def iterate() -> None:
+        descriptions, uniforms = torch.randn(BATCH, maker.described), torch.rand(3, 1, 1)
+        real = torch.rand(BATCH, 3, 64, 64)
+        fake = maker.decode(weights, torch.randn(BATCH, maker.NOISE), descriptions, labels)
+        of_real, of_fake = (seen(one, descriptions, uniforms) for one in (real, fake))
+        code = torch.cat([descriptions, maker.code(labels)], 1)
+        terms = [(1 - one).relu() for one in judge(of_real, code)]
+        made = [maps.detach() for maps in of_fake]
+        descend(adams[0], terms + [(1 + one).relu() for one in judge(made, code)])
+        wanted = Look.of(maker, real, descriptions, of_real)
+        losses = distances(wanted, Look.of(maker, fake, descriptions, of_fake), [1.0] * 4)
+        losses["pixels"] = pixel_distance(real, fake)
+        points, velocities = torch.randn(2, POINTS, maker.described)
+        flow = Flow(points, torch.rand(POINTS, 1), maker.codes(slots, slots), velocities)
+        losses["prior"] = prior_loss(maker, weights, flow)
+        terms = [WEIGHTS[name] * loss for name, loss in losses.items()]
+        descend(adams[1], terms + [-one for one in judge(of_fake, code)])
 
-    return train
+    return lambda steps: [iterate() for _ in range(steps)]
 
 
 def main() -> None:

@@ -6,10 +6,11 @@
 The first argument is a folder or a zip file with a folder of images for each class, or an `.npz`
 file with shuffled `images` and `labels`. A fifth of a folder's images, or the last 1,200 of such a
 file, go to no site and judge the samples. `unlike:N` deals the classes out to N sites, and
-`alike:N:M` gives each of N sites M images of all classes. Labels are used only with `--labels`,
-which also measures how useful the samples are (`worth.py`).
+`alike:N:M` gives each of N sites M images of all classes, as does `sizes:M,M,…` for unequal sites.
+Labels are used only with `--labels`, which also measures how useful the samples are (`worth.py`).
 
 Each way of training is `p2pgan train` with its defaults, on one core unless `--cores` says more.
+With `--virtual`, gossip runs the daemons' code instead, on the links that `--set virtual.…` gives.
 All ways get the same number of iterations or minutes in total. With several lengths, each run is
 judged at every one and then continued. OUT receives the sites, the runs, the samples, and a picture
 for each run with a row of samples for each class.
@@ -99,7 +100,11 @@ def shards_of(labels: np.ndarray, sites: str) -> list[np.ndarray]:
             return [np.flatnonzero(holders == site) for site in range(int(count))]
         case ["alike", count, each] if 0 < int(count) * int(each) <= len(labels):
             return np.split(np.arange(int(count) * int(each)), int(count))
-    raise SystemExit("--sites must be `unlike:N` or `alike:N:M`, within the classes and images")
+        case ["sizes", sizes] if (ends := np.cumsum([*map(int, sizes.split(","))]))[-1] <= len(
+            labels
+        ):
+            return np.split(np.arange(ends[-1]), ends[:-1])
+    raise SystemExit("--sites must be `unlike:N`, `alike:N:M` or `sizes:M,M,…`, within the data")
 
 
 def as_picture(pixels: np.ndarray) -> Image.Image:
@@ -155,7 +160,11 @@ def runs_of(
             continue
         # Sites that train apart would not start from the same weights.
         given = merge(*settings, length, {"seed": seed + 1000 * number})
-        yield p2pgan.train(*group, out=out / str(number), progress=False, **given)
+        given |= {"out": out / str(number), "progress": False}
+        if options.virtual and way == "gossip":
+            yield p2pgan.simulate(dataset=f"sites:{group[0].parent}", clock="virtual", **given)
+        else:
+            yield p2pgan.train(*group, **given)
 
 
 def samples_of(runs: list[p2pgan.Run], labels: list[np.ndarray], *, has_labels: bool) -> Images:
@@ -214,6 +223,7 @@ def parsed() -> argparse.Namespace:
     parser.add_argument("--ways", nargs="+", choices=WAYS, default=WAYS)
     parser.add_argument("--seeds", default="1", help="such as 1,2,3")
     parser.add_argument("--labels", action="store_true", help="train with classes")
+    parser.add_argument("--virtual", action="store_true", help="needs one `--iterations`")
     parser.add_argument("--side", type=int, default=64)
     parser.add_argument("--cores", type=int, default=1)
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE")

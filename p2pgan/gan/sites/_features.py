@@ -12,7 +12,6 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
-from p2pgan.gan.convolutions import Products
 from p2pgan.gan.scoring import resnet
 from p2pgan.gan.sites.networks import VIEW, views_of
 from p2pgan.pixels import to_float
@@ -33,12 +32,16 @@ class _FirstConvolution(torch.autograd.Function):
     @staticmethod
     def forward(context: Any, images: Tensor, weight: Tensor) -> Tensor:
         maps = functional.conv2d(images, weight, stride=2, padding=3)
-        context.weight, context.size = weight.to(maps.dtype), images.shape[2:]
+        context.weight = weight.to(maps.dtype)
         return maps
 
     @staticmethod
     def backward(context: Any, gradient: Tensor) -> tuple[Tensor, None]:
-        return Products(2, 3).image(gradient[None], context.weight[None], context.size)[0], None
+        # Each of the four pixels of a 2 x 2 block meets every second value of the 7 x 7 kernel.
+        padded = functional.pad(context.weight, (1, 0, 1, 0))
+        kernels = functional.pixel_unshuffle(padded, 2).flip(2, 3).transpose(0, 1)
+        blocks = functional.conv2d(gradient, kernels, padding=2)[..., 1:, 1:]
+        return functional.pixel_shuffle(blocks, 2), None
 
 
 class Features:

@@ -254,10 +254,8 @@ class JointGenerator(nn.Module):
             out, bias = weights[f"out{stage}"].permute(0, 3, 1, 2), weights[f"out{stage}_bias"]
             details = functional.conv2d(maps, out, bias, 1, out.shape[2] // 2).float()
             details = functional.pixel_shuffle(details, 2) * gains
-            if stage + 1 == len(
-                self.widths
-            ):  # real images have little color in their finest details
-                images = images + details * gains
+            if stage + 1 == len(self.widths):
+                images = images + details * gains  # the finest details have little color
                 break
             images = functional.interpolate(images + details, scale_factor=2.0, mode="bilinear")
             up, bias = weights[f"up{stage}"].permute(0, 3, 1, 2), weights[f"up{stage}_bias"]

@@ -64,7 +64,7 @@ class Look(NamedTuple):
         ]
         return cls(
             [one.flatten(1) for one in layouts],
-            [(one.std((2, 3)) + _SPREAD_FLOOR).log() for one in maps],
+            [(_deviations(one) + _SPREAD_FLOOR).log() for one in maps],
             roughness_of(images),
             _spectrum(opponent(generator, images)),
         )
@@ -91,6 +91,12 @@ def pixel_distance(real: Tensor, fake: Tensor) -> Tensor:
     """Returns the mean of each image's root mean square error."""
     lengths: Tensor = relative_errors(real, fake).flatten(1).norm(dim=1)
     return lengths.mean() / math.sqrt(real[0].numel())
+
+
+def _deviations(maps: Tensor) -> Tensor:
+    """Returns the standard deviation of each map. `Tensor.std` takes ten times as long on a CPU."""
+    squares = (maps - maps.mean((2, 3), keepdim=True)).square().sum((2, 3))
+    return (squares / (maps[0, 0].numel() - 1) + 1e-12).sqrt()
 
 
 def _spectrum(images: Tensor) -> Tensor:
