@@ -19,7 +19,7 @@ from typing import Any
 
 ROOT = Path(__file__).resolve().parents[1]
 
-TEST_TOOLS = ("pytest", "pytest-timeout", "hypothesis", "httpx", "pyyaml")
+TEST_TOOLS = ("pytest", "pytest-timeout", "pytest-xdist", "hypothesis", "httpx", "pyyaml")
 """What the tests need of the extra `dev`."""
 
 TESTS = (

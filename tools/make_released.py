@@ -1,8 +1,8 @@
 """Records what the installed version offers to programs and stores for users, in tests/released/.
 
-Run once for every release, with the package of that release on the path:
+Run it once for every release, in that release's checkout:
 
-    PYTHONPATH=CHECKOUT .venv/bin/python tools/make_released.py VERSION
+    .venv/bin/python -m tools.make_released VERSION
 
 `VERSION.json` holds names, parameters, options and handshakes. `VERSION.tar.xz` holds small runs,
 and what the views showed of one of them. `VERSION-sites.tar.xz` holds a run and a study of the
@@ -45,6 +45,7 @@ from PIL import Image
 from typer.testing import CliRunner
 
 import p2pgan
+from tools import repeating
 
 FOLDER = Path(__file__).parents[1] / "tests" / "released"
 
@@ -423,9 +424,10 @@ def write_runs() -> None:
     """Writes `STORED` into the working directory. The simulations train with the defaults."""
     Path("mine.toml").write_text(MINE, encoding="utf-8")
     small = ("--iterations", "40", "--device", "cpu", "--no-pictures")
-    invoke("simulate", "--nodes", "2", *small, "--out", "lockstep")
+    with repeating.everywhere():
+        invoke("simulate", "--nodes", "2", *small, "--out", "lockstep")
+        _write_stopped_daemons()
     invoke("simulate", "--clock", "virtual", "--nodes", "3", *small, "--out", "virtual")
-    _write_stopped_daemons()
     # Weights hardly compress, so only those that a test reads are kept.
     shutil.rmtree("virtual/nodes")
     for pattern in ("best.safetensors", "stderr.log"):
@@ -442,9 +444,8 @@ def _write_stopped_daemons() -> None:
     """
     words = ["up", "--nodes", "2", "--iterations", "400", "--device", "cpu", "--out", "daemons"]
     words += ["--no-pictures", "--set", "score.times=3", "--set", "train.ema=0"]
-    environment = {**os.environ, "PYTHONPATH": str(Path(p2pgan.__file__).parents[1])}
     logs = [Path("daemons/nodes", node, "events.jsonl") for node in "01"]
-    with subprocess.Popen([sys.executable, "-m", "p2pgan", *words], env=environment) as process:
+    with subprocess.Popen([sys.executable, "-m", "p2pgan", *words]) as process:
         while process.poll() is None:
             if all(log.is_file() and b'"vector_mixed"' in log.read_bytes() for log in logs):
                 process.terminate()
@@ -479,31 +480,28 @@ def archive() -> bytes:
 
 
 def site_archive() -> bytes:
-    """Returns the contents of `VERSION-sites.tar.xz`. It writes into the working directory.
-
-    The rates are so low that all copies of a network stay nearly equal, and compress well.
-    """
+    """Returns the contents of `VERSION-sites.tar.xz`. It writes into the working directory."""
     rng = np.random.default_rng(0)
     for site, (shade, gray), number in itertools.product("ab", SHADES.items(), range(24)):
         path = Path("images", site, shade, f"{number}.png")
         path.parent.mkdir(parents=True, exist_ok=True)
         Image.fromarray((gray + rng.integers(-30, 30, (8, 8))).astype(np.uint8)).save(path)
     settings = ["exchange_every=2", "score.scorer=random", "score.samples=32", "score.times=1"]
-    settings += ["train.learning_rate_g=1e-12", "model=parts-8-gray-x2", "device=cpu"]
+    settings += ["model=joint-8-gray", "device=cpu"]
     small = ["--iterations", "8", *(word for one in settings for word in ("--set", one))]
     sites = ("--data", "images/a", "--data", "images/b")
-    invoke("simulate", *sites, *small, "--no-pictures", "--out", "rotation")
-    # With fewer turns, or with one group at each site, the study would not rotate.
-    _write_study(["--iterations", "12", *small[2:], "--set", f"classes={','.join(SHADES)}"])
-    for folder in ("rotation", "study"):
+    with repeating.everywhere():
+        invoke("simulate", *sites, *small, "--no-pictures", "--out", "run")
+        _write_study(small)
+    for folder in ("run", "study"):
         invoke("sample", folder, "--count", "4", "--out", f"{folder}.npy")
-    for folder in ("rotation", "study", "a"):
+    for folder in ("run", "study", "a"):
         for pattern in ("run.toml", "summary.json", "site.json", "events.jsonl"):
             for path in Path(folder).rglob(pattern):
                 path.write_bytes(path.read_bytes().replace(os.fsencode(Path.cwd()), b"/stored"))
         for path in Path(folder).rglob("best.safetensors"):
             path.unlink()
-    return _compressed(_packed(("images", "rotation", "rotation.npy", "study", "study.npy", "a")))
+    return _compressed(_packed(("images", "run", "run.npy", "study", "study.npy", "a")))
 
 
 def _write_study(options: list[str]) -> None:
@@ -512,11 +510,10 @@ def _write_study(options: list[str]) -> None:
         address = f"127.0.0.1:{probe.getsockname()[1]}"
     invoke("study", "new", "a", "--data", "images/a", "--name", "a", "--address", address, *options)
     ticket = invoke("study", "invite", "a", "b").strip()
-    environment = {**os.environ, "PYTHONPATH": str(Path(p2pgan.__file__).parents[1])}
     command = [sys.executable, "-m", "p2pgan", "study"]
     joining = ["join", "study", ticket, "--data", "images/b", "--address", "none", "--yes"]
-    with subprocess.Popen([*command, "run", "a"], env=environment):
-        subprocess.run([*command, *joining], env=environment, check=False)
+    with subprocess.Popen([*command, "run", "a"]):
+        subprocess.run([*command, *joining], check=False)
 
 
 def _compressed(data: bytes) -> bytes:

@@ -217,9 +217,10 @@ def node_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.usefixtures("node_files")
 @pytest.mark.parametrize("version", LATER)
 def test_a_new_node_pairs_with_an_old_one_of_the_same_options(version: str) -> None:
-    """`--set revision=5` gives it the defaults of the old node."""
+    """`--set revision` gives it the defaults of the old node."""
+    revision = f"revision={6 if version == '0.4.0' else 5}"
     nodes = {
-        name: make_released.node_handshake(given | {"set": [*given.get("set", ()), "revision=5"]})
+        name: make_released.node_handshake(given | {"set": [*given.get("set", ()), revision]})
         for name, given in RELEASED[version]["node_options"].items()
     }
     assert nodes == RELEASED[version]["nodes"]

@@ -1,0 +1,50 @@
+"""A run and a study of a `joint-` model that version 0.4.0 wrote open, sample and train on."""
+
+import tarfile
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from p2pgan.gan.sites._roll import Roll
+from p2pgan.library import study
+from p2pgan.run.results.saved import Run
+from tests.docs.terminal import done
+from tests.study.processes import run_stored, status
+
+
+@pytest.fixture(autouse=True)
+def _stored(tmp_path, monkeypatch):
+    with tarfile.open(Path(__file__).with_name("0.4.0-sites.tar.xz")) as archive:
+        archive.extractall(tmp_path, filter="data")
+    monkeypatch.chdir(tmp_path)
+
+
+def clocks_in(folder, node):
+    run = Run.open(Path(folder))
+    roll = Roll.of(run.checkpoint(node).generator, run.model.sites)
+    return [round(clock) for clock in roll.clocks().values()]
+
+
+@pytest.mark.parametrize("folder", ["run", "study"])
+def test_the_samples_are_the_same(folder):
+    done(f"sample {folder} --count 4 --out now.npy")
+    stored = np.load(f"{folder}.npy")
+    assert stored.std() > 0.01
+    np.testing.assert_allclose(np.load("now.npy"), stored, atol=1e-3)
+    done(f"logs summary {folder}")
+
+
+@pytest.mark.usefixtures("pretrained")
+def test_the_run_resumes():
+    assert clocks_in("run", "0") == [8, 8]
+    done("train images/a images/b --resume run -i 12")
+    assert clocks_in("run", "0") == [12, 12]
+
+
+@pytest.mark.usefixtures("pretrained")
+def test_the_study_goes_on():
+    assert [row["name"] for row in status("study")["members"]] == ["a", "b"]
+    assert study.extend(Path("a"), iterations=4) == 12
+    assert min(run_stored("a", "study")) >= 12
+    assert min(clocks_in("study", "b")) >= 12
