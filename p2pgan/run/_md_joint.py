@@ -5,7 +5,8 @@ A payload begins with float32 numbers:
 | payload | numbers |
 | --- | --- |
 | batch | the stage, B labels, B D descriptions |
-| feedback | K counts; B labels, B D wishes; F labels, F D points, F times, F D velocities |
+| feedback | K counts; B labels, B D wishes; the flow; K D sketches |
+| the flow | F labels, F D points, F times, F D velocities |
 
 The images or their gradient follow as for other models, except that `md.images=bytes` also gives a
 dense gradient the format of `codec.format=int8`.
@@ -94,7 +95,7 @@ class JointPayloads:
     @property
     def _answer_sizes(self) -> list[int]:
         flow = [FLOW_POINTS, FLOW_POINTS * self.described]
-        return [self.classes, *self._batch_sizes[1:], *flow, *flow]
+        return [self.classes, *self._batch_sizes[1:], *flow, *flow, self.classes * self.described]
 
     def batch(self, stage: Stage, fake: Described) -> bytes:
         parts = torch.tensor(stage), fake.labels_B, fake.descriptions_BD
@@ -113,10 +114,12 @@ class JointPayloads:
             answer.flow,
         )
         # The Gaussians have no bounds, and the receiver's must never refuse an honest draw.
-        descriptions, points, velocities = (
-            one.clamp(-VALUE_MAX, VALUE_MAX) for one in (descriptions, points, velocities)
+        unbounded = descriptions, points, velocities, answer.sketches_KD
+        descriptions, points, velocities, sketches = (
+            one.clamp(-VALUE_MAX, VALUE_MAX) for one in unbounded
         )
-        parts = answer.sizes_K1, labels, descriptions, flow_labels, points, times, velocities
+        flow = flow_labels, points, times, velocities
+        parts = answer.sizes_K1, labels, descriptions, *flow, sketches
         if self._is_rounded:
             gradient = Linear().encode(answer.gradient.reshape(1, -1).cpu()).numpy().tobytes()
         else:
@@ -126,7 +129,7 @@ class JointPayloads:
     def read_feedback(self, data: bytes, device: torch.device) -> Answer:
         """Decodes feedback, and raises `RemoteProtocolError` if a number is out of its range."""
         parts, rest = _split(data, self._answer_sizes, device)
-        sizes, labels, descriptions, flow_labels, points, times, velocities = parts
+        sizes, labels, descriptions, flow_labels, points, times, velocities, sketches = parts
         if self._is_rounded:
             coded = torch.frombuffer(bytearray(rest), dtype=torch.uint8)[None]
             gradient = Linear().decode(coded, self.images.values).view(self.images.shape).to(device)
@@ -141,7 +144,8 @@ class JointPayloads:
             self._rows(velocities),
         )
         wishes = self._rows(descriptions), _indices(labels, self.classes)
-        return Answer(gradient, _within(sizes, 0, _COUNT_MAX)[:, None], wishes, flow)
+        sizes_K1 = _within(sizes, 0, _COUNT_MAX)[:, None]
+        return Answer(gradient, sizes_K1, wishes, flow, self._rows(sketches))
 
     def _rows(self, values: Tensor) -> Tensor:
         return _within(values, -VALUE_MAX, VALUE_MAX).view(-1, self.described)

@@ -37,13 +37,35 @@ def rows_kept(
     arrivals: Iterable[Tensor],
     *,
     is_adopted: bool = False,
+    is_resumed: bool = False,
 ) -> AbstractContextManager[None]:
-    """Returns a context after which a peer's `joint-` generator has the newest row of each site."""
-    table, size = plan.size_table, plan.model.networks[net].size
-    if net != "G" or table is None or not (plan.model.kind.is_joint and table.is_trusting):
+    """Returns a context after which a peer's `joint-` generator has the newest row of each site.
+
+    Args:
+        is_adopted: whether the arrival replaces the node's generator. It may be a coordinator's
+            mean, whose rows have shrunk, so its roll is trusted as its weights are.
+        is_resumed: whether the node has resumed from a checkpoint that `has_met_others`.
+    """
+    if net != "G" or not has_clocks(plan):
         return nullcontext()
-    own, *others = (Roll.of(vector_E[:size], table.shape) for vector_E in (own_E, *arrivals))
-    return keeping_newest_rows(own, others, table.slot(node), is_adopted=is_adopted)
+    assert plan.size_table is not None
+    size, slot = plan.model.generator.size, plan.size_table.slot(node)
+    own, *others = (Roll.of(vector_E[:size], plan.model.sites) for vector_E in (own_E, *arrivals))
+    others = others if is_adopted else [one.credible(own) for one in others]
+    return keeping_newest_rows([own], others, slot, is_resumed=is_resumed)
+
+
+def has_clocks(plan: RunPlan) -> bool:
+    """Returns whether the generator has a roll with clocks. A robust rule lets none through."""
+    return plan.model.kind.is_joint and plan.config.robust.is_trusting
+
+
+def has_met_others(plan: RunPlan, generator_V: Tensor) -> bool:
+    """Returns whether a node's generator has other sites in its roll.
+
+    Until it has, peers may hold a row of this node from before it was started afresh.
+    """
+    return has_clocks(plan) and len(Roll.of(generator_V, plan.model.sites).clocks()) > 1
 
 
 def versions_of(plan: RunPlan, generator_V: Tensor) -> Versions:

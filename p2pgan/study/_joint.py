@@ -32,16 +32,17 @@ def joint_formats(plan: Experiment) -> list[Part]:
 def _sizes(plan: Experiment) -> list[int]:
     model = plan.model
     judge = model.discriminator.size if "D" in plan.algorithm.mixed else 0
-    return [model.generator.parameters, judge, 1, 1, max(CLASSES_MAX, model.classes)]
+    return [model.generator.parameters, judge, 1, 1, 1, max(CLASSES_MAX, model.classes)]
 
 
 class Portion(NamedTuple):
-    """Views of a contribution, or of a change to it. `JointGenerator` describes the last three."""
+    """Views of a contribution, or of a change to it. `JointGenerator` describes the last four."""
 
     generator_P: Tensor
     judge_D: Tensor
     age: Tensor
     clock: Tensor
+    edition: Tensor
     sizes_K: Tensor
 
     @classmethod
@@ -65,6 +66,7 @@ def as_contribution(vectors: Mapping[Net, Tensor], plan: Experiment, node: str) 
         own.judge_D.copy_(vectors["D"])
     own.age.copy_(roll.age)
     own.clock.copy_(roll.clocks_S[slot])
+    own.edition.copy_(roll.editions_S[slot])
     own.sizes_K[: len(roll.sizes_KS1)] = roll.sizes_KS1[:, slot, 0]
     return contribution
 
@@ -86,4 +88,5 @@ def with_roll(weights_P: Tensor, replica: Replica, plan: Experiment) -> Tensor:
         if site in replica.members.current and own.sizes_K.gt(0).any():
             roll.sizes_KS1[:, slot, 0] = own.sizes_K[: len(roll.sizes_KS1)]
             roll.clocks_S[slot], roll.presence_S[slot] = own.clock[0], 1
+            roll.editions_S[slot] = own.edition[0]
     return generator_V

@@ -32,6 +32,7 @@ from p2pgan.record.writer import RecordWriter
 from p2pgan.run import _guarantee
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.results._erasure import Erasure
+from p2pgan.run.results._gaps import gaps_of
 from p2pgan.run.results.best_checkpoint import keep_if_best
 from p2pgan.run.scoring import as_logged, scores_record
 from p2pgan.run.start import first_record
@@ -705,8 +706,9 @@ class _Site:
             self._publish()
             warnings = [*result_warnings(self._report), *self._shortfalls(result)]
             warnings += self._outdated_parts(numbers(result.generator))
-        for line in warnings:
-            self._say(f"warning: {line}")
+            gaps = self._gaps(generator_P)
+        for line in (*(f"warning: {line}" for line in warnings), *gaps):
+            self._say(line)
         self._stopped("finished", warnings or None)
         self._sum_up(time.monotonic() - self._start_s)
 
@@ -724,6 +726,16 @@ class _Site:
             if (count := result.iterations.get(site, 0)) < self._goal(site)
             if site not in stopped_early
         ]
+
+    def _gaps(self, generator_P: Tensor) -> list[str]:
+        """Returns the warnings about what a `joint-` result has not learned."""
+        plan, members = self._plan, self._replica.members
+        if not plan.model.kind.is_joint:
+            return []
+        table = members.size_table(plan.model.sites)
+        slots = {site: table.slot(site) for site in members.current if site not in self._withdrawn}
+        classes = plan.class_names if plan.config.train.conditional else ()
+        return gaps_of(plan.config, plan.model, generator_P, slots, classes).warnings
 
     def _outdated_parts(self, generator_P: Tensor) -> list[str]:
         """Returns a line if the site that proposed the result had missed many turns of a part."""

@@ -5,6 +5,7 @@ import pytest
 import torch
 
 from p2pgan.errors import ConfigError, RemoteProtocolError
+from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.sites import _split_step
 from p2pgan.gan.sites._examples import Described
 from p2pgan.gan.sites._roll import Roll
@@ -44,6 +45,7 @@ def answer_of(payloads, rng, label=0):
         14.0 * torch.eye(payloads.classes)[label, :, None],
         (normal(batch, payloads.described), labels[:batch]),
         (labels, normal(*points), times, normal(*points)),
+        torch.ones(payloads.classes, payloads.described),
     )
 
 
@@ -154,6 +156,25 @@ def test_a_late_worker_is_credited_only_with_its_own_answers(sites):
     roll = Roll.of(row[0, : plan.model.generator.size], plan.model.sites)
     assert roll.iterations() == 3
     assert roll.clocks() == {plan.size_table.slot("0"): 3, plan.size_table.slot("1"): 1}
+
+
+@pytest.mark.parametrize("change", ["none", "count", "class", "look"])
+def test_a_worker_with_other_images_begins_a_new_edition(sites, change):
+    parties, rng = parties_of(sites), np.random.default_rng(0)
+    payloads, row, plan = JointPayloads.of(parties), parties.generator_row(), parties.experiment
+    coordinator = JointCoordinator(parties, parties.source(row).player)
+    before, after = answer_of(payloads, rng), answer_of(payloads, rng, label=int(change == "class"))
+    after.sizes_K1.mul_(2 if change == "count" else 1)
+    after.sketches_KD.add_(1 if change == "look" else 0.1)
+    for answer in (before, before, after, after):
+        coordinator.learn({"0": payloads.feedback(answer)})
+        restored(coordinator, unpacked(packed(coordinator), CPU))
+    roll, is_new = (
+        Roll.of(row[0, : plan.model.generator.size], plan.model.sites),
+        change in ("class", "look"),
+    )
+    assert roll.clocks() == {plan.size_table.slot("0"): 2 if is_new else 4}
+    assert bool(roll.editions_S.any()) == is_new
 
 
 def test_the_images_of_a_lost_worker_are_not_forgotten(sites, monkeypatch):

@@ -73,6 +73,14 @@ def test_a_site_adds_its_share_of_the_weights_and_only_its_own_row(tmp_path):
         own = table.view(end)[:, table.slot(name)]
         assert torch.equal(roll.sizes_KS1[:, table.slot(name)], own)
 
+    assert not roll.editions_S.any()
+    restarted = trainers["c"]  # it has lost its checkpoint, so its images may be others
+    trainers["c"] = SiteTrainer(restarted._plan, place)
+    for clock in (3, 6):
+        roll, _ = round_of("abc")
+        assert roll.clocks()[table.slot("c")] == clock
+        assert roll.editions_S.nonzero().flatten().tolist() == [table.slot("c")]
+
     members.change(signer("a"), "b", None)
     _, ends = round_of("ac")
     for generator in (*ends, means.generator(a)):

@@ -35,7 +35,7 @@ from p2pgan.gan.sites._lanes import Lanes, lanes_on
 from p2pgan.gan.sites._prior import Flow, Regression, normal, prior_loss
 from p2pgan.gan.sites._rehearsal import Attendance, Lesson, Teacher
 from p2pgan.gan.sites._remaking import WEIGHTS, distances, pixel_distance
-from p2pgan.gan.sites._roll import Roll, Tenure
+from p2pgan.gan.sites._roll import Roll, Tenure, sketches_of
 from p2pgan.gan.sites._shampoo import RmsProp, Shampoo
 from p2pgan.gan.sites._site import WARM_UP
 from p2pgan.gan.sites.groups import SizeTable
@@ -208,9 +208,9 @@ class JointTask:
             torch.enable_grad(),
             lanes_on(roll.age.device, iterations) as lanes,
         ):
-            clusters = learner.examples.clusters
+            sketches = sketches_of(learner.examples.clusters)
             with torch.inference_mode():
-                learner.tenure.note(roll, learner.slot, clusters, learner.descent.steps)
+                learner.tenure.note(roll, learner.slot, sketches, learner.descent.steps)
             judge, losses = Bound(block.critics.player), list[tuple[Tensor, Tensor]]()
             while left := iterations - len(losses):
                 played = self._played(learner)

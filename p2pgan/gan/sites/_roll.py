@@ -13,7 +13,7 @@ Shape letters: V values of the generator, K classes, S slots, D description.
 """
 
 import math
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final, NamedTuple
 
@@ -41,6 +41,9 @@ mean. It is larger after a new edition, whose images must displace the earlier o
 
 _SKETCH_STEP, _SKETCH_MOVED = 0.25, 2.0
 """The rounding of a class's mean description, and the distance at which its images are others."""
+
+Sketches = dict[int, list[float]]
+"""The rounded mean description of each class at a site, by label."""
 
 
 class Roll(NamedTuple):
@@ -117,31 +120,40 @@ class Roll(NamedTuple):
 
         return [slot for slot, clock in clocks.items() if round(clock) < needed(slot)]
 
-    def take_newer(self, other: "Roll", own: int | None = None) -> None:
+    def take_newer(
+        self, other: "Roll", own: int | None = None, *, is_resumed: bool = False
+    ) -> None:
         """Copies the rows of which the restored roll `other` has a later edition or clock.
 
         The row in the slot `own` is this site's and stays. A newer copy of it is left from before a
-        restart, and is outdone by a new edition.
+        restart, and is outdone by a new edition. But if the site `is_resumed` from a checkpoint and
+        has never had another edition, the copy only counts the iterations since that checkpoint.
         """
         is_same_S = other.editions_S == self.editions_S
         is_newer_S = other.editions_S > self.editions_S
         is_newer_S |= is_same_S & (other.clocks_S > self.clocks_S)
-        if own is not None and is_newer_S[own]:
+        if own is not None and is_newer_S[own] and (other.editions_S[own] or not is_resumed):
             self.editions_S[own] = other.editions_S[own] + 1 / AGE_UNIT
             is_newer_S[own] = False
         for mine_S, others_S in zip(self[1:-1], other[1:-1], strict=True):
             mine_S[is_newer_S] = others_S[is_newer_S]
         self.sizes_KS1[:, is_newer_S] = other.sizes_KS1[:, is_newer_S]
 
-    def put_rows(self, other: "Roll") -> None:
-        """Replaces all sites' rows by those of `other`. The age stays."""
-        for mine, others in zip(self[1:], other[1:], strict=True):
-            mine.copy_(others)
+    def put_rows(self, other: "Roll", is_wanted_S: Tensor) -> None:
+        """Replaces the wanted rows by those of `other`, and empties the rest. The age stays."""
+        for mine_S, others_S in zip(self[1:-1], other[1:-1], strict=True):
+            mine_S.copy_(others_S * is_wanted_S)
+        self.sizes_KS1.copy_(other.sizes_KS1 * is_wanted_S[:, None])
 
     def clear_rows(self) -> None:
         """Removes all sites. The age stays."""
         for tensor in self[1:]:
             tensor.zero_()
+
+    def renew(self, slot: int) -> None:
+        """Begins a new edition of a site's row, whose clock starts at 0."""
+        self.editions_S[slot] += 1 / AGE_UNIT
+        self.clocks_S[slot] = 0
 
     def sign(self, slot: int, own: int, began: int = 0) -> None:
         """Notes that the site in `slot` has just finished its iteration number `own`.
@@ -152,55 +164,62 @@ class Roll(NamedTuple):
         self.clocks_S[slot], self.presence_S[slot] = (own - began) / AGE_UNIT, 1
 
 
-def newest_rows(rolls: Iterable[Roll], own: int | None = None) -> Roll:
-    """Returns a copy of the first roll, of the site in the slot `own`, with the newest rows."""
-    newest, *others = (roll.restored() for roll in rolls)
-    for other in others:
-        newest.take_newer(Roll(*(tensor.to(newest.age) for tensor in other)), own)
-    return newest
-
-
 @contextmanager
 def keeping_newest_rows(
-    roll: Roll, arrivals: Iterable[Roll], own: int, *, is_adopted: bool = False
+    rolls: Sequence[Roll],
+    others: Iterable[Roll],
+    own: int | None = None,
+    *,
+    is_resumed: bool = False,
 ) -> Iterator[None]:
-    """Lets its body average the roll of the site in the slot `own`, and then mends the rows.
+    """Lets its body average `rolls` with the `others`, and then gives them the newest of each row.
 
-    A generator that `is_adopted` replaces the site's own. It may be a coordinator's mean, whose
-    rows have shrunk, so its roll is trusted as its weights are.
+    A roll gains no site of which the averaging has brought it nothing. `Roll.take_newer` explains
+    the other arguments, which apply to the first roll.
     """
-    if not is_adopted:
-        arrivals = [one.credible(roll) for one in arrivals]
-    newest = newest_rows([roll, *arrivals], own)
+    newest, were_present = rolls[0].restored(), [roll.presence_S > 0 for roll in rolls]
+    for other in (*rolls[1:], *others):
+        copy = Roll(*(tensor.to(newest.age) for tensor in other.restored()))
+        newest.take_newer(copy, own, is_resumed=is_resumed)
     yield
-    roll.put_rows(newest)
+    for roll, was_present_S in zip(rolls, were_present, strict=True):
+        roll.put_rows(newest, was_present_S | (roll.presence_S > 0) | (newest.presence_S == 0))
 
 
 class Tenure:
-    """Notices that a site has resumed with other images. What it keeps never leaves the site."""
+    """Notices that a site has restarted with other images. What it keeps never leaves the site."""
 
     STATE = ("began", "_sketches")
 
     def __init__(self) -> None:
         self.began = 0
         """The site's iterations before it got its present images."""
-        self._sketches: dict[int, list[float]] = {}
-        """The rounded mean description of each class at that time."""
+        self._sketches: Sketches = {}
+        """The sketches of the images that it had then."""
 
-    def note(self, roll: Roll, slot: int, clusters: Clusters, now: int) -> None:
-        """Begins a new edition of the site's row if a class is new, gone or much changed."""
-        sketches, before = _sketches_of(clusters), self._sketches
-        if sketches.keys() == before.keys() and all(
-            math.dist(sketches[label], before[label]) < _SKETCH_MOVED for label in before
-        ):
-            return
-        self._sketches = sketches
-        if before:
-            self.began = now
-            roll.editions_S[slot] += 1 / AGE_UNIT
+    def note(self, roll: Roll, slot: int, sketches: Sketches, now: int) -> None:
+        """Begins a new edition of the site's row, unless the row is known to be of these images.
+
+        The clock of a first edition goes on from the roll's, which may be ahead of a checkpoint.
+        """
+        clock = round(roll.restored().clocks().get(slot, 0))
+        if not are_alike(sketches, self._sketches):
+            if self._sketches or clock:
+                self.began = now
+                roll.renew(slot)
+            self._sketches = sketches
+        elif not roll.editions_S[slot]:
+            self.began = min(self.began, now - clock)
 
 
-def _sketches_of(clusters: Clusters) -> dict[int, list[float]]:
+def are_alike(one: Sketches, other: Sketches) -> bool:
+    """Returns whether two sets of images have the same classes, and none that is much changed."""
+    return one.keys() == other.keys() and all(
+        math.dist(one[label], other[label]) < _SKETCH_MOVED for label in one
+    )
+
+
+def sketches_of(clusters: Clusters) -> Sketches:
     labels_G, means_GD = clusters.labels_G.cpu(), clusters.means_GD.cpu()
     chances_G, sketches = torch.from_numpy(clusters.chances_G).float(), {}
     for label in sorted({*labels_G.tolist()}):

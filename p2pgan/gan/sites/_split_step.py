@@ -2,8 +2,9 @@
 
 A worker *wishes* for descriptions, which it draws from its clusters. The coordinator decodes them,
 so every worker gets a batch of its own. The worker trains its heads on that batch, and answers with
-the gradient of the decoder's losses, points of the prior's flow, its image counts and its next
-wishes. Its losses compare with blends (`_blends.py`), and never with a single image.
+the gradient of the decoder's losses, points of the prior's flow, its image counts, the sketches of
+its classes and its next wishes. Its losses compare with blends (`_blends.py`), and never with a
+single image.
 
 Shape letters: B batch, D description, K classes, P trained values.
 """
@@ -12,6 +13,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from enum import IntEnum
+from functools import cached_property
 from typing import Final, NamedTuple, cast
 
 import numpy as np
@@ -34,7 +36,7 @@ from p2pgan.gan.sites._parts import AGE_UNIT
 from p2pgan.gan.sites._prior import Flow, normal, prior_loss
 from p2pgan.gan.sites._rehearsal import Attendance, Teacher
 from p2pgan.gan.sites._remaking import WEIGHTS, distances, pixel_distance
-from p2pgan.gan.sites._roll import Roll
+from p2pgan.gan.sites._roll import Roll, Sketches, are_alike, sketches_of
 from p2pgan.gan.sites._site import WARM_UP
 from p2pgan.gan.sites.groups import SizeTable
 
@@ -67,6 +69,8 @@ class Answer(NamedTuple):
     """The descriptions `(B, D)` and the labels `(B,)` of the worker's next batch."""
     flow: Sequence[Tensor]
     """A result of `Clusters.flow`."""
+    sketches_KD: Tensor
+    """The worker's `Sketches`, with zeros for the classes that it lacks."""
 
 
 @contextmanager
@@ -104,7 +108,16 @@ class JointCritic:
             judge.descend(loss_d)
         wishes = self._blends.wishes(self.rng, len(images))
         flow = self.examples.clusters.flow(self.rng, FLOW_POINTS)
-        return Answer(gradient, self.examples.sizes_K1, wishes, flow), loss_d.item(), loss_g.item()
+        answer = Answer(gradient, self.examples.sizes_K1, wishes, flow, self._sketches_KD)
+        return answer, loss_d.item(), loss_g.item()
+
+    @cached_property
+    def _sketches_KD(self) -> Tensor:
+        examples = self.examples
+        sketches_KD = torch.zeros(len(examples.sizes_K1), examples.generator.described)
+        for label, sketch in sketches_of(examples.clusters).items():
+            sketches_KD[label] = torch.tensor(sketch)
+        return sketches_KD
 
     def _losses(self, judge: Bound, fake: Described) -> tuple[Tensor, dict[str, Tensor]]:
         examples, (view, uniforms) = self.examples, self._blends.view(self.rng)
@@ -123,7 +136,7 @@ class JointCritic:
 class JointSource:
     """The coordinator's side. It needs neither images nor the frozen network."""
 
-    STATE = ("rng", "_descent", "_attendance", "_kept_P", "_wishes", "_sent", "_sent_at")
+    STATE = ("rng", "_descent", "_attendance", "_kept_P", "_wishes", "_sent", "_sent_at", "_images")
 
     player: Player
     """The loaded generator with its moving average. Its step count is kept, but not its Adam."""
@@ -152,6 +165,8 @@ class JointSource:
         self._sent: dict[str, Sequence[Tensor]] = {}
         """The noise, descriptions and labels of each worker's last batch, unless it was blank."""
         self._sent_at: dict[str, int] = {}
+        self._images: dict[str, Sketches] = {}
+        """The sketches of each worker's images when the edition of its row began."""
         self._recorded: dict[str, Tensor] = {}
         """The batches that were made since the last step, with autograd's record."""
 
@@ -184,6 +199,7 @@ class JointSource:
             self._wishes[worker] = answer.wishes
             self.table.write(roll.sizes_KS1, worker, answer.sizes_K1)
             slot = self.table.slot(worker)
+            self._note_images(worker, answer)
             roll.sign(slot, round(float(roll.clocks_S[slot]) * AGE_UNIT) + 1)  # its own answers
         roll.age.fill_((age + 1) / AGE_UNIT)  # all workers together have made one step
         with torch.inference_mode():
@@ -191,6 +207,14 @@ class JointSource:
             self.player.follow()
         if self._attendance.note(roll.clocks(), descent.steps):
             self._kept_P = _flat([*map(recordable, self.player.means[: len(self._tensors)])])
+
+    def _note_images(self, worker: str, answer: Answer) -> None:
+        """Begins a new edition of a worker's row if it has restarted with other images."""
+        labels = answer.sizes_K1[:, 0].nonzero().flatten()
+        sketches = dict(zip(labels.tolist(), answer.sketches_KD[labels].tolist(), strict=True))
+        if not are_alike(sketches, self._images.setdefault(worker, sketches)):
+            self._images[worker] = sketches
+            self._roll.renew(self.table.slot(worker))
 
     def _decoded(self, noise: Tensor, descriptions_BD: Tensor, labels_B: Tensor) -> Tensor:
         weights = self._descent.named(self._tensors)

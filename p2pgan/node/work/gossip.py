@@ -33,7 +33,15 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.instructions import OwnMix
 from p2pgan.record.schema import Recognition
-from p2pgan.run._merging import Details, MergeNotes, details_of, mixer_of, rows_kept, versions_of
+from p2pgan.run._merging import (
+    Details,
+    MergeNotes,
+    details_of,
+    has_met_others,
+    mixer_of,
+    rows_kept,
+    versions_of,
+)
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.round import Round
@@ -150,6 +158,8 @@ class CohortWork(ScoredWork):
             task.releases[self._index] = self._ledger.once(task.releases[self._index])
         if seat.resumption is not None:
             self.restore(seat.resumption.checkpoint, seat.resumption.kept)
+        is_resumed = has_met_others(experiment, self._cohort.vectors["G"][self._index])
+        self._rows_kept = partial(rows_kept, experiment, seat.node, is_resumed=is_resumed)
 
     def train(self, iterations: int) -> tuple[float, float]:
         if self.is_idle:
@@ -274,7 +284,7 @@ class CohortWork(ScoredWork):
                     vectors = {peer: came.vector_P for peer, came in sent.items()}
                     with (
                         counts_guarded(self._experiment.size_table, net, own_E, vectors),
-                        rows_kept(self._experiment, self._node, net, own_E, vectors.values()),
+                        self._rows_kept(net, own_E, vectors.values()),
                     ):
                         merged = self._mixers[net](own_E, list(parts.values()), order.own)
                 notes.add(net, self._mixers[net], [*parts], merged)
@@ -332,9 +342,7 @@ class CohortWork(ScoredWork):
             vector_E = self._vector(arrival, net)
             with (
                 self._experiment.mixing(net, self._own(net), {arrival.peer: vector_E}),
-                rows_kept(
-                    self._experiment, self._node, net, self._own(net), [vector_E], is_adopted=True
-                ),
+                self._rows_kept(net, self._own(net), [vector_E], is_adopted=True),
             ):
                 self._own(net).copy_(vector_E)
             self._mixers[net].begin(self._own(net))

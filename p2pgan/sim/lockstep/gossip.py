@@ -9,7 +9,7 @@ classes.
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from typing import Any, NamedTuple
 
@@ -25,7 +25,7 @@ from p2pgan.gan.scoring.quality import FIGURES, Quality
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.sites._parts import take_newer
-from p2pgan.gan.sites._roll import Roll, newest_rows
+from p2pgan.gan.sites._roll import Roll, keeping_newest_rows
 from p2pgan.mixing._moving_average import follow_round
 from p2pgan.mixing._newest import Versions
 from p2pgan.mixing.averaging import (
@@ -41,7 +41,7 @@ from p2pgan.mixing.weights import Averaging, SumWeights, weighted_rows
 from p2pgan.node.work.gossip import without_negative_moments
 from p2pgan.record import schema
 from p2pgan.record.traffic import count_sent, count_vector
-from p2pgan.run._merging import versions_of
+from p2pgan.run._merging import has_clocks, versions_of
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.results.summary import LastStep
 from p2pgan.run.round import Round
@@ -195,21 +195,21 @@ class Lockstep(Simulation):
         if plan.model.kind.merging == "newest":
             united_OV[places] = self.generator
             return united_OV
-        with self._with_newest_clocks(united_OV):
+        with self._rows_kept(united_OV):
             self.rank.mix(mixing_rows(self._among_sound([sound] * self.rank.nodes)), united_OV)
         return united_OV
 
-    @contextmanager
-    def _with_newest_clocks(self, generators_OV: Tensor) -> Iterator[None]:
-        """Lets its body average `joint-` generators, and then undoes that for the sites' clocks."""
-        model, rolls = self.experiment.model, []
-        if model.kind.is_joint and self.experiment.config.robust.is_trusting:
-            rolls = [Roll.of(generators_OV[at], model.sites) for at in self._places(self._sound)]
-        clocks_S = newest_rows(rolls).clocks_S if rolls else torch.zeros(0)
-        yield
-        for roll in rolls:
-            roll.restore()
-            roll.clocks_S.copy_(roll.clocks_S.maximum(clocks_S) * roll.presence_S)
+    def _rows_kept(self, generators_OV: Tensor) -> AbstractContextManager[None]:
+        """Returns a context after which `joint-` generators have the newest row of each site."""
+        if not has_clocks(self.experiment):
+            return nullcontext()
+        shape = self.experiment.model.sites
+        rolls = [Roll.of(generator_V, shape) for generator_V in generators_OV]
+        flat = [torch.cat([part.flatten() for part in roll]) for roll in rolls]
+        of_all = self.rank.gather(torch.stack(flat).cpu().double().numpy())
+        others = [Roll.of(torch.from_numpy(of_all[index]).float(), shape) for index in self._sound]
+        own = [rolls[place] for place in self._places(self._sound)]
+        return keeping_newest_rows(own, others) if own else nullcontext()
 
     def _among_sound(self, arrivals: Arrivals) -> Arrivals:
         """Returns each node's senders, without the messages from or to a node that has diverged."""
@@ -320,7 +320,7 @@ class Lockstep(Simulation):
                 agreed, origin = self._agree()
             else:
                 self.scored_round = None  # averaging outdates the scores
-                with self._with_newest_clocks(self.cohort.vectors["G"]):
+                with self._rows_kept(self.cohort.vectors["G"]):
                     self._average()
                 self.cohort.scored.copy_(self.cohort.vectors["G"])
             self.score()

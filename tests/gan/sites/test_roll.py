@@ -5,6 +5,7 @@ networks: it says how well each site's classes have been learned from each set o
 show that the reports match what was trained, but not how fast the real networks learn.
 """
 
+from copy import deepcopy
 from types import SimpleNamespace
 
 import numpy as np
@@ -17,6 +18,7 @@ from p2pgan.gan.sites._parts import AGE_UNIT
 from p2pgan.gan.sites._rehearsal import Attendance
 from p2pgan.gan.sites._roll import Roll, Tenure, keeping_newest_rows
 from p2pgan.overlay.files import from_node_link
+from p2pgan.run._merging import has_met_others, rows_kept
 from p2pgan.run.plan import size_table_of
 from p2pgan.run.results._gaps import gaps_of
 
@@ -24,6 +26,7 @@ CLASSES, SETS, PERIOD = "wxyz", 4, 40
 SHAPE = (len(CLASSES), 6, 1)  # few slots, so that the sites' ids collide
 MODEL = SimpleNamespace(sites=SHAPE, classes=len(CLASSES), kind=model_kind("joint-8"))
 LEARNED = SHAPE[0] * SHAPE[1] * SETS
+MODEL.generator = SimpleNamespace(size=LEARNED + 1 + 3 * SHAPE[1] + SHAPE[0] * SHAPE[1])
 CONFIG = RunConfig()
 
 
@@ -38,6 +41,7 @@ class Peer:
     def __init__(self, name, nodes, rng):
         self.name, self.table, self.images = name, table_of(rng.permutation(nodes)), -1
         self.slot, self.is_running = self.table.slot(name), True
+        self.plan = SimpleNamespace(config=CONFIG, model=MODEL, size_table=self.table)
         self.change_images(rng)
         self.start_afresh()
 
@@ -46,19 +50,26 @@ class Peer:
         self.images += 1
 
     def start_afresh(self):
-        self.vector = torch.zeros(LEARNED + 1 + 3 * SHAPE[1] + SHAPE[0] * SHAPE[1])
+        self.vector = torch.zeros(MODEL.generator.size)
         self.roll, self.tenure, self.steps = Roll.of(self.vector, SHAPE), Tenure(), 0
         self.learned = self.vector[:LEARNED].view(*SHAPE[:2], SETS)
-        self.trained_on = None
+        self.trained_on, self.is_resumed = None, False
+
+    def checkpoint(self):
+        return self.vector.clone(), deepcopy(self.tenure), self.steps
+
+    def resume(self, checkpoint):
+        vector, self.tenure, self.steps = deepcopy(checkpoint)
+        self.vector.copy_(vector)
+        self.is_resumed = has_met_others(self.plan, self.vector)
 
     def train(self):
         labels, sizes = torch.from_numpy(self.labels), torch.zeros(len(CLASSES), 1)
         sizes[labels] = 100
-        means, chances = torch.full((len(labels), 3), 5.0 * self.images), np.ones(len(labels))
-        clusters = SimpleNamespace(labels_G=labels, means_GD=means, chances_G=chances)
+        sketches = {label: [5.0 * self.images] for label in labels.tolist()}
         self.roll.restore()
         self.table.write(self.roll.sizes_KS1, self.name, sizes)
-        self.tenure.note(self.roll, self.slot, clusters, self.steps)
+        self.tenure.note(self.roll, self.slot, sketches, self.steps)
         self.learned[:, self.slot] *= 0.1
         self.learned[labels, self.slot, self.images] += 0.9
         self.steps, self.trained_on = self.steps + PERIOD, (self.images, self.labels)
@@ -66,7 +77,8 @@ class Peer:
         self.roll.sign(self.slot, self.steps, self.tenure.began)
 
     def receive(self, other, share=0.5):
-        with keeping_newest_rows(self.roll, [other.roll], self.slot):
+        merge = self.plan, self.name, "G", self.vector, [other.vector]
+        with rows_kept(*merge, is_resumed=self.is_resumed):
             self.vector.lerp_(other.vector, share)
 
 
@@ -95,7 +107,7 @@ def lived(rng):
         if running[1:]:
             exchange(running, rng)
         for peer in running[1:]:  # whoever stops has passed on its work
-            peers[0].receive(peer, share=0)
+            peers[0].receive(peer, share=1e-3)
     return peers
 
 
@@ -201,8 +213,45 @@ def test_a_merge_magnifies_no_row_and_an_owner_outdoes_any_edition(pair):
 def test_a_worker_takes_the_shrunk_rows_of_a_coordinators_mean(pair):
     own, other = pair
     own.start_afresh()
-    with keeping_newest_rows(
-        own.roll, [Roll.of(other.vector / 64, SHAPE)], own.slot, is_adopted=True
-    ):
-        pass
+    with rows_kept(own.plan, own.name, "G", own.vector, [other.vector / 64], is_adopted=True):
+        own.vector.copy_(other.vector / 64)
     assert own.roll.clocks() == {other.slot: 800}
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_resuming_from_an_older_checkpoint_is_reported_only_with_other_images(pair, seed):
+    rng, (own, other) = np.random.default_rng(seed), pair
+    saved, has_changed = own.checkpoint(), bool(seed % 2)
+    play(pair, int(rng.integers(2, 30)))
+    clock = other.roll.clocks()[own.slot]
+    own.resume(saved)
+    own.images += has_changed
+    if rng.random() < 0.5:
+        own.receive(other)
+    play(pair, 3)
+    for peer in pair:
+        assert gaps_at(peer).lacks_site == bool(peer.roll.editions_S.any()) == has_changed
+    assert has_changed or other.roll.clocks()[own.slot] > clock  # so it does not seem silent
+
+
+def test_a_site_that_starts_afresh_and_resumes_before_it_meets_a_peer_is_reported(pair):
+    own, other = pair
+    own.images += 1
+    own.start_afresh()
+    own.train()
+    own.resume(own.checkpoint())
+    play(pair, 2)
+    assert gaps_at(other).lacks_site
+
+
+def test_simulated_nodes_get_the_newest_rows_of_only_the_sites_that_they_are_averaged_with():
+    rng = np.random.default_rng(0)
+    peers = a, b, c = [Peer(name, [*"abc"], rng) for name in "abc"]
+    for _ in range(3):
+        for peer in peers:
+            peer.train()
+        a.vector.lerp_(b.vector, 0.25)
+    with keeping_newest_rows([peer.roll for peer in peers], []):
+        b.vector.copy_(a.vector.lerp_(b.vector, 0.5))
+    assert a.roll.clocks() == b.roll.clocks() == {a.slot: 120, b.slot: 120}
+    assert c.roll.clocks() == {c.slot: 120}
