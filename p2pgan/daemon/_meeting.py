@@ -2,7 +2,7 @@
 
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from concurrent.futures import Future
 from contextlib import closing, contextmanager
 from typing import Final
@@ -10,15 +10,22 @@ from typing import Final
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.protocol.instructions import Reply, Send
 from p2pgan.protocol.links._meeting import Meeting
+from p2pgan.protocol.messages import SiteImages
 
 _POLL_S: Final = 0.05
+
+READING_PATIENCE: Final = 20
+"""How many times longer a node waits for one that is reading its images than for a silent one."""
 
 
 @contextmanager
 def held(
-    meeting: Meeting, open_transport: Callable[[], Transport], wait_s: float
+    meeting: Meeting,
+    open_transport: Callable[[], Transport],
+    read: Callable[[], tuple[SiteImages, Collection[str]]],
+    wait_s: float,
 ) -> Iterator[None]:
-    """Waits until the meeting is over, for at most `wait_s` seconds.
+    """Tells the result of `read`, and then waits for `wait_s` seconds or until the meeting is over.
 
     The node goes on answering until the context ends, so that slower nodes hear its findings while
     it reads its images.
@@ -27,13 +34,20 @@ def held(
         P2PGanError: if the node cannot listen at its address.
     """
     concluded, leaving = Future[None](), threading.Event()
+    own = Future[tuple[SiteImages, Collection[str]]]()
+
+    def is_due(waited_s: float) -> bool:
+        return meeting.is_over or waited_s >= wait_s * (READING_PATIENCE if meeting.reading else 1)
 
     def attend() -> None:
         try:
             with closing(open_transport()) as transport:
-                until_s = time.monotonic() + wait_s
+                told_s = None
                 while not leaving.is_set():
-                    if not concluded.done() and (meeting.is_over or time.monotonic() >= until_s):
+                    if told_s is None and own.done():
+                        told_s = time.monotonic()
+                        _send(transport, meeting.tell(*own.result()))
+                    if told_s and not concluded.done() and is_due(time.monotonic() - told_s):
                         # The findings of a node that is late must not bind those who are later.
                         _send(transport, [] if meeting.running else meeting.conclude())
                         concluded.set_result(None)
@@ -47,6 +61,7 @@ def held(
     thread = threading.Thread(target=attend, name="p2pgan-meeting", daemon=True)
     thread.start()
     try:
+        own.set_result(read())
         concluded.result()
         yield
     finally:

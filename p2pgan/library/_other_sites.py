@@ -13,21 +13,28 @@ from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat, tables_of
 from p2pgan.daemon import joining
-from p2pgan.daemon._meeting import held
+from p2pgan.daemon._meeting import READING_PATIENCE, held
 from p2pgan.daemon.network.keys import Keyring, folder_of, is_local
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.data.datasets import OWN
+from p2pgan.data.images._plan import CLASSES_MAX
+from p2pgan.data.images.fitting import reading_progress
 from p2pgan.data.images.sources import Survey
-from p2pgan.errors import ConfigError, OverlayError, RemoteProtocolError, TransportError
-from p2pgan.gan.models import BUILT_IN, model
+from p2pgan.errors import ConfigError, DataError, OverlayError, RemoteProtocolError, TransportError
+from p2pgan.gan.models import BUILT_IN, fitting_site_model, model
+from p2pgan.gan.scoring import resnet
 from p2pgan.library.node_options import NodeOptions
 from p2pgan.library.paths import data_dir
 from p2pgan.overlay.graph import Overlay
-from p2pgan.protocol.links._meeting import Meeting
+from p2pgan.protocol.links._meeting import READING, Meeting
 from p2pgan.protocol.messages import MAX_LISTED, Findings, SiteImages
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run._situation import surveys_of
-from p2pgan.run.images import Say
+from p2pgan.run._min_patients import large_classes
+from p2pgan.run._resolver import resolve
+from p2pgan.run._situation import Situation, surveys_of
+from p2pgan.run.defaults import with_settings
+from p2pgan.run.images import Say, own_images, unheard
+from p2pgan.run.prepare import check_images, with_model
 from p2pgan.run.systems import system_of
 from p2pgan.text.escaping import shell_word
 from p2pgan.text.wording import names_text
@@ -56,46 +63,113 @@ def other_sites(
     if is_unfit or not address or not (keys or options.insecure or is_local(address)):
         yield {}  # starting the node reports what is wrong
         return
-    # A user who has settled the classes need not tell their names.
-    tells_classes = bool(own) and (config.train.conditional or "train.conditional" not in given)
-    if tells_classes and not (config.train.conditional or config.classes):
-        tells_classes = _has_large_class(config, own[0])
-    classes = own[0].labels if tells_classes and not config.classes else Counter[str]()
-    images = SiteImages(0, 0, has_color=False, has_classes=False)
-    if own:
-        (channels, *sides), labels, count = own[0]
-        images = SiteImages(count, min(sides), channels > 1, tells_classes and bool(labels))
     neighbors = {peer: at for peer in overlay.neighbors(node) if (at := overlay.address(peer))}
-    meeting, wait_s = Meeting(node, overlay.nodes, images, classes), config.daemon.wait_s
-    told = "size, color and class names" if classes else "size and color"
-    say(
-        f"telling the other nodes the {told} of this node's images, and waiting up to {wait_s:g} s "
-        "for theirs (`daemon.wait_s`)"
-    )
-    with held(meeting, partial(Transport, address, neighbors, say=say, keys=keys), wait_s):
+    meeting, wait_s = Meeting(node, overlay.nodes, READING, ()), config.daemon.wait_s
+    transport = partial(Transport, address, neighbors, say=say, keys=keys)
+    read = partial(_introduction, config, given, own, say, is_hub=node == COORDINATOR)
+    with held(meeting, transport, read, wait_s):
         running = (_of_running(neighbors[peer], keys) for peer in [*meeting.running])
         sites = next(filter(None, running), None)
         if sites is None and meeting.unheard:
             say(f"warning: the model is chosen without the images of {names_text(meeting.unheard)}")
+        if sites and own and (lost := _losses(config, given, own[0], sites[0])):
+            say(
+                "warning: the other nodes have begun without this one, so it follows them: "
+                f"{lost}; to choose from the images of all sites, start all nodes again together"
+            )
         sites = sites or _surveys(meeting.findings, config.classes)
         yield {"sites": sites, "has_met": True} if sites else {}
 
 
-def _has_large_class(config: RunConfig, survey: Survey) -> bool:
-    """Returns whether a class has enough training images for `site.min_patients`, if it applies."""
-    if config.model is not None and not model_kind(config.model).is_joint:
-        return True
-    largest = max(survey.labels.values(), default=0)
-    return largest * (1 - config.site.test_share) >= config.site.min_patients
+def _introduction(
+    config: RunConfig, given: Collection[str], own: list[Survey], say: Say, *, is_hub: bool
+) -> tuple[SiteImages, Collection[str]]:
+    """Returns what a node tells the others of its images, and shows that to its user first."""
+    images, classes = SiteImages(0, 0, has_color=False, has_classes=False), tuple[str, ...]()
+    if own:
+        (channels, *sides), labels, count = own[0]
+        is_wanted = bool(labels) and _wants_classes(config, given)
+        # A user who has settled the classes need not tell their names.
+        if is_wanted and not config.classes:
+            with reading_progress(say):
+                classes = _classes_to_tell(config, given, own[0])
+            if kept := labels.keys() - {*classes}:
+                say(f"the names of the classes {names_text(kept)} stay at this node")
+        has_classes = is_wanted and bool(classes or config.classes or is_hub)
+        images = SiteImages(count, min(sides), channels > 1, has_classes)
+    told = "size, color and class names" if classes else "size and color"
+    wait_s = config.daemon.wait_s
+    say(
+        f"telling the other nodes the {told} of this node's images, and waiting up to {wait_s:g} s "
+        f"for theirs (`daemon.wait_s`), or {READING_PATIENCE * wait_s:g} s for a node that is "
+        "still reading them"
+    )
+    return images, classes
+
+
+def _wants_classes(config: RunConfig, given: Collection[str]) -> bool:
+    return config.train.conditional or "train.conditional" not in given
+
+
+def _classes_to_tell(config: RunConfig, given: Collection[str], own: Survey) -> tuple[str, ...]:
+    """Returns the names of a node's classes, without those that it would not train on.
+
+    Raises:
+        P2PGanError: if the node cannot train with the settings that its images alone would get.
+    """
+    run = Situation(config=config, given=given, way="daemon", data_dir=data_dir(), sites=[own])
+    alone = resolve(run, resnet.fetched).config
+    if alone.train.conditional:
+        return _trained_classes(alone, own.labels)
+    # With the other sites' images, the run may get classes, and a site model for small images.
+    is_settled = model_kind(alone.model).is_site_model
+    if len(own.labels) <= CLASSES_MAX:
+        with suppress(DataError):
+            return (_trained_classes if is_settled else _large_classes)(alone, own.labels)
+    return ()
+
+
+def _trained_classes(config: RunConfig, names: Collection[str]) -> tuple[str, ...]:
+    """Returns those of a node's classes that a conditional run does not leave out."""
+    return _large_classes(config, names) if model_kind(config.model).is_joint else (*names,)
+
+
+def _large_classes(config: RunConfig, names: Collection[str]) -> tuple[str, ...]:
+    """Reads a node's images, since only that tells their patients, and applies `min_patients`."""
+    if config.data is None:  # all nodes split one folder, and so know all its classes
+        return (*names,)
+    labeled = _with_classes(config, names)
+    images = own_images(labeled, model(labeled.model or "").image_shape, unheard)
+    return large_classes(labeled, images.dataset, labeled.classes)
+
+
+def _with_classes(config: RunConfig, names: Collection[str]) -> RunConfig:
+    return with_settings(with_model(config), {"classes": sorted(names), "train.conditional": True})
+
+
+def _losses(config: RunConfig, given: Collection[str], own: Survey, running: Survey) -> str:
+    """Words what a node's images lose if it takes the model of a `running` node, or returns ""."""
+    alone, losses = model_kind(fitting_site_model([own.shape])), []
+    if not (config.model or config.size) and running.shape[1] != alone.side:
+        losses.append(f"its images get {running.shape[1]} pixels a side, and not {alone.side}")
+    if not config.model and config.site.color == "auto" and running.shape[0] < own.shape[0]:
+        losses.append("they lose their color")
+    if own.labels and not running.labels and "train.conditional" not in given:
+        losses.append(f"its classes {names_text(own.labels)} are not used")
+    return ", and ".join(losses)
 
 
 def check_classes(config: RunConfig, given: Collection[str]) -> None:
-    """Raises a `ConfigError` if the others have chosen classes that lack some of this node's."""
+    """Raises a `ConfigError` if the others' classes lack some that this node would train on."""
     if "classes" in given or not (config.train.conditional and config.classes and config.data):
         return
     own = {name for survey in surveys_of(config, data_dir()) for name in survey.labels}
-    if missing := own - {*config.classes}:
-        option = shell_word(f"classes={','.join(sorted({*config.classes, *own}))}")
+    if own <= {*config.classes}:
+        return
+    if not (trained := _trained_classes(config, own)):
+        check_images(_with_classes(config, own), data_dir())  # raises, and says why
+    if missing := {*trained} - {*config.classes}:
+        option = shell_word(f"classes={','.join(sorted({*config.classes, *trained}))}")
         raise ConfigError(
             message="the other nodes have begun without this one, and their run lacks its classes "
             f"{names_text(missing)}",
@@ -108,9 +182,7 @@ def _overlay_to_meet(config: RunConfig, given: Collection[str]) -> Overlay | Non
     """Returns the run's whole overlay, or `None` if no default depends on the others' images."""
     has_sites = config.data is not None or config.dataset == OWN
     is_tuned = config.defaults == "best" and config.revision > 5 and not config.privacy.is_on
-    has_open_classes = not config.classes and (
-        config.train.conditional or "train.conditional" not in given
-    )
+    has_open_classes = not config.classes and _wants_classes(config, given)
     is_open = config.model is None or (model_kind(config.model).is_site_model and has_open_classes)
     if has_sites and is_tuned and is_open and not config.start_from:
         with suppress(OverlayError):  # preparing the run reports it

@@ -365,6 +365,8 @@ class SiteImages(msgspec.Struct, frozen=True, array_like=True):
     """The shorter side of the median image; 0 for a node without images."""
     has_color: bool
     has_classes: bool
+    is_reading: bool = False
+    """Whether the node is still reading its images, and will tell the other fields later."""
 
 
 class Findings(msgspec.Struct, frozen=True, kw_only=True):

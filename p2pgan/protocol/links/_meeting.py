@@ -30,6 +30,9 @@ from p2pgan.protocol.messages import (
 _CLASSES_BYTES: Final = 3_000
 """The most bytes of all class names, which must fit into one header beside the sites."""
 
+READING: Final = SiteImages(0, 0, has_color=False, has_classes=False, is_reading=True)
+"""What a node says until it knows its images."""
+
 
 class Meeting:
     """Collects what the nodes of an overlay say about their images. It does no I/O."""
@@ -52,12 +55,24 @@ class Meeting:
     def unheard(self) -> list[str]:
         """The nodes whose images are unknown."""
         pairs = zip(self._nodes, self.findings.sites, strict=True)
-        return [node for node, images in pairs if images is None]
+        return [node for node, images in pairs if images is None or images.is_reading]
+
+    @property
+    def reading(self) -> list[str]:
+        """Those of the `unheard` nodes that have said that they are reading their images."""
+        pairs = zip(self._nodes, self.findings.sites, strict=True)
+        return [node for node, images in pairs if images and images.is_reading]
 
     @property
     def is_over(self) -> bool:
         """Whether there is nothing left to wait for."""
         return self.findings.is_final or bool(self.running) or not self.unheard
+
+    def tell(self, images: SiteImages, classes: Iterable[str]) -> list[Send | Reply]:
+        """Adds the images of this node, which was `READING`, and returns the messages to send."""
+        sites = tuple(images if one == self._node else None for one in self._nodes)
+        told = replace(self.findings, sites=sites, classes=_listed(classes))
+        return self._changed(self._merged(told))
 
     def conclude(self) -> list[Send | Reply]:
         """Makes the findings final, and returns the messages that say so."""
@@ -94,7 +109,10 @@ class Meeting:
             return own
         if heard.is_final:
             return replace(heard, classes=heard.classes and _listed(heard.classes))
-        sites = tuple(ours or theirs for ours, theirs in zip(own.sites, heard.sites, strict=True))
+        sites = tuple(
+            ours if ours and not ours.is_reading else theirs or ours
+            for ours, theirs in zip(own.sites, heard.sites, strict=True)
+        )
         if own.classes is None or heard.classes is None:
             return replace(own, sites=sites, classes=None)
         return replace(own, sites=sites, classes=_listed([*own.classes, *heard.classes]))

@@ -7,7 +7,7 @@ import pytest
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.frames import decode, encode
 from p2pgan.protocol.instructions import Send
-from p2pgan.protocol.links._meeting import Meeting
+from p2pgan.protocol.links._meeting import READING, Meeting
 from p2pgan.protocol.messages import PROTOCOL_VERSION, Inquire, Refuse, SiteImages
 
 
@@ -74,3 +74,24 @@ def test_a_newcomer_is_told_that_the_run_has_not_begun():
     (answer,) = Meeting("a", "ab", images(0), []).handle(asked)
     assert isinstance(answer.message, Refuse)
     assert "not begun" in answer.message.text
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_nodes_wait_for_one_that_is_reading_its_images_wherever_it_is(seed):
+    rng = np.random.default_rng(seed)
+    nodes = {name: Meeting(name, "abc", READING, ()) for name in "abc"}
+
+    def talk():
+        for source, target in ("ab", "bc", "cb", "ba"):
+            (call,) = nodes[source].handle(ev.LinkUp(peer=target))
+            message = decode(encode(call.message))[0]
+            nodes[target].handle(ev.Received(route=source.encode(), message=message))
+
+    order = rng.permutation([*nodes]).tolist()
+    for count, name in enumerate(order):
+        talk()
+        assert all(one.reading == sorted(order[count:]) for one in nodes.values())
+        assert not any(one.is_over for one in nodes.values())
+        nodes[name].tell(images(count), [name])
+    talk()
+    assert all(one.is_over and one.findings.classes == (*"abc",) for one in nodes.values())
