@@ -12,6 +12,7 @@ from msgspec.structs import asdict, replace
 from p2pgan.config._metrics import shown_metrics
 from p2pgan.config.scorers import scorer_of
 from p2pgan.record import schema, verdict
+from p2pgan.record._young import is_young
 from p2pgan.record.rundir import Log, skimmed
 from p2pgan.record.schema import VECTORS, Record, RunStarted, Scores, Shard
 from p2pgan.record.scores import LatestScores, Score, ScoreCurve, ScorePoint, mean_fid, spread
@@ -199,6 +200,10 @@ class RunHistory:
             trend, tone = "far", "warn"
         has_sound = bool(sound) and COORDINATOR not in last
         title = verdict.trend_text(trend, is_over=standing != "running", has_sound=has_sound)
+        iterations = max((scores.iterations for scores in last.values()), default=0)
+        is_noise = verdict.trend(course) == "worse" and is_young(self.settings, iterations)
+        if is_noise and trend == "worse":
+            trend, tone, title = "unknown", "", verdict.VERDICTS["unknown"][0]
         way = " → ".join(map(figure_text, [*fids[:1], *fids[1:][-1:]]))
         main = shown_metrics(scorer_of(self.settings), self._task_metrics())["fid"]
         detail = f"{main.title} {way}"
@@ -207,9 +212,11 @@ class RunHistory:
         if last and not any(scores.samples for scores in last.values()):
             trend, tone, title, has_diverged, fids = "unknown", "", "No networks trained", False, []
         ranked, advice = self._ranked(sound, last), ""
-        if tone in ("warn", "bad"):
+        if tone in ("warn", "bad") or (is_noise and standing != "running"):
             shards = self.shards()[1].values()
-            advice = verdict.remedy(course, self.settings, shards, bool(self.hostile))
+            advice = verdict.remedy(
+                [] if is_noise else course, self.settings, shards, bool(self.hostile)
+            )
         return RunVerdict(
             standing=standing,
             trend=trend,

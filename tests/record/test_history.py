@@ -60,6 +60,16 @@ def test_a_run_that_failed_on_uneven_shards_is_told_what_to_try(verdict_of):
     assert "gossip-swap" in said.remedy
 
 
+@pytest.mark.parametrize("last", [30, 900])
+@pytest.mark.parametrize(("scores", "is_noise"), [(2, True), (29, True), (30, False)])
+def test_a_rise_of_the_fid_in_a_very_short_run_is_not_blamed_on_the_learning_rate(
+    verdict_of, last, scores, is_noise
+):
+    said = str(verdict_of({"a": [20] * (scores - 1) + [last]}))
+    assert ("train longer" in said, "learning_rate" in said) == (is_noise, not is_noise)
+    assert not (is_noise and "worse" in said)
+
+
 def test_an_attacker_counts_in_no_mean(verdict_of):
     attack = [("c", FaultInjected(fault="attack"))]
     said = verdict_of({"a": [90, 20], "b": [90, 30], "c": [900, 900]}, before=attack)

@@ -5,7 +5,7 @@ Daemons, commands and Python calls all report it in these words.
 
 import math
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from torch import Tensor
 
@@ -14,9 +14,8 @@ from p2pgan.gan.models import Model
 from p2pgan.gan.sampler import lacks_text, unknown_classes
 from p2pgan.gan.sites._parts import Parts, iterations_of
 from p2pgan.gan.sites._roll import Roll
+from p2pgan.record._young import ITERATIONS_MIN
 from p2pgan.text.wording import count_text, names_text
-
-_ITERATIONS_MIN: Final = 300
 
 
 class Gaps(NamedTuple):
@@ -72,11 +71,11 @@ def shortness(model: Model, vector_V: Tensor) -> str:
         what, age = "a part", min(ages, default=0)
     else:
         return ""
-    if age >= _ITERATIONS_MIN:
+    if age >= ITERATIONS_MIN:
         return ""
     return (
         f"the training was too short: {what} has had only {age:,} iterations, and images need "
-        f"about {_ITERATIONS_MIN} to become recognizable; train for longer"
+        f"about {ITERATIONS_MIN} to become recognizable; train for longer"
     )
 
 
