@@ -29,43 +29,39 @@ def mixer_of(plan: RunPlan, net: Net, start_V: Tensor, merit: MeritFunction) -> 
     return mixer(plan.config.robust, net, start_V, merit)
 
 
-def rows_kept(
-    plan: RunPlan,
-    node: str,
-    net: Net,
-    own_E: Tensor,
-    arrivals: Iterable[Tensor],
-    *,
-    is_adopted: bool = False,
-    is_resumed: bool = False,
-) -> AbstractContextManager[None]:
-    """Returns a context after which a peer's `joint-` generator has the newest row of each site.
-
-    Args:
-        is_adopted: whether the arrival replaces the node's generator. It may be a coordinator's
-            mean, whose rows have shrunk, so its roll is trusted as its weights are.
-        is_resumed: whether the node has resumed from a checkpoint that `has_met_others`.
-    """
-    if net != "G" or not has_clocks(plan):
-        return nullcontext()
-    assert plan.size_table is not None
-    size, slot = plan.model.generator.size, plan.size_table.slot(node)
-    own, *others = (Roll.of(vector_E[:size], plan.model.sites) for vector_E in (own_E, *arrivals))
-    others = others if is_adopted else [one.credible(own) for one in others]
-    return keeping_newest_rows([own], others, slot, is_resumed=is_resumed)
-
-
 def has_clocks(plan: RunPlan) -> bool:
     """Returns whether the generator has a roll with clocks. A robust rule lets none through."""
     return plan.model.kind.is_joint and plan.config.robust.is_trusting
 
 
-def has_met_others(plan: RunPlan, generator_V: Tensor) -> bool:
-    """Returns whether a node's generator has other sites in its roll.
+class RowKeeper:
+    """Makes a peer's `joint-` generator keep the newest row of each site through a merge."""
 
-    Until it has, peers may hold a row of this node from before it was started afresh.
-    """
-    return has_clocks(plan) and len(Roll.of(generator_V, plan.model.sites).clocks()) > 1
+    def __init__(self, plan: RunPlan, node: str, generator_V: Tensor) -> None:
+        """Takes the generator with which the node starts or resumes."""
+        self._plan, self._node = plan, node
+        # Until a node has met another, peers may hold its row from before it was started afresh.
+        self._is_resumed = has_clocks(plan) and len(self._roll(generator_V).clocks()) > 1
+
+    def __call__(
+        self, net: Net, own_E: Tensor, arrivals: Iterable[Tensor], *, is_adopted: bool = False
+    ) -> AbstractContextManager[None]:
+        """Returns the context in which to merge the `arrivals` into `own_E`.
+
+        An arrival that `is_adopted` replaces the node's generator. It may be a coordinator's mean,
+        whose rows have shrunk, so its roll is trusted as its weights are.
+        """
+        if net != "G" or not has_clocks(self._plan):
+            return nullcontext()
+        assert self._plan.size_table is not None
+        own, *others = map(self._roll, (own_E, *arrivals))
+        others = others if is_adopted else [one.credible(own) for one in others]
+        slot = self._plan.size_table.slot(self._node)
+        return keeping_newest_rows([own], others, slot, is_resumed=self._is_resumed)
+
+    def _roll(self, vector_E: Tensor) -> Roll:
+        model = self._plan.model
+        return Roll.of(vector_E[: model.generator.size], model.sites)
 
 
 def versions_of(plan: RunPlan, generator_V: Tensor) -> Versions:

@@ -33,15 +33,7 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.instructions import OwnMix
 from p2pgan.record.schema import Recognition
-from p2pgan.run._merging import (
-    Details,
-    MergeNotes,
-    details_of,
-    has_met_others,
-    mixer_of,
-    rows_kept,
-    versions_of,
-)
+from p2pgan.run._merging import Details, MergeNotes, RowKeeper, details_of, mixer_of, versions_of
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.round import Round
@@ -158,8 +150,7 @@ class CohortWork(ScoredWork):
             task.releases[self._index] = self._ledger.once(task.releases[self._index])
         if seat.resumption is not None:
             self.restore(seat.resumption.checkpoint, seat.resumption.kept)
-        is_resumed = has_met_others(experiment, self._cohort.vectors["G"][self._index])
-        self._rows_kept = partial(rows_kept, experiment, seat.node, is_resumed=is_resumed)
+        self._rows_kept = RowKeeper(experiment, seat.node, self._own("G"))
 
     def train(self, iterations: int) -> tuple[float, float]:
         if self.is_idle:

@@ -18,7 +18,7 @@ from p2pgan.gan.sites._parts import AGE_UNIT
 from p2pgan.gan.sites._rehearsal import Attendance
 from p2pgan.gan.sites._roll import Roll, Tenure, keeping_newest_rows
 from p2pgan.overlay.files import from_node_link
-from p2pgan.run._merging import has_met_others, rows_kept
+from p2pgan.run._merging import RowKeeper
 from p2pgan.run.plan import size_table_of
 from p2pgan.run.results._gaps import gaps_of
 
@@ -53,7 +53,7 @@ class Peer:
         self.vector = torch.zeros(MODEL.generator.size)
         self.roll, self.tenure, self.steps = Roll.of(self.vector, SHAPE), Tenure(), 0
         self.learned = self.vector[:LEARNED].view(*SHAPE[:2], SETS)
-        self.trained_on, self.is_resumed = None, False
+        self.trained_on, self.rows_kept = None, RowKeeper(self.plan, self.name, self.vector)
 
     def checkpoint(self):
         return self.vector.clone(), deepcopy(self.tenure), self.steps
@@ -61,7 +61,7 @@ class Peer:
     def resume(self, checkpoint):
         vector, self.tenure, self.steps = deepcopy(checkpoint)
         self.vector.copy_(vector)
-        self.is_resumed = has_met_others(self.plan, self.vector)
+        self.rows_kept = RowKeeper(self.plan, self.name, self.vector)
 
     def train(self):
         labels, sizes = torch.from_numpy(self.labels), torch.zeros(len(CLASSES), 1)
@@ -77,8 +77,7 @@ class Peer:
         self.roll.sign(self.slot, self.steps, self.tenure.began)
 
     def receive(self, other, share=0.5):
-        merge = self.plan, self.name, "G", self.vector, [other.vector]
-        with rows_kept(*merge, is_resumed=self.is_resumed):
+        with self.rows_kept("G", self.vector, [other.vector]):
             self.vector.lerp_(other.vector, share)
 
 
@@ -213,7 +212,7 @@ def test_a_merge_magnifies_no_row_and_an_owner_outdoes_any_edition(pair):
 def test_a_worker_takes_the_shrunk_rows_of_a_coordinators_mean(pair):
     own, other = pair
     own.start_afresh()
-    with rows_kept(own.plan, own.name, "G", own.vector, [other.vector / 64], is_adopted=True):
+    with own.rows_kept("G", own.vector, [other.vector / 64], is_adopted=True):
         own.vector.copy_(other.vector / 64)
     assert own.roll.clocks() == {other.slot: 800}
 
