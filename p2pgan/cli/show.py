@@ -236,7 +236,7 @@ def _apart_lines(summary: Mapping[str, Any], directory: RunDirectory) -> list[st
 
 def _unheld_lines(summary: Mapping[str, Any]) -> list[str]:
     """Returns a line naming the data set's classes of which no node has training images, if any."""
-    names = ", ".join(map(str, summary["unheld"]))
+    names = printable(", ".join(map(str, summary.get("unheld_names") or summary["unheld"])))
     return [f"no node has images of these classes, which real data has: {names}"] if names else []
 
 

@@ -124,7 +124,7 @@ class Withdrawal:
         yield f"in every checkpoint, {own}, so that its images are not sampled any more"
         if self.run.class_names:
             yield "the image counts of any class that no other site has, which is then refused"
-        if erasure.nodes:
+        if any(path.parent.name in erasure.nodes for path in erasure.checkpoints()):
             yield "the checkpoints of the site's own node"
         if pictures := erasure.pictures():
             yield f"{count_text(len(pictures), 'file')} with stored samples or previews"

@@ -32,7 +32,7 @@ from p2pgan.pixels import ImagesU8, to_float, to_uint8
 from p2pgan.record import schema
 from p2pgan.record.rundir import records_of, to_json
 from p2pgan.run.results._audit_answers import answers
-from p2pgan.run.results._audited_joint import JointAuditor
+from p2pgan.run.results._audited_joint import JointAuditor, has_restarted
 from p2pgan.run.results._audited_sites import Subject, audited_sites
 from p2pgan.run.results._stored_privacy import audit_of, guarantee_here
 from p2pgan.run.results._worth import Worth, known_classes
@@ -74,6 +74,11 @@ _REAL: Final = "The closest samples, above their nearest REAL training images"
 
 _CHANGED: Final = "the images have changed since the training, so a copy of a removed one is missed"
 
+_RESTARTED: Final = (
+    "a site has started afresh or changed its images during the training; the weights keep what "
+    "they learned from any earlier images, so audit those too, with `--data`"
+)
+
 _VERDICTS: Final = {
     "leak": "Do not release this generator: the checks have found a leak.",
     "inconclusive": "The audit cannot tell whether this generator leaks: its checks were too weak.",
@@ -102,6 +107,8 @@ def audit(evaluation: Evaluation, out: Path, *, shows_real: bool = False) -> dic
     if run.model.kind.is_joint:
         judge_P = run.checkpoint(node).vectors.get("D") if has_sent and not is_split else None
         for place, (_, images, own) in enumerate(subject.sites):
+            if run.config.robust.is_trusting and has_restarted(own):
+                run.say(f"warning: {_RESTARTED}")
             auditor = JointAuditor(run.config, own, images, len(sites))
             sites[place] = _with_statistics(sites[place], auditor)
             if judge_P is not None:

@@ -89,6 +89,15 @@ def large_classes(config: RunConfig, data: Dataset, names: Sequence[str]) -> tup
     return tuple(names[k] for k, count in counts.items() if count >= config.site.min_patients)
 
 
+def unlisted_classes(config: RunConfig) -> list[str]:
+    """Returns the classes of a site's images that a conditional `joint-` model does not have."""
+    is_site = config.data is not None and model_kind(config.model).is_joint
+    if not (is_site and config.train.conditional and config.classes):
+        return []
+    found = {name for survey in surveys_of(config, Path()) for name in survey.labels}
+    return sorted(found - {*config.classes})
+
+
 def without_unlisted(
     config: RunConfig, shape: tuple[int, int, int], say: Say
 ) -> "tuple[dict[str, optional.own_images.OwnImages], str | None] | None":
@@ -97,10 +106,7 @@ def without_unlisted(
     A site can thus keep the name of a class that it leaves out to itself. Returns `None` unless the
     run lacks some of the site's small classes, and has all of its large ones.
     """
-    if not (config.train.conditional and config.classes):
-        return None
-    found = {name for survey in surveys_of(config, Path()) for name in survey.labels}
-    if not (unlisted := sorted(found - {*config.classes})):
+    if not (unlisted := unlisted_classes(config)):
         return None
     names, lines = (*config.classes, *unlisted), list[str]()
     wanted = replace(wanted_shape(config, shape), classes=names)

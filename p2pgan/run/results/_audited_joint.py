@@ -69,6 +69,12 @@ def _sizes(sampler: Sampler) -> Tensor:
     return SIZE_UNIT * torch.stack(tables).amax(0)
 
 
+def has_restarted(sampler: Sampler) -> bool:
+    """Returns whether a site that `sampler` makes has started afresh, or with other images."""
+    rolls = (Roll.of(one, sampler.model.sites) for one in sampler.generators.values())
+    return any(roll.editions_S[[*roll.clocks()]].any() for roll in rolls)
+
+
 class JointAuditor:
     """Measures what a `joint-` model's stored statistics tell about one site's images."""
 

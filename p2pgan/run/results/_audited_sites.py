@@ -10,11 +10,15 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
+import numpy as np
+import torch
+
 from p2pgan.data.benchmarks.catalog import LABELS
 from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.images.cache import remembered
 from p2pgan.gan.sampler import Sampler
 from p2pgan.gan.sites.groups import SizeTable
+from p2pgan.record._withdrawn import withdrawn
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import site_names
 from p2pgan.run.results._audited_joint import learned_part
@@ -71,7 +75,7 @@ def audited_sites(run: Run, node: str, whole: Sampler, path: str | None, data_di
     data, table = plan.dataset, plan.size_table
     classes = plan.own_classes or plan.class_names or LABELS.get(data.name, ())
     if is_own_site:
-        site = _site(node, data, _parts(whole, table, node))
+        site = _site(node, data, _of_node(run, plan, whole, node))
         return Subject(data=data, sites=[site], classes=classes)
     names = site_names(config, plan.nodes)
     if not plan.tests:  # the nodes have shards of one data set, and no names but their ids
@@ -79,7 +83,10 @@ def audited_sites(run: Run, node: str, whole: Sampler, path: str | None, data_di
     owners = {names[one]: partial(_images_at, plan, one) for one in plan.shards}
     sites = [Site("all sites", data, whole)]
     if (plan.tests or table) and not plan.algorithm.is_pooled:
-        sites = [_site(names[n], _images_at(plan, n), _parts(whole, table, n)) for n in plan.shards]
+        sites = [
+            _site(names[one], _images_at(plan, one), _of_node(run, plan, whole, one))
+            for one in plan.shards
+        ]
     return Subject(
         data=data,
         sites=sites,
@@ -94,6 +101,21 @@ def audited_sites(run: Run, node: str, whole: Sampler, path: str | None, data_di
 
 def _site(name: str, data: Dataset, sampler: Sampler) -> Site:
     return Site(name, learned_part(data, sampler), sampler)
+
+
+def _of_node(run: Run, plan: Experiment, whole: Sampler, node: str) -> Sampler:
+    """Returns a sampler of a node's part, even of one that has withdrawn from a `joint-` model.
+
+    The weights still make that node's images for anyone who writes its image counts back.
+    """
+    table = plan.size_table
+    if table is not None and run.model.kind.is_joint and node in withdrawn(run.directory):
+        ((name, vector_P),) = whole.generators.items()
+        labels = plan.dataset.labels[plan.shards[node]] * bool(run.model.classes)
+        counts_K = torch.from_numpy(np.bincount(labels, minlength=table.shape[0])).float()
+        whole = replace(whole, generators={name: vector_P.clone()})
+        table.write(table.view(whole.generators[name]), node, counts_K[:, None])
+    return _parts(whole, table, node)
 
 
 def _is_same(path: str, other: str) -> bool:

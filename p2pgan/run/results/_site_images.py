@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import numpy as np
+from msgspec.structs import replace as replace_settings
 
 from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import OWN, Dataset, kind_of
@@ -79,6 +80,8 @@ def images_of(
             privacy=config.privacy,
             revision=config.revision,
         )
+        if run.model.kind.is_joint:  # the site may have small classes that the run lacks
+            own = replace_settings(own, model=config.model, train=config.train)
         return own_images(own, shape, say)
     if has_own(config):
         return own_images(config, shape, say)

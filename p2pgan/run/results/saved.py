@@ -438,7 +438,10 @@ class Run:
             # Images given by the user are compared with the generator's output for all sites.
             own = msgspec.structs.replace(score, all_sites=score.all_sites and data is None)
             changed = msgspec.structs.replace(config, data=place, score=own, **whole)
-            if data is not None and not _trains:  # any number of images can be compared with
+            # Any number of images can be compared with, but a site's own may have small classes
+            # that the run lacks, and the setting tells which these are.
+            is_compared = data is not None and not _trains
+            if is_compared and not optional.min_patients.unlisted_classes(changed):
                 site = msgspec.structs.replace(config.site, min_patients=1)
                 changed = msgspec.structs.replace(changed, site=site)
             say = self.say

@@ -179,9 +179,10 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
     Some entries need explaining. `real` has the scores of real training images, the best that a
     generator can expect. `together` scores a mix of all generators' images. `hostile` lists the
     simulated attackers, which `scores` and `consensus` leave out. `unheld` lists classes that no
-    node has images of. `unusable` names the nodes whose generators collapsed or diverged. `sites`
-    says how well each site's images are covered. `speed` splits the time by activity only in
-    lockstep simulations. Only a user's task has `metrics`, which holds its own by name.
+    node trains on, and `unheld_names` their names. `unusable` names the nodes whose generators
+    collapsed or diverged. `sites` says how well each site's images are covered. `speed` splits the
+    time by activity only in lockstep simulations. Only a user's task has `metrics`, which holds its
+    own by name.
     """
     config = design.config
     real, everybody = design.score_real(), Ensemble.of(design, directory)
@@ -213,7 +214,8 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
         "verdict": {key: getattr(verdict, key) for key in _VERDICT},
         "warnings": _warnings(design, failures),
         "unusable": failures,
-        "unheld": _unheld(design),
+        "unheld": [*_unheld(design)],
+        "unheld_names": [*_unheld(design).values()],
         "hostile": [node for node in design.nodes if node in design.attackers],
         "scores": after["scores"],
         **({"metrics": metrics} if metrics else {}),
@@ -251,11 +253,13 @@ def _sites(
     return site_coverage(plan, load(path, plan.model).generator)
 
 
-def _unheld(plan: RunPlan) -> list[int]:
+def _unheld(plan: RunPlan) -> dict[int, str]:
+    """Returns the names, by label, of the classes of the data that are in no node's shard."""
     if not isinstance(plan, Experiment):
-        return []
-    data = plan.dataset
-    return unheld(plan.shards.values(), data.labels, data.classes)
+        return {}
+    data, names = plan.dataset, dict(enumerate(plan.own_classes or plan.class_names))
+    labels = unheld(plan.shards.values(), data.labels, data.classes)
+    return {label: names.get(label, str(label)) for label in labels if label in data.labels}
 
 
 @dataclass(frozen=True)
