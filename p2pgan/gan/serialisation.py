@@ -76,6 +76,8 @@ def _entry(saved: dict[str, Any], name: str, value: Any) -> Any:
         return saved[name]
     if value is None:  # the snapshot's version lacks this setting
         return None
+    if name == "_images":  # MD-GAN's coordinator notes them again
+        return {}
     if name == "_round":
         return {"tracked": dict(zip(value.tracked, saved["_tracked"], strict=True))}
     return saved[{"_attackers": "_liars", "_lossy": "_telling"}[name]]

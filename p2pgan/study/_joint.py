@@ -16,6 +16,7 @@ from torch import Tensor
 from p2pgan.compression.codec import Part
 from p2pgan.compression.formats import Exact
 from p2pgan.data.images._plan import CLASSES_MAX
+from p2pgan.gan.sites._parts import AGE_UNIT
 from p2pgan.gan.sites._roll import Roll
 from p2pgan.run.experiment import Experiment
 from p2pgan.study.replica import Replica
@@ -32,17 +33,17 @@ def joint_formats(plan: Experiment) -> list[Part]:
 def _sizes(plan: Experiment) -> list[int]:
     model = plan.model
     judge = model.discriminator.size if "D" in plan.algorithm.mixed else 0
-    return [model.generator.parameters, judge, 1, 1, 1, max(CLASSES_MAX, model.classes)]
+    return [model.generator.parameters, judge, 1, 1, max(CLASSES_MAX, model.classes)]
 
 
 class Portion(NamedTuple):
-    """Views of a contribution, or of a change to it. `JointGenerator` describes the last four."""
+    """Views of a contribution, or of a change to it. `JointGenerator` describes the last three."""
 
     generator_P: Tensor
     judge_D: Tensor
     age: Tensor
     clock: Tensor
-    edition: Tensor
+    """Negative if the row is not its first edition. A study needs no order among editions."""
     sizes_K: Tensor
 
     @classmethod
@@ -65,8 +66,7 @@ def as_contribution(vectors: Mapping[Net, Tensor], plan: Experiment, node: str) 
     if len(own.judge_D):
         own.judge_D.copy_(vectors["D"])
     own.age.copy_(roll.age)
-    own.clock.copy_(roll.clocks_S[slot])
-    own.edition.copy_(roll.editions_S[slot])
+    own.clock.copy_(-roll.clocks_S[slot] if roll.editions_S[slot] else roll.clocks_S[slot])
     own.sizes_K[: len(roll.sizes_KS1)] = roll.sizes_KS1[:, slot, 0]
     return contribution
 
@@ -87,6 +87,7 @@ def with_roll(weights_P: Tensor, replica: Replica, plan: Experiment) -> Tensor:
         roll.age.add_(own.age)
         if site in replica.members.current and own.sizes_K.gt(0).any():
             roll.sizes_KS1[:, slot, 0] = own.sizes_K[: len(roll.sizes_KS1)]
-            roll.clocks_S[slot], roll.presence_S[slot] = own.clock[0], 1
-            roll.editions_S[slot] = own.edition[0]
+            roll.clocks_S[slot], roll.presence_S[slot] = own.clock[0].abs(), 1
+            if own.clock < 0:
+                roll.editions_S[slot] = 1 / AGE_UNIT
     return generator_V

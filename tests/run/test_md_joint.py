@@ -177,6 +177,14 @@ def test_a_worker_with_other_images_begins_a_new_edition(sites, change):
     assert bool(roll.editions_S.any()) == is_new
 
 
+def test_a_coordinator_resumes_from_a_state_without_the_workers_sketches(sites):
+    parties = parties_of(sites)
+    coordinator = JointCoordinator(parties, parties.source(parties.generator_row()).player)
+    state = unpacked(before := packed(coordinator), CPU)
+    del state["_source"]["_images"]
+    assert packed(restored(coordinator, state)) == before
+
+
 def test_the_images_of_a_lost_worker_are_not_forgotten(sites, monkeypatch):
     """The only worker that goes on asks for white images, and its gradients are faint."""
     parties = parties_of(sites, md__images="float32", train__precision="float32")
