@@ -1,6 +1,7 @@
 """The GPU path, on a stand-in for a GPU."""
 
 import json
+import re
 
 import pytest
 import torch
@@ -11,6 +12,7 @@ import p2pgan
 from p2pgan.cli.app import app
 from p2pgan.mixing.algorithms import ALGORITHMS
 from tests.gpu import DeviceError, stand_in
+from tests.sites import write_shaded
 
 SMALL = {"nodes": 2, "iterations": 2, "batch_size": 4, "progress": False, "device": "cuda:0"}
 SMALL |= {"score": {"samples": 8, "times": 1}, "exchange_every": 1}
@@ -142,6 +144,14 @@ def test_the_default_model_for_own_images_trains(gpu, monkeypatch, algorithm, cl
     run = p2pgan.simulate(**SMALL | given, algorithm=algorithm, clock=clock)
     assert gpu.waits
     assert run.sample(2, label=1).isfinite().all()
+
+
+@pytest.mark.usefixtures("gpu", "pretrained")
+@pytest.mark.parametrize(("device", "batch"), [("auto", 24), ("cuda:0", 24), ("cpu", 6)])
+def test_the_default_model_gets_a_larger_batch_on_the_gpu(tmp_path, device, batch):
+    write_shaded(tmp_path / "a", "dark", 20, side=32)
+    words = ["config", "--data", str(tmp_path / "a"), "--set", f"device={device}"]
+    assert re.search(rf"^batch_size +{batch} ", CliRunner().invoke(app, words).stdout, re.MULTILINE)
 
 
 @pytest.mark.parametrize("name", ["default", "site model", "task"])

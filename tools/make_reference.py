@@ -390,6 +390,7 @@ DEFAULTS_FOOT = """
   images each on average.
 - *All classes seen* means `iid` shards, `centralised` or `gossip-swap`.
 - *No plain averaging* means `gossip-swap`, `gossip-feedback`, `gossip-samples` or `md-gan`.
+- *GPU* means a run on one, except a study and a coordinator's daemons, which share their settings.
 - *Many nodes* means more than 20.
 - *Other draw* means a permutation or a schedule.
 - *Joins* means that you set `membership.joins=true`.

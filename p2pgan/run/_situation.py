@@ -28,7 +28,7 @@ from p2pgan.overlay.resolve import is_family
 from p2pgan.overlay.schedules import schedule_of
 from p2pgan.run._reading import reading_rules
 from p2pgan.run.images import held_images
-from p2pgan.run.prepare import with_model
+from p2pgan.run.prepare import device_of, with_model
 from p2pgan.run.systems import system_of
 from p2pgan.seeds import EVERYONE, stream
 
@@ -111,10 +111,21 @@ class Situation:
             "early stopping": config.score.patience > 0,
             "score gate": bool(config.robust.score_gate) and "algorithm" not in self.given,
             "joins": "membership.joins" in self.given and config.membership.joins,
+            "GPU": kind.is_joint and self._has_gpu,
             "own samples": config.samples != SamplesConfig(),
         }
         names = {self.way, self.model.name, kind.family, chosen.name, config.train.loss}
         return names | {trait for trait in holds if holds[trait]}
+
+    @property
+    def _has_gpu(self) -> bool:
+        """Whether it trains on a GPU, and no other machine must take over its batch size."""
+        config = self.config
+        if self.way == "study" or (
+            self.way == "daemon" and algorithm(config.algorithm).has_coordinator
+        ):
+            return False
+        return config.device.startswith("cuda") or device_of(config) != "cpu"
 
     @property
     def _has_partners(self) -> bool:

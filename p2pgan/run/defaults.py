@@ -165,6 +165,8 @@ TABLE: Final = (
     _Row(("joint", "peers"), {"exchange.weighting": "uniform"}, _SMALL_SITES, unless=("study",)),
     _Row(("joint", "averaging coordinator"), {"fl.weighting": "uniform"}, _SMALL_SITES),
     _Row(("joint", "peers"), {"final": "average"}, _ONE_RESULT, unless=("early stopping", "study")),
+    _Row(("joint", "GPU"), {"batch_size": 24}, "it learns more in an iteration",
+        unless=("md-gan",)),
     _Row(("site model",), {"batch_size": 6}, _TUNED),
     _Row(("study", "parts"), {"exchange_every": 64}, "a study sends only the part that has changed",
         unless=("period in passes",)),

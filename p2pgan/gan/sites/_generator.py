@@ -9,6 +9,8 @@ import torch
 from torch import Tensor, nn
 from torch.nn import functional
 
+from p2pgan.gan.sites._joint import start_smoothly
+
 
 class PartsGenerator(nn.Module):
     """A generator that consists of one small network (part) for each data owner (site).
@@ -156,24 +158,12 @@ class PartsGenerator(nn.Module):
 
 @torch.no_grad()
 def new_parts(channels: int, side: int, classes: int, slots: int) -> PartsGenerator:
-    """Builds a generator whose parts all start from the same random weights.
-
-    Its layers start with smooth upsampling, which avoids checkerboard artifacts.
-    """
+    """Builds a generator whose parts all start from the same random weights."""
     generator = PartsGenerator(channels, side, classes, slots)
     parts_SP = generator.weights.view(slots, -1)
-    part, last = generator.tensors(parts_SP[0]), len(generator.widths) - 1
+    part = generator.tensors(parts_SP[0])
     for name in ("style", "style.bias", "first", "first.bias"):
         part[name].uniform_(-(generator.STYLE**-0.5), generator.STYLE**-0.5)
-    line = torch.tensor([1.0, 3.0, 3.0, 1.0])
-    for stage in range(last):
-        up = part[f"up{stage}"]
-        inputs, _, _, outputs = up.shape
-        mixing = torch.empty(inputs, 1, 1, outputs).normal_(std=0.5 / math.sqrt(inputs))
-        up.uniform_(-0.3, 0.3).div_(math.sqrt(16 * outputs))
-        up.add_(mixing * torch.outer(line, line)[..., None] / 16)
-    out = part[f"out{last}"]
-    filters = torch.empty(channels, *out.shape[1:]).uniform_(-0.5, 0.5) / math.sqrt(out[0].numel())
-    out.copy_(filters.repeat_interleave(4, 0))
+    start_smoothly(part, len(generator.widths), channels)
     parts_SP[1:] = parts_SP[0]
     return generator

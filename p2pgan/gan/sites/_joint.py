@@ -306,18 +306,25 @@ class JointGenerator(nn.Module):
 
 @torch.no_grad()
 def new_joint(channels: int, side: int, classes: int) -> JointGenerator:
-    """Builds a generator with random weights.
-
-    Its layers start with smooth upsampling, which avoids checkerboard artifacts.
-    """
+    """Builds a generator with random weights."""
     generator = JointGenerator(channels, side, classes)
-    weights, last = generator.weights, len(generator.widths) - 1
+    weights = dict(generator.weights.items())
     for name in ("style", "first", "first_bias"):
         weights[name].normal_(std=0.051)
     weights["sketch"].fill_(1)
-    line = torch.tensor([1.0, 3.0, 3.0, 1.0])
-    for stage in range(last + 1):
+    for stage in range(len(generator.widths)):
         weights[f"grain{stage}"].normal_(std=0.35 / 2**stage)
+    start_smoothly(weights, len(generator.widths), channels)
+    gains = {f"prior_mix{block}": 0.5 for block in range(generator.PRIOR_BLOCKS)}
+    for name, gain in {"prior_style": 1.0, "prior_in": 1.0, **gains}.items():
+        weights[name].normal_(std=gain / math.sqrt(weights[name].shape[1]))
+    return generator
+
+
+@torch.no_grad()
+def start_smoothly(weights: Weights, stages: int, channels: int) -> None:
+    """Initializes a decoder's convolutions to upsample smoothly, which avoids checkerboards."""
+    last, line = stages - 1, torch.tensor([1.0, 3.0, 3.0, 1.0])
     for stage in range(last):
         up = weights[f"up{stage}"]
         inputs, _, _, outputs = up.shape
@@ -327,7 +334,3 @@ def new_joint(channels: int, side: int, classes: int) -> JointGenerator:
     out = weights[f"out{last}"]
     filters = torch.empty(channels, *out.shape[1:]).uniform_(-0.5, 0.5) / math.sqrt(out[0].numel())
     out.copy_(filters.repeat_interleave(4, 0))
-    gains = {f"prior_mix{block}": 0.5 for block in range(generator.PRIOR_BLOCKS)}
-    for name, gain in {"prior_style": 1.0, "prior_in": 1.0, **gains}.items():
-        weights[name].normal_(std=gain / math.sqrt(weights[name].shape[1]))
-    return generator
