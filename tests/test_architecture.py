@@ -386,6 +386,7 @@ KEPT: list[tuple[Callable[[Source], Breaches], str, str]] = [
 """What looks like a breach and is none."""
 
 
+@pytest.mark.always
 @pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule.__name__)
 def test_the_package_keeps_the_rule(rule: Callable[[Source], Breaches]) -> None:
     assert len(sources()) > 20, "the package was not found"
@@ -437,6 +438,7 @@ def circle(modules: Sequence[Source]) -> list[str]:
     return []
 
 
+@pytest.mark.always
 def test_no_modules_import_each_other_in_a_circle() -> None:
     assert circle(sources()) == []
 

@@ -17,7 +17,7 @@ from tests.sites import write_shaded
 SMALL = {"nodes": 2, "iterations": 2, "batch_size": 4, "progress": False, "device": "cuda:0"}
 SMALL |= {"score": {"samples": 8, "times": 1}, "exchange_every": 1}
 UNTRAINED = SMALL["score"] | {"scorer": "random"}
-pytestmark = pytest.mark.filterwarnings("ignore::UserWarning")
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::UserWarning")]
 
 
 @pytest.fixture
@@ -89,6 +89,7 @@ FAULTS = {
 }
 
 
+@pytest.mark.always
 @pytest.mark.parametrize("name", FAULTS)
 def test_the_stand_in_finds_a_planted_fault(name):
     with stand_in():
@@ -172,6 +173,7 @@ def test_a_private_mixture_is_released_and_scored(gpu):
     assert run.scores[-1]["fid"] > 0
 
 
+@pytest.mark.always
 def test_a_gpu_that_is_not_there_is_refused(gpu):
     with pytest.raises(p2pgan.ConfigError) as caught:
         p2pgan.simulate(**SMALL | {"device": "cuda:1"})

@@ -32,6 +32,7 @@ def test_programs_and_type_checkers_see_the_same_names():
     assert "open" not in p2pgan.__all__
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", WITH_EXAMPLES)
 def test_the_examples_of_docstrings_hold(name, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)

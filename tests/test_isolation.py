@@ -43,6 +43,7 @@ def test_finds_nothing():
 """
 
 
+@pytest.mark.slow
 def test_a_file_finds_nothing_of_the_file_before(tmp_path):
     (tmp_path / "test_1.py").write_text(FIRST)
     (tmp_path / "test_2.py").write_text(SECOND)
@@ -60,7 +61,7 @@ def test_the_listed_caches_exist():
 @pytest.mark.parametrize("workers", [1, 2, 3, 8])
 def test_workers_get_consecutive_files_of_about_equal_length(workers):
     draw = random.Random(workers)
-    listed = {f"{number}.py": {"test_slow": draw.uniform(1, 20)} for number in range(100)}
+    listed = {f"{number}.py": draw.uniform(1, 20) for number in range(100)}
     names = "test_slow[0]", "test_slow[1]", "test_quick"
     shares = durations.shares_of(
         [f"{f}::{name}" for f in listed for name in names], listed, workers
@@ -69,6 +70,6 @@ def test_workers_get_consecutive_files_of_about_equal_length(workers):
     assert all(one <= other for one, other in pairwise(shares.values()))
     seconds = Counter()
     for file, worker in shares.items():
-        seconds[worker] += listed[file]["test_slow"] + durations.USUAL_S
+        seconds[worker] += listed[file]
     assert list(seconds) == list(range(workers))
     assert all(abs(own_s - seconds.total() / workers) < 21 for own_s in seconds.values())

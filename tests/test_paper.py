@@ -4,6 +4,7 @@ from xml.etree import ElementTree
 
 import matplotlib
 import numpy as np
+import pytest
 
 from p2pgan import paper
 
@@ -15,6 +16,7 @@ def drawn():
     return figure
 
 
+@pytest.mark.slow
 def test_files_are_a_column_wide_with_their_fonts_whatever_the_user_has_set(tmp_path):
     with matplotlib.rc_context({"savefig.bbox": "tight", "pdf.fonttype": 3}):
         paper.publish(drawn(), tmp_path / "rate-0.1.png")

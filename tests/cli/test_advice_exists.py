@@ -147,6 +147,7 @@ def faults(text, reader=""):
         yield from option_faults(rest, reader if rest == text else "")
 
 
+@pytest.mark.slow
 def test_all_that_the_messages_name_exists():
     wrong = []
     for file, text in messages():
@@ -167,6 +168,7 @@ def test_the_search_finds_the_messages():
     assert sum("`p2pgan " in text for _, text in messages()) > 40
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("text", "reader"),
     [

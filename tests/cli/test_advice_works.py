@@ -201,6 +201,7 @@ def foreign_options(command, said):
     return set(re.findall(r"(?:`|at )(--[a-z-]+)", said)) - offered
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("situation", SITUATIONS, ids=lambda one: one.command)
 def test_the_advice_is_accepted(situation, run, request):
     command, advice, remedy, replaces, before = situation
@@ -223,6 +224,7 @@ def test_the_advice_is_accepted(situation, run, request):
     assert advice not in said
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("privacy", [{}, {"epsilon": 8}])
 @pytest.mark.parametrize("model", [*BUILT_IN, "mixture-8-x3"])
 def test_an_algorithm_that_a_result_advises_takes_the_model(model, privacy, tmp_path, monkeypatch):

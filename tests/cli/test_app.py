@@ -49,6 +49,7 @@ def test_help_lists_daily_commands_first() -> None:
     assert Path(result.stdout.partition("The manual: ")[2].strip(), "reference").is_dir()
 
 
+@pytest.mark.slow
 def test_topology_is_another_name_of_overlay() -> None:
     old, new = (CliRunner().invoke(app, [name, "new", "ring"]) for name in ("topology", "overlay"))
     assert (old.exit_code, old.output) == (0, new.output)
@@ -68,6 +69,7 @@ def in_this_process(tmp_path, monkeypatch, capsys):
     return run
 
 
+@pytest.mark.always
 @pytest.mark.parametrize("value", ["--nodes=three", "--nodes=0", "--device=tpu", "--set=seed=x"])
 def test_every_bad_value_is_one_line_and_status_1(in_this_process, value) -> None:
     done = in_this_process("simulate", value)
@@ -111,6 +113,7 @@ def test_every_option_explains_itself(words: tuple[str, ...]) -> None:
         assert getattr(parameter, "help", None), parameter.name
 
 
+@pytest.mark.slow
 def test_help_and_lists_import_nothing_slow(tmp_path: Path) -> None:
     code = (
         "import sys\n"
@@ -126,6 +129,7 @@ def test_help_and_lists_import_nothing_slow(tmp_path: Path) -> None:
     assert set(done.stderr.split()) & SLOW == set()
 
 
+@pytest.mark.slow
 def test_a_run_ends_with_status_0_and_json_is_one_document(tmp_path: Path) -> None:
     done = p2pgan("simulate", *TINY, "--json", "--out", "run", cwd=tmp_path)
     assert done.returncode == 0
@@ -155,6 +159,7 @@ def test_wrong_usage_is_status_2(
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.slow
 def test_an_interrupt_saves_and_is_status_130(tmp_path: Path) -> None:
     """A real SIGINT, sent once the log shows that training goes on."""
     endless = ["--iterations", "10000000", "--exchange-every", "5"]
@@ -191,6 +196,7 @@ def test_an_interrupt_saves_and_is_status_130(tmp_path: Path) -> None:
     assert b'"reason":"interrupted"' in events.read_bytes()
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="needs /dev/full")
 def test_no_room_for_the_output_is_one_line() -> None:
     with open("/dev/full", "w") as full:

@@ -31,6 +31,7 @@ def done(command):
     return result.stdout
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("duplicates", [0, 3, 40])
 @pytest.mark.parametrize("made", ["fresh", "copies", "mirrored copies"])
 def test_copies_and_members_are_found_whatever_duplicates_the_test_images_have(made, duplicates):
@@ -74,6 +75,7 @@ def test_an_attack_agrees_with_a_plain_loop_and_a_weak_one_is_inconclusive():
     assert Estimate.of_share(5, 10) == pytest.approx((0.5, 0.2366, 0.7634), abs=1e-4)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "more",
     ["--set privacy.epsilon=10", "--model mlp-digits -i 20 --set train.conditional=true"],
@@ -103,6 +105,7 @@ def test_the_page_and_the_export_carry_the_verdict(tmp_path, monkeypatch, more):
     assert (tmp_path / "real.html").stat().st_mode & 0o077 == 0
 
 
+@pytest.mark.slow
 def test_a_small_site_is_audited_by_its_own_part_and_a_script_can_gate_on_it(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     images = patterns(np.random.default_rng(0).standard_normal((2200, 25)))[:, 0]
@@ -124,6 +127,7 @@ def test_a_small_site_is_audited_by_its_own_part_and_a_script_can_gate_on_it(tmp
     assert "small" not in (tmp_path / "g.json").read_text()
 
 
+@pytest.mark.slow
 def test_an_audit_of_other_images_than_those_of_the_training_does_not_pass(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     images = patterns(np.random.default_rng(0).standard_normal((260, 25)))[:, 0]
@@ -138,6 +142,7 @@ def test_an_audit_of_other_images_than_those_of_the_training_does_not_pass(tmp_p
     assert "have changed" in found["answers"]["reasons"][0]
 
 
+@pytest.mark.slow
 def test_a_study_s_founder_audits_the_part_that_it_has_trained(tmp_path, monkeypatch):
     """The slot follows from a random key, so the stored overlay is given a wrong one."""
     monkeypatch.chdir(tmp_path)

@@ -80,6 +80,7 @@ def test_its_own_options_are_these(app: typer.Typer) -> None:
     assert names - shared - {"--install-completion", "--show-completion"} == OWN
 
 
+@pytest.mark.slow
 def test_tables_are_written_and_the_first_is_shown(app: typer.Typer, tmp_path: Path) -> None:
     result = run(app, *TINY, *GRID)
     assert result.exit_code == 0
@@ -91,6 +92,7 @@ def test_tables_are_written_and_the_first_is_shown(app: typer.Typer, tmp_path: P
     assert "final_samples = 10000" in config
 
 
+@pytest.mark.slow
 def test_again_nothing_is_trained_and_json_is_the_table(app: typer.Typer, tmp_path: Path) -> None:
     run(app, *SMALL)
     result = run(app, *SMALL, "--json")
@@ -99,6 +101,7 @@ def test_again_nothing_is_trained_and_json_is_the_table(app: typer.Typer, tmp_pa
     assert len(json.loads(result.stdout)["cells"]) == 2
 
 
+@pytest.mark.slow
 def test_drawing_only_needs_no_settings_and_trains_nothing(
     app: typer.Typer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -128,6 +131,7 @@ def test_drawing_only_refuses_settings(app: typer.Typer, arguments: list[str], t
     assert told in complaint(app, "--out", "here", "--draw-only", *arguments)
 
 
+@pytest.mark.slow
 def test_axes_alone_extend_what_is_there(app: typer.Typer, tmp_path: Path) -> None:
     run(app, *SMALL, "--seed", "3", "--vary", "exchange.fanout=1")
     result = run(app, "--out", "here", "--seeds", "2", "--device", "cpu")
@@ -138,11 +142,13 @@ def test_axes_alone_extend_what_is_there(app: typer.Typer, tmp_path: Path) -> No
     assert "0 runs to train; 4 runs already there" in run(app, "--out", "here").stderr
 
 
+@pytest.mark.slow
 def test_a_comparison_of_an_older_revision_goes_on(app: typer.Typer) -> None:
     run(app, *SMALL, "--set", "revision=3")
     assert "0 runs to train; 2 runs already there" in run(app, *SMALL).stderr
 
 
+@pytest.mark.slow
 def test_a_setting_beside_the_axes_is_of_another_comparison(
     app: typer.Typer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -156,12 +162,14 @@ def test_a_setting_beside_the_axes_is_of_another_comparison(
     assert "`iterations` from `4`" in complaint(app, "--out", "here", "--seeds", "2")
 
 
+@pytest.mark.slow
 def test_one_node_that_has_no_run_is_told(app: typer.Typer) -> None:
     result = run(app, *TINY, *FEW, "--algorithms", "gossip", "--nodes", "1,2", "--out", "here")
     assert "nothing is run with 1 node" in result.stderr
     assert "nothing is run" not in run(app, *SMALL).stderr
 
 
+@pytest.mark.slow
 def test_runs_of_other_code_are_told(app: typer.Typer, tmp_path: Path) -> None:
     run(app, *SMALL)
     path = tmp_path / "here/runs/gossip-n2-s0/run.toml"
@@ -171,6 +179,7 @@ def test_runs_of_other_code_are_told(app: typer.Typer, tmp_path: Path) -> None:
     assert "(commit or versions), such as gossip-n2-s0" in told
 
 
+@pytest.mark.slow
 def test_a_damaged_run_is_told_and_the_table_is_shown(app: typer.Typer, tmp_path: Path) -> None:
     run(app, *SMALL)
     (tmp_path / "here/runs/gossip-n2-s0/events.jsonl").unlink()
@@ -180,6 +189,7 @@ def test_a_damaged_run_is_told_and_the_table_is_shown(app: typer.Typer, tmp_path
         assert "gossip-n2-s0 is left out of figures" in result.stderr.splitlines()[-1]
 
 
+@pytest.mark.slow
 def test_an_interrupt_leaves_tables_and_is_status_130(
     app: typer.Typer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -248,6 +258,7 @@ def test_what_is_said_of_a_key_replaces_a_recipes_axis(tmp_path: Path) -> None:
     assert grid(of=mine, train={"loss": "minimax"}).vary == {}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("arguments", "told"),
     [

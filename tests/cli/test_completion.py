@@ -29,6 +29,7 @@ def complete(tmp_path, monkeypatch, capsys):
     return ask
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("line", "offered"),
     [

@@ -20,6 +20,7 @@ def make_run(path: Path) -> Path:
     return path
 
 
+@pytest.mark.slow
 def test_it_prints_where_it_is_answers_and_ends_with_ctrl_c(tmp_path: Path) -> None:
     run = make_run(tmp_path / "demo")
     command = [sys.executable, "-m", "p2pgan", "dashboard", str(run)]

@@ -98,12 +98,14 @@ def test_the_table_has_a_line_per_node() -> None:
     assert sum(row[1] for row in rows) == 1600
 
 
+@pytest.mark.slow
 def test_a_picture_is_drawn_on_request(tmp_path: Path) -> None:
     out = tmp_path / "shards.png"
     assert run("partition", "--nodes", "3", "--out", str(out)).endswith(f"picture: {out}\n")
     assert out.read_bytes().startswith(b"\x89PNG")
 
 
+@pytest.mark.slow
 def test_a_picture_that_is_there_is_kept_unless_forced(tmp_path: Path) -> None:
     out = tmp_path / "shards.png"
     out.write_text("mine")

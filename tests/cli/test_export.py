@@ -62,6 +62,7 @@ def shapes_by(*pasted: str) -> list[str]:
         return [line for line in process.output.splitlines() if line.startswith("16 ")]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ending", KINDS)
 def test_stdout_is_three_lines_that_work(ending: str) -> None:
     """Whatever other nodes have named their classes."""
@@ -121,6 +122,7 @@ def test_a_generator_that_has_diverged() -> None:
     assert "diverged" in complaint(CheckpointError, "run", "--out", "g.pt2")
 
 
+@pytest.mark.slow
 def test_of_md_gan_the_coordinator_has_the_generator() -> None:
     config = RunConfig(algorithm="md-gan", model="mlp-digits", nodes=2)
     discriminator: dict[Net, Tensor] = {"D": initial(config, "D")}
@@ -134,6 +136,7 @@ def test_of_md_gan_the_coordinator_has_the_generator() -> None:
     assert "coordinator's checkpoint" in text
 
 
+@pytest.mark.slow
 def test_a_generator_that_makes_training_images_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -28,6 +28,7 @@ runpy.run_module("p2pgan", run_name="__main__", alter_sys=True)
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("module", ["typer", "torch", "zmq", "p2pgan.daemon.process"])
 def test_an_interrupt_amid_imports_ends_a_node_quietly(tmp_path: Path, module: str) -> None:
     path = overlay_file(tmp_path, {node: f"ipc://@absent-{os.getpid()}-{node}" for node in "AB"})

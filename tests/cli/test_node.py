@@ -65,6 +65,7 @@ def p2pgan(*arguments: str) -> Any:
     return CliRunner().invoke(app, ["node", *arguments])
 
 
+@pytest.mark.slow
 def test_two_terminals_share_a_run(two: Path, terminal: Any, tmp_path: Path) -> None:
     """With nothing but the overlay file they find each other; they can be asked and stopped."""
     common = ["--overlay", str(two), "--iterations", "100000000", "--out", "run"]
@@ -102,6 +103,7 @@ def test_two_terminals_share_a_run(two: Path, terminal: Any, tmp_path: Path) -> 
     assert isinstance(gone.exception, P2PGanError)
 
 
+@pytest.mark.slow
 def test_a_running_node_pauses_scores_and_goes_on(two: Path, terminal: Any, tmp_path: Path) -> None:
     terminal("--id", "A", "--overlay", str(two), "--iterations", "100000000", "--out", "run",
              "--set", "daemon.wait_s=0", "--http", "0")  # fmt: skip
@@ -144,6 +146,7 @@ main()
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", [signal.SIGINT, signal.SIGTERM])
 def test_amid_a_step_that_never_ends_only_who_insists_is_heard(
     two: Path, terminal: Any, tmp_path: Path, first: signal.Signals
@@ -166,6 +169,7 @@ def test_amid_a_step_that_never_ends_only_who_insists_is_heard(
     assert '"aborted"' in log.read_text()
 
 
+@pytest.mark.slow
 def test_a_taken_id_ends_the_second_process(two: Path, terminal: Any, tmp_path: Path) -> None:
     """The second A listens elsewhere, so that nothing but B's word can stop it."""
     common = ["--overlay", str(two), "--iterations", "100000000"]
@@ -194,6 +198,7 @@ def test_an_unknown_id_names_the_nearest(two: Path, tmp_path: Path) -> None:
     assert not (tmp_path / "run").exists()
 
 
+@pytest.mark.slow
 def test_where_others_can_call_it_a_node_wants_keys(two: Path, tmp_path: Path) -> None:
     """Nothing listens there then; with keys, their owner is who the node is."""
     words = ("--overlay", str(two), "--out", str(tmp_path / "run"), "--address", "tcp://0.0.0.0:*")
@@ -223,6 +228,7 @@ def test_a_port_in_use_is_one_line(tmp_path: Path) -> None:
     assert "in use" in line
 
 
+@pytest.mark.slow
 def test_settings_that_differ_are_refused(two: Path, tmp_path: Path) -> None:
     folder = tmp_path / "run"
     used = Transport("tcp://127.0.0.1:*", {})
@@ -360,6 +366,7 @@ def refused_role(tmp_path: Path, *arguments: str) -> P2PGanError:
     return result.exception
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("arguments", "at"),
     [

@@ -80,6 +80,7 @@ def test_new_puts_a_coordinator_into_the_middle(tmp_path: Path) -> None:
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "words", [("new", "ring", "--out"), ("draw", "ring", "--out"), ("convert", "ring-10")]
 )
@@ -170,6 +171,7 @@ def test_stats_of_pieces_are_shown(tmp_path: Path) -> None:
     assert "diameter" in done("stats", path)
 
 
+@pytest.mark.slow
 def test_draw_writes_a_picture(tmp_path: Path) -> None:
     out = tmp_path / "torus.png"
     told = json.loads(done("draw", "torus-36", "--out", out, "--json"))
@@ -208,6 +210,7 @@ def test_no_command_shows_the_help() -> None:
     assert "convert" in run().output
 
 
+@pytest.mark.slow
 def test_the_module_loads_nothing_heavy() -> None:
     """`p2pgan --help` must not wait for libraries that it does not use."""
     heavy = "{'networkx', 'matplotlib', 'numpy', 'torch', 'scipy'}"
@@ -218,6 +221,7 @@ def test_the_module_loads_nothing_heavy() -> None:
     assert loaded.stdout == "set()\n"
 
 
+@pytest.mark.slow
 def test_a_bound_is_said_to_be_one(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("p2pgan.overlay.structure.DIAMETER_COST_MAX", 0)
     assert "at least 10" in done("stats", "torus:10,10")

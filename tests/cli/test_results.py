@@ -242,6 +242,7 @@ def test_networks_that_are_not_those_of_run_toml(run: Path, tmp_path: Path) -> N
     assert "`mlp-digits`" in text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [[], ["--quality"]])
 def test_nodes_without_networks_are_named(run: Path, tmp_path: Path, options: list[str]) -> None:
     assert invoke("score", run, "--samples", 40, *options).stderr == ""

@@ -53,6 +53,7 @@ def test_its_own_options_are_these(app: typer.Typer) -> None:
     assert names - shared - {"--install-completion", "--show-completion"} == OWN
 
 
+@pytest.mark.slow
 def test_it_prints_scores_costs_and_places(app: typer.Typer, tmp_path: Path) -> None:
     result = run(app, "--out", "here", "--no-pictures")
     assert result.exit_code == 0
@@ -66,6 +67,7 @@ def test_it_prints_scores_costs_and_places(app: typer.Typer, tmp_path: Path) -> 
     assert not (tmp_path / "here/pictures").exists()
 
 
+@pytest.mark.slow
 def test_pictures_are_drawn_and_named(app: typer.Typer, tmp_path: Path) -> None:
     lines = run(app, "--out", "here").stdout.splitlines()
     for line in lines[-4:]:
@@ -73,6 +75,7 @@ def test_pictures_are_drawn_and_named(app: typer.Typer, tmp_path: Path) -> None:
     assert lines[-4] == "here/pictures/samples.png"
 
 
+@pytest.mark.slow
 def test_json_is_the_summary_and_nothing_else(app: typer.Typer, tmp_path: Path) -> None:
     result = run(app, "--out", "here", "--json")
     assert result.stdout == (tmp_path / "here/summary.json").read_text()
@@ -84,12 +87,14 @@ def test_json_is_the_summary_and_nothing_else(app: typer.Typer, tmp_path: Path) 
     assert (tmp_path / "here/pictures/samples.png").is_file()
 
 
+@pytest.mark.slow
 def test_a_setting_without_effect_is_told_beside_the_results(app: typer.Typer) -> None:
     result = run(app, "--json", "--no-pictures", "--set", "swap.every=2")
     assert "`gossip` does not use it: `swap.every`" in result.stderr
     assert json.loads(result.stdout)["algorithm"] == "gossip"
 
 
+@pytest.mark.slow
 def test_without_a_place_runs_get_names_of_their_own(app: typer.Typer, tmp_path: Path) -> None:
     for _ in range(2):
         run(app, "--no-pictures")
@@ -97,6 +102,7 @@ def test_without_a_place_runs_get_names_of_their_own(app: typer.Typer, tmp_path:
     assert names == ["gossip-digits-n2-s0", "gossip-digits-n2-s0-2"]
 
 
+@pytest.mark.slow
 def test_settings_come_from_everywhere(
     app: typer.Typer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -120,6 +126,7 @@ def test_an_interrupted_run_is_shown_and_is_status_130(
     assert "0 iterations in 0 rounds of 20, interrupted" in result.stdout
 
 
+@pytest.mark.slow
 def test_a_recipe_is_refined_by_options(app: typer.Typer) -> None:
     summary = json.loads(run(app, "quickstart", "-n", "6", "--no-pictures", "--json").stdout)
     found = {key: summary[key] for key in ("overlay", "iterations", "nodes", "exchange_every")}
@@ -138,6 +145,7 @@ def test_recipes_are_listed_and_nothing_is_run(app: typer.Typer, tmp_path: Path)
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("arguments", "told"),
     [
@@ -232,6 +240,7 @@ def torchrun(count: int, *arguments: str) -> subprocess.CompletedProcess[str]:
     )
 
 
+@pytest.mark.slow
 def test_torchrun_shares_the_nodes_and_one_process_speaks(tmp_path: Path) -> None:
     done = torchrun(2, "--out", "here", "--json", "-n", "3", "--algorithm", "fl-gan")
     assert done.returncode == 0, done.stderr
@@ -242,6 +251,7 @@ def test_torchrun_shares_the_nodes_and_one_process_speaks(tmp_path: Path) -> Non
     assert len(list(tmp_path.glob("here/nodes/*/checkpoint.safetensors"))) == 3
 
 
+@pytest.mark.slow
 def test_torchrun_with_more_processes_than_nodes_is_one_line(tmp_path: Path) -> None:
     done = torchrun(2, "--out", "here", "-n", "1")
     assert done.returncode == 1

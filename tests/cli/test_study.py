@@ -24,6 +24,8 @@ from tests.daemon.forked import Forked
 from tests.docs.terminal import done, p2pgan, wait_until
 from tests.sites import write_sites
 
+pytestmark = pytest.mark.slow
+
 SMALL = "--set model=mlp-digits --set exchange_every=5 --set score.scorer=random"
 
 
@@ -68,6 +70,7 @@ def status(folder):
     return json.loads(done(f"study status {folder} --json"))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("more", "at"),
     [

@@ -37,6 +37,7 @@ def run(*words):
     return CliRunner().invoke(app, list(words))
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("pretrained")
 def test_unlike_sites_give_one_generator_and_a_sheet():
     result = run("train", "north", "south", "-i", "4", "--out", "run", *QUICK)
@@ -67,6 +68,7 @@ def test_unlike_sites_give_one_generator_and_a_sheet():
         Image.open(Path("run", picture)).close()
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("offline")
 def test_without_weights_another_model_takes_over_and_says_so():
     result = run("train", "north", "-i", "2", "--size", "16", "--json", *QUICK)
@@ -88,6 +90,7 @@ def test_a_named_model_needs_its_weights_and_damaged_ones_are_refused():
     assert not Path("runs").exists()
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("offline")
 @pytest.mark.filterwarnings("ignore:this run falls back")
 def test_the_clock_decides_the_iterations_and_a_run_can_get_more_time(monkeypatch):
@@ -113,6 +116,7 @@ def test_the_clock_decides_the_iterations_and_a_run_can_get_more_time(monkeypatc
     assert shortest.summary["iterations"] - longer.summary["iterations"] <= 2
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("offline")
 def test_a_collapsed_generator_fails_the_command_and_is_not_the_best(monkeypatch):
     decode = SiteGenerator.decode
@@ -127,6 +131,7 @@ def test_a_collapsed_generator_fails_the_command_and_is_not_the_best(monkeypatch
     assert "best" not in sampled
 
 
+@pytest.mark.sampled
 @pytest.mark.usefixtures("offline")
 @pytest.mark.parametrize(
     ("words", "kind", "at"),
@@ -152,6 +157,7 @@ def test_wrong_input_is_refused_before_anything_is_written(words, kind, at):
     assert not Path("runs").exists()
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("offline")
 @pytest.mark.parametrize(
     ("words", "nodes"),
@@ -170,6 +176,7 @@ def test_other_commands_take_paths_and_say_what_they_will_do(words, nodes):
         assert said in result.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("pretrained")
 def test_config_shows_what_a_run_gets():
     listed = json.loads(run("config", "--data", "north", "--data", "south", "--json").stdout)
@@ -191,6 +198,7 @@ def test_what_cannot_be_trained_by_the_clock_is_refused(settings, at):
     assert run("train", "north", *(f"--set={one}" for one in settings)).exception.at == at
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("offline")
 def test_a_private_run_forecasts_the_traffic_of_its_last_rounds():
     private = ("--set", "privacy.epsilon=8", "--size", "8")

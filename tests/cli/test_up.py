@@ -21,6 +21,8 @@ from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import NodeStarted, NodeStopped
 from tests.daemon.forked import Forked
 
+pytestmark = pytest.mark.slow
+
 SMALL = ["--device", "cpu", "--set", "score.samples=20", "--set", "score.every=0"]
 DEADLINE_S = 90.0
 
@@ -130,6 +132,7 @@ def test_nodes_do_not_outlive_a_supervisor_that_was_killed(tmp_path: Path) -> No
     assert all(directory.checkpoint(str(node)).is_file() for node in range(2))
 
 
+@pytest.mark.always
 @pytest.mark.parametrize(
     ("arguments", "told"),
     [

@@ -41,6 +41,7 @@ def run(app: typer.Typer, *arguments: str) -> Result:
     return result
 
 
+@pytest.mark.slow
 def test_it_prints_scores_faults_and_places(app: typer.Typer, tmp_path: Path) -> None:
     result = run(app, *NETWORKS, "--out", "here")
     assert result.exit_code == 0
@@ -80,6 +81,7 @@ def test_logs_show_what_happened(app: typer.Typer) -> None:
         assert result.stdout
 
 
+@pytest.mark.slow
 def test_nodes_can_be_sampled_and_scored(app: typer.Typer, tmp_path: Path) -> None:
     run(app, *NETWORKS, "--out", "here", "--no-pictures")
     tool = typer.Typer()
@@ -139,6 +141,7 @@ def test_a_replay_is_the_same(app: typer.Typer, tmp_path: Path) -> None:
     assert result.stderr.splitlines()[-1] == f"the same as first: {count} records"
 
 
+@pytest.mark.slow
 def test_logs_replay_plays_the_whole_run_again_and_leaves_nothing(
     app: typer.Typer, tmp_path: Path
 ) -> None:

@@ -43,6 +43,7 @@ def curves_of(comparison: GridResults, gossip: list[Curve]) -> dict[str, Any]:
     return {keys["centralised"]: [curve(500, 100)], keys["gossip"]: gossip}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("gossip", "row"),
     [

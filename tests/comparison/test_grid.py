@@ -223,6 +223,7 @@ def test_overlays_keep_their_order_and_have_names_that_folders_may_have() -> Non
     ]
 
 
+@pytest.mark.slow
 def test_cells_are_put_in_order_whatever_order_they_came_in() -> None:
     vary = {"exchange.fanout": (1, 2), "train.loss": ("hinge", "lsgan")}
     cells = [p.cell for p in plan(BASE, Grid(nodes=(2, 3), seeds=(0, 1), vary=vary))]

@@ -17,6 +17,8 @@ from p2pgan.paper import publish
 from p2pgan.record.schema import Consensus, Quality, Scores, VectorSent
 from tests.comparison.summaries import Add, summary
 
+pytestmark = pytest.mark.slow
+
 
 def drawn(directory: ComparisonDirectory) -> list[Path]:
     comparison = read(directory)
@@ -105,6 +107,7 @@ def test_diverged_missing_and_lonely_runs_are_drawn(
     assert "by-fanout.png" in names(drawn(comparison))
 
 
+@pytest.mark.always
 def test_without_a_run_there_is_no_figure(comparison: ComparisonDirectory, add: Add) -> None:
     add("gossip", 2)
     assert drawn(comparison) == []

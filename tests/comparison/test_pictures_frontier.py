@@ -35,6 +35,7 @@ def figures(monkeypatch: pytest.MonkeyPatch) -> list[Figure]:
     return kept
 
 
+@pytest.mark.slow
 def test_names_of_methods_at_one_place_do_not_cover_each_other(
     comparison: ComparisonDirectory, add: Add, figures: list[Figure]
 ) -> None:

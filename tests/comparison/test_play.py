@@ -25,6 +25,8 @@ from p2pgan.sim.lockstep.gossip import Lockstep
 from p2pgan.sim.lockstep.run import simulate
 from p2pgan.sim.lockstep.simulation import Simulation
 
+pytestmark = pytest.mark.slow
+
 BASE = RunConfig(
     iterations=4, exchange_every=2, device="cpu", score=ScoreConfig(samples=20, every=0)
 )
@@ -235,6 +237,7 @@ def test_going_on_with_other_code_is_told(out: Path, what: str) -> None:
     assert log.was_mixed == ["centralised-n1-s0"]
 
 
+@pytest.mark.always
 def test_what_cannot_be_run_is_told_before_anything_is_written(out: Path) -> None:
     """Also if it is the last cell."""
     told = complaint(out, Grid(algorithms=("centralised", "gossip"), nodes=(2, 5000)))
@@ -242,6 +245,7 @@ def test_what_cannot_be_run_is_told_before_anything_is_written(out: Path) -> Non
     assert not out.exists()
 
 
+@pytest.mark.always
 def test_a_folder_with_something_else_is_refused(out: Path) -> None:
     out.mkdir()
     (out / "thesis.tex").write_text("years of work")
@@ -271,6 +275,7 @@ def test_two_at_a_time_are_refused(out: Path) -> None:
     run(out, Grid(algorithms=("centralised",)))
 
 
+@pytest.mark.always
 def test_without_fcntl_it_locks_as_windows_does(out: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Shown with stand-ins; nobody has run it there."""
     locked: list[int] = []

@@ -27,6 +27,7 @@ def test_the_recipes_are_these() -> None:
     assert set(names()) == PROMISED
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", sorted(PROMISED))
 def test_it_says_what_it_is_and_how_large(name: str) -> None:
     found = recipe(name)

@@ -18,6 +18,8 @@ from p2pgan.errors import RecordError
 from p2pgan.record.rundir import Log, records_of
 from p2pgan.record.schema import Record
 
+pytestmark = pytest.mark.slow
+
 BASE = RunConfig(
     iterations=4, exchange_every=2, device="cpu", score=ScoreConfig(samples=20, every=0)
 )
@@ -86,6 +88,7 @@ def test_the_same_grid_twice_gives_the_same_tables_byte_for_byte(
         assert (directory.figures / name).read_bytes() == (again.figures / name).read_bytes()
 
 
+@pytest.mark.always
 def test_no_comparison(tmp_path: Path) -> None:
     with pytest.raises(RecordError, match=r"compare\.toml"):
         write_results(ComparisonDirectory(tmp_path))

@@ -259,6 +259,7 @@ def test_the_last_row_is_of_real_images(comparison: ComparisonDirectory, add: Ad
     assert (found["FID"], found["class KL"]) == ("2", "0.01")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("seeds", "is_told"), [(1, False), (2, True), (3, False), (4, True)])
 def test_the_middle_of_an_even_number_is_told(
     comparison: ComparisonDirectory, add: Add, seeds: int, is_told: bool

@@ -50,6 +50,7 @@ def test_vectors_fill_whole_words_and_have_the_announced_size(format_: Format, v
     assert through(format_, np.ones((2, values), np.float32)).shape == (2, values)
 
 
+@pytest.mark.always
 @given(finite)
 def test_finite_numbers_stay_finite(values: np.ndarray) -> None:
     for format_ in ALL:
@@ -57,6 +58,7 @@ def test_finite_numbers_stay_finite(values: np.ndarray) -> None:
         assert np.isfinite(through(format_, np.abs(values))).all()
 
 
+@pytest.mark.always
 @given(finite)
 def test_float32_comes_back_to_the_bit(values: np.ndarray) -> None:
     assert through(Exact(), values).tobytes() == values.tobytes()

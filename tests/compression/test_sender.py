@@ -23,6 +23,7 @@ def walk(codec: Codec) -> torch.Tensor:
     return torch.from_numpy((first + steps).astype(np.float32))
 
 
+@pytest.mark.always
 @pytest.mark.parametrize("name", ["bfloat16", "int8"])
 def test_the_mean_of_many_messages_is_that_of_the_networks(name: Name) -> None:
     """Up to one rounding, divided by their number; without feedback by chance, by more."""

@@ -18,6 +18,7 @@ def test_a_parsed_name_is_written_back_as_it_was(name):
     assert model_kind(name).name == name
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", [*BUILT_IN, "mixture-8-gray-x2"])
 def test_the_kind_describes_the_model_that_is_built(name):
     kind, built = model_kind(name), model(name)
@@ -28,6 +29,7 @@ def test_the_kind_describes_the_model_that_is_built(name):
         assert built.sites[1] == kind.slots
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "name", ["parts-64", "parts-64-x17", "pixel-7", "projected-64-x2", "pixel-64-deep", "mixture-8"]
 )

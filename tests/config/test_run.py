@@ -266,6 +266,7 @@ def test_toml_and_back(config: RunConfig, tmp_path: Path) -> None:
     assert read_tables(path)["run"] == {"name": "x", "versions": {"torch": "2"}}
 
 
+@pytest.mark.slow
 @given(
     st.builds(
         RunConfig,

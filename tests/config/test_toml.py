@@ -33,6 +33,7 @@ def test_a_replay_takes_the_rules_of_its_run():
     assert as_replayed({"revision": 2})["revision"] == 2
 
 
+@pytest.mark.slow
 def test_a_stored_comparison_is_extended_with_its_own_batches(tmp_path):
     asked = {"algorithms": ["md-gan"], "nodes": [4], "iterations": 1, "progress": False}
     asked |= {"out": tmp_path, "score": {"samples": 50, "final_samples": 0}}

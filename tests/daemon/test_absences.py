@@ -50,6 +50,7 @@ def test_a_neighbor_that_left(story, is_warned, is_spoiled):
     assert (bool(found.warnings()), found.spoil_result) == (is_warned, is_spoiled)
 
 
+@pytest.mark.slow
 def test_a_late_site_fetches_networks_and_does_not_resume_alone(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     write_sites(tmp_path, count=40)

@@ -9,6 +9,8 @@ import p2pgan
 from p2pgan.daemon.background import can_fork
 from tests.daemon.forked import Forked
 
+pytestmark = pytest.mark.slow
+
 PROGRAM = """
 import os, sys, p2pgan
 node = p2pgan.Node(0, nodes=1, address="tcp://127.0.0.1:*", iterations=10**7, out=sys.argv[1])

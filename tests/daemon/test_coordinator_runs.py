@@ -46,7 +46,7 @@ from tests.daemon.forked import node_start
 from tests.daemon.logs import bodies, is_gone, kill, pid_of
 from tests.node.seats import seat_of
 
-pytestmark = pytest.mark.usefixtures("alert_supervisor")
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("alert_supervisor")]
 
 HUB = "coordinator"
 

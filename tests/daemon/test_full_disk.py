@@ -10,6 +10,8 @@ import pytest
 from p2pgan.record.reader import read
 from p2pgan.record.schema import CheckpointFailed, CheckpointSaved, NodeStopped
 
+pytestmark = pytest.mark.slow
+
 SIZE_MB = 4
 """Two checkpoints and a part of the next fit, of the smallest model."""
 

@@ -128,6 +128,7 @@ def test_before_a_score_there_is_none(server: HealthServer) -> None:
     assert ("p2pgan_fid", "") not in samples(server)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("slow", [READERS_MAX - 1, READERS_MAX])
 def test_a_few_may_dawdle_and_with_more_others_are_turned_away(
     server: HealthServer, slow: int
@@ -145,6 +146,7 @@ def test_a_few_may_dawdle_and_with_more_others_are_turned_away(
                 get(server, "/healthz")
 
 
+@pytest.mark.slow
 def test_who_says_a_byte_now_and_then_keeps_nobody_out_for_long(
     server: HealthServer, clock: Clock, until: Callable[[Callable[[], Any]], Any]
 ) -> None:

@@ -167,6 +167,7 @@ def newcomer(member, run, out, *more):
     return node_start("--join", member, *own, *more)
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(180)
 def test_a_node_comes_to_daemons_that_run(
     family: NodeProcesses, tmp_path: Path, until: Until
@@ -194,6 +195,7 @@ def test_a_node_comes_to_daemons_that_run(
         assert bodies(own, NodeStopped)[0].reason == "terminated"
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(180)
 def test_a_node_comes_to_daemons_with_partial_views(tmp_path: Path, until: Until) -> None:
     """It learns from its contact that views are partial, meets the others by walks, and is missed
@@ -212,6 +214,7 @@ def test_a_node_comes_to_daemons_with_partial_views(tmp_path: Path, until: Until
         until(lambda: PeerLost(peer="new", reason="silent") in bodies(run, PeerLost))
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize("algorithm", ["fl-gan", "md-gan"])
 def test_a_worker_comes_to_a_coordinator_that_runs(

@@ -110,6 +110,7 @@ def start(tiny_work: Callable[..., Any]) -> Iterator[Callable[..., list[Node]]]:
         assert not node.thread.is_alive()
 
 
+@pytest.mark.slow
 def test_nodes_agree_over_real_sockets(start: Callable[..., list[Node]], until: Until) -> None:
     """The votes of a tiny network are its first number; the best pair is that of node `c`."""
     members = "abc"
@@ -149,6 +150,7 @@ def check_accounts(nodes: list[Node]) -> None:
     assert set(sent) <= ends
 
 
+@pytest.mark.always
 def test_nodes_meet_exchange_and_part(start: Callable[..., list[Node]], until: Until) -> None:
     nodes = start("ABC")
     until(lambda: all(node.ended for node in nodes))
@@ -162,6 +164,7 @@ def test_nodes_meet_exchange_and_part(start: Callable[..., list[Node]], until: U
     check_accounts(nodes)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("exchange", ["mass", "pair"])
 def test_mass_and_pairs_go_over_real_sockets(
     start: Callable[..., list[Node]], until: Until, exchange: str
@@ -268,6 +271,7 @@ def test_a_node_that_is_about_to_end_declines(
     until(lambda: a.ended)
 
 
+@pytest.mark.slow
 def test_a_training_that_hangs_shows_and_so_does_its_end(
     start: Callable[..., list[Node]], until: Until
 ) -> None:
@@ -302,6 +306,7 @@ def test_watchers_are_told_the_first_and_the_last_word(
     assert [health.at_s for health in told] == sorted(health.at_s for health in told)
 
 
+@pytest.mark.slow
 def test_a_failure_of_the_work_ends_that_node_alone(
     start: Callable[..., list[Node]], until: Until
 ) -> None:

@@ -16,6 +16,8 @@ from p2pgan.gan.models import OWN_MODELS
 from p2pgan.run.results.saved import Run
 from tests.library.given import QUICK, pair
 
+pytestmark = pytest.mark.slow
+
 ANY = "tcp://127.0.0.1:*"
 MODEL = "--model tests.library.given:pair"
 

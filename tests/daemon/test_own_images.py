@@ -17,6 +17,8 @@ from p2pgan.run.images import unheard
 from tests.daemon.forked import node_start
 from tests.sites import write_sites
 
+pytestmark = pytest.mark.slow
+
 NODES = ("a", "b")
 
 

@@ -57,6 +57,7 @@ def test_a_node_runs_logs_scores_and_saves(tmp_path: Path) -> None:
     assert started["address"] in said[0]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("signals", "status", "reason", "is_saved"),
     [
@@ -85,6 +86,7 @@ def test_signals(
     assert ("checkpoint_saved" in kinds) == is_saved
 
 
+@pytest.mark.slow
 def test_systemd_and_whoever_asks_are_told_how_the_node_is(tmp_path: Path) -> None:
     """From the first word to the last; the metrics are those of this node."""
     daemon = msgspec.structs.replace(CONFIG.daemon, http="0")
@@ -143,6 +145,7 @@ def test_an_error_of_ours_in_the_work_stays_what_it_is(
         process.run_node(plan_of(experiment, tmp_path), lambda line: None, experiment)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("failures", [1, 3, 6])
 def test_a_full_disk_ends_a_run_only_at_its_end(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, failures: int
@@ -225,11 +228,13 @@ process.leave_process(130)
 """
 
 
+@pytest.mark.slow
 def test_a_training_thread_that_is_left_behind_does_not_spoil_the_exit_status() -> None:
     done = subprocess.run([sys.executable, "-c", ABORTED], capture_output=True, timeout=120)
     assert (done.returncode, done.stderr) == (130, b"")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("node", ["coordinator", "0"])
 def test_who_has_no_checkpoint_begins_anew_in_its_log(tmp_path, closed_address, node) -> None:
     """As after a kill in the first round; a worker keeps nothing at any time. Both start without
@@ -291,6 +296,7 @@ def test_a_full_disk_keeps_nobody_from_starting_again(
     assert after[-1]["kind"] == "node_stopped"
 
 
+@pytest.mark.slow
 def test_a_worker_without_its_coordinator_gives_up(tmp_path, closed_address) -> None:
     """After `coordinator.wait_s`; it has saved, and its user is told what to do."""
     limits = CoordinatorConfig(wait_s=0.3)

@@ -49,6 +49,7 @@ def stopped_after(plan: process.NodePlan, experiment: Experiment, scores: int) -
     assert process.run_node(plan, say, experiment) == process.EXIT_DONE
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "algorithm", ["standalone", "gossip", "gosgd", "push-sum", "ad-psgd", "gossip-samples"]
 )
@@ -77,6 +78,7 @@ def test_a_run_that_was_stopped_twice_ends_as_one_that_was_not(
     assert ends[0]["iterations"] == "92"
 
 
+@pytest.mark.always
 def test_who_cannot_read_its_last_checkpoint_takes_the_one_before(tmp_path: Path) -> None:
     daemon = DaemonConfig(wait_s=0.0, checkpoint_every=1)
     experiment = experiment_of(tmp_path, daemon=daemon)
@@ -97,6 +99,7 @@ def test_who_cannot_read_its_last_checkpoint_takes_the_one_before(tmp_path: Path
     assert not list(path.parent.glob(".*"))
 
 
+@pytest.mark.slow
 def test_time_saves_as_well(tmp_path: Path) -> None:
     daemon = DaemonConfig(wait_s=0.0, checkpoint_s=1e-6)
     experiment = experiment_of(tmp_path, daemon=daemon)
@@ -107,6 +110,7 @@ def test_time_saves_as_well(tmp_path: Path) -> None:
     ]
 
 
+@pytest.mark.slow
 def test_a_disk_that_fails_for_a_while_is_borne(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

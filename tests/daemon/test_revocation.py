@@ -14,6 +14,8 @@ from p2pgan.daemon.up.supervisor import UpOptions, gathered
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import KINDS
 
+pytestmark = pytest.mark.slow
+
 CONFIG = RunConfig(
     algorithm="gossip",
     nodes=3,

@@ -36,6 +36,7 @@ def test_runs_come_go_and_are_made_anew(folder):
     assert first is not catalog["demo"] is catalog["demo"]
 
 
+@pytest.mark.slow
 def test_only_the_latest_runs_stay_in_memory(folder):
     for number in range(OPEN_MAX + 1):
         folder.add(str(number))

@@ -38,6 +38,7 @@ def test_a_live_run_is_followed_to_its_end(folder):
     assert lines(overview) == [("demo", "finished", 25.0)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("file", "text"),
     [
@@ -55,6 +56,7 @@ def test_a_damaged_run_is_named_and_leaves_the_others(folder, file, text):
     assert file in bad.note
 
 
+@pytest.mark.slow
 def test_a_comparison_has_medians_of_whole_runs_and_curves_of_all(folder, monkeypatch):
     folder.plan("grid", 4)
     for seed, fid in enumerate((10.0, 20.0, 90.0)):

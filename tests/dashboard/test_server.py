@@ -63,6 +63,7 @@ def events(answer: httpx.Response) -> list[tuple[str, int, Any]]:
     return found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("headers", "status"), [({}, 200), ({"x-forwarded-for": "10.1.1.1"}, 204)])
 def test_a_users_real_images_pass_no_proxy(ask, monkeypatch, headers, status):
     monkeypatch.setattr("p2pgan.dashboard.cards.samples._real_sheet", lambda *_: b"\x89PNG")
@@ -77,6 +78,7 @@ def test_runs_and_their_state(ask: Asked) -> None:
     assert ask(f"{RUN}/state?at_s=0.5").json()["nodes"]["status"] == ["waiting", "waiting"]
 
 
+@pytest.mark.slow
 def test_a_node_its_picture_and_the_matrix(ask: Asked) -> None:
     node = ask(f"{RUN}/nodes/a").json()
     picture = ask(node["samples"][0]["url"])
@@ -88,6 +90,7 @@ def test_a_node_its_picture_and_the_matrix(ask: Asked) -> None:
     }
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("path", "status"),
     [
@@ -153,6 +156,7 @@ def test_small_answers_are_sent_without_delay() -> None:
         assert accepted.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
 
 
+@pytest.mark.slow
 def test_every_run_has_a_name_of_its_own(run: Any, tmp_path: Path) -> None:
     other = tmp_path / "elsewhere" / "demo"
     shutil.copytree(run.directory.path, other)
@@ -184,6 +188,7 @@ def test_a_taken_port_is_refused_in_words(run: Any) -> None:
     assert "--port" in refused.value.hint
 
 
+@pytest.mark.slow
 def test_too_many_nodes_get_a_note_for_a_matrix(
     ask: Asked, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -32,6 +32,7 @@ def test_digits_have_1600_training_and_197_test_images_of_all_classes(tmp_path: 
     assert abs(share - 197 / 1797).max() < 1 / per_class.min()
 
 
+@pytest.mark.slow
 def test_digits_are_those_of_scikit_learn_each_in_one_part(tmp_path: Path) -> None:
     """Reading the file directly saves half a second; it must not change what is read."""
     from sklearn.datasets import load_digits
@@ -170,6 +171,7 @@ def test_the_range_is_minus_one_to_one_and_what_lies_outside_is_clipped() -> Non
     assert to_uint8(np.array([-3.0, 3.0], np.float32)).tolist() == [0, 255]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "train", "test"), [("mnist", 60_000, 10_000)])
 def test_the_real_mnist_loads(name: str, train: int, test: int) -> None:
     """Also where a re-encoding changed a few pixels of the training images."""

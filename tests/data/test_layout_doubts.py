@@ -139,6 +139,7 @@ def test_a_column_of_a_few_odd_values_is_named(root, tests, codes):
     assert "site.label_column" in warnings
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mask", ["{}.png", "{}_m.jpg"])
 def test_masks_are_found_among_hashed_names(root, rng, mask):
     for _ in range(250):
@@ -148,6 +149,7 @@ def test_masks_are_found_among_hashed_names(root, rng, mask):
     assert sum(Read(root).counts) == 250
 
 
+@pytest.mark.slow
 def test_masks_are_found_in_many_classes(root, rng):
     classes = [f"{first}{second}" for first in "klmnopqr" for second in "stuvwxyz"]
     folders = [f"{part}/{name}" for part in ("train", "test") for name in classes]
@@ -198,6 +200,7 @@ def test_flat_pictures_that_may_be_a_class_are_not_dropped_silently(root, rng):
         Read(root, classes=["photo", "sketch"])
 
 
+@pytest.mark.slow
 def test_near_copies_stay_on_one_side_of_a_split_by_content(root, rng):
     root.mkdir()
     for number in range(40):

@@ -40,6 +40,7 @@ def rng():
     return np.random.default_rng(0)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(2))
 @pytest.mark.parametrize("layout", LAYOUTS)
 def test_every_layout_gives_the_same_images_classes_and_split(root, layout, seed):
@@ -55,6 +56,7 @@ def test_every_layout_gives_the_same_images_classes_and_split(root, layout, seed
             assert read.side(is_test) == sorted(wanted)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("layout", LAYOUTS)
 def test_a_private_run_reads_every_layout_alike_or_names_a_setting(root, rng, layout):
     items = items_of(rng)
@@ -75,6 +77,7 @@ def test_a_private_run_reads_every_layout_alike_or_names_a_setting(root, rng, la
     )
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "names",
     [
@@ -99,6 +102,7 @@ def test_classes_may_be_named_like_splits_and_masks(root, rng, names, form):
         assert " " not in form or read.counts[0] == read.counts[1]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("folders", "counts", "classes"),
     [
@@ -128,6 +132,7 @@ def test_a_split_is_found_at_any_depth(root, rng, folders, counts, classes):
     assert (read.counts, read.classes) == (counts, tuple(classes.split()))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("folders", "setting", "counts", "classes"),
     [
@@ -152,6 +157,7 @@ def test_the_only_class_of_a_site_is_no_wrapper(root, rng, folder):
     assert Read(fill(root, rng, *folder.split()), **CONDITIONAL).classes == ("covid",)
 
 
+@pytest.mark.slow
 def test_a_stray_picture_costs_no_classes_and_gives_no_color(root, rng):
     fill(root, rng, "images/a", "images/b", count=20)
     for name in ("docs/figure.png", "images/preview.png"):
@@ -175,6 +181,7 @@ def labels(rng):
     return rng.permutation(64).astype(np.uint8).reshape(8, 8).repeat(16, 0).repeat(16, 1)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("make", [blob, drawing, labels, lambda rng: blob(rng) // 128])
 @pytest.mark.parametrize(
     ("image", "mask"),
@@ -277,6 +284,7 @@ def test_tables_that_disagree_need_a_choice(root, rng):
     assert Read(root, **{"site.labels": "second.csv"}).classes == ("x", "y", "z")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("layout", "name"), [("Roboflow", "train/_classes.csv"), ("CheXpert", "small/train.csv")]
 )
@@ -333,6 +341,7 @@ def test_a_test_folder_of_only_copies_is_replaced(root, rng):
     assert Read(root, **PRIVATE).counts == (20, 20)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", ["a.png", "a.dcm", "a.nii.gz", "a.tif", "IM1", "a.npz", "a.zip"])
 def test_a_git_lfs_pointer_is_named(root, name):
     for number in range(5):

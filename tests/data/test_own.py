@@ -183,6 +183,7 @@ def test_images_beside_the_folders_of_nodes_are_refused(scans: Path) -> None:
         read_sites(scans.parent, WANTED, store=None, say=lambda line: None)
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::UserWarning")
 def test_a_stack_that_is_cut_off_is_a_damaged_image(scans: Path) -> None:
     page, stack = Image.new("L", (8, 8), 250), scans / "covid" / "stack.tif"
@@ -287,6 +288,7 @@ def test_there_are_images_of_both_kinds_and_the_order_does_not_matter(keys: list
     assert tests == for_tests(alone(keys[::-1]), {})
 
 
+@pytest.mark.always
 @given(
     st.lists(contents, min_size=4, max_size=40, unique=True),
     st.lists(contents, max_size=40),
@@ -307,6 +309,7 @@ def test_about_the_asked_share_is_for_tests() -> None:
     assert 900 < len(for_tests(alone(keys), {})) < 1100
 
 
+@pytest.mark.slow
 def test_copies_are_in_one_part_and_do_not_change_how_likely_it_is() -> None:
     """A blank page that is there a hundred times is no likelier for tests than any other image."""
     shares = []

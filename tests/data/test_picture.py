@@ -11,6 +11,7 @@ from p2pgan.errors import DataError
 SHARDS = [Shard("a", 3, (1, 2)), Shard("b", 0, (0, 0))]
 
 
+@pytest.mark.slow
 def test_the_suffix_decides_the_format(tmp_path: Path) -> None:
     draw_shards(SHARDS, "title", tmp_path / "shards.png")
     draw_shards(SHARDS, "title", tmp_path / "shards.svg")

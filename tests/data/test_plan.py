@@ -75,6 +75,7 @@ def extreme(values, rng):
     return rng.choice([np.iinfo(values.dtype).min, np.iinfo(values.dtype).max])
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("name", FORMATS)
 def test_a_pixel_a_file_or_the_order_changes_no_other_image(tmp_path, name, seed):
@@ -94,6 +95,7 @@ def test_a_pixel_a_file_or_the_order_changes_no_other_image(tmp_path, name, seed
     assert unmatched(before, Read(write(name, tmp_path / "changed", groups))) <= 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("name", FORMATS)
 def test_images_are_read_alike_however_they_are_split_among_sites(tmp_path, name, seed):
@@ -117,6 +119,7 @@ def changed_units(one, other):
     return ((first - second) + (second - first)).total()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("name", FORMATS)
 def test_one_private_image_changes_at_most_one_training_image(tmp_path, name, seed):
@@ -148,6 +151,7 @@ def test_one_private_file_does_not_switch_the_layout(tmp_path, rng):
         assert changed_units(before, after) <= 1
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("names", "together", "unit"),
     [
@@ -179,6 +183,7 @@ def tissue(read):
     return {*read.all[:, 0, 8, 8].tolist()}
 
 
+@pytest.mark.slow
 def test_ct_gets_one_window_from_the_setting_or_the_headers(tmp_path, rng):
     soft = ct_series(tmp_path / "soft", rng, 8, WindowCenter=40, WindowWidth=400)
     lung = ct_series(tmp_path / "lung", rng, WindowCenter=-600, WindowWidth=1500)
@@ -246,6 +251,7 @@ def test_blank_slices_and_label_maps_are_counted(tmp_path, rng):
     assert len(Read(tmp_path / "scans", **{"site.keep_blank": True}).all) == 24
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "patients"),
     [
@@ -424,6 +430,7 @@ def test_a_run_without_classes_does_not_drop_a_faulty_split(tmp_path, rng, name,
         assert cause in Read(scans, **{"site.split": "none"}).warnings
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["MRI in NIfTI", "TIFF stack"])
 def test_one_ct_file_does_not_turn_signed_images_into_ct(tmp_path, rng, name):
     groups = [(900 * organs(rng, 3) - 100).astype("i2") for _ in range(6)]
@@ -476,6 +483,7 @@ def test_arrays_on_two_scales_need_a_choice(tmp_path, rng):
         Read(*sites)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fill_value", [-9999, np.finfo("f4").min])
 @pytest.mark.parametrize("name", ["float TIFF", "MRI in NIfTI"])
 def test_a_fill_value_is_black_and_leaves_the_window_alone(tmp_path, rng, name, fill_value):

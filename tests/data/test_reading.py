@@ -112,6 +112,7 @@ def test_a_lookup_table_has_the_width_of_its_entries(scans, used, declared):
     assert np.abs(shown(scan(scans / "a.dcm", ramp, VOILUTSequence=[table])) - ramp).max() <= 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("most", [0, 200])
 def test_a_fourth_channel_that_is_no_transparency_is_left_out(scans, most):
     for number in range(20):
@@ -149,6 +150,7 @@ def test_odd_exif_does_not_stop_the_turn(scans):
     assert (shown(save(scans / "a.png", noise(0), exif=exif)) == noise(0)[::-1, ::-1]).all()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", ["{}_mask.png", "masks/{}.png", "{}-seg.jpg", "GT/{}.bmp"])
 def test_masks_are_left_out(scans, name):
     fill(scans, [f"{number}.png" for number in range(20)])
@@ -173,6 +175,7 @@ def test_saved_screens_and_runs_are_left_out(scans):
     assert (count(found), "saved screen" in said, "run directories" in said) == (20, True, True)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("name", "together"),
     [
@@ -190,6 +193,7 @@ def test_a_patient_is_on_one_side(scans, name, together):
     )
 
 
+@pytest.mark.always
 def test_dicom_names_its_patients_and_nothing_keeps_their_ids(scans):
     for number in range(40):
         values = noise(number)
@@ -218,6 +222,7 @@ def test_folder_and_data_read_alike(scans):
     assert shared.class_names == own.classes == ("2", "10")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("revision", ["", "revision = 2"])
 def test_a_stored_run_keeps_its_images_and_split(scans, revision):
     fill(scans, [f"{number}.png" for number in range(99)])
@@ -256,6 +261,7 @@ def test_a_table_gives_the_classes(scans, head, row, encoding):
     assert classes(read(scans, **CONDITIONAL)[0]) == KINDS
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("text", "cause"),
     [
@@ -352,6 +358,7 @@ def test_an_empty_path_is_refused(words):
     assert isinstance(CliRunner().invoke(app, [*words, ""]).exception, ConfigError)
 
 
+@pytest.mark.slow
 def test_check_counts_and_draws(scans, monkeypatch):
     monkeypatch.chdir(scans)
     fill(scans, [f"{number}.png" for number in range(42)])

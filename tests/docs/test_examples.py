@@ -8,7 +8,7 @@ import pytest
 
 from tests.docs.pages import ROOT
 
-pytestmark = pytest.mark.usefixtures("empty_folder", "brief_library")
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("empty_folder", "brief_library")]
 
 
 @pytest.mark.parametrize("path", sorted(ROOT.glob("examples/*.py")), ids=lambda path: path.name)

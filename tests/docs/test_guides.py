@@ -72,6 +72,7 @@ CHECKS = {
 """What a guide promises beyond the success of its commands."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("guide", [name for name in GUIDES if name != "three-hospitals"])
 def test_a_guide_works_as_written(guide, monkeypatch):
     """The hospitals need several machines: see `test_three_hospitals.py`."""

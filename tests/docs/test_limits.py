@@ -33,6 +33,7 @@ def module(name: str) -> ModuleType:
     return importlib.import_module(f"p2pgan.{name}")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("value", "where", "name"), ROWS)
 def test_a_limit_is_as_documented(value: str, where: str, name: str) -> None:
     assert f"{getattr(module(where), name):,}" == value

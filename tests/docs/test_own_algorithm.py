@@ -7,6 +7,8 @@ import pytest
 from tests.docs.pages import ROOT
 from tests.docs.terminal import done, write_files
 
+pytestmark = pytest.mark.slow
+
 BRIEF = "--nodes 4 --iterations 6 --exchange-every 2 --set score.samples=20 --out run"
 ALGORITHM = "--algorithm mine.py:metropolis"
 RULE = "--set robust.generator=rule.py:nearer"

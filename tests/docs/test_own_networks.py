@@ -12,6 +12,8 @@ from p2pgan.run.results.saved import Run
 from tests.docs.pages import files
 from tests.docs.terminal import done, p2pgan, write_files
 
+pytestmark = pytest.mark.slow
+
 FILE = files("own-code")["nets.py"]
 BRIEF = "-n 3 -i 4 --exchange-every 2 --set score.samples=20 --out run"
 MODEL = "--model nets.py:pair"

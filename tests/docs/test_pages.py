@@ -38,6 +38,7 @@ def test_the_pages_have_examples() -> None:
     assert len(EXAMPLES) > 25
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("page", "words"), EXAMPLES, ids=[f"{page.name}: {' '.join(w)}" for page, w in EXAMPLES]
 )
@@ -67,6 +68,7 @@ def test_the_reader_of_pages_finds_what_it_should() -> None:
     ]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("page", PAGES, ids=[str(page.relative_to(ROOT)) for page in PAGES])
 def test_links_lead_somewhere(page: Path) -> None:
     assert [path for path, _ in links(page) if not path.exists()] == []

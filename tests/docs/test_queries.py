@@ -13,6 +13,8 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import VectorReceived, VectorSent
 from p2pgan.record.writer import RecordWriter
 
+pytestmark = pytest.mark.slow
+
 GUIDE = Path(__file__).parents[2] / "docs" / "guides" / "inspecting.md"
 QUERIES = re.findall(r"^```sql\n(.*?)^```", GUIDE.read_text("utf-8"), re.MULTILINE | re.DOTALL)
 

@@ -15,12 +15,14 @@ ROOT = Path(__file__).parents[2]
 REFERENCE = ROOT / "docs" / "reference"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", tool.PAGES)
 def test_the_page_is_up_to_date(name: str) -> None:
     """If not: `python tools/make_reference.py`."""
     assert (REFERENCE / name).read_text(encoding="utf-8") == tool.PAGES[name]()
 
 
+@pytest.mark.always
 def test_the_names_for_help_and_completion_are_up_to_date() -> None:
     """If not: `python tools/make_reference.py`."""
     assert tool.BUILT_IN.read_text(encoding="utf-8") == tool.built_in_json()

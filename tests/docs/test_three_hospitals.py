@@ -13,6 +13,8 @@ from tests.docs.terminal import done
 from tests.sites import write_sites
 from tools.reliability.hospitals import Machines, can_have_machines
 
+pytestmark = pytest.mark.slow
+
 IN_NAMESPACE = """
 import ctypes, runpy, sys
 with open(f"/run/netns/{sys.argv.pop(1)}") as namespace:

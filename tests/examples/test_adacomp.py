@@ -3,6 +3,10 @@
 import runpy
 from pathlib import Path
 
+import pytest
+
+pytestmark = pytest.mark.slow
+
 EXAMPLE = runpy.run_path(str(Path(__file__).parents[2] / "examples" / "thesis" / "adacomp.py"))
 SMALL = {"data": "digits", "workers": 4, "seeds": 1, "rate": 0.05}
 PARAMETERS = 6570

@@ -79,6 +79,7 @@ def test_autograd_exposes_a_wrong_derivative(monkeypatch):
     assert example.against_autograd(network, example.XOR_X, example.XOR_Y) > 1e-3
 
 
+@pytest.mark.slow
 def test_it_agrees_with_autograd_and_learns_exclusive_or():
     *differences, by_hand, before, after = example.main(steps=1500).values()
     assert len(differences) == 3

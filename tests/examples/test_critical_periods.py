@@ -35,6 +35,7 @@ def test_blur_takes_fine_stripes_and_leaves_halves():
     assert blurred[0, 0].tolist() == [[1, 1, 1, 0.5, -0.5, -1, -1, -1]] * 8
 
 
+@pytest.mark.slow
 def test_a_deficit_costs_accuracy_and_the_traces_grow():
     none, early, late = example.main("digits", stages=3, iterations=40).values()
     assert early[0][0] < none[0][0]

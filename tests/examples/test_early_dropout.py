@@ -46,6 +46,7 @@ def test_the_expected_depth_is_that_of_the_formula():
     assert depth.item() == pytest.approx(sum(kept), abs=0.03)
 
 
+@pytest.mark.slow
 def test_a_run_counts_its_steps_and_late_dropout_follows_its_seed():
     network = example.Network(4, 0.5, 1, range(5, 9))
     data = [torch.rand(100, example.SIDE**2), torch.arange(100) % 10] * 2
@@ -54,6 +55,7 @@ def test_a_run_counts_its_steps_and_late_dropout_follows_its_seed():
     assert torch.equal(one.first.weight, other.first.weight)
 
 
+@pytest.mark.slow
 def test_each_case_learns_in_its_own_way():
     found = example.main("digits", iterations=40, seeds=1, regimes=["overfits"])
     assert len({loss for loss, _ in found.values()}) == len(example.CASES)

@@ -14,6 +14,7 @@ PATH = Path(__file__).parents[2] / "examples/thesis/gan_attack.py"
 example = SimpleNamespace(**runpy.run_path(str(PATH)))
 
 
+@pytest.mark.slow
 def test_the_member_gets_the_victims_digits_and_fewer_under_noise(tmp_path):
     x, y, _, _ = p2pgan.dataset("digits")
     with torch.random.fork_rng():

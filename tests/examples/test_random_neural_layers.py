@@ -42,12 +42,14 @@ def test_a_random_layer_after_convolutions_gets_no_negative_input(table, shape):
     assert seen[0].min() == 0
 
 
+@pytest.mark.slow
 def test_training_keeps_the_weights_within_a_step_of_zero():
     learner = p2pgan.Learner(example.Network((1, 8, 8), [], [], ["RNL"]), input_shape=(1, 8, 8))
     run = p2pgan.simulate(model=learner, algorithm="standalone", nodes=1, iterations=40)
     assert min(weight.min() for weight in run.network().parameters()) > -0.005
 
 
+@pytest.mark.slow
 def test_every_row_of_a_table_learns():
     found = example.main("5.6", iterations=80, dataset="digits")
     assert [*found] == ["RNL RNL", "RNL FCL", "FCL RNL", "FCL FCL"]

@@ -24,6 +24,7 @@ def agents(request, example):
     return example.main(request.param, VALUES, STEPS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("P", VALUES)
 def test_every_agent_gets_the_same_sum(agents, P):
     sums = [agent["sums"][P] for agent in agents]
@@ -43,6 +44,7 @@ def test_messages_and_bytes_follow_the_formula(agents, P):
     assert sum(map(sum, sent)) == 2 * (n - 1) * 8 * P
 
 
+@pytest.mark.sampled
 def test_synchronous_sgd_is_one_large_batch(agents, example):
     inputs, hidden, batch = example.INPUTS, example.HIDDEN, len(agents) * example.BATCH
     rng = torch.Generator().manual_seed(0)

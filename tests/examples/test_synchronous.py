@@ -4,10 +4,13 @@ import copy
 import runpy
 from pathlib import Path
 
+import pytest
 import torch
 from torch import nn
 
 import p2pgan
+
+pytestmark = pytest.mark.slow
 
 EXAMPLE = runpy.run_path(str(Path(__file__).parents[2] / "examples" / "thesis" / "synchronous.py"))
 

@@ -4,6 +4,8 @@ import math
 import runpy
 from pathlib import Path
 
+import pytest
+
 EXAMPLE = runpy.run_path(str(Path(__file__).parents[2] / "examples/thesis/traffic_by_batch.py"))
 G, D = 716_560, 670_219
 """Values of `mlp-mnist`."""
@@ -16,6 +18,7 @@ def test_the_crossings_are_those_of_the_formulas() -> None:
     assert EXAMPLE["inbound"]("mlp-mnist", "fl-gan", "server", 7) == 10 * 4 * (G + D)
 
 
+@pytest.mark.slow
 def test_it_draws_and_tells_the_crossings(tmp_path: Path, capsys) -> None:
     EXAMPLE["main"](tmp_path / "figure.png")
     assert (tmp_path / "figure.png").read_bytes().startswith(b"\x89PNG")

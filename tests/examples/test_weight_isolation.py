@@ -41,6 +41,7 @@ def test_the_lstm_is_that_of_a_naive_loop():
         assert found == pytest.approx(h, rel=1e-12)
 
 
+@pytest.mark.slow
 def test_the_stillest_neurons_stay_as_they_are_and_the_others_train():
     first = nn.Sequential(nn.Linear(24, 8), nn.Tanh(), nn.Linear(8, 1))
     warm = copy.deepcopy(first)
@@ -60,6 +61,7 @@ def test_a_target_lies_six_hours_ahead_and_no_test_hour_is_trained_on():
     assert not torch.isin(x_test, torch.cat([x, y], 1)).any()
 
 
+@pytest.mark.slow
 def test_isolating_one_neuron_changes_little_and_most_of_them_slows_learning():
     found = example.main(share=0.95, warm_up=1, iterations=8, width=64)
     for name in ("perceptron", "LSTM"):

@@ -234,21 +234,25 @@ def check_against_textbook(
         assert (flatten(g) - start["G"][0]).abs().max() > 1e-3  # not a comparison of two starts
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", LOSSES)
 def test_nodes_equal_textbook_trainings(name: str) -> None:
     check_against_textbook(DIGITS, TrainConfig(loss=name))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", LOSSES)
 def test_convolutional_nodes_with_batch_norm_equal_textbook_trainings(name: str) -> None:
     check_against_textbook(CONV, TrainConfig(loss=name))
 
 
+@pytest.mark.always
 @pytest.mark.parametrize("name", ["nonsaturating", "wgan-gp"])
 def test_several_discriminator_steps_equal_textbook_trainings(name: str) -> None:
     check_against_textbook(DIGITS, TrainConfig(loss=name, discriminator_steps=3), iterations=2)
 
 
+@pytest.mark.always
 @pytest.mark.parametrize("name", ["nonsaturating", "wgan-gp"])
 def test_conditional_nodes_equal_textbook_acgans(name: str) -> None:
     check_against_textbook(CONV, TrainConfig(loss=name, conditional=True))
@@ -268,6 +272,7 @@ MODELS_AND_LOSSES = [
 ]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("name", "game", "conditional"), MODELS_AND_LOSSES)
 def test_every_model_equals_what_autograd_makes_of_it(
     name: str, game: str, conditional: bool
@@ -319,6 +324,7 @@ def vectors_after(cohort: Cohort, *iterations: int) -> dict[Net, Tensor]:
     return cohort.vectors
 
 
+@pytest.mark.always
 @pytest.mark.parametrize("pair", [DIGITS, CONV], ids=lambda pair: pair.name)
 def test_a_cohort_equals_cohorts_of_one(pair: Model) -> None:
     """The simulator and a daemon compute the same."""
@@ -358,6 +364,7 @@ def test_a_node_does_not_feel_the_others_data(pair: Model) -> None:
         assert not torch.equal(before[net][1], after[net][1])
 
 
+@pytest.mark.always
 @pytest.mark.parametrize("loss", ["nonsaturating", "wgan-gp"])
 @pytest.mark.parametrize("pair", [DIGITS, CONV], ids=lambda pair: pair.name)
 def test_training_in_two_calls_is_training_in_one(pair: Model, loss: str) -> None:
@@ -422,6 +429,7 @@ def test_mixing_in_place_is_what_training_goes_on_from() -> None:
 CUTS = {"one by one": 1, "equal blocks": 2, "unequal blocks": 3}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("block_nodes", CUTS.values(), ids=CUTS)
 @pytest.mark.parametrize("pair", [DIGITS, CONV], ids=lambda pair: pair.name)
 def test_the_result_does_not_depend_on_how_nodes_are_cut(pair: Model, block_nodes: int) -> None:
@@ -447,6 +455,7 @@ SOME = [[0, 2, 3], [2], [0, 1, 2, 3, 4], [1, 4], [0, 2, 4]]
 """Who trains, round after round; nodes then differ in the steps that they have made."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("block_nodes", [1, 3, 5])
 @pytest.mark.parametrize("pair", [DIGITS, CONV], ids=lambda pair: pair.name)
 @pytest.mark.parametrize(("loss", "ema"), [("nonsaturating", 0.5), ("wgan-gp", 0.0)])
@@ -563,6 +572,7 @@ def test_augmentation_changes_only_the_node_that_has_a_probability_which_it_reme
     assert 0 < abs(cohort.remember(1).augmented - 0.7) < 0.01
 
 
+@pytest.mark.always
 @pytest.mark.parametrize("name", ["hinge", "nonsaturating"])
 def test_projection_equals_the_textbook(name):
     check_against_textbook(CONV, TrainConfig(loss=name, conditional=True, projection=True))

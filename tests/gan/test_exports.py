@@ -87,6 +87,7 @@ def exported(tmp_path_factory):
     return root
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pair", [DIGITS, CONV], ids=lambda pair: str(pair.name))
 @pytest.mark.parametrize("ending", KINDS)
 def test_three_lines_load_it(pair: Model, ending: str, exported: Path) -> None:
@@ -98,6 +99,7 @@ def test_three_lines_load_it(pair: Model, ending: str, exported: Path) -> None:
     np.testing.assert_allclose(images, made.module(*inputs).numpy(), rtol=1e-4, atol=1e-5)
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:The given buffer is not writable")  # within torch 2.10
 def test_a_file_says_what_it_is(exported: Path) -> None:
     import onnx
@@ -124,6 +126,7 @@ def test_without_its_packages_onnx_is_refused(
         encode(generator(DIGITS), ".onnx", "{}")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ending", [".pt2", ".onnx"])
 def test_a_users_module_that_calls_len_takes_any_batch(ending: str, tmp_path: Path) -> None:
     runtime = pytest.importorskip("onnxruntime") if ending == ".onnx" else None
@@ -155,6 +158,7 @@ def own_images(pair: Model, vector_P: Tensor, z_BZ: Tensor) -> Tensor:
     return pair.generator.apply(views, z_BZ[None], training=False)[0]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", MODELS)
 def test_it_makes_the_same_images(name: str) -> None:
     pair = model(name)
@@ -165,6 +169,7 @@ def test_it_makes_the_same_images(name: str) -> None:
     assert (generator.latent, generator.classes) == (pair.latent, 0)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", [name for name in MODELS if model(name).classes])
 def test_it_is_asked_for_classes_by_number(name: str) -> None:
     pair = model(name).with_classes(4)

@@ -69,6 +69,7 @@ def test_every_loss_has_its_formula_here() -> None:
     assert all(name == value.name for name, value in LOSSES.items())
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", DISCRIMINATOR)
 @given(real=st.lists(logits, min_size=2, max_size=2), fake=st.lists(logits, min_size=2, max_size=2))
 def test_losses_are_their_formulas(
@@ -99,6 +100,7 @@ def test_losses_of_a_discriminator_that_cannot_tell(name: str, d: float, g: floa
     assert generator_loss(name, zeros).item() == pytest.approx(g)
 
 
+@pytest.mark.always
 @given(logits=st.lists(st.floats(-30, 30), min_size=1, max_size=8))
 def test_slopes_are_the_derivatives(logits: list[float]) -> None:
     """They are written out for speed; autograd over the value is the reference."""

@@ -265,6 +265,7 @@ def test_feedback_changes_no_discriminator() -> None:
     assert all(torch.equal(a, b) for a, b in zip(after, before, strict=True))
 
 
+@pytest.mark.always
 @given(
     st.integers(1, 5).flatmap(
         lambda k: st.tuples(st.just(k), st.lists(st.integers(0, k - 1), min_size=1, max_size=8))

@@ -67,6 +67,7 @@ def pair_outputs(pair: Model, training: bool) -> tuple[torch.Tensor, torch.Tenso
         return images, pair.discriminator.apply(views["D"], images, training=training)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("training", [True, False])
 @pytest.mark.parametrize("name", MODELS)
 def test_images_and_logits(name: str, training: bool) -> None:

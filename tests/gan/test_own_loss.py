@@ -23,6 +23,7 @@ def test_the_examples():
     assert tried > failed == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "settings",
     [{}, {"clock": "virtual"}, {"algorithm": "md-gan"}, {"algorithm": "gossip-feedback"}],
@@ -36,6 +37,7 @@ def test_wgan_gp_written_by_a_user_is_wgan_gp(settings):
     torch.testing.assert_close(trained(mine), trained("wgan-gp"))
 
 
+@pytest.mark.slow
 def test_a_worker_process_tells_the_users_line(monkeypatch):
     monkeypatch.setattr("p2pgan.sim.parallel.workers.workers", lambda *_: 2)
     wrong = p2pgan.Loss(

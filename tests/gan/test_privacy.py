@@ -19,6 +19,7 @@ def by_hand(history: list[tuple[float, float, int]], delta: float) -> float:
     return float(accountant.get_epsilon(delta, alphas=[*(1 + x / 10 for x in range(1, 100))]))
 
 
+@pytest.mark.always
 @pytest.mark.parametrize(("noise", "rate", "steps"), [(1.0, 0.1, 300), (2.0, 0.02, 5000)])
 def test_it_is_what_the_library_says(noise: float, rate: float, steps: int) -> None:
     """Its usual orders have ten to a whole; ours may lie a little beside the best."""
@@ -26,6 +27,7 @@ def test_it_is_what_the_library_says(noise: float, rate: float, steps: int) -> N
     assert got == pytest.approx(by_hand([(noise, rate, steps)], 1e-5), rel=0.01)
 
 
+@pytest.mark.always
 def test_steps_of_several_kinds_add_up() -> None:
     """Somebody may go on with more noise than before."""
     spent = [Spending(noise=1.0, rate=0.1, steps=100), Spending(noise=2.0, rate=0.1, steps=900)]
@@ -39,6 +41,7 @@ def test_nothing_costs_nothing_and_no_noise_costs_all() -> None:
     assert epsilon([Spending(noise=0.0, rate=0.1, steps=1)], 1e-5) == math.inf
 
 
+@pytest.mark.always
 @pytest.mark.parametrize("target", [0.5, 8.0])
 def test_the_noise_for_a_target_is_the_least_that_keeps_it(target: float) -> None:
     noise = noise_for(target, 1e-5, 0.1, 200)

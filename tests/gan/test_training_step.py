@@ -97,6 +97,7 @@ def test_the_dispatch_mode_sees_a_wait() -> None:
         torch.ones(()).item()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["nonsaturating", "wgan-gp"])
 @pytest.mark.parametrize("model_name", ["mlp-digits", "cnn-mnist"])
 def test_an_iteration_never_waits_for_the_device(model_name: str, name: str) -> None:
@@ -107,6 +108,7 @@ def test_an_iteration_never_waits_for_the_device(model_name: str, name: str) -> 
         block.iterate(feed)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("model_name", "passes"), [("mlp-digits", [2 * BATCH]), ("cnn-mnist", [BATCH, BATCH])]
 )

@@ -24,6 +24,7 @@ def tool() -> ModuleType:
     return module
 
 
+@pytest.mark.always
 def test_training_gives_the_recorded_curves(tool: ModuleType) -> None:
     """If you meant to change training, record anew with `tools/make_golden.py` and say why."""
     assert tool.check(HERE) == []
@@ -33,6 +34,7 @@ def test_every_recorded_curve_is_compared(tool: ModuleType) -> None:
     assert {path.stem for path in HERE.glob("*.json")} == set(tool.SETTINGS)
 
 
+@pytest.mark.slow
 def test_curves_that_differ_or_miss_are_named(tool: ModuleType, tmp_path: Path) -> None:
     for path in HERE.glob("*.json"):
         recorded = json.loads(path.read_text())
@@ -43,11 +45,13 @@ def test_curves_that_differ_or_miss_are_named(tool: ModuleType, tmp_path: Path) 
     assert [line.split(":")[0] for line in tool.check(tmp_path)] == ["gossip.json", "fl-gan.json"]
 
 
+@pytest.mark.slow
 def test_what_is_written_passes_the_check(tool: ModuleType, tmp_path: Path) -> None:
     tool.write(tmp_path)
     assert tool.check(tmp_path) == []
 
 
+@pytest.mark.slow
 def test_the_tolerance_is_far_above_rounding(tool: ModuleType) -> None:
     """Else another processor's kernels would fail the check."""
     assert tool.measured_sensitivity() < tool.TOLERANCE / 5

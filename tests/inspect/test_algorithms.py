@@ -25,6 +25,7 @@ def test_any_other_name_reads_as_gossip(name):
     assert traits_of(name) == traits_of("gossip")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("groups", [(("G",), ("D",)), (("G",),)])
 def test_the_log_tells_the_groups_of_a_new_row(groups, monkeypatch, tmp_path):
     monkeypatch.setitem(ALGORITHMS, "new", Algorithm(name="new", groups=groups))

@@ -29,6 +29,7 @@ def run(tmp_path_factory, request):
     )
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("view", ["summary {}", "exchanges {}", "mixing {}", "node {} south"])
 def test_views_show_the_names(run, view):
     result = command(f"logs {view.format(run.path)}")

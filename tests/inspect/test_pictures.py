@@ -112,6 +112,7 @@ def test_a_sample_grid_has_a_row_for_each_node_in_natural_order(tmp_path: Path) 
     assert np.flatnonzero(dark).max() < np.flatnonzero(bright).min()
 
 
+@pytest.mark.slow
 def test_a_long_title_is_broken_and_does_not_widen_the_picture(tmp_path: Path) -> None:
     images = {"a": np.zeros((4, 1, 8, 8)), "b": np.zeros((4, 1, 8, 8))}
     for name, title in (("short", "what"), ("long", "what they are, at length, " * 4)):
@@ -121,6 +122,7 @@ def test_a_long_title_is_broken_and_does_not_widen_the_picture(tmp_path: Path) -
     assert long[0] > short[0] + 40
 
 
+@pytest.mark.slow
 def test_score_curves_of_a_run(tmp_path: Path, run: RunDirectory) -> None:
     """One of the two points has no FID, since a node diverged."""
     score_curves({"gossip": summarise(run).curves}, tmp_path / "deep" / "x.png", "a run")
@@ -134,6 +136,7 @@ def test_score_curves_of_a_run(tmp_path: Path, run: RunDirectory) -> None:
         assert blue.sum() > 20
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "several",
     [
@@ -163,6 +166,7 @@ def test_nothing_global_is_used() -> None:
     assert "matplotlib.pyplot" not in sys.modules
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("last", "more"), [(50.0, []), (None, ["diverged"])])
 def test_scores_have_the_line_of_real_images(last: float | None, more: list[str]) -> None:
     axes = scores_figure(curves([300.0, 100.0, last]), real_fid=9.0).axes[0]

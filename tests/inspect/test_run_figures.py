@@ -1,6 +1,7 @@
 """What a run's `pictures/` holds."""
 
 import numpy as np
+import pytest
 
 from p2pgan.inspect import run_figures
 from p2pgan.inspect.pictures import scores_figure
@@ -8,6 +9,7 @@ from p2pgan.inspect.summary import Curves, ScorePoint, spread
 from p2pgan.overlay.generate import generate
 
 
+@pytest.mark.slow
 def test_figures_have_captions_for_titles_and_a_coordinator_has_its_star(run, monkeypatch):
     kept = {}
     monkeypatch.setattr(

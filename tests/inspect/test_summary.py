@@ -329,6 +329,7 @@ def test_a_diverged_node_spoils_the_quality_of_all(run: RunDirectory, write: Any
     assert math.isnan(quality["least_share"])
 
 
+@pytest.mark.slow
 @given(values=st.lists(st.floats(-1e6, 1e6), min_size=1))
 def test_spread_equals_numpys(values: list[float]) -> None:
     got = spread(values)

@@ -63,6 +63,7 @@ def test_the_sites_of_one_audit_share_its_rate_of_false_alarms():
     assert among_many["pixels"].exact_threshold < alone["pixels"].exact_threshold
 
 
+@pytest.mark.slow
 def test_the_attack_finds_a_discriminator_that_has_learned_images_by_heart(tmp_path, monkeypatch):
     monkeypatch.setattr("p2pgan.run.results.audit._PLANTING_S", math.inf)
     plan = prepare(config_from({"nodes": 2}, at="test"), tmp_path)
@@ -71,6 +72,7 @@ def test_the_attack_finds_a_discriminator_that_has_learned_images_by_heart(tmp_p
     assert overfitted.auc.value > 0.7
 
 
+@pytest.mark.slow
 def test_a_leak_in_a_discriminator_that_was_sent_decides_the_verdict(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("p2pgan.library.audit._SAMPLES", 500)
@@ -83,6 +85,7 @@ def test_a_leak_in_a_discriminator_that_was_sent_decides_the_verdict(tmp_path, m
     assert found["outcome"] == "leak"
 
 
+@pytest.mark.slow
 def test_the_page_of_a_leak_shows_no_samples_unless_real_images_are_asked_for(
     tmp_path, monkeypatch
 ):

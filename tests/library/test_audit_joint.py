@@ -37,6 +37,7 @@ def report(tmp_path_factory):
     return json.loads((folder / "a.json").read_text()), (folder / "a.html").read_text()
 
 
+@pytest.mark.slow
 def test_statistics_of_a_few_patients_are_a_leak_whatever_the_samples_show(report):
     document, page = report
     small, large = document["sites"]

@@ -13,6 +13,8 @@ from p2pgan.library.progress import Bar
 from tests.gan.modules.pairs import Function
 from tests.library.given import QUICK, pair, pixels
 
+pytestmark = pytest.mark.slow
+
 
 def test_the_same_call_goes_on_after_an_interrupt(tmp_path, monkeypatch, capsys):
     def compared():
@@ -40,6 +42,7 @@ def test_the_same_call_goes_on_after_an_interrupt(tmp_path, monkeypatch, capsys)
     assert [run.interrupted for run in found.runs.values()] == [False, False]
 
 
+@pytest.mark.always
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [

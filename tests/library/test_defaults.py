@@ -36,6 +36,7 @@ def test_recipes_stay_as_they_are_but_the_quick_start():
     assert changed == ["quickstart"]
 
 
+@pytest.mark.slow
 def test_fresh_base_has_the_defaults_that_all_runs_share(tmp_path):
     def base(**axes):
         return fresh_base(RunConfig(), Grid(**axes), NOTHING, ComparisonDirectory(tmp_path))
@@ -62,6 +63,7 @@ def test_a_node_of_revision_5_and_one_with_plain_defaults_are_of_the_same_run(tm
     assert [one == other for one, other in zip(*found, strict=True)] == [True, True, False]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "key"),
     [

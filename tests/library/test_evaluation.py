@@ -15,6 +15,8 @@ from tests.cli.results import complaint, output
 from tests.cli.saved_runs import CLASSES, initial, save_run
 from tests.library.given import QUICK
 
+pytestmark = pytest.mark.slow
+
 CONFIG = msgspec.structs.replace(CLASSES, model="mlp-digits", nodes=2, device="cpu")
 
 

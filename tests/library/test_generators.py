@@ -89,6 +89,7 @@ def keep_best(run, node):
     return vectors
 
 
+@pytest.mark.slow
 def test_best_checkpoints_go_by_their_own_scores(run, tmp_path, write):
     fids = [("0", 3, 20.0), ("1", 3, 10.0), ("0", 7, 30.0), ("1", 7, 40.0)]
     scores = [(n, Scores(round=i, iterations=i, fid=fid, samples=9)) for n, i, fid in fids]

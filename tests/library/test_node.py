@@ -16,6 +16,8 @@ from p2pgan.gan.scoring.scores import Scores
 from p2pgan.run.experiment import Experiment
 from tests.library.given import QUICK, labelled, pair, pixels
 
+pytestmark = pytest.mark.slow
+
 ANY = "tcp://127.0.0.1:*"
 ENDLESS = QUICK | {"nodes": 1, "address": ANY, "iterations": 10**7}
 

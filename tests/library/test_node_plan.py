@@ -57,6 +57,7 @@ def planned(*settings: str, joins: bool = True, **wishes: Any) -> NodePlan:
     return plan
 
 
+@pytest.mark.slow
 def test_a_newcomer_takes_its_generator_home() -> None:
     directory = RunDirectory(planned(id="d", data="scans").directory)
     directory.node_events("d").unlink()
@@ -64,10 +65,12 @@ def test_a_newcomer_takes_its_generator_home() -> None:
     assert taken(Run.open(directory.path), None).node == "d"
 
 
+@pytest.mark.slow
 def test_a_newcomer_takes_the_scorer_of_the_run() -> None:
     assert planned(data="scans").config.scorer == "digits"
 
 
+@pytest.mark.slow
 def test_a_newcomer_goes_on_with_what_it_had_for_itself() -> None:
     first = planned("privacy.epsilon=8", "score.shared=false", "site.test_share=0.2", data="scans")
     again = planned(resume=True)
@@ -76,11 +79,13 @@ def test_a_newcomer_goes_on_with_what_it_had_for_itself() -> None:
         planned("site.test_share=0.1", resume=True)
 
 
+@pytest.mark.slow
 def test_the_only_node_of_a_directory_goes_on_without_its_id() -> None:
     planned("overlay=two.json", "model=mlp-digits", joins=False, id="1", data="scans")
     assert planned(joins=False, resume=True).node == "1"
 
 
+@pytest.mark.slow
 def test_a_node_starts_without_a_cache_folder(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -91,6 +96,7 @@ def test_a_node_starts_without_a_cache_folder(
     assert "will need `--data`" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_scores_without_images_say_where_there_are_some() -> None:
     RunDirectory(planned(id="d", data="scans").directory).checkpoint("d").touch()
     with pytest.raises(ConfigError, match="logs summary"):

@@ -15,6 +15,8 @@ from p2pgan.run.own_code.digest import code_text
 from p2pgan.run.prepare import prepare
 from p2pgan.user_code import Brought
 
+pytestmark = pytest.mark.slow
+
 QUICK = {
     "nodes": 2,
     "iterations": 4,

@@ -16,7 +16,7 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.sim.interrupt import Interrupt
 from p2pgan.sim.virtual.replay import check_same
 
-pytestmark = pytest.mark.filterwarnings("ignore::UserWarning")
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::UserWarning")]
 SCORE = {"samples": 20, "every": 0}
 
 
@@ -29,6 +29,7 @@ def saved(run, name="checkpoint", node="0"):
     return load(run / "nodes" / node / f"{name}.safetensors", model("mlp-digits"))
 
 
+@pytest.mark.always
 def test_a_finished_run_stays_and_other_settings_are_refused(tmp_path):
     summary = play(tmp_path).summary
     with pytest.warns(Warning, match="has finished"):
@@ -118,6 +119,7 @@ def test_given_networks_decide_on_classes(tmp_path, defaults, algorithm):
     assert not p2pgan.simulate(start_from=file, algorithm=algorithm, **usual).interrupted
 
 
+@pytest.mark.always
 def test_no_shorter_play_replaces_a_run(tmp_path):
     play(tmp_path / "a", clock="virtual")
     with pytest.raises(ConfigError, match="shorter"):

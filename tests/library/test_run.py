@@ -22,6 +22,7 @@ def run():
     )
 
 
+@pytest.mark.slow
 def test_scores_are_those_of_the_summary(run):
     last = {row["node"]: row["fid"] for row in run.scores if row["iterations"] == 4}
     assert np.mean([*last.values()]) == pytest.approx(run.summary["scores"]["fid"]["mean"])
@@ -59,6 +60,7 @@ def test_a_copy_replaces_nothing(run, tmp_path):
         run.save(tmp_path)
 
 
+@pytest.mark.slow
 def test_own_networks_are_needed_for_images_alone(monkeypatch):
     first = p2pgan.simulate(nodes=2, model=pair, **QUICK)
     panels = len(first.plot().axes)
@@ -71,6 +73,7 @@ def test_own_networks_are_needed_for_images_alone(monkeypatch):
     assert torch.equal(p2pgan.open(first.path, model=pair()).sample(), first.sample())
 
 
+@pytest.mark.slow
 def test_a_run_without_networks_has_curves():
     run = p2pgan.simulate(
         nodes=3, iterations=40, clock="virtual", virtual={"train": "gradient-free"}
@@ -79,6 +82,7 @@ def test_a_run_without_networks_has_curves():
     assert "FID" not in repr(run)
 
 
+@pytest.mark.slow
 def test_a_run_of_images_in_memory_is_scored_with_a_file_of_them(tmp_path):
     images = pixels(seed=41)
     path = p2pgan.simulate(nodes=2, data=images, **QUICK).path

@@ -5,6 +5,8 @@ import subprocess
 import sys
 from typing import is_typeddict
 
+import pytest
+
 import p2pgan
 from p2pgan.config.toml import keys
 from tools import make_settings
@@ -61,6 +63,7 @@ ignore_errors = True
 """
 
 
+@pytest.mark.always
 def test_the_file_is_up_to_date():
     is_current = make_settings.TARGET.read_text("utf-8") == make_settings.module_text()
     assert is_current, "run `python tools/make_settings.py`"
@@ -74,6 +77,7 @@ def test_every_key_is_an_argument():
     assert typed >= set(keys())
 
 
+@pytest.mark.slow
 def test_a_users_script_passes_strict_mypy(tmp_path):
     (script := tmp_path / "script.py").write_text(SCRIPT)
     (config := tmp_path / "mypy.ini").write_text(MYPY)

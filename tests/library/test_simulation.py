@@ -16,6 +16,7 @@ from tests.library.given import QUICK, labelled, pair, pixels
 CLOCKS = pytest.mark.parametrize("clock", ["lockstep", "virtual"])
 
 
+@pytest.mark.slow
 @CLOCKS
 def test_it_trains_what_the_command_trains(clock, tmp_path):
     words = f"simulate -n 2 -i 4 --no-pictures --set train.ema=0.5 --clock {clock} --out {tmp_path}"
@@ -25,6 +26,7 @@ def test_it_trains_what_the_command_trains(clock, tmp_path):
     assert torch.equal(run.sample(3), p2pgan.open(tmp_path).sample(3))
 
 
+@pytest.mark.slow
 @CLOCKS
 @pytest.mark.parametrize("data", [pixels(), [pixels(), pixels(40, seed=1)]], ids=["one", "each"])
 def test_objects_train_and_the_program_is_left_alone(clock, data, capsys):
@@ -47,18 +49,21 @@ def test_objects_train_and_the_program_is_left_alone(clock, data, capsys):
     assert capsys.readouterr() == ("", "")
 
 
+@pytest.mark.slow
 def test_a_model_is_chosen_that_fits():
     with pytest.warns(UserWarning, match=r"resized to \(1, 28, 28\)"):
         run = p2pgan.simulate(nodes=1, data=pixels(20, (12, 12)), **QUICK)
     assert run.settings["model"] == "res-28-gray"
 
 
+@pytest.mark.slow
 def test_a_generator_that_takes_labels_is_trained_with_them():
     run = p2pgan.simulate(nodes=2, data=(pixels(), np.arange(60) % 3), model=labelled(3), **QUICK)
     assert run.classes == ("0", "1", "2")
     assert run.generator()(torch.zeros(1, run.latent), torch.tensor([2])).shape == (1, 64)
 
 
+@pytest.mark.always
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [
@@ -83,6 +88,7 @@ def test_wrong_input_is_one_error_and_writes_nothing(arguments, said, tmp_path):
     assert not (tmp_path / "run").exists()
 
 
+@pytest.mark.slow
 @CLOCKS
 def test_an_interrupt_returns_what_there_is(clock, monkeypatch):
     signals = [signal.SIGINT]
@@ -107,6 +113,7 @@ def test_a_models_learning_rate_becomes_a_setting_of_the_run():
     assert [run.settings["train"][f"learning_rate_{net}"] for net in "gd"] == [0.01, 0.02]
 
 
+@pytest.mark.slow
 def test_a_frozen_network_is_not_passed_off_as_trained():
     G, D = p2pgan.simulate(nodes=1, model=pair, **QUICK).generator(), pair()[1]
     with pytest.raises(p2pgan.ConfigError, match="all frozen"):

@@ -16,6 +16,8 @@ from torch.utils.data import DataLoader, IterableDataset, TensorDataset
 import p2pgan
 from p2pgan.errors import ConfigError, DataError
 
+pytestmark = pytest.mark.slow
+
 QUICK = {"progress": False, "exchange_every": 5, "score": {"samples": 16, "times": 1}}
 ALONE = {"progress": False, "score": QUICK["score"], "algorithm": "standalone", "nodes": 1}
 X, Y = torch.randn(2, 64, 4, generator=torch.Generator().manual_seed(0))
@@ -300,6 +302,7 @@ def test_what_a_task_would_ignore_is_refused(more, at):
     assert at in caught.value.at
 
 
+@pytest.mark.always
 def test_an_error_in_a_step_names_the_users_line():
     with pytest.raises(ConfigError, match=r"test_task\.py:\d+"):
         p2pgan.simulate(model=Adversaries, data=torch.randn(99, 5), iterations=5, **ALONE)

@@ -5,6 +5,8 @@ import pytest
 import p2pgan
 from p2pgan.library import tracking
 
+pytestmark = pytest.mark.slow
+
 QUICK = {"nodes": 2, "iterations": 20, "progress": False}
 
 
@@ -53,6 +55,7 @@ def test_a_client_that_fails_dies_or_hangs_is_a_warning(
     assert told in err
 
 
+@pytest.mark.always
 def test_no_file_names_a_tracker(tmp_path):
     (tmp_path / "run.toml").write_text('track = "tensorboard"')
     with pytest.raises(p2pgan.ConfigError, match="track"):

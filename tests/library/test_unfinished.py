@@ -17,6 +17,8 @@ from p2pgan.library.starting import new_config, run_lockstep
 from p2pgan.run.results import saved
 from p2pgan.sim.lockstep.gossip import Lockstep
 
+pytestmark = pytest.mark.slow
+
 SETTINGS = (
     *("model=joint-8-gray", "iterations=4", "exchange_every=2", "batch_size=2", "engine.threads=1"),
     *("score.scorer=random", "score.samples=8", "score.times=1", "site.min_patients=6"),
@@ -81,6 +83,7 @@ def test_a_class_that_was_not_learned_is_refused_everywhere(run, tmp_path):
     assert not any(load_file(path)[name].any() for name in ("age", "clocks", "editions"))
 
 
+@pytest.mark.always
 def test_a_traced_generator_fails_for_a_class_that_was_not_learned():
     generator = PlainGenerator(torch.nn.Identity(), "", latent=1, classes=3, missing=(0,))
     traced = torch.export.load(io.BytesIO(encode(generator, ".pt2", "{}")[".pt2"])).module()

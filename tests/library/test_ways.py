@@ -31,6 +31,7 @@ from p2pgan.run import compatibility, prepare
 from tests.sites import write_shaded
 
 pytestmark = [
+    pytest.mark.slow,
     pytest.mark.usefixtures("pretrained"),
     pytest.mark.filterwarnings("ignore::UserWarning"),
 ]

@@ -80,6 +80,7 @@ def test_a_part_stays_if_it_makes_the_images_of_another_site():
     assert not parts.codes_KSC[:, 1].any()
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("pretrained")
 @pytest.mark.parametrize("options", ["--model joint-8-gray", "--model parts-8-gray-x2"])
 def test_nothing_stored_makes_or_shows_a_site_that_has_withdrawn(tmp_path, options):
@@ -97,6 +98,7 @@ def test_nothing_stored_makes_or_shows_a_site_that_has_withdrawn(tmp_path, optio
     assert "had arrived" not in result.stderr
 
 
+@pytest.mark.slow
 def test_nothing_is_erased_without_consent_or_while_a_node_runs(path):
     before, run = contents(path), p2pgan.open(path)
     assert "--yes" in str(terminal.p2pgan(f"withdraw {path} south").exception)
@@ -109,6 +111,7 @@ def test_nothing_is_erased_without_consent_or_while_a_node_runs(path):
     assert contents(path) == before
 
 
+@pytest.mark.slow
 def test_the_rest_of_the_run_stays_usable_but_cannot_resume_or_lose_its_last_site(path):
     run = p2pgan.open(path)
     assert run.withdraw(1, force=True).keys() == {"erased", "remaining"}
@@ -143,6 +146,7 @@ def test_an_interrupted_withdrawal_refuses_to_sample_until_it_is_finished(path, 
     assert slots == north
 
 
+@pytest.mark.slow
 def test_a_model_that_does_not_tell_sites_apart_is_refused(tmp_path):
     run = p2pgan.simulate(nodes=2, iterations=2, out=tmp_path / "run")
     with pytest.raises(ConfigError, match="nothing can be erased"):

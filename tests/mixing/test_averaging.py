@@ -155,6 +155,7 @@ def test_unique_rows_leave_out_stored_zeros_and_the_matrix_alone() -> None:
     assert (rows.w_MN.nnz, given_w.nnz) == (1, 3)
 
 
+@pytest.mark.always
 @given(any_arrivals(), st.integers(0, 2**32 - 1))
 def test_weighted_sums_are_rows_of_the_product(arrivals: Arrivals, seed: int) -> None:
     """More vectors than rows, and rows on their own give what they give among others."""
@@ -203,6 +204,7 @@ def test_matrices_are_row_stochastic(arrivals: Arrivals) -> None:
     assert (w_NN.diagonal() > 0).all()  # nobody throws the own vector away
 
 
+@pytest.mark.always
 @given(any_arrivals(), st.integers(0, 2**32 - 1))
 def test_mix_is_the_matrix_product(arrivals: Arrivals, seed: int) -> None:
     rows, before = mixing_rows(arrivals), vectors(len(arrivals), seed)

@@ -165,6 +165,7 @@ def test_a_gate_leaves_out_what_is_much_worse_and_tells_it() -> None:
     torch.testing.assert_close(own_P, wanted_P)
 
 
+@pytest.mark.slow
 def test_a_liar_cannot_walk_the_radius() -> None:
     """Nodes that wander at random, of which each fifth arrival pushes it away from all others, stay
     together. If the radius followed from past distances, they would drive each other apart."""

@@ -69,6 +69,7 @@ def test_the_usual_follows_honest_growth() -> None:
         assert own.admit("A", vector(math.sqrt(1 + round_)), round_)
 
 
+@pytest.mark.slow
 def test_who_sends_more_raises_the_usual_no_faster() -> None:
     """As much as it gets through each time, and all that comes is from there."""
     patient, hasty = usual(1.0), usual(1.0)

@@ -47,6 +47,7 @@ def test_random_numbers_are_a_nodes_own_or_shared_and_new_in_each_round():
     assert of_other == [first, second]
 
 
+@pytest.mark.slow
 @CLOCKS
 @pytest.mark.parametrize("name", ["gossip", "gossip-ind"])
 def test_gossip_written_by_a_user_is_gossip(clock, name):
@@ -62,6 +63,7 @@ def test_gossip_written_by_a_user_is_gossip(clock, name):
     assert len(mixing_of(RunDirectory.open(runs[0].path))) == 1 + mine.apart
 
 
+@pytest.mark.slow
 def test_a_mixer_gets_the_vectors_from_before_the_exchange_even_if_it_changes_them():
     def largest(at, vector, arrivals):
         made = torch.stack([vector, *(arrival.vector for arrival in arrivals)]).amax(0)
@@ -76,6 +78,7 @@ def test_a_mixer_gets_the_vectors_from_before_the_exchange_even_if_it_changes_th
         mixing_of(RunDirectory.open(run.path))
 
 
+@pytest.mark.slow
 def test_a_random_draw_is_the_same_in_both_clocks():
     def draw(at):
         return at.rng.choice(at.neighbors, 1) if at.nets == ("G",) and at.round < at.rounds else []
@@ -89,6 +92,7 @@ def test_a_random_draw_is_the_same_in_both_clocks():
     assert [net for *_, net in in_lockstep] == ["G"] * 8
 
 
+@pytest.mark.slow
 @CLOCKS
 def test_a_last_step_needs_neither_draw_nor_mixer(clock):
     never = Algorithm(lambda at: [], lambda at, vector, arrivals: None)
@@ -96,6 +100,7 @@ def test_a_last_step_needs_neither_draw_nor_mixer(clock):
     assert generators(together).std(0).mean() < generators(apart).std(0).mean() / 10
 
 
+@pytest.mark.slow
 def test_each_node_and_network_has_a_memory_of_its_own():
     def counting(at, vector, arrivals):
         at.memory["sum"] = at.memory.get("sum", torch.tensor(0)) + at.round
@@ -104,6 +109,7 @@ def test_each_node_and_network_has_a_memory_of_its_own():
     assert generators(simulate(Algorithm(lambda at: at.neighbors, counting))).unique() == 6 / 64
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "settings"),
     [
@@ -124,6 +130,7 @@ def test_a_median_written_by_a_user_is_the_median(name, settings):
     assert torch.equal(*map(generators, runs))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("algorithm", "settings", "said"),
     [

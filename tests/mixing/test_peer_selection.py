@@ -55,6 +55,7 @@ ALL_DRAWS = {
 seeds = st.integers(0, 2**32 - 1)
 
 
+@pytest.mark.always
 @pytest.mark.parametrize("name", [name for name in ALL_DRAWS if name != "everyone"])
 @given(neighbors=graphs(), seed=seeds)
 def test_nobody_hears_from_itself_or_twice_from_another(
@@ -68,6 +69,7 @@ def test_nobody_hears_from_itself_or_twice_from_another(
         assert all(type(source) is int for source in sources)
 
 
+@pytest.mark.always
 @pytest.mark.parametrize("name", [name for name in ALL_DRAWS if name != "everyone"])
 @given(neighbors=graphs(), seed=seeds)
 def test_vectors_travel_along_edges_only(name: str, neighbors: Neighbors, seed: int) -> None:
@@ -160,6 +162,7 @@ def test_many_nodes_on_a_complete_overlay_cost_no_matching(
     assert {len(sources) for sources in arrivals} == ({0, 1} if fixed_points else {1})
 
 
+@pytest.mark.slow
 def test_on_a_ring_every_permutation_is_drawn() -> None:
     """All six of a ring of four that keep to its edges and move everybody or some."""
     ring = neighbors_of(nx.cycle_graph(4))
@@ -262,6 +265,7 @@ def test_the_second_network_is_pushed_to_other_neighbors_as_far_as_there_are_any
         assert len({*first, *second}) == min(degree, 2 * count)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("graph", "fixed_points", "forced"),
     [

@@ -31,6 +31,7 @@ def test_without_chance_it_is_the_diameter_and_the_margin(nodes: int) -> None:
     assert spreading_rounds(everybody, neighbors_of(path), rng()) == wanted
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("draw", [permutation(fixed_points=True), push(1)])
 @pytest.mark.parametrize("graph", [nx.cycle_graph(8), nx.star_graph(6), nx.complete_graph(16)])
 def test_what_is_known_reaches_all_in_time(draw: Draw, graph: nx.Graph) -> None:
@@ -55,6 +56,7 @@ def test_averaging_on_the_complete_overlay_is_as_fast_as_in_theory() -> None:
     assert 19 <= rounds <= 26
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("draw", [permutation(fixed_points=True), push(2)])
 def test_averaging_gets_as_near_as_it_says(draw: Draw) -> None:
     neighbors = neighbors_of(nx.barabasi_albert_graph(12, 2, seed=1))
@@ -85,6 +87,7 @@ def test_there_is_an_end_where_nothing_moves(monkeypatch: pytest.MonkeyPatch) ->
     assert averaging_rounds(nobody, pair, rng()) == 7
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rounds", [spreading_rounds, averaging_rounds])
 def test_a_single_node_and_the_same_stream(rounds: object) -> None:
     assert callable(rounds)

@@ -112,6 +112,7 @@ def test_others_average_as_equals_in_the_end() -> None:
     assert shares(one.own, [other.give(1)]).tolist() == [0.5, 0.5]
 
 
+@pytest.mark.always
 @given(st.integers(0, 2**32 - 1), st.sampled_from([1, 2]), st.integers(1, 30))
 def test_sums_of_mass_stay_as_they_were(seed: int, fanout: int, rounds: int) -> None:
     """Column sums of mass are 1, rows of `W` are means; against naive loops in float64."""

@@ -69,6 +69,7 @@ def test_a_refused_difference_spoils_no_copy(plan, times, reason):
     assert send(a, b) == (False, "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "settings",
     [

@@ -76,6 +76,7 @@ def taped(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Taped]:
         tape.__exit__()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "settings",
     [
@@ -96,6 +97,7 @@ def test_coordinators_and_workers_answer_the_same(taped: Taped, settings: dict[s
     assert size_bytes < networks
 
 
+@pytest.mark.slow
 def test_a_coordinator_that_was_started_again_has_a_second_tape(taped: Taped) -> None:
     directory = taped({"crash": 0.02, "restart_s": 0.2}, algorithm="fl-gan", iterations=60, seed=3)
     tapes = tapes_of(directory.checkpoint("coordinator").parent)
@@ -114,6 +116,7 @@ def written(path: Path, parts: list[Any]) -> Path:
     return path
 
 
+@pytest.mark.slow
 def test_the_first_difference_is_shown_with_what_came_before(taped: Taped, tmp_path: Path) -> None:
     tape = taped(algorithm="fl-gan").checkpoint("1").with_name("machine.tape")
     birth, *steps = read(tape)
@@ -132,6 +135,7 @@ def test_the_first_difference_is_shown_with_what_came_before(taped: Taped, tmp_p
     assert "-> Close(reason=bored)" in last
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("what", ["left out", "added", "asked", "not asked"])
 def test_nothing_may_be_missing(taped: Taped, tmp_path: Path, what: str) -> None:
     """Neither an event, nor a question to the world."""
@@ -153,6 +157,7 @@ def test_nothing_may_be_missing(taped: Taped, tmp_path: Path, what: str) -> None
         play(written(tmp_path / "tape", [birth, *steps]))
 
 
+@pytest.mark.slow
 def test_a_tape_that_was_cut_short_is_played_as_far_as_it_goes(
     taped: Taped, tmp_path: Path
 ) -> None:
@@ -170,6 +175,7 @@ def test_what_is_no_tape_is_one_line(tmp_path: Path, data: bytes) -> None:
         play(tmp_path / "tape")
 
 
+@pytest.mark.slow
 def test_a_tape_of_another_version_names_who_wrote_it(taped: Taped, tmp_path: Path) -> None:
     birth, *_ = read(taped(algorithm="fl-gan").checkpoint("1").with_name("machine.tape"))
     assert isinstance(birth, TapeHeader)

@@ -60,6 +60,7 @@ def settings_of(experiment: Experiment, seat: NodePlace) -> PeerSettings:
     return peer_settings(experiment, experiment.overlay, seat, peer_draws(experiment, seat))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("algorithm", "node", "machine", "work"),
     [

@@ -71,6 +71,7 @@ def test_a_ledger_that_cannot_be_read_stops_the_node(
         ledger_of(experiment, "0", tmp_path / "checkpoint.safetensors")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("algorithm", ["gossip", "fl-gan", "md-gan"])
 def test_nodes_at_their_own_pace_keep_ledgers(algorithm: str, tmp_path: Path) -> None:
     """What daemons do, in virtual time: the summary has what the ledgers say."""
@@ -100,6 +101,7 @@ def test_without_privacy_there_is_none(tmp_path: Path) -> None:
     assert ledger_of(plain, "0", tmp_path / "checkpoint.safetensors") is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "privacy", [{"epsilon": 3.0}, {"noise": 2.0}, {"noise": 2.0, "budget": 5.0}]
 )
@@ -123,6 +125,7 @@ def test_no_schedule_of_kills_and_requests_overspends(privacy, tmp_path):
         assert plan.epsilon(made, "0") <= budget, seed
 
 
+@pytest.mark.always
 def test_a_node_whose_budget_is_spent_trains_no_more(tmp_path):
     config = RunConfig(nodes=2, iterations=40, exchange_every=10, device="cpu")
     plan = prepare(msgspec.structs.replace(config, privacy=PrivacyConfig(epsilon=3.0)), tmp_path)

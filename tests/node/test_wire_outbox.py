@@ -2,6 +2,8 @@
 
 from functools import partial
 
+import pytest
+
 from p2pgan.node.wire import (
     CONTROL_QUEUE_MAX,
     PATIENCE_S,
@@ -125,6 +127,7 @@ def test_the_votes_of_a_thousand_nodes_wait_for_a_slow_peer() -> None:
     assert len(drained(outbox)) == 30 * 20 + 1
 
 
+@pytest.mark.slow
 def test_the_queue_is_bounded() -> None:
     outbox = Outbox()
     for i in range(10 * CONTROL_QUEUE_MAX):

@@ -42,6 +42,7 @@ def test_metropolis_hastings_of_a_path_by_hand() -> None:
     np.testing.assert_allclose(metropolis_hastings(family("grid", 3)), expected, atol=1e-15)
 
 
+@pytest.mark.slow
 @settings(deadline=None)
 @given(st.integers(1, 15), st.floats(0, 1), st.integers(0, 99))
 def test_metropolis_hastings_is_symmetric_and_doubly_stochastic(
@@ -93,6 +94,7 @@ def test_the_gap_of_an_asymmetric_matrix() -> None:
     assert spectral_gap(lazy) == pytest.approx(0.5)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("spec", ["ring", "star", "complete"])
 def test_push_rounds_agree_with_a_plain_loop(spec: str) -> None:
     overlay = family(spec, 8)
@@ -152,6 +154,7 @@ def test_connectivity_is_that_of_networkx(spec: str) -> None:
     assert stats(overlay, rng()).connectivity == nx.node_connectivity(overlay.graph)
 
 
+@pytest.mark.slow
 def test_connectivity_is_left_out_where_it_would_take_long() -> None:
     dense = family("erdos-renyi:0.3", 200)
     assert 199 * dense.graph.number_of_edges() < CONNECTIVITY_COST_MAX
@@ -190,6 +193,7 @@ def test_consensus_rounds_are_those_of_the_worst_start(spec: str) -> None:
     assert found.messages_per_round == found.degree_mean
 
 
+@pytest.mark.slow
 def test_a_large_overlay_needs_no_dense_matrix(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr("p2pgan.overlay.analysis.metropolis_hastings")
     found = stats(family("ring", 1500), rng())

@@ -8,6 +8,7 @@ import pytest
 from p2pgan.overlay.base_graph import base_graph
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("k", [1, 2, 3, 4, 7])
 def test_the_product_of_the_rounds_is_the_mean(k):
     for count in (*range(1, 66), 100, 127):

@@ -67,6 +67,7 @@ def said(overlay: Overlay) -> tuple[Any, ...]:
     return overlay.name, overlay.description, nodes, edges
 
 
+@pytest.mark.slow
 @given(overlays())
 def test_every_format_gives_back_what_it_was_given(overlay: Overlay) -> None:
     """One test for all formats: drawing an overlay costs more than its round trips."""
@@ -82,6 +83,7 @@ def intact(format: str) -> bytes:
     return render(read(ready()["two-hosts-2"]), format)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("format", [name for name, form in FORMATS.items() if form.parse])
 @settings(deadline=None, max_examples=200)
 @given(data=st.data())
@@ -108,6 +110,7 @@ JSON = st.recursive(
 )
 
 
+@pytest.mark.slow
 @settings(deadline=None)
 @given(tables=JSON | st.fixed_dictionaries({"nodes": st.lists(JSON), "edges": st.lists(JSON)}))
 def test_any_json_is_an_overlay_or_refused(tables: object) -> None:
@@ -115,6 +118,7 @@ def test_any_json_is_an_overlay_or_refused(tables: object) -> None:
         from_node_link(tables)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("suffix", [s for f in FORMATS.values() if f.parse for s in f.suffixes])
 def test_the_suffix_decides_the_format(tmp_path: Path, suffix: str) -> None:
     overlay = read(ready()["two-clusters-10"])
@@ -238,6 +242,7 @@ def test_there_are_at_least_ten_ready_files() -> None:
     assert len(ready()) >= 10
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", sorted(ready()))
 def test_ready_files_are_connected_named_and_described(name: str) -> None:
     overlay = read(ready()[name])

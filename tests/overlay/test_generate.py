@@ -39,6 +39,7 @@ def test_families_and_the_alias_are_there() -> None:
     }
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("family", [name for name in FAMILIES if name != "torus"])
 @pytest.mark.parametrize("nodes", [1, 2, 3, 4, 5, 6, 7, 8, 13, 40])
 def test_without_parameters_every_number_of_nodes_works(family: str, nodes: int) -> None:
@@ -49,6 +50,7 @@ def test_without_parameters_every_number_of_nodes_works(family: str, nodes: int)
     overlay.check_connected()
 
 
+@pytest.mark.slow
 @settings(deadline=None)
 @given(
     st.sampled_from(["random-regular:4", "erdos-renyi:0.3", "watts-strogatz", "barabasi-albert:3"]),
@@ -100,6 +102,7 @@ def test_everybody_on_a_torus_has_four_neighbors(rows: int, columns: int) -> Non
     overlay.check_connected()
 
 
+@pytest.mark.slow
 @settings(deadline=None)
 @given(st.data())
 def test_random_regular_gives_the_degree(data: st.DataObject) -> None:
@@ -109,6 +112,7 @@ def test_random_regular_gives_the_degree(data: st.DataObject) -> None:
     assert degrees(overlay) == [degree] * nodes
 
 
+@pytest.mark.slow
 @settings(deadline=None)
 @given(st.integers(2, 40), st.integers(0, 99))
 def test_barabasi_albert_is_always_connected(nodes: int, seed: int) -> None:
@@ -137,6 +141,7 @@ def test_erdos_renyi_follows_its_probability() -> None:
     assert len(edges(drawn("erdos-renyi:0.3", 100))) == pytest.approx(0.3 * 4950, rel=0.1)
 
 
+@pytest.mark.slow
 def test_erdos_renyi_is_hardly_ever_disconnected_by_default() -> None:
     for nodes in (2, 5, 10, 50):
         connected = [nx.is_connected(drawn("erdos-renyi", nodes, s).graph) for s in range(40)]
@@ -291,6 +296,7 @@ def test_too_many_nodes_are_refused() -> None:
         generate("ring", 10**9, np.random.default_rng(0))
 
 
+@pytest.mark.slow
 def test_a_large_erdos_renyi_graph_has_its_share_of_edges() -> None:
     overlay = generate("erdos-renyi:0.00005", 10_001, np.random.default_rng(0))
     assert overlay.graph.number_of_edges() == pytest.approx(2500, rel=0.1)

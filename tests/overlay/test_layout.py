@@ -92,6 +92,7 @@ def test_a_path_becomes_a_straight_line_of_its_length() -> None:
     assert stress_of(nx.path_graph(12), places) < 0.01
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "graph",
     [
@@ -135,6 +136,7 @@ def test_one_node_lies_at_the_origin() -> None:
     assert placed(nx.empty_graph(1)).tolist() == [[0, 0]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("family", ["ring", "watts-strogatz", "complete", "torus", "star", "grid"])
 def test_no_edge_passes_under_a_third_node(family):
     overlay = generate(family, 50, np.random.default_rng(0))

@@ -49,6 +49,7 @@ def test_while_nobody_comes_or_goes_it_is_the_base() -> None:
         assert (now.nodes, edges(now)) == (base.nodes, edges(base))
 
 
+@pytest.mark.slow
 @given(base=connected(), joined=arrivals, data=st.data())
 def test_what_was_connected_stays_so(
     base: Overlay, joined: list[tuple[int, str]], data: st.DataObject
@@ -64,6 +65,7 @@ def test_what_was_connected_stays_so(
         assert len(now.neighbors(node)) <= len(whole.neighbors(node)) + len(gone)
 
 
+@pytest.mark.slow
 @given(base=connected(), joined=arrivals, data=st.data())
 def test_the_order_in_which_it_is_heard_does_not_matter(
     base: Overlay, joined: list[tuple[int, str]], data: st.DataObject
@@ -76,6 +78,7 @@ def test_the_order_in_which_it_is_heard_does_not_matter(
     assert (list(one), one) == (list(other), other)
 
 
+@pytest.mark.slow
 @given(base=connected(), joined=arrivals)
 def test_who_comes_later_changes_nothing_among_the_earlier(
     base: Overlay, joined: list[tuple[int, str]]

@@ -12,6 +12,8 @@ from p2pgan.overlay.generate import generate
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.picture import draw
 
+pytestmark = pytest.mark.slow
+
 
 def family(spec: str, nodes: int) -> Overlay:
     return generate(spec, nodes, np.random.default_rng(0))
@@ -70,6 +72,7 @@ def test_names_of_any_kind_are_drawn_as_they_are(tmp_path: Path) -> None:
     assert size_of_png(tmp_path / "o.png") == (1050, 1050)
 
 
+@pytest.mark.always
 def test_an_unknown_suffix_lists_the_known(tmp_path: Path) -> None:
     with pytest.raises(OverlayError, match=r"`.png`, `.svg`") as caught:
         draw(family("ring", 4), tmp_path / "o.jpeg")

@@ -48,6 +48,7 @@ def test_random_schedules_follow_seed_and_round_along_edges(spec):
     assert 8 < measured(overlay).rounds < 60
 
 
+@pytest.mark.slow
 def test_a_slow_schedule_is_extrapolated_and_a_split_one_never_ends(monkeypatch):
     ring = overlay_of_graph([nx.cycle_graph(30)])
     by_gap = math.log(LEFT) / math.log((1 + 2 * math.cos(2 * math.pi / 30)) / 3)
@@ -58,6 +59,7 @@ def test_a_slow_schedule_is_extrapolated_and_a_split_one_never_ends(monkeypatch)
     assert measured(written([[["a", "b"], ["b", "a"]]])).rounds is None
 
 
+@pytest.mark.slow
 def test_functions_and_directed_graphs_with_shares(tmp_path):
     def rounds():
         yield nx.DiGraph([(0, 1, {"share": 0.25})])

@@ -24,6 +24,7 @@ GRAPHS = {
 }
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", GRAPHS)
 @pytest.mark.parametrize("is_factored", [True, False])
 def test_the_gap_is_that_of_all_eigenvalues(
@@ -43,6 +44,7 @@ def ring(nodes: int) -> tuple[csr_array, float]:
     return w_NN, 4 / 3 * math.sin(math.pi / nodes) ** 2
 
 
+@pytest.mark.slow
 def test_a_long_ring_has_its_closed_form() -> None:
     w_NN, gap = ring(5000)
     assert sparse_gap(w_NN) == (pytest.approx(gap, rel=1e-6), True)

@@ -21,6 +21,7 @@ GRAPHS = [
 ]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("graph", GRAPHS)
 def test_figures_are_those_of_networkx(graph: nx.Graph, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(structure, "ROWS_AT_ONCE", 50)
@@ -34,6 +35,7 @@ def test_figures_are_those_of_networkx(graph: nx.Graph, monkeypatch: pytest.Monk
     assert found == longest if is_exact else longest / 2 <= found <= longest
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("graph", [nx.star_graph(4), nx.cycle_graph(7), nx.lollipop_graph(4, 2)])
 def test_rumors_take_as_long_as_when_rounds_are_played(graph: nx.Graph) -> None:
     overlay, rng, trials = Overlay("graph", graph), np.random.default_rng(0), 600

@@ -98,6 +98,7 @@ weathers = st.fixed_dictionaries(
 )
 
 
+@pytest.mark.slow
 @QUICK
 @given(rates=weathers, edges=st.sampled_from([PAIR, RING]), seed=st.integers(0, 2**32 - 1))
 def test_an_honest_peer_is_never_refused_for_long(
@@ -133,6 +134,7 @@ def test_a_half_received_vector_can_cause_a_second_refusal() -> None:
     assert party.states() == {("ready", True)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 @pytest.mark.parametrize("what", ["loss", "duplication", "corruption", "reordering"])
 def test_a_bad_link_carries_vectors_all_the_time(what: str, seed: int) -> None:
@@ -148,6 +150,7 @@ def test_a_bad_link_carries_vectors_all_the_time(what: str, seed: int) -> None:
     assert len(party.logged("vector_received")) > 800
 
 
+@pytest.mark.slow
 @QUICK
 @given(rates=weathers, seed=st.integers(0, 2**32 - 1))
 def test_lost_farewells_delay_nobody_beyond_the_drain_time(
@@ -189,6 +192,7 @@ class DeafStar(Weather, Star):
             queue.append(frames)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("system", ["fl", "sync", "async"])
 @QUICK
 @given(seed=st.integers(0, 2**32 - 1))

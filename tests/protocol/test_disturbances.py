@@ -84,6 +84,7 @@ def again(star: Any, data: st.DataObject) -> None:
             star.restart("coordinator", (member.states or [b""])[-1])
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("system", ["fl", "sync", "async"])
 @QUICK
 @given(data=st.data())
@@ -167,6 +168,7 @@ messages = st.one_of(
 )
 
 
+@pytest.mark.always
 @settings(max_examples=60, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(
     seed=st.integers(0, 99),

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from typing import Any, get_args
 
+import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
@@ -22,6 +23,8 @@ from p2pgan.protocol.messages import (
     Welcome,
 )
 from p2pgan.protocol.settings import SwapSettings
+
+pytestmark = pytest.mark.slow
 
 PAIR = [("A", "B")]
 SWAP = SwapSettings(

@@ -81,6 +81,7 @@ def test_a_node_is_not_the_worst_because_its_score_is_older(verdict_of):
     assert (said.best.id, said.worst.id) == ("slow", "fast")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("clock", ["lockstep", "virtual"])
 def test_the_terminal_the_summary_and_the_report_agree(tmp_path, clock):
     def printed(command):

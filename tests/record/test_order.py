@@ -117,12 +117,14 @@ def check(records: list[Record], logs: Logs) -> None:
             assert place.get(body.exchange, -1) < number
 
 
+@pytest.mark.always
 @given(history=st.lists(steps, max_size=30), skew_s=skews)
 def test_no_receipt_is_before_its_sending(history: list[Step], skew_s: dict[str, int]) -> None:
     logs = played(history, skew_s)
     check(merged(LogMerger(), logs), logs)
 
 
+@pytest.mark.slow
 @given(history=st.lists(steps, max_size=30))
 def test_where_clocks_agree_the_order_is_that_of_time(history: list[Step]) -> None:
     """But for records of the same second, of which a sending goes ahead."""
@@ -133,6 +135,7 @@ def test_where_clocks_agree_the_order_is_that_of_time(history: list[Step]) -> No
         assert records == sorted(records, key=in_time)
 
 
+@pytest.mark.slow
 @given(
     history=st.lists(steps, max_size=30),
     skew_s=skews,

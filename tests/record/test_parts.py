@@ -82,6 +82,7 @@ def test_lines_are_numbered_in_their_part(tmp_path: Path, monkeypatch: pytest.Mo
     ]
 
 
+@pytest.mark.always
 @given(steps=st.lists(st.sampled_from(["write", "tear", "move", "begin", "pack", "take", "read"])))
 def test_nothing_is_lost_or_doubled_whatever_happens_between_two_looks(
     tmp_path_factory: pytest.TempPathFactory, steps: list[str]

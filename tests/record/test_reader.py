@@ -125,6 +125,7 @@ def test_an_empty_log_has_no_records(tmp_path: Path) -> None:
     assert list(read(path)) == []
 
 
+@pytest.mark.slow
 @given(seconds=st.lists(st.tuples(st.sampled_from("abc"), st.integers(0, 5)), max_size=20))
 def test_logs_are_merged_by_wall_time_then_node_and_seq(
     tmp_path_factory: pytest.TempPathFactory, seconds: list[tuple[str, int]]

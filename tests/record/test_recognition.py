@@ -90,6 +90,7 @@ def test_without_a_record_it_says_how_to_get_one() -> None:
     assert "score.discriminators=true" in recognition_text(Recognitions())
 
 
+@pytest.mark.slow
 def test_any_number_of_nodes_is_drawn_also_those_that_came_late(tmp_path: Path) -> None:
     many = [(20, str(node), [0.1, None, 0.9]) for node in range(12)]
     for name, looks in (("one", many[:1]), ("many", [(10, "0", [0.5, 0.5, 0.5]), *many])):

@@ -15,6 +15,7 @@ def test_the_page_is_up_to_date() -> None:
     assert PAGE.read_text(encoding="utf-8") == records_page()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("kind", KINDS)
 def test_every_field_has_a_row_with_a_meaning(kind: str) -> None:
     section = records_page().split(f"## `{kind}`\n")[1].split("\n## ")[0]

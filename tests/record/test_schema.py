@@ -74,6 +74,7 @@ def structs(kind: type[Any]) -> st.SearchStrategy[Any]:
     return st.builds(kind, **fields)
 
 
+@pytest.mark.always
 @given(body=st.one_of(*(structs(body) for body in KINDS.values())), clock=st.integers(0, 2**40))
 def test_every_body_comes_back_as_it_was_written(body: Body, clock: int) -> None:
     with TemporaryDirectory() as folder:

@@ -92,6 +92,7 @@ def test_old_parts_are_compressed(tmp_path: Path) -> None:
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("in_turn")
 def test_nothing_is_lost_or_doubled_whenever_the_process_dies(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch

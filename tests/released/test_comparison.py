@@ -33,11 +33,13 @@ def test_its_table_keeps_its_scores_and_calls_no_run_diverged():
     assert "diverged" not in Path("grid/table.md").read_text()
 
 
+@pytest.mark.slow
 def test_its_command_has_nothing_left_to_train():
     result = p2pgan(f"compare {FIRST} --algorithms gossip,fl-gan --out grid")
     assert "0 runs to train; 2 runs already there" in result.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("settings", ["", FIRST])
 def test_a_new_run_gets_the_settings_of_the_stored_ones(settings):
     done(f"compare {settings} --algorithms gossip-ind --out grid")

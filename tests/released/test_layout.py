@@ -8,10 +8,14 @@ import hashlib
 import tarfile
 from pathlib import Path
 
+import pytest
+
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.prepare import prepare
 from p2pgan.run.resume import stored_config
+
+pytestmark = pytest.mark.slow
 
 
 def test_a_stored_run_keeps_its_images_beside_a_new_one(tmp_path, monkeypatch):

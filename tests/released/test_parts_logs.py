@@ -30,6 +30,7 @@ def said(command):
     return result.stdout
 
 
+@pytest.mark.slow
 @BOTH
 def test_no_view_derives_a_figure_from_the_weights(run):
     directory = RunDirectory(Path(run))
@@ -79,6 +80,7 @@ NAMED = [
 ]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("log", ["sites", "sites/events.jsonl"])
 @pytest.mark.parametrize("command", NAMED)
 def test_views_call_sites_by_name_and_accept_it(command, log):

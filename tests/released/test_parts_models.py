@@ -15,6 +15,8 @@ from p2pgan.run.results.saved import Run
 from tests.docs.terminal import done, p2pgan
 from tests.study.processes import run_stored, status
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def _stored(tmp_path, monkeypatch):

@@ -42,6 +42,7 @@ def claimed(name):
     return privacy_of(Run.open(Path(name)))
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:changed since the last start")
 def test_a_simulation_resumes_and_exports_its_epsilon_with_the_limits_of_its_revision():
     before = claimed("mixture")

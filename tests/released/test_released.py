@@ -142,6 +142,7 @@ def test_modules_are_found_with_all_their_names(version: str) -> None:
     assert missing == []
 
 
+@pytest.mark.always
 @pytest.mark.filterwarnings("ignore:.* is in .* now:DeprecationWarning")
 @pytest.mark.parametrize("version", LATER)
 def test_functions_classes_and_methods_accept_the_old_calls(version: str) -> None:
@@ -184,6 +185,7 @@ def test_only_compatible_parameters_pass(old: str, new: str, is_compatible: bool
     assert accepts_old_calls(old, new) == is_compatible
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("version", VERSIONS)
 def test_commands_keys_and_records_are_all_there(version: str) -> None:
     released = RELEASED[version]
@@ -195,6 +197,7 @@ def test_commands_keys_and_records_are_all_there(version: str) -> None:
     assert {tag for tag, old in released["records"].items() if set(old) - fields[tag]} == set()
 
 
+@pytest.mark.always
 @pytest.mark.parametrize("version", VERSIONS)
 def test_networks_and_handshakes_are_the_same(version: str) -> None:
     released = RELEASED[version]
@@ -214,6 +217,7 @@ def node_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     make_released.write_node_files()
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("node_files")
 @pytest.mark.parametrize("version", LATER)
 def test_a_new_node_pairs_with_an_old_one_of_the_same_options(version: str) -> None:
@@ -226,12 +230,14 @@ def test_a_new_node_pairs_with_an_old_one_of_the_same_options(version: str) -> N
     assert nodes == RELEASED[version]["nodes"]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("node_files")
 def test_a_new_node_that_trains_as_an_old_one_pairs_with_it_at_any_revision() -> None:
     unconditional = {"set": ["train.conditional=false"]}
     assert make_released.node_handshake(unconditional) == RELEASED["0.3.0"]["nodes"]["gossip"]
 
 
+@pytest.mark.always
 def test_settings_and_networks_of_stored_runs_open(stored: Path) -> None:
     assert read_settings(stored / "mine.toml")["train"] == {"loss": "hinge"}
     for name in ("lockstep", "daemons"):
@@ -240,6 +246,7 @@ def test_settings_and_networks_of_stored_runs_open(stored: Path) -> None:
         assert run.images("1", 3, 0).shape == (3, 1, 8, 8)
 
 
+@pytest.mark.slow
 def test_a_stored_virtual_run_plays_again(stored: Path, tmp_path: Path) -> None:
     asked = ["simulate", "--replay", str(stored / "virtual"), "--out", str(tmp_path / "again")]
     result = CliRunner().invoke(app, [*asked, "--no-pictures"])
@@ -247,12 +254,14 @@ def test_a_stored_virtual_run_plays_again(stored: Path, tmp_path: Path) -> None:
     assert "the same as" in result.output
 
 
+@pytest.mark.slow
 def test_the_best_checkpoints_of_a_stored_run_open(later: Path) -> None:
     best = p2pgan.open(later / "lockstep").at_checkpoint("best")
     assert best.nodes == ["0", "1"]
     assert best.sample(3, node="1").shape == (3, 1, 8, 8)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["lockstep", "virtual"])
 def test_a_stored_simulation_resumes_with_its_own_settings(
     later: Path, tmp_path: Path, name: str
@@ -266,6 +275,7 @@ def test_a_stored_simulation_resumes_with_its_own_settings(
         assert list(changes(expected(later)["resumed"], last, "nodes", tolerance=1e-3)) == []
 
 
+@pytest.mark.slow
 def test_views_of_a_stored_run_keep_their_values(
     later: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -286,6 +296,7 @@ def test_a_view_may_gain_fields_and_words_but_lose_none() -> None:
         assert len(list(changes(old, old | change, ""))) == 1
 
 
+@pytest.mark.slow
 def test_a_stored_daemon_goes_on(stored: Path) -> None:
     """Its settings, log, keys and checkpoint are those of the old version."""
     run = stored / "daemons"

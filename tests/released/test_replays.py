@@ -19,6 +19,7 @@ def stored(tmp_path_factory):
     return folder
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["virtual-ind", "virtual-md"])
 def test_virtual_runs(stored, tmp_path, name):
     asked = ["simulate", "--replay", str(stored / name), "--out", str(tmp_path / "again")]

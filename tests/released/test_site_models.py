@@ -18,6 +18,8 @@ from p2pgan.record.rundir import RunDirectory, records_of
 from tests.docs.terminal import done, p2pgan
 from tests.study.processes import run_stored, status
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def _stored(tmp_path, monkeypatch):

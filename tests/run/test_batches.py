@@ -90,6 +90,7 @@ def test_several_steps_on_one_batch_are_one_with_less_noise(
     assert price.spending(20, 10) == Spending(noise=noise, rate=0.2, steps=steps)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("algorithm", ["gossip", "md-gan"])
 def test_a_wanted_epsilon_becomes_noise(algorithm: str) -> None:
     asked = config(
@@ -104,6 +105,7 @@ def test_a_wanted_epsilon_becomes_noise(algorithm: str) -> None:
     assert 4.5 < spent <= 5.0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("algorithm", ["gossip", "fl-gan", "md-gan", "centralised"])
 def test_every_system_keeps_to_the_terms_and_says_what_it_cost(
     algorithm: str, tmp_path: Path

@@ -14,6 +14,8 @@ from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.run import compatibility
 from p2pgan.run.defaults import with_settings
 
+pytestmark = pytest.mark.slow
+
 BASE = {"defaults": "plain", "nodes": 4, "iterations": 4, "exchange_every": 2, "batch_size": 8}
 BASE |= {"score.every": 0, "score.samples": 8, "samples.images": 0, "engine.threads": 1}
 HOSTS = [(name, clock) for name in ALGORITHMS for clock in ("lockstep", "virtual")]

@@ -22,6 +22,7 @@ def best(shell="all nodes", **tables):
     return best_settings(config_from(tables, at="test"), flat(tables), shell, Path("nowhere"))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("shell", ["all nodes", "one node", "earlier node"])
 @pytest.mark.parametrize("algorithm", ALGORITHMS)
 def test_no_default_is_refused(algorithm, shell):
@@ -54,6 +55,7 @@ def test_what_is_said_counts_even_where_it_is_the_plain_value():
     assert best().keys() - left == {"train.ema", "train.conditional", "train.projection", "classes"}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("algorithm", ALGORITHMS)
 def test_every_algorithm_gets_the_loss_and_rates_of_its_model(algorithm):
     found = best(algorithm=algorithm)
@@ -75,6 +77,7 @@ def test_a_node_is_not_asked_for_classes_that_it_may_lack():
     assert "train.conditional" not in best(partition="by-class")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("size", "color", "model", "site_model"),
     [
@@ -129,6 +132,7 @@ def test_projection_is_refused_where_it_has_no_meaning(train):
         prepare(config_from(tables, at="test"), Path("nowhere"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("projection", [False, True])
 def test_given_networks_keep_their_use_of_classes(tmp_path, projection):
     p2pgan.simulate(nodes=2, iterations=2, train={"projection": projection}, out=tmp_path / "run")

@@ -243,6 +243,7 @@ def test_a_scorer_of_other_images() -> None:
     assert " - at score.scorer" in text
 
 
+@pytest.mark.slow
 def test_batch_norm_needs_more_than_one_image() -> None:
     data_dir = Path(os.environ.get("P2PGAN_DATA_DIR", "/nonexistent"))
     if not (data_dir / "mnist").is_dir():
@@ -276,6 +277,7 @@ def test_cuda_without_a_device() -> None:
     assert "--device cpu" in complaint(ConfigError, device="cuda")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("settings", "same"),
     [

@@ -44,6 +44,7 @@ def log_start(log, plan):
     log.write_text(json.dumps(envelope | {"wall": "2026-01-01T00:00:00Z"} | body) + "\n")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("model", ["mixture-8-gray-x1", "mlp-digits"])
 def test_no_restart_changes_the_record(tmp_path, model):
     scans, directory = write_scans(tmp_path / "scans"), RunDirectory(tmp_path / "run")
@@ -61,6 +62,7 @@ def test_no_restart_changes_the_record(tmp_path, model):
     assert _guarantee.in_directory(directory) == first
 
 
+@pytest.mark.always
 @pytest.mark.parametrize("noises", [(2, 0), (0, 2)])
 def test_no_restart_turns_privacy_on_or_off(tmp_path, noises):
     scans, directory = write_scans(tmp_path / "scans"), RunDirectory(tmp_path / "run")
@@ -84,6 +86,7 @@ def test_a_restart_with_less_noise_stays_within_the_record(tmp_path):
     assert ledger.epsilon <= _guarantee.stored(tmp_path).epsilon * (1 + 1e-9)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("together", ["patient", "name:_"])
 def test_one_image_without_an_id_refuses_patients(tmp_path, together):
     whole, partial = write_scans(tmp_path / "whole"), write_scans(tmp_path / "partial", 1)
@@ -93,6 +96,7 @@ def test_one_image_without_an_id_refuses_patients(tmp_path, together):
     assert refusal.value.at == "site.together"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("without_id", "unit"), [(0, "patient"), (78, "image")])
 def test_a_run_without_a_record_exports_the_unit_that_holds(tmp_path, without_id, unit):
     scans, out = write_scans(tmp_path / "scans", without_id), tmp_path / "run"
@@ -117,6 +121,7 @@ def test_a_stored_node_that_changed_its_grouping_resumes_under_the_unit_of_its_r
         assert (record.unit, record.epsilon) == ("image", pytest.approx(10, rel=0.01))
 
 
+@pytest.mark.slow
 def test_notice_summary_and_export_print_the_record(tmp_path):
     scans, out = write_scans(tmp_path / "scans"), tmp_path / "run"
     run = p2pgan.train(scans, out=out, privacy={"epsilon": 5}, site={"together": "file"}, **QUICK)
@@ -146,6 +151,7 @@ def test_choices_that_no_setting_makes_are_listed(tmp_path, given, listed):
     assert best.get("privacy.from_images", []) == listed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("privacy", [{"privacy.noise": 1}, {"privacy.epsilon": 9, "batch_size": 4}])
 @pytest.mark.parametrize("mode", ["L", "RGB"])
 def test_dp_sgd_gets_a_model_that_it_can_train(tmp_path, privacy, mode):
@@ -183,6 +189,7 @@ def test_a_result_is_no_stronger_than_any_site_and_a_site_no_weaker_than_the_ter
                     _guarantee.check_within(common, site)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("delta", "is_warned"), [(1e-5, False), (0.1, True)])
 def test_the_notice_warns_of_a_large_delta_and_lists_what_a_run_cannot_know(
     tmp_path, delta, is_warned
@@ -194,6 +201,7 @@ def test_the_notice_warns_of_a_large_delta_and_lists_what_a_run_cannot_know(
     assert "several sites" in said
 
 
+@pytest.mark.slow
 def test_a_finished_run_refuses_another_epsilon(tmp_path):
     scans, out = write_scans(tmp_path / "scans"), tmp_path / "run"
     p2pgan.simulate(dataset=f"sites:{scans}|", out=out, privacy={"epsilon": 5}, **QUICK)

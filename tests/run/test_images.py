@@ -62,6 +62,7 @@ def test_every_image_is_in_the_shard_or_the_tests_of_its_node(sites: Path) -> No
         assert len(np.unique(together)) == len(together)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("conditional", [False, True])
 def test_a_daemon_has_what_a_simulation_gives_its_node(sites: Path, conditional: bool) -> None:
     train = TrainConfig(conditional=conditional)
@@ -143,6 +144,7 @@ def test_a_shard_smaller_than_a_batch_is_told_of(sites: Path) -> None:
     assert "at least one batch" in complaint(DataError, settings)
 
 
+@pytest.mark.slow
 def test_own_images_count_by_their_number_in_a_plain_mean(sites: Path) -> None:
     experiment = simulated(sites)
     sizes = [len(shard) for shard in experiment.shards.values()]

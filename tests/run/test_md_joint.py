@@ -53,6 +53,7 @@ def came(data, purpose):
     return Arrival(peer="a", exchange="a.1", nets=(), round=1, data=data, purpose=purpose)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("given", [{}, {"md__asynchronous": True}, {"robust__generator": "median"}])
 def test_it_is_the_default_on_own_images(sites, given):
     config = defaults_of(sites, algorithm="md-gan", **given)
@@ -61,6 +62,7 @@ def test_it_is_the_default_on_own_images(sites, given):
     assert defaults_of(sites, algorithm="md-gan", revision=5, **given).model != "joint-17"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "given",
     [
@@ -81,6 +83,7 @@ def test_settings_that_it_cannot_follow_are_refused(sites, given):
     assert next(iter(given)).replace("__", ".") in caught.value.at
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("images", ["float32", "bytes"])
 @pytest.mark.parametrize("share", [1.0, 0.1])
 def test_payloads_arrive_as_sent_and_have_the_predicted_size(sites, images, share):
@@ -104,6 +107,7 @@ def test_payloads_arrive_as_sent_and_have_the_predicted_size(sites, images, shar
     torch.testing.assert_close(got, fake, atol=1 / 255, rtol=0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("images", ["float32", "bytes"])
 def test_whatever_passes_a_gate_is_finite_and_in_range(sites, images):
     parties, rng = parties_of(sites, md__images=images), np.random.default_rng(0)
@@ -147,6 +151,7 @@ def test_malformed_feedback_changes_nothing(sites):
     assert torch.equal(row, parties.generator_row())
 
 
+@pytest.mark.slow
 def test_a_late_worker_is_credited_only_with_its_own_answers(sites):
     parties, rng = parties_of(sites), np.random.default_rng(0)
     payloads, row, plan = JointPayloads.of(parties), parties.generator_row(), parties.experiment
@@ -185,6 +190,7 @@ def test_a_coordinator_resumes_from_a_state_without_the_workers_sketches(sites):
     assert packed(restored(coordinator, state)) == before
 
 
+@pytest.mark.slow
 def test_the_images_of_a_lost_worker_are_not_forgotten(sites, monkeypatch):
     """The only worker that goes on asks for white images, and its gradients are faint."""
     parties = parties_of(sites, md__images="float32", train__precision="float32")

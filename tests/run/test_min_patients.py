@@ -96,6 +96,7 @@ def started(given, tmp_path):
     return prepare(config, tmp_path, said.append), said
 
 
+@pytest.mark.slow
 def test_a_run_data_check_and_config_name_the_class_that_a_site_leaves_out(site, tmp_path):
     paths = [site("a", {0: 30, 7: 4}), site("b", {0: 20, 7: 20})]
     plan, of_run = started(sources().with_sites(paths), tmp_path)
@@ -116,6 +117,7 @@ def test_a_split_data_set_leaves_out_the_small_classes_of_each_shard(site, tmp_p
     assert any("left out of its training" in line and "`7`" in line for line in said)
 
 
+@pytest.mark.slow
 def test_without_a_large_class_a_run_trains_without_classes_unless_it_was_told(site, tmp_path):
     paths = [site("a", {0: 9, 1: 9, 2: 9}), site("b", {0: 40, 1: 40})]
     plan, said = started(sources().with_sites(paths), tmp_path)

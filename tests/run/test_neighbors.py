@@ -105,6 +105,7 @@ def units_of(plan):
     return Counter(tuple(sorted(images)) for images in units.values())
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("form", "unit"),
     [
@@ -158,6 +159,7 @@ def repeatable_noise(monkeypatch):
         monkeypatch.setattr(f"p2pgan.run.{module}.SecretStream", lambda: np.random.default_rng(0))
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("repeatable_noise")
 @pytest.mark.parametrize(
     ("algorithm", "clock"),
@@ -195,6 +197,7 @@ def test_given_the_same_noised_sums_a_mixture_sends_and_exports_the_same(
     assert 0.3 < sum(moved) <= 1
 
 
+@pytest.mark.sampled
 @pytest.mark.usefixtures("repeatable_noise")
 @pytest.mark.parametrize("algorithm", sorted(ALGORITHMS.keys() - {"gossip-samples"}))
 def test_without_its_clipped_gradients_dp_sgd_knows_nothing_of_the_images(

@@ -23,6 +23,7 @@ def played(run, parts):
     return cohort.vectors["D"]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "settings",
     [

@@ -20,6 +20,7 @@ def config_of(settings):
     return Sources({}, assignments=f"{usual} score.final_samples=0 {settings}".split()).config()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("overlay", ["one-peer-exponential", "base:1", "matchings", "epidemic:2"])
 def test_both_simulators_send_the_same_messages(overlay, tmp_path):
     sent = []

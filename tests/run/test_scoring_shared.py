@@ -34,6 +34,7 @@ def images_of(data: Dataset, labels: tuple[int, ...]) -> torch.Tensor:
     return torch.from_numpy(to_float(data.images[np.isin(data.labels, labels)]))
 
 
+@pytest.mark.slow
 def test_gossiped_statistics_give_the_fid_of_all_images_in_one_place(digits: Dataset) -> None:
     """Within 1 %, by the machines that daemons have."""
     scorer = load_scorer("digits")
@@ -85,6 +86,7 @@ def all_in_one_place(experiment: Experiment) -> Reference:
     return Reference.of(activations(experiment.scoring.scorer, images)[1])
 
 
+@pytest.mark.slow
 def test_a_simulation_adds_up_what_its_nodes_would_share(sites: Path) -> None:
     experiment = prepare(config(sites), Path())
     known = experiment.scoring.shared_reference
@@ -107,6 +109,7 @@ def test_a_node_with_few_test_images_shares_none(tmp_path: Path) -> None:
     assert experiment.scoring.shared_reference is None
 
 
+@pytest.mark.slow
 def test_it_can_be_turned_off(sites: Path) -> None:
     score_config = ScoreConfig(samples=20, scorer="digits", shared=False)
     experiment = prepare(config(sites, score=score_config), Path())
@@ -120,6 +123,7 @@ def test_where_all_have_the_same_test_images_there_is_nothing_to_share() -> None
     assert experiment.scoring.shared_reference is None
 
 
+@pytest.mark.slow
 def test_machines_in_virtual_time_find_the_same(sites: Path, tmp_path: Path) -> None:
     asked = config(sites, iterations=300)
     found = simulate(asked, Path(), tmp_path / "run").summary["scores"]["fid_all"]
@@ -146,6 +150,7 @@ def test_privacy_shortens_long_features_and_adds_noise_to_all_sums(digits: Datas
     assert errors[rows, columns].std() == pytest.approx(2.03, rel=0.1)
 
 
+@pytest.mark.slow
 def test_a_private_node_shares_noisy_sums(sites: Path) -> None:
     pytest.importorskip("opacus")
     plain = prepare(config(sites), Path())

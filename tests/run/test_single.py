@@ -12,6 +12,7 @@ from p2pgan.errors import ConfigError, DataError
 SHORT = {"model": "classifier-digits", "nodes": 3, "iterations": 40, "progress": False}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("clock", ["lockstep", "virtual"])
 @pytest.mark.parametrize("algorithm", ["gossip", "fl-gan"])
 def test_scores_are_the_loss_and_accuracy_of_the_saved_network(clock, algorithm):
@@ -26,6 +27,7 @@ def test_scores_are_the_loss_and_accuracy_of_the_saved_network(clock, algorithm)
         assert '"fid"' not in file.read_text()
 
 
+@pytest.mark.slow
 def test_a_resumed_run_ends_as_a_whole_one_and_is_exported(tmp_path):
     whole = p2pgan.simulate(**SHORT | {"iterations": 80})
     run = p2pgan.simulate(resume=p2pgan.simulate(**SHORT).path, iterations=80, progress=False)

@@ -29,6 +29,8 @@ from p2pgan.run.own_code.loading import admit
 from p2pgan.run.prepare import prepare
 from tests.sites import write_sites
 
+pytestmark = pytest.mark.slow
+
 IMAGES = torch.rand(230, 1, 8, 8, generator=torch.Generator().manual_seed(0)) * 2 - 1
 QUICK = {"nodes": 2, "iterations": 4, "exchange_every": 2, "progress": False}
 SEEN = []
@@ -100,6 +102,7 @@ class NeverRun(Base):
         self.culprit = nn.LazyLinear(1)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("task", [Counts, LateLayer, Grows, Stray, Misspelled, NeverRun])
 def test_state_that_would_be_lost_is_refused_by_name_before_training(task, tmp_path):
     with pytest.raises(ConfigError, match="culprit"):
@@ -107,6 +110,7 @@ def test_state_that_would_be_lost_is_refused_by_name_before_training(task, tmp_p
     assert not (tmp_path / "run").exists()
 
 
+@pytest.mark.always
 def test_the_trial_leaves_no_trace_and_names_state_outside_the_task():
     class Outside(Base):
         calls = 0
@@ -132,6 +136,7 @@ def test_the_trial_leaves_no_trace_and_names_state_outside_the_task():
     SEEN.clear()
 
 
+@pytest.mark.always
 def test_the_trial_and_the_scores_do_not_advance_a_stream():
     class Numbers(torch.utils.data.IterableDataset):
         def __init__(self):
@@ -235,12 +240,14 @@ class Tempered(Base):
         return 1
 
 
+@pytest.mark.always
 def test_a_setting_follows_the_code_unless_the_training_has_changed_it():
     run = trained(Tempered(1.0, steps=0))
     task = p2pgan.open(run.path, model=Tempered(0.5, steps=100)).task("0")
     assert (task.temperature, task.steps) == (0.5, 4)
 
 
+@pytest.mark.always
 def test_a_coordinator_is_refused_if_samples_need_the_state_of_workers():
     with pytest.raises(ConfigError, match="needs `average`, "):
         trained(Averaged, algorithm="fl-gan", clock="virtual")

@@ -215,6 +215,7 @@ def test_the_communications_of_fl_gan_and_gossip() -> None:
     assert gossip.coordinator_sends is None
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("algorithm", "settings"),
     [

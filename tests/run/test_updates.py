@@ -25,6 +25,7 @@ def moved(plan, by):
     return {net: v + by * torch.randn(v.shape, generator=generator) for net, v in first.items()}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("codec", ["sparse=top:0.2", "sparse=rank:16", "format=int8"])
 def test_feedback_sends_later_what_was_left_out(codec):
     errors = {}

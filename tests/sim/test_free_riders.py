@@ -4,6 +4,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+import pytest
 import torch
 
 from p2pgan.config.robust import AttackConfig
@@ -14,6 +15,8 @@ from p2pgan.record.reader import read
 from p2pgan.record.schema import FaultInjected, RoundFinished
 from p2pgan.run.prepare import prepare
 from p2pgan.sim.output import Finished
+
+pytestmark = pytest.mark.slow
 
 Simulate = Callable[..., Finished]
 

@@ -12,6 +12,8 @@ from p2pgan.record.writer import LogFile
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.output import Finished
 
+pytestmark = pytest.mark.slow
+
 
 def test_training_goes_on_while_the_disk_hangs(
     simulated: Callable[..., Finished], monkeypatch: pytest.MonkeyPatch

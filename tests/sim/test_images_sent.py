@@ -26,6 +26,8 @@ from p2pgan.sim.parallel.workers import WorkerPool
 from p2pgan.types import NETS
 from tests.node.seats import seat_of
 
+pytestmark = pytest.mark.slow
+
 Simulate = Callable[..., Finished]
 
 PAIR = model("mlp-digits")

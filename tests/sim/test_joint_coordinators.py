@@ -24,7 +24,7 @@ from tests.gan.sites.plans import SMALL, defaults_of
 from tests.node.seats import SEALED, seat_of
 from tests.sites import write_shaded
 
-pytestmark = pytest.mark.usefixtures("pretrained")
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("pretrained")]
 
 QUICK = {
     "batch_size": 2,

@@ -19,6 +19,8 @@ from p2pgan.sim.output import Finished
 from p2pgan.sim.parallel.collectives import RankNodes
 from p2pgan.types import NETS
 
+pytestmark = pytest.mark.slow
+
 Simulate = Callable[..., Finished]
 
 NODES = 6

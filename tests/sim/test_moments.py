@@ -28,6 +28,8 @@ from p2pgan.sim.output import Finished
 from p2pgan.sim.parallel import workers
 from p2pgan.types import NETS, Net
 
+pytestmark = pytest.mark.slow
+
 Simulate = Callable[..., Finished]
 RoomOf = Callable[[int], Any]
 

@@ -15,6 +15,8 @@ from p2pgan.record.schema import VectorSent
 from p2pgan.run.prepare import prepare
 from p2pgan.run.results.saved import Run
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def play(tmp_path):

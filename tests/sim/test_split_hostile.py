@@ -22,6 +22,8 @@ from p2pgan.sim.output import Finished
 from p2pgan.types import COORDINATOR
 from tests.node.seats import SEALED, seat_of
 
+pytestmark = pytest.mark.slow
+
 Simulate = Callable[..., Finished]
 
 NODES, ROUNDS, EVERY = 5, 3, 2

@@ -24,6 +24,8 @@ from p2pgan.run.prepare import prepare
 from p2pgan.seeds import stream
 from p2pgan.sim.output import Finished
 
+pytestmark = pytest.mark.slow
+
 Simulate = Callable[..., Finished]
 
 COORDINATOR = "coordinator"
@@ -190,6 +192,7 @@ def test_a_run_is_that_of_the_textbook(split: Simulate, k: int, steps: int) -> N
     check_textbook(split, **settings)
 
 
+@pytest.mark.always
 @pytest.mark.parametrize("moments", ["travel", "reset"])
 @pytest.mark.parametrize("workers", [3, 5])
 def test_moves_are_those_of_the_textbook(split: Simulate, workers: int, moments: Any) -> None:

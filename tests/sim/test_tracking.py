@@ -22,6 +22,8 @@ from p2pgan.sim.output import Finished
 from p2pgan.sim.parallel import workers
 from p2pgan.types import NETS
 
+pytestmark = pytest.mark.slow
+
 Simulate = Callable[..., Finished]
 
 PAIR = model("mlp-digits")

@@ -35,6 +35,7 @@ def chosen_values(sites, rng):
     return chosen
 
 
+@pytest.mark.always
 @pytest.mark.parametrize("sites", ["abc", "abcd", "abcde"])
 def test_majorities_never_accept_two_different_proposals(sites):
     counts = [len(chosen_values(sites, random.Random(seed))) for seed in range(200)]

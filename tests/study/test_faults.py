@@ -14,6 +14,8 @@ from tools.reliability.study_lives import life
 from tools.reliability.study_lives.life import Life, Violation
 from tools.reliability.study_lives.sites import quick_signatures
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def _quick():

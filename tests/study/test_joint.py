@@ -30,6 +30,7 @@ from tests.study.processes import free_address, run_both, status
 from tests.study.world import CODEC, VALUES, Site, call, founded, member, sent, signer
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("pretrained")
 def test_a_site_adds_its_share_of_the_weights_and_only_its_own_row(tmp_path):
     members, replicas, trainers = founded("abc"), {}, {}
@@ -94,6 +95,7 @@ def test_a_site_receives_about_8_mbit_a_second_with_any_number_of_sites(sites, i
     assert 5e6 < 8 * 830_000 * (sites - 1) / (iterations * iteration_s) <= 8e6
 
 
+@pytest.mark.slow
 def test_all_sites_lengthen_their_rounds_while_the_link_of_one_is_slow():
     members = founded("abc")
     a, b, c = sites = [Site(name, members) for name in "abc"]
@@ -187,6 +189,7 @@ def test_labels_that_are_no_classes_stay_at_the_site_and_spellings_must_agree():
         _classes.check_classes(members, ["covid", "normal"])
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("pretrained")
 def test_a_founder_whose_classes_are_all_too_small_gets_a_study_without_classes(tmp_path):
     for shade in ("dark", "light"):
@@ -197,6 +200,7 @@ def test_a_founder_whose_classes_are_all_too_small_gets_a_study_without_classes(
     )
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("pretrained")
 def test_the_name_of_a_class_that_a_site_leaves_out_stays_at_the_site(tmp_path):
     images, folder = tmp_path / "images", tmp_path / "a"
@@ -222,6 +226,7 @@ def test_the_name_of_a_class_that_a_site_leaves_out_stays_at_the_site(tmp_path):
         read(["dark", "finding"])
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("pretrained")
 def test_a_default_study_makes_all_sites_classes_until_a_site_is_removed(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)

@@ -38,6 +38,7 @@ def test_a_site_without_partners_pauses(sites):
     assert b.replica.obstacle(PRESENT_S + 1).startswith("paused")
 
 
+@pytest.mark.always
 @pytest.mark.parametrize("rounds", [1, 3, 9])
 def test_changes_that_are_passed_on_add_up_to_the_same_bits(sites, rounds):
     a, b, c = sites
@@ -124,6 +125,7 @@ def with_a_result_that_the_founder_only_hears_of(sites):
     assert "fetching its result" in a.replica.obstacle(300)
 
 
+@pytest.mark.slow
 def test_an_end_that_comes_too_late_does_not_end_the_next_extension(sites):
     a, b, _ = sites
     with_a_result_that_the_founder_only_hears_of(sites)
@@ -148,6 +150,7 @@ def test_an_extension_asks_the_same_of_old_and_new_sites(sites):
     assert a.replica.is_out_of_time
 
 
+@pytest.mark.slow
 def test_a_steward_can_end_a_study_whose_result_was_lost_with_its_holders(sites):
     a = sites[0]
     with_a_result_that_the_founder_only_hears_of(sites)

@@ -22,6 +22,7 @@ from tests.study.processes import free_address, parts_of_both
 from tests.study.world import founded, signer
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("pretrained")
 def test_a_study_of_parts_of_64_pixels_ends_with_both_parts_and_goes_on(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
@@ -99,6 +100,7 @@ def averaged(tmp_path):
     return plan, change
 
 
+@pytest.mark.always
 def test_the_sites_average_their_changes_but_not_their_image_counts(averaged):
     plan, change = averaged
     alone, among_four = change([], 1), change([], 4)
@@ -109,6 +111,7 @@ def test_the_sites_average_their_changes_but_not_their_image_counts(averaged):
     assert torch.equal(among_four[trained:], alone[trained:])
 
 
+@pytest.mark.always
 def test_a_site_keeps_making_the_images_of_one_that_is_away(averaged):
     plan, change = averaged
     teacher = plan.first_vectors["G"].clone()

@@ -129,6 +129,7 @@ def assert_learned(parts):
         assert (parts.weights_SP[parts.makers()[0, slot], slot] > 0).all()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(8))
 def test_parts_visit_all_sites_of_their_pool_and_no_two_train_one_part_in_a_turn(seed):
     players = begun()
@@ -145,6 +146,7 @@ def test_parts_visit_all_sites_of_their_pool_and_no_two_train_one_part_in_a_turn
     assert (first.makers()[0, pool] == first.makers()[0, pool[0]]).all()
 
 
+@pytest.mark.slow
 def test_no_training_is_lost_while_the_sites_keep_in_step():
     players = begun()
     for _ in range(7):
@@ -168,6 +170,7 @@ def test_a_site_waits_only_for_an_online_site_that_has_yet_to_pass_on_its_part()
     assert giver.play().number == 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_removed", [False, True])
 def test_all_parts_go_on_after_a_site_has_left(is_removed):
     *others, leaver = players = begun()
@@ -184,6 +187,7 @@ def test_all_parts_go_on_after_a_site_has_left(is_removed):
     assert_learned(after)
 
 
+@pytest.mark.slow
 def test_the_copies_of_the_parts_survive_a_restart():
     players = begun()
     play_on(players, np.random.default_rng(0), 30)
@@ -192,6 +196,7 @@ def test_the_copies_of_the_parts_survive_a_restart():
     assert all(map(torch.equal, before, player.result()))
 
 
+@pytest.mark.slow
 def test_a_site_that_has_never_seen_a_part_leaves_no_group_with_it():
     a, b, c, d = players = begun()
     for _ in range(4):
@@ -230,6 +235,7 @@ def test_pools_form_without_a_site_that_stays_away_and_it_trains_apart_later():
     assert late.turns.partners(late.replica) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("delay", [1, 3, 9])
 def test_the_training_of_a_site_behind_a_slow_link_is_kept(delay):
     players = begun("ac")
@@ -247,6 +253,7 @@ def test_the_training_of_a_site_behind_a_slow_link_is_kept(delay):
         assert kept >= 0.9 * player.replica.iterations()[player.name]
 
 
+@pytest.mark.slow
 def test_the_others_notice_that_a_site_which_was_away_has_an_old_copy():
     away, *others = begun("acd")
     play_on(others, np.random.default_rng(0), 40)
@@ -281,6 +288,7 @@ def test_a_site_that_is_done_goes_on_only_for_an_online_site_of_its_pool():
     assert (site._has_busy_partner(0), site._has_busy_partner(1000)) == (True, False)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("pretrained")
 def test_a_turn_goes_on_from_the_offered_part_and_heads_until_another_site_ends_it(tmp_path):
     write_shaded(tmp_path / "images", "dark", 40, side=8)
@@ -311,6 +319,7 @@ def test_a_turn_goes_on_from_the_offered_part_and_heads_until_another_site_ends_
     assert 0 < (second.weights_P - 0.5).abs().mean() < 0.05
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("pretrained")
 @pytest.mark.parametrize("is_alike", [True, False])
 def test_a_study_of_parts_rotates_and_sends_discriminators_only_among_alike_sites(

@@ -88,6 +88,7 @@ def shims(tmp_path: Path) -> Callable[[str], dict[str, str]]:
     return make
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("is_again", [False, True])
 @pytest.mark.parametrize(("where", "words"), list(starts()), ids=[where for where, _ in starts()])
 def test_a_start_is_a_command_line(
@@ -163,6 +164,7 @@ def test_every_file_says_what_is_tested_and_what_is_not() -> None:
 # -- systemd ---------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="no systemd-analyze here")
 def test_systemd_understands_the_unit(tmp_path: Path) -> None:
     """Its programs lie elsewhere than on the machine that it is for."""
@@ -248,6 +250,7 @@ def test_the_image_has_what_it_needs_and_asks_what_a_node_answers() -> None:
     assert f'ENTRYPOINT ["{STARTS}"]' in text
 
 
+@pytest.mark.slow
 def test_the_cluster_s_names_ports_and_probes_agree(tmp_path: Path) -> None:
     found = cluster()
     spec, service = found["StatefulSet"]["spec"], found["Service"]
@@ -269,6 +272,7 @@ def test_the_cluster_s_names_ports_and_probes_agree(tmp_path: Path) -> None:
     check_ports(after_start(container()["args"][0]))
 
 
+@pytest.mark.slow
 def test_the_cluster_s_settings_and_places_are_real(tmp_path: Path) -> None:
     path = tmp_path / "run.toml"
     path.write_text(cluster()["ConfigMap"]["data"]["run.toml"])
@@ -313,6 +317,7 @@ def test_the_shell_understands_the_scripts(name: str) -> None:
     assert os.access(DEPLOY / name, os.X_OK)
 
 
+@pytest.mark.slow
 def test_two_tasks_find_each_other_through_the_shared_folder(
     tmp_path: Path, shims: Callable[[str], dict[str, str]]
 ) -> None:

@@ -11,6 +11,8 @@ from tools.fuzz.driver import drive
 from tools.fuzz.mutation import JSON, MSGPACK, Form, Mutator
 from tools.fuzz.targets import TARGETS, Target
 
+pytestmark = pytest.mark.slow
+
 RUNS = 150
 
 
@@ -24,6 +26,7 @@ def test_nothing_but_our_own_errors_comes_of_any_bytes(name: str) -> None:
     assert not report.findings, "\n".join(f.told for f in report.findings.values())
 
 
+@pytest.mark.always
 @pytest.mark.parametrize("form", [None, JSON, MSGPACK], ids=["text", "json", "msgpack"])
 def test_inputs_follow_from_the_seed_and_differ(form: Form | None) -> None:
     value = {"a": [1, 2.5, "x"], "b": {"c": None}}

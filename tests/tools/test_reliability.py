@@ -27,6 +27,7 @@ def test_a_row_is_a_line_of_a_table() -> None:
     assert line.endswith("| 0 | none | yes |")
 
 
+@pytest.mark.slow
 def test_a_run_is_disturbed_and_leaves_nothing(tmp_path: Path) -> None:
     """One node may open too few sockets, one is killed and started again."""
     with chaos(

@@ -5,6 +5,8 @@ import pytest
 from tools import same_results
 from tools.same_results import ERROR, REFUSED, Case, run_case
 
+pytestmark = pytest.mark.slow
+
 
 def test_only_cases_with_other_results_are_reported(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]

@@ -55,6 +55,7 @@ def test_garbage_of_an_older_version_does_no_harm(address: str) -> None:
     assert zmtp.ends_s(address, zmtp.ABUSE["a frame of 2^63 bytes"], patience_s=30.0)[0] < 30.0
 
 
+@pytest.mark.slow
 def test_nobody_gets_in_whose_key_nobody_has(monkeypatch: pytest.MonkeyPatch) -> None:
     """Whether or not somebody is there to say so."""
     monkeypatch.setattr(doors, "KEYS_WHILE_ILL", 1)
@@ -64,6 +65,7 @@ def test_nobody_gets_in_whose_key_nobody_has(monkeypatch: pytest.MonkeyPatch) ->
     assert outcome.measured.count(": 0 messages") == 3
 
 
+@pytest.mark.slow
 def test_what_is_sent_again_to_a_daemon_is_not_taken() -> None:
     outcome = members.replay(ASKED, count=40)
     assert outcome.is_met, outcome.measured

@@ -48,6 +48,7 @@ def test_mirroring_is_left_to_right_and_keeps_channels_together(tool: ModuleType
     assert 10 < sum(mirrored) < 40
 
 
+@pytest.mark.slow
 def test_one_epoch_writes_a_scorer_that_loads(tool: ModuleType, tmp_path: Path) -> None:
     tool.main(["digits", "--epochs", "1", "--out", str(tmp_path)])
     assert sorted(path.name for path in tmp_path.iterdir()) == [
@@ -61,6 +62,7 @@ def test_one_epoch_writes_a_scorer_that_loads(tool: ModuleType, tmp_path: Path) 
     assert load_scorer("digits", folder=tmp_path).test_accuracy == card.test_accuracy
 
 
+@pytest.mark.slow
 def test_the_seed_decides(tool: ModuleType, tmp_path: Path) -> None:
     sums = []
     for run, seed in enumerate(["3", "3", "4"]):
@@ -70,6 +72,7 @@ def test_the_seed_decides(tool: ModuleType, tmp_path: Path) -> None:
     assert sums[0] == sums[1] != sums[2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["--validate", "--cross-validate"])
 def test_measuring_writes_nothing(
     tool: ModuleType, tmp_path: Path, kind: str, capsys: pytest.CaptureFixture[str]

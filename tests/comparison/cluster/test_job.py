@@ -38,6 +38,7 @@ def test_a_withdrawn_order_is_not_begun(order, capsys):
     assert "job's settings file" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_a_local_job_stops_when_its_order_is_withdrawn(order, monkeypatch):
     monkeypatch.setattr(job, "admit", lambda *_: order.unlink())
     assert job.main(str(order)) == job.EXIT_STOPPED

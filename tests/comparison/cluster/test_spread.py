@@ -15,6 +15,8 @@ from p2pgan.comparison.cluster import engines, spread
 from tests.comparison.cluster.given import PAIR
 from tests.library.given import pair, pixels
 
+pytestmark = pytest.mark.slow
+
 BRIEF = {"iterations": 4, "exchange_every": 2, "score": {"samples": 20, "final_samples": 0}}
 GRID = {"algorithms": ["gossip"], "nodes": 2, "seeds": 2, "out": "out", "cluster": "slurm"}
 

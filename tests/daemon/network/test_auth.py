@@ -141,6 +141,7 @@ def test_a_key_counts_from_the_moment_it_is_copied(called, folder, join, until, 
     assert (turned_away(called), called.said) == (0, [])
 
 
+@pytest.mark.slow
 def test_strangers_cause_few_checks_of_the_key_files(called, until, monkeypatch):
     monkeypatch.setattr(transport, "KEYS_S", 1e6)
     called.of(ev.Received)
@@ -238,6 +239,7 @@ def test_another_s_route_is_not_to_be_had(
     assert until(lambda: b.of(ev.Answered))[0].message == LeaveAck(clock=3)
 
 
+@pytest.mark.always
 def test_who_belongs_may_not_call_without_end(
     called: Party, join: Callable[..., Party], dealer: Any, folder: Path, until: Until,
     monkeypatch: pytest.MonkeyPatch,
@@ -331,6 +333,7 @@ def test_a_neighbor_is_called_once_its_key_is_there(
     until(lambda: all([called.of(ev.LinkUp), d.of(ev.LinkUp)]))
 
 
+@pytest.mark.slow
 def test_a_key_whose_owner_fills_the_memory_is_let_in_again_after_a_while(
     called: Party, join: Callable[..., Party], until: Until, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -33,6 +33,7 @@ def test_a_silent_name_server_keeps_no_other_peer_away(zone, node, until):
     until(lambda: reached(a) == {"b"} and "not known" in a.ways()["y"].reason)
 
 
+@pytest.mark.slow
 def test_a_name_is_looked_up_again_and_all_its_numbers_are_tried(
     ipv6, zone, node, until, closed_address, request
 ):
@@ -54,6 +55,7 @@ def test_a_name_of_both_families_is_listened_at_in_both(ipv6, zone, node, until)
     until(lambda: reached(a) == {"four", "six"})
 
 
+@pytest.mark.slow
 def test_there_may_be_more_neighbors_than_zeromq_has_sockets_by_default(node, until):
     allow_descriptors()
     if not has_room(500, 500):

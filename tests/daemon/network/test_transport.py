@@ -85,6 +85,7 @@ def test_messages_go_there_and_answers_come_back(pair: tuple[Party, Party], unti
     assert (answered.peer, answered.message) == ("B", LeaveAck(clock=6))
 
 
+@pytest.mark.slow
 def test_no_answer_is_left_lying_while_much_is_sent(pair: tuple[Party, Party]) -> None:
     """ZeroMQ signals once: what it notices while it sends has to be looked for. A poll that misses
     an answer would wait for longer than this test may last."""
@@ -139,6 +140,7 @@ def test_both_ends_count_the_same(pair: tuple[Party, Party], until: Until) -> No
     assert sent.keys() | replied.keys() == {"mix", "leave", "leave_ack"}
 
 
+@pytest.mark.slow
 def test_a_vector_that_is_replaced_in_the_queue_is_not_counted(
     pair: tuple[Party, Party], until: Until
 ) -> None:
@@ -151,6 +153,7 @@ def test_a_vector_that_is_replaced_in_the_queue_is_not_counted(
     assert (sent["mix"].messages, sent["mix"].payload_bytes) == (2, 2 * len(data))
 
 
+@pytest.mark.slow
 def test_a_peer_that_does_not_read_blocks_nobody(pair: tuple[Party, Party], until: Until) -> None:
     """Far more than the sockets hold: one vector is begun, the others replace each other."""
     a, b = pair
@@ -186,6 +189,7 @@ def test_a_vector_that_gets_no_credit_goes_on_after_a_while(
     until(lambda: comes(START_WINDOW + START_WINDOW // 2))
 
 
+@pytest.mark.slow
 def test_a_probe_does_not_wait_for_a_vector_on_a_slow_link(
     open_party: Callable[..., Party], until: Until
 ) -> None:

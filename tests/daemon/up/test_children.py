@@ -21,6 +21,7 @@ from tests.daemon.forked import Forked
 from tests.daemon.hung import HUNG
 
 pytestmark = [
+    pytest.mark.slow,
     pytest.mark.skipif(
         sys.platform != "linux", reason="reads /proc; see p2pgan.daemon.up.children"
     ),

@@ -84,6 +84,7 @@ def finished(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, Any, list[
     return out, outcome, seen
 
 
+@pytest.mark.slow
 def test_a_run_is_summed_up_as_the_contract_says(finished: Any) -> None:
     out, outcome, _ = finished
     summary = outcome.summary
@@ -109,6 +110,7 @@ def test_a_run_is_summed_up_as_the_contract_says(finished: Any) -> None:
     check_gone(out)
 
 
+@pytest.mark.slow
 def test_every_vector_is_accounted_for_and_every_node_saved(finished: Any) -> None:
     out, _, _ = finished
     directory = RunDirectory(out)
@@ -117,6 +119,7 @@ def test_every_vector_is_accounted_for_and_every_node_saved(finished: Any) -> No
     assert all(directory.checkpoint(str(node)).is_file() for node in range(3))
 
 
+@pytest.mark.slow
 def test_told_the_same_once_more_all_machines_answer_the_same(finished: Any) -> None:
     """From their tapes alone, with members that watch each other."""
     out, _, _ = finished
@@ -125,6 +128,7 @@ def test_told_the_same_once_more_all_machines_answer_the_same(finished: Any) -> 
     assert all(one.instructions > one.events > 30 for one in played)
 
 
+@pytest.mark.slow
 def test_a_daemon_knows_by_its_id_that_it_is_hostile(tmp_path: Path) -> None:
     """Its networks reach others as lies, which move them no further than they move themselves."""
     attack = AttackConfig(kind="scaled", strength=1e6, members=("1",))
@@ -154,6 +158,7 @@ def test_a_daemon_knows_by_its_id_that_it_is_hostile(tmp_path: Path) -> None:
     assert all(lie.weight is not None and 0 < lie.weight < 1e-5 for lie in lies)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("step", ["agree", "average"])
 def test_four_processes_take_the_last_step_together(tmp_path: Path, step: Any) -> None:
     """What they agree on is one pair, to the bit; nothing that was sent is lost."""
@@ -183,6 +188,7 @@ def test_four_processes_take_the_last_step_together(tmp_path: Path, step: Any) -
         assert consensus["g"] < 0.01
 
 
+@pytest.mark.slow
 def test_progress_counts_all_nodes(finished: Any) -> None:
     _, _, seen = finished
     assert seen[0].nodes == 3
@@ -192,6 +198,7 @@ def test_progress_counts_all_nodes(finished: Any) -> None:
     assert [p.iterations for p in seen] == sorted(p.iterations for p in seen)
 
 
+@pytest.mark.slow
 def test_a_killed_node_is_named_and_the_others_go_on(tmp_path: Path) -> None:
     out = tmp_path / "run"
     killed: list[int] = []
@@ -212,6 +219,7 @@ def test_a_killed_node_is_named_and_the_others_go_on(tmp_path: Path) -> None:
     check_books(RunDirectory(out), dead=frozenset({"1"}))
 
 
+@pytest.mark.slow
 def test_a_killed_node_can_be_started_again(tmp_path: Path) -> None:
     """At its own address; what stays down after too many starts has failed."""
     out = tmp_path / "run"
@@ -243,6 +251,7 @@ def test_a_killed_node_can_be_started_again(tmp_path: Path) -> None:
     check_gone(out)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("times", [1, 2])
 def test_an_interrupt_stops_all_in_good_order_and_a_second_one_at_once(
     tmp_path: Path, times: int
@@ -266,6 +275,7 @@ def test_an_interrupt_stops_all_in_good_order_and_a_second_one_at_once(
     check_gone(out)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("before", [0, 1])
 def test_an_interrupt_in_the_middle_of_starting_forgets_nobody(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, before: int

@@ -45,6 +45,7 @@ def test_a_live_run_ends_with_its_slowest_node(daemons):
     assert (told.share, told.time, told.troubles) == (0.2, "About 24 s left", {})
 
 
+@pytest.mark.slow
 def test_a_dead_node_counts_for_nothing_from_then_on(daemons):
     daemons.write("a", schema.PeerLost(peer="b", reason="silent"), 8)
     told = look(daemons)
@@ -56,6 +57,7 @@ def test_a_dead_node_counts_for_nothing_from_then_on(daemons):
     assert look(daemons, 0).verdict == "Too early to say"
 
 
+@pytest.mark.slow
 def test_nodes_without_rounds_are_stuck_also_when_the_log_is_silent(daemons):
     assert look(daemons, now_s=50).troubles == {}
     told = look(daemons, now_s=70)
@@ -71,6 +73,7 @@ def test_a_restart_begins_the_pace_anew(daemons):
     assert look(daemons).left_s == 16
 
 
+@pytest.mark.slow
 def test_divergence_shows_by_a_score_or_by_a_loss(daemons):
     train(daemons, "b", 3, 9, None)
     told = look(daemons)
@@ -79,6 +82,7 @@ def test_divergence_shows_by_a_score_or_by_a_loss(daemons):
     assert (look(daemons).verdict, look(daemons).fid) == ("It has diverged", None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("nodes", "reason", "standing", "dead"),
     [
@@ -104,6 +108,7 @@ def test_a_worker_that_is_not_selected_is_neither_late_nor_stuck(run):
     assert (told.iterations, told.troubles, told.is_shared, told.worst) == (50, {}, True, None)
 
 
+@pytest.mark.slow
 def test_virtual_time_may_end_a_run_before_its_iterations(run):
     begin(run, "", "virtual", virtual={"duration_s": 4})
     train(run, "a", 1, 2, 300)
@@ -132,6 +137,7 @@ def test_daemons_resumed_after_a_kill_are_not_stuck_and_the_pause_is_not_spent(d
     assert look(daemons, 5).spent_s == 5
 
 
+@pytest.mark.slow
 def test_the_curve_leaves_out_hostile_nodes_as_the_strip_does(daemons):
     daemons.write("b", schema.FaultInjected(fault="attack"), 7)
     daemons.write("b", schema.Scores(round=3, iterations=30, fid=900.0, samples=5), 8)
@@ -140,6 +146,7 @@ def test_the_curve_leaves_out_hostile_nodes_as_the_strip_does(daemons):
     assert watched.state(None)["curves"]["fid"][-1][1] == look(daemons).fid == 100
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("algorithm", "classes", "has_hint"),
     [("gossip", [0, 90], True), ("gossip", [90, 0], False), ("gossip-swap", [0, 90], False)],
@@ -157,6 +164,7 @@ def test_a_plateau_far_from_real_images_says_what_to_try(run, algorithm, classes
     assert any("algorithm=gossip-swap" in line for line in seen.warnings) == has_hint
 
 
+@pytest.mark.slow
 def test_a_finished_site_of_a_study_is_complete_and_knows_nothing_of_the_others(run):
     run.directory.events.unlink()
     run.write("a", schema.RunStarted(config={"iterations": 100}, versions={}, study="c732"), 0)

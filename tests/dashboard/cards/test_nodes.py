@@ -31,6 +31,7 @@ def watched(run: Any) -> WatchedRun:
     return found
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("what", get_args(What))
 def test_the_matrix_is_that_of_inspection(run: Any, watched: WatchedRun, what: What) -> None:
     theirs, ours = exchange_matrix(run.directory, what), matrix_of(watched.timeline, what)

@@ -12,6 +12,8 @@ from p2pgan.record.schema import CheckpointSaved, SamplesSaved
 from p2pgan.sim.lockstep.run import simulate
 from p2pgan.sim.virtual import run as virtual
 
+pytestmark = pytest.mark.slow
+
 
 def wait(answer):
     """In a thread: the browser's driver may have a loop in this one."""
@@ -55,6 +57,7 @@ def test_the_coordinator_of_fl_gan_has_a_film_where_it_alone_is_scored(tmp_path)
     assert film(directory, "1") == ("coordinator", [2, 4], False)
 
 
+@pytest.mark.always
 def test_a_name_that_leaves_the_folder_has_none(run):
     run.write("../x", CheckpointSaved(path="x", iterations=1), 1)
     assert film(run.directory, "../x") == ("../x", [], False)

@@ -46,6 +46,7 @@ def saved(form, *parts, kind=b"application/json"):
         return pool.submit(asyncio.run, saving.answer(request)).result().body
 
 
+@pytest.mark.slow
 def test_only_samples_are_pixels_and_names_stay_text():
     parts = [
         {"kind": "chart", "x": "time", "y": "FID", "series": [{"name": NAME, "points": [[1] * 4]}]},

@@ -10,6 +10,8 @@ from p2pgan.record.schema import NodeStarted, Scores
 from tests.dashboard.page.conftest import DESK, PHONE, Open, scrolled_to
 from tools.page_server import MadeUp, served
 
+pytestmark = pytest.mark.slow
+
 
 def findings(page: Page) -> list[str]:
     """What axe-core calls serious or critical, with the places."""

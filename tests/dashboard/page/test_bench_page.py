@@ -1,9 +1,12 @@
 """The measurement of the page sees what the page does."""
 
+import pytest
 from playwright.sync_api import Browser
 
 from tools.benches.page import look
 from tools.page_server import MadeUp, served
+
+pytestmark = pytest.mark.slow
 
 
 def test_a_visit_is_measured(browser: Browser) -> None:

@@ -12,6 +12,8 @@ from tests.dashboard.conftest import Run, stop, train
 from tests.dashboard.page.conftest import scrolled_to
 from tools.page_server import dashboard
 
+pytestmark = pytest.mark.slow
+
 
 def test_the_first_view_follows_a_run(show, run):
     (run.directory.path / "s.png").write_bytes(png_sheet(np.zeros((8, 1, 8, 8), "f4"), 8))

@@ -7,6 +7,8 @@ from p2pgan.inspect.drawing.overlay_map import CROSS
 from tools.check_map import faults, visits, write_run
 from tools.page_server import dashboard
 
+pytestmark = pytest.mark.slow
+
 NODES = "() => document.querySelector('#map').saved().nodes.map((node) => ({...node, image: null}))"
 
 

@@ -2,9 +2,12 @@
 
 import shutil
 
+import pytest
 from playwright.sync_api import expect
 
 from p2pgan.record.schema import Scores
+
+pytestmark = pytest.mark.slow
 
 
 def test_back_and_forward_go_through_runs_nodes_and_moments(site, show, folder):

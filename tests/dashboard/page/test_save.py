@@ -3,10 +3,13 @@
 import csv
 
 import numpy as np
+import pytest
 from playwright.sync_api import expect
 
 from p2pgan.data.sheets import png_sheet
 from p2pgan.record.schema import SamplesSaved
+
+pytestmark = pytest.mark.slow
 
 
 def saved(page, form):

@@ -6,11 +6,14 @@ from contextlib import contextmanager
 from typing import Any
 from urllib.parse import urlsplit
 
+import pytest
 from playwright.sync_api import expect
 
 from p2pgan.record.schema import NodeStarted, PeerLost
 from tests.dashboard.page.conftest import Open
 from tools.page_server import dashboard
+
+pytestmark = pytest.mark.slow
 
 
 def test_a_death_in_the_log_shows(show: Open, run: Any) -> None:

@@ -1,9 +1,12 @@
 """What the page says when there is nothing to show."""
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.dashboard.page.conftest import Open
 from tools.page_server import MadeUp, served
+
+pytestmark = pytest.mark.slow
 
 
 def test_a_wrong_token_is_named(show: Open) -> None:

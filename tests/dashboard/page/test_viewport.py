@@ -6,6 +6,8 @@ from playwright.sync_api import expect
 
 from tools.page_server import MadeUp, served
 
+pytestmark = pytest.mark.slow
+
 PLACES = """async () => {
   for (const _ of [1, 2]) await new Promise(requestAnimationFrame);
   const map = document.querySelector('#map');

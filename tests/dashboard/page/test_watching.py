@@ -8,6 +8,8 @@ from playwright.sync_api import expect
 from tests.dashboard.page.conftest import PHONE, Open, scrolled_to
 from tools.page_server import MadeUp, served
 
+pytestmark = pytest.mark.slow
+
 WARNING = {"at_s": 50.0, "kind": "peer_lost", "weight": "warning"}
 
 

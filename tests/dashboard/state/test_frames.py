@@ -138,6 +138,7 @@ def test_the_differences_lead_from_one_moment_to_the_other(timeline: Timeline) -
             np.testing.assert_equal(got, values)
 
 
+@pytest.mark.slow
 def test_curves_leave_out_who_is_gone(timeline: Timeline) -> None:
     found = curves(timeline, timeline.count)
     assert [point[1:] for point in found["fid"]] == [[20, 10, 30], [10, 10, 10], [4, 4, 4]]
@@ -221,6 +222,7 @@ def star(run):
     return run.directory
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("at_s", [0, None])
 def test_it_is_a_star_whatever_the_overlay(star, at_s):
     state = watched(star).state(at_s)
@@ -228,12 +230,14 @@ def test_it_is_a_star_whatever_the_overlay(star, at_s):
     assert state["edges"] == [[0, 1], [0, 2]]
 
 
+@pytest.mark.slow
 def test_a_single_log_is_a_star_too(star):
     state = watched(star.events).state(None)
     assert [state["nodes"][key][2] for key in ("ids", "x", "y")] == [COORDINATOR, 0.5, 0.5]
     assert state["edges"] == [[0, 2], [1, 2]]
 
 
+@pytest.mark.slow
 def test_each_message_counts_once(star):
     found = watched(star)
     assert found.state(None)["messages"] == {"batches": [7, 70], "feedback": [7, 70]}
@@ -256,6 +260,7 @@ def test_feedback_between_peers_has_a_total_but_no_edge(run):
     assert matrix_of(found.timeline, "count")["values"] == [[0, 0], [0, 0]]
 
 
+@pytest.mark.slow
 def test_the_report_has_the_curves_of_a_coordinator_in_virtual_time(run):
     run.write("", RunStarted(config={}, versions={}, time="virtual"), 0)
     for n in (1, 2):

@@ -159,6 +159,7 @@ def test_a_log_that_goes_on_in_a_new_part_is_live(run: Any) -> None:
     assert not found.is_live
 
 
+@pytest.mark.slow
 def test_of_very_many_edges_some_are_told(run: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("p2pgan.dashboard.state.watched.EDGES_MAX", 3)
     for peer in "bcdefg":
@@ -166,6 +167,7 @@ def test_of_very_many_edges_some_are_told(run: Any, monkeypatch: pytest.MonkeyPa
     assert len(watched(run).state(None)["edges"]) == 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "is_shown"),
     [

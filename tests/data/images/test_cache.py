@@ -93,6 +93,7 @@ def test_withdrawn_images_leave_every_cache(photos: Path) -> None:
     assert 29 * 192 < cache.stat().st_size < 30 * 192 + 2000
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("place", [0.1, 0.5, 0.9, 0.999])
 def test_a_damaged_cache_is_made_anew(photos: Path, decoded: list[str], place: float) -> None:
     first = read(photos)

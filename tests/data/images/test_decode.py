@@ -111,6 +111,7 @@ def test_an_animation_is_its_first_picture(tmp_path: Path, suffix: str) -> None:
     assert read_row(path) == [0] * 16
 
 
+@pytest.mark.slow
 def test_a_large_photo_is_much_like_itself_decoded_whole(tmp_path: Path) -> None:
     rng = np.random.default_rng(0)
     small = Image.fromarray(rng.integers(0, 255, (12, 16, 3), dtype=np.uint8))

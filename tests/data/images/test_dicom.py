@@ -160,6 +160,7 @@ def test_an_old_file_without_a_preamble(tmp_path, is_implicit):
     assert dataset(tmp_path).images[0].ravel() == pytest.approx(LEVELS, abs=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["IM{}", "1.2.840.{}", "{}.DCM", "{}.img"])
 @pytest.mark.parametrize("packing", ["zip", "gztar"])
 def test_any_name_will_do_also_in_an_archive(tmp_path, name, packing):
@@ -168,6 +169,7 @@ def test_any_name_will_do_also_in_an_archive(tmp_path, name, packing):
     assert count(dataset(tmp_path / "scans")) == count(dataset(tmp_path / packed)) == 6
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("named", [".", "DICOMDIR"])
 def test_patients_of_a_disc_are_no_classes_and_its_icons_no_scans(tmp_path, named):
     for patient in ("LOVELACE", "BABBAGE"):

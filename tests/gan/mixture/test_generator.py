@@ -48,6 +48,7 @@ def test_a_single_release_costs_the_exact_epsilon_of_the_gaussian_mechanism(sigm
     assert epsilon([halves], 1e-5) == pytest.approx(expected, rel=1e-3)
 
 
+@pytest.mark.always
 @pytest.mark.parametrize("sigma", [0.05, 1.0], ids=["clusters", "one Gaussian"])
 @pytest.mark.parametrize("count", [1, 5], ids=["image", "patient"])
 def test_one_more_image_or_patient_moves_all_sums_by_at_most_one_deviation(
@@ -76,6 +77,7 @@ def test_one_more_image_or_patient_moves_all_sums_by_at_most_one_deviation(
     assert 0.5 < sum(moved) <= 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sigma", [0.05, 0.3])
 def test_samples_have_the_mean_and_the_greys_of_their_class(sigma):
     data = digits()
@@ -140,6 +142,7 @@ def test_averaging_with_empty_tables_changes_no_image(weight):
     torch.testing.assert_close(generator(latents(20, 4)), before, atol=1e-3, rtol=0)
 
 
+@pytest.mark.slow
 def test_epsilon_alone_gives_one_generator_of_all_sites_that_exports(tmp_path):
     sites = write_sites(tmp_path / "sites", {"a": (0, 1), "b": (2,)}, count=150)
     run, again = (
@@ -176,6 +179,7 @@ def test_what_cannot_be_private_is_refused(tmp_path):
         p2pgan.simulate(model="mixture-8-gray-x10", **QUICK)
 
 
+@pytest.mark.slow
 def test_a_run_says_beforehand_that_its_images_are_too_few(tmp_path):
     command = f"simulate --set privacy.epsilon=0.5 --out {tmp_path}/run --no-pictures"
     result = CliRunner().invoke(app, command.split())
@@ -184,6 +188,7 @@ def test_a_run_says_beforehand_that_its_images_are_too_few(tmp_path):
     assert (tmp_path / "run/summary.json").is_file()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["files", "array"])
 def test_with_privacy_one_bright_image_changes_no_other(tmp_path, kind):
     scans = np.random.default_rng(0).integers(0, 4096, (41, 8, 8), np.uint16)
@@ -205,6 +210,7 @@ def test_with_privacy_one_bright_image_changes_no_other(tmp_path, kind):
     assert read[0] <= read[1]
 
 
+@pytest.mark.slow
 def test_patients_are_counted_and_drawn_instead_of_images(tmp_path):
     for number, image in enumerate(digits().images[:200]):
         Image.fromarray(image[0]).save(tmp_path / f"p{number // 4}_{number}.png")
@@ -225,6 +231,7 @@ def test_secret_noise_is_normal_and_never_repeats():
     assert not {*first} & {*second}
 
 
+@pytest.mark.always
 def test_one_more_image_in_a_shared_folder_changes_one_shard_at_most(tmp_path):
     shards = []
     for count in (300, 301):
@@ -238,6 +245,7 @@ def test_one_more_image_in_a_shared_folder_changes_one_shard_at_most(tmp_path):
     assert len(shards[0] ^ shards[1]) <= 1
 
 
+@pytest.mark.slow
 def test_a_class_that_the_noise_hides_is_named_and_left_out(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     write_sites(tmp_path, {"a": (0, 1, 2)}, count=150)

@@ -47,6 +47,7 @@ def text(value):
     return type(value), sorted(map(repr, value)) if isinstance(value, set) else repr(value)
 
 
+@pytest.mark.slow
 def test_any_nest_of_plain_values_replaces_any_other():
     for seed in range(300):
         rng, new, trained = random.Random(seed), nn.Module(), nn.Module()

@@ -6,6 +6,7 @@ from torch import nn
 from tests.gan.modules.pairs import PAIRS, Function, pair, tied
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("kind", PAIRS)
 def test_perceptrons_alone_are_chains(kind):
     for network in pair(PAIRS[kind]).networks.values():
@@ -28,6 +29,7 @@ def hooked():
     return layer
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "make",
     [

@@ -103,6 +103,7 @@ def assert_same(found, modules, node):
         torch.testing.assert_close(vectors[node, :size], flat(tensors), atol=1e-5, rtol=0)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("nodes", "iterations"), [(1, 3), (3, 1), (3, 3)])
 @pytest.mark.parametrize("kind", PAIRS)
 def test_gradients_weights_and_buffers_are_those_of_a_plain_loop(kind, nodes, iterations):
@@ -125,6 +126,7 @@ def test_a_gradient_penalty_is_that_of_a_plain_loop():
     assert_same(found, by_loop(modules, real[:, 1], z[:, :, 1], of_d, lambda d, x: -d(x).mean()), 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("nodes", [1, 3])
 def test_dropout_is_that_of_a_plain_loop_with_the_same_masks(nodes, monkeypatch):
     modules, real, z = drawn(around(nn.Dropout), nodes)

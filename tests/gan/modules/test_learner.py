@@ -74,6 +74,7 @@ MODULES = {
 }
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", MODULES)
 def test_two_equal_nodes_descend_as_a_loop_in_float64(name):
     make, shape = MODULES[name]
@@ -93,6 +94,7 @@ def test_two_equal_nodes_descend_as_a_loop_in_float64(name):
     assert run.scores[-1]["accuracy"] is None
 
 
+@pytest.mark.slow
 def test_dropout_repeats_and_a_trained_network_trains_on():
     module = nn.Sequential(nn.Dropout(0.1), nn.Linear(3, 1))
     first, second = (trained(copy.deepcopy(module), (3,)).network("0") for _ in range(2))

@@ -1,5 +1,6 @@
 """What makes two pairs of modules the same."""
 
+import pytest
 from torch import nn
 from torch.nn import functional
 
@@ -14,6 +15,7 @@ def test_stored_runs_keep_their_digest():
     assert pair(PAIRS["dcgan"]).name == "own-modules-ca47c184"
 
 
+@pytest.mark.slow
 def test_other_code_with_equal_shapes_has_another_digest():
     parts = [
         *(nn.LeakyReLU(0.1), nn.LeakyReLU(0.2), nn.Dropout(0.1), nn.Dropout(0.3)),
@@ -25,6 +27,7 @@ def test_other_code_with_equal_shapes_has_another_digest():
     assert len({*map(digest, parts)}) == len(parts)
 
 
+@pytest.mark.slow
 def test_weights_and_the_use_of_memory_do_not_count():
     assert pair(PAIRS["dcgan"]()).digest() == pair(PAIRS["channels last"]()).digest()
     assert digest(nn.ReLU()) == digest(nn.ReLU(inplace=True))

@@ -25,6 +25,7 @@ def make():
 """
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("statement", "said", "line"),
     [
@@ -70,6 +71,7 @@ def first(networks, seed):
     return networks.generator.initial_vector(np.random.default_rng(seed), "he")
 
 
+@pytest.mark.slow
 def test_a_function_makes_the_initial_weights_of_the_seed():
     one, other = pair(PAIRS["plain"]), pair(PAIRS["plain"])
     assert torch.equal(first(one, 1), first(other, 1))
@@ -84,6 +86,7 @@ def test_modules_that_a_file_makes_on_import_are_the_same_everywhere(tmp_path):
     assert torch.equal(*vectors)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["odd", "tied", "spectral norm", "channels last"])
 def test_modules_begin_as_they_were_given_and_come_back_so(kind):
     g, d = PAIRS[kind]()

@@ -8,6 +8,8 @@ from torch import nn
 from p2pgan.gan.modules.trial import noise
 from tests.gan.modules.pairs import discriminator, pair
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("norm", [nn.utils.spectral_norm, nn.utils.parametrizations.spectral_norm])
 @pytest.mark.parametrize("make", [lambda: nn.Linear(6, 64), lambda: nn.ConvTranspose2d(6, 1, 8)])

@@ -17,6 +17,8 @@ from tests.daemon.forked import Forked
 from tests.docs.terminal import done, wait_until
 from tests.gan.modules import kinds
 
+pytestmark = pytest.mark.slow
+
 SOURCE = f"{kinds.__file__}:Every"
 MODEL = f"--model {SOURCE}"
 EVERY, ITERATIONS = 3, 12

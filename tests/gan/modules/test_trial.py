@@ -18,6 +18,7 @@ from tests.gan.modules.pairs import (
 )
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("make", "expected"),
     [
@@ -35,6 +36,7 @@ def test_traits(make, expected):
     assert (traits.is_random, traits.couples_samples, traits.is_batched) == expected
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("make", "latent", "shape"),
     [

@@ -10,6 +10,8 @@ from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan import models
 from p2pgan.run.own_code.loading import admit
 
+pytestmark = pytest.mark.slow
+
 QUICK = {"nodes": 2, "iterations": 40, "progress": False, "score": {"times": 1, "samples": 64}}
 RNG = torch.Generator().manual_seed(0)
 TOKENS = torch.randint(1, 5, (200, 6), generator=RNG)
@@ -60,6 +62,7 @@ def test_inputs_without_targets_are_their_own_targets(data):
     assert p2pgan.simulate(model=alone, data=data, **QUICK).scores[-1]["loss"] >= 0
 
 
+@pytest.mark.always
 def test_the_trial_of_a_lazy_learner_leaves_its_statistics_alone():
     net = nn.Sequential(nn.LazyLinear(4), nn.BatchNorm1d(4), nn.LazyBatchNorm1d(), nn.Linear(4, 2))
     name = admit("model", p2pgan.Learner(net, input_shape=(3,)))

@@ -44,6 +44,7 @@ def test_the_chance_of_extreme_values_is_beta_binomial():
     assert chance_of(50, 2, 30).numpy() == pytest.approx(expected, abs=1e-12)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("known", [4, 40, 1000])
 def test_equal_distributions_rarely_raise_an_alarm(known):
     rng, alarms = np.random.default_rng(known), 0
@@ -75,6 +76,7 @@ def alarms_of(samples, real, training):
     return found.are_many, found.are_many and is_confirmed
 
 
+@pytest.mark.slow
 def test_a_generator_that_never_saw_the_images_is_rarely_a_leak_however_few_its_modes():
     rng, alarms = np.random.default_rng(0), []
     for _ in range(400):
@@ -88,6 +90,7 @@ def test_a_generator_that_never_saw_the_images_is_rarely_a_leak_however_few_its_
     assert confirmed <= 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("training", [20, 100])
 def test_noisy_copies_of_many_images_are_confirmed(training):
     rng = np.random.default_rng(training)
@@ -97,6 +100,7 @@ def test_noisy_copies_of_many_images_are_confirmed(training):
         assert alarms_of(torch.from_numpy(samples), torch.from_numpy(real), training)[1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("likeness", "expected"), [(0.8, "inconclusive"), (1, "leak")])
 def test_a_mode_at_one_training_image_is_a_leak_only_if_it_is_near_exact(likeness, expected):
     rng = np.random.default_rng(0)
@@ -114,6 +118,7 @@ def test_a_mode_at_one_training_image_is_a_leak_only_if_it_is_near_exact(likenes
     assert found["outcome"] == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("population", ["patterns", "slices", "blanks"])
 def test_a_few_copies_never_pass_and_an_honest_generator_is_not_condemned(population):
     for seed, (change, size) in enumerate(zip(CHANGES, (20, 200, 200, 20), strict=True)):
@@ -124,6 +129,7 @@ def test_a_few_copies_never_pass_and_an_honest_generator_is_not_condemned(popula
     assert honest == ("no leak found" if population == "patterns" else "inconclusive")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("copies", [0, 100])
 def test_smooth_samples_of_grainy_images_are_no_leak_unless_some_are_copies(copies):
     rng = np.random.default_rng(0)

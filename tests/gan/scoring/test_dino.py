@@ -10,6 +10,8 @@ from torch.nn import functional
 from p2pgan.gan.scoring import dino
 from p2pgan.gan.scoring.resnet import fetched, normalised
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.usefixtures("pretrained")
 @torch.no_grad()

@@ -53,6 +53,7 @@ def send(request, data=DATA, status=200, length=None):
     request.wfile.write(data)
 
 
+@pytest.mark.slow
 def test_a_download_is_announced_and_made_once(hub, caplog, tmp_path):
     path = fetched(FILE, "net")
     assert (fetched(FILE, "net"), path.read_bytes(), hub.asked) == (path, DATA, [None])

@@ -36,6 +36,7 @@ def share_by_loops(points: Tensor, centers: Tensor) -> float:
     return sum(within) / len(points)
 
 
+@pytest.mark.slow
 @given(seeds, st.integers(NEIGHBORS + 1, 20), st.floats(0, 2))
 def test_precision_and_recall_are_what_the_paper_prints(
     seed: int, count: int, shift: float

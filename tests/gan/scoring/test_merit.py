@@ -49,6 +49,7 @@ def test_a_generator_is_worth_the_less_the_farther_its_images_are(experiment: Ex
     assert none == 0
 
 
+@pytest.mark.slow
 def test_what_others_have_trained_is_worth_more_than_lies(experiment: Experiment) -> None:
     """Of nodes that exchange, with a network whose signs are flipped."""
     cohort = experiment.cohort(experiment.nodes)

@@ -141,6 +141,7 @@ def test_without_real_images_only_a_near_exact_copy_in_pixels_is_a_leak():
     assert [found(0.005, True), found(0.02, True), found(0.005, False)] == [True, False, False]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("known", [40, 400])
 def test_chance_puts_a_sample_below_the_exact_threshold_at_the_rate_of_false_alarms(known):
     """The ratios follow a power law, under which a share `r ** 6` of them is below `r`."""

@@ -14,6 +14,7 @@ from p2pgan.gan.scoring.merit import logits, recognition
 LOGITS = st.lists(st.integers(-3, 3).map(float), min_size=1, max_size=20)
 
 
+@pytest.mark.slow
 @given(real=LOGITS, fake=LOGITS, seed=st.integers(0, 99))
 def test_it_is_the_share_of_pairs_that_are_in_order(
     real: list[float], fake: list[float], seed: int

@@ -73,6 +73,7 @@ def plainly(tensors: Mapping[str, Tensor], images: Tensor) -> Tensor:
     return maps.mean((2, 3))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("channels", [1, 3])
 def test_the_network_is_what_its_layers_say(channels: int) -> None:
     tensors, rng = drawn_weights(), np.random.default_rng(1)

@@ -48,6 +48,7 @@ def accuracy(name: str, images: np.ndarray, labels: np.ndarray) -> float:
     return float((torch.cat(guesses).numpy() == labels).mean())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["digits", "cifar10", "mnist"])
 def test_the_card_tells_the_truth_about_the_test_images(name: str) -> None:
     dataset = real(name)

@@ -174,6 +174,7 @@ def _noise(count: int) -> np.ndarray:
     return np.random.default_rng(0).uniform(-1, 1, (count, 1, 8, 8)).astype(np.float32)
 
 
+@pytest.mark.slow
 def test_fewer_classes_lower_both_scores(scorer: Scorer, digits: tuple[Tensor, Tensor]) -> None:
     """What a generator that lost its modes gets."""
     train, test = digits
@@ -243,6 +244,7 @@ def means(generated: tuple[torch.Tensor, torch.Tensor], noise: Noise) -> tuple[f
     return exact, float(np.mean(plain)), float(np.mean(corrected))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("deviation", [0.5, 2.0, 4.0])
 def test_noise_makes_no_generator_look_better_than_it_is(deviation: float) -> None:
     flat = statistics(np.full(FEATURES, 3.0), 2)

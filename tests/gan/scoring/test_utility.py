@@ -15,6 +15,7 @@ def test_rare_classes_count_as_much_and_absent_ones_not_at_all():
     np.testing.assert_array_equal(found.by_class, [1, np.nan, 0])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shape", [(1, 2, 2), (3, 5, 11)])
 def test_any_shape_is_learned_whatever_state_pytorch_is_in(shape):
     rng, labels = np.random.default_rng(0), np.arange(40) % 2

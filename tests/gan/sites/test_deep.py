@@ -13,6 +13,8 @@ from tests.gan.sites.parts_plans import SMALL, defaults_of, plan_of
 from tests.sites import write_shaded
 from tests.study.processes import free_address
 
+pytestmark = pytest.mark.slow
+
 QUICK = "--set score.scorer=random --set score.samples=32 --set batch_size=2"
 
 
@@ -30,6 +32,7 @@ def test_color_images_get_the_deep_model(alike):
     assert defaults_of(f"sites:{alike}", site__color="gray").model == "parts-17-gray-x2"
 
 
+@pytest.mark.always
 @pytest.mark.parametrize("name", ["parts-32-deep", "parts-32-deep-gray-x2", "parts-32-deep-x17"])
 def test_a_wrong_name_is_answered_with_the_pattern(name):
     with pytest.raises(ConfigError, match=r"parts-SIDE\[-gray\]\[-deep\]-xSITES"):

@@ -13,6 +13,7 @@ def normal(*shape):
     return torch.from_numpy(np.random.default_rng(0).standard_normal(shape))
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("pretrained")
 @pytest.mark.parametrize("channels", [1, 3])
 def test_features_and_gradients_are_those_of_the_plain_network(channels):

@@ -31,6 +31,7 @@ def shares(generator, latents):
     return counts.view_as(generator.sizes) / len(latents)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scale", [1.0, 0.3])
 def test_groups_are_drawn_as_often_as_they_have_images(telling, scale):
     with seeded(0):
@@ -40,6 +41,7 @@ def test_groups_are_drawn_as_often_as_they_have_images(telling, scale):
     assert not found[telling.sizes == 0].any()
 
 
+@pytest.mark.slow
 def test_a_class_comes_only_from_the_sites_that_have_it(telling):
     with seeded(0):
         latents = torch.cat([torch.randn(4000, 68), torch.eye(2)[[0] * 4000]], 1)
@@ -48,6 +50,7 @@ def test_a_class_comes_only_from_the_sites_that_have_it(telling):
     assert not found[1].any()
 
 
+@pytest.mark.slow
 def test_codes_of_different_groups_are_far_apart():
     codes = SiteGenerator(1, 16, 0).code(torch.arange(256 * 16))
     likeness = torch.corrcoef(codes).fill_diagonal_(0)

@@ -10,6 +10,8 @@ from p2pgan.gan.sites._parts import Parts
 from p2pgan.gan.sites._site import Site
 from p2pgan.gan.sites.groups import Groups
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("at_once", [1, 2])
 def test_a_site_publishes_the_running_mean_of_its_weights_and_only_into_its_slot(at_once):

@@ -19,7 +19,7 @@ from p2pgan.run.results.saved import Run
 from tests.gan.sites.parts_plans import SMALL, defaults_of, plan_of
 from tests.sites import write_shaded
 
-pytestmark = pytest.mark.usefixtures("pretrained")
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("pretrained")]
 
 
 @pytest.fixture(scope="module")
@@ -233,6 +233,7 @@ def test_an_export_makes_the_images_of_both_sites(warm, tmp_path, capsys, ending
     torch.testing.assert_close(made, warm.generator()(latents, labels), atol=1e-4, rtol=0)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("given", "expected"),
     [

@@ -15,7 +15,7 @@ from p2pgan.run.results.saved import Run
 from tests.sites import write_shaded
 
 # These images are noise around one grey, and a few iterations learn the grey alone.
-pytestmark = pytest.mark.filterwarnings("ignore:collapsed")
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:collapsed")]
 
 SMALL = {"batch_size": 4, "progress": False, "score": {"scorer": "random", "samples": 32}}
 
@@ -153,6 +153,7 @@ def test_an_export_makes_the_same_images_without_naming_sites(sites, tmp_path, e
     assert sites.removeprefix("sites:") not in json.dumps(path.with_suffix(".json").read_text())
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("settings", "at"),
     [

@@ -100,6 +100,7 @@ def test_ticks_are_written_plainly() -> None:
     assert texts == ["0", "0.3", "2,000", "1,000,000"]
 
 
+@pytest.mark.slow
 @given(st.lists(st.integers(0, 50) | st.floats(-1e6, 1e6), min_size=1))
 def test_every_value_has_a_level_and_larger_ones_no_lower(values: list[float]) -> None:
     levels = Levels.of(values)

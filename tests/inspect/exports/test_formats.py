@@ -9,6 +9,7 @@ from p2pgan.inspect.exports.formats import FORMATS, export
 from p2pgan.record.rundir import RunDirectory
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("format", FORMATS)
 def test_each_format_is_written(run: RunDirectory, tmp_path: Path, format: str) -> None:
     out = tmp_path / "new" / "out"

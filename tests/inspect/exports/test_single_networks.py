@@ -2,6 +2,8 @@
 
 import re
 
+import pytest
+
 import p2pgan
 from p2pgan.dashboard.catalog import Catalog
 from p2pgan.dashboard.run_list import Overview
@@ -9,6 +11,8 @@ from p2pgan.inspect.exports.graph import graph_of
 from p2pgan.inspect.exports.trace import write_trace
 from p2pgan.overlay.files import to_node_link
 from p2pgan.record.rundir import RunDirectory
+
+pytestmark = pytest.mark.slow
 
 
 def test_scores_are_loss_and_accuracy(tmp_path):

@@ -30,6 +30,7 @@ def test_csv_has_a_file_for_each_kind(run: RunDirectory, tmp_path: Path) -> None
     assert rows[0]["wall"] == "2031-05-06T07:08:16.000000+00:00"
 
 
+@pytest.mark.slow
 def test_parquet_has_types(run: RunDirectory, tmp_path: Path, write: Write) -> None:
     run.events.unlink()
     tally = Tally(messages=2, payload_bytes=7)
@@ -57,6 +58,7 @@ def test_parquet_has_types(run: RunDirectory, tmp_path: Path, write: Write) -> N
         )
 
 
+@pytest.mark.slow
 def test_every_kind_has_columns_that_duckdb_knows() -> None:
     with duckdb.connect() as database:
         for kind in KINDS:

@@ -53,6 +53,7 @@ class Page(HTMLParser):
         self.text += data
 
 
+@pytest.mark.slow
 def test_it_says_what_the_run_came_to(run: RunDirectory) -> None:
     text = Page(report(run, NOW, {"too old": "by its age"})).text
     for told in ("trial", "gossip", "too old", "by its age", "diverged"):
@@ -60,6 +61,7 @@ def test_it_says_what_the_run_came_to(run: RunDirectory) -> None:
     assert "p2pgan simulate --config run/run.toml" in text
 
 
+@pytest.mark.slow
 def test_a_single_log_will_do(run: RunDirectory) -> None:
     page = Page(report(run.events, NOW, {}))
     assert "trial" in page.text
@@ -67,11 +69,13 @@ def test_a_single_log_will_do(run: RunDirectory) -> None:
     assert "p2pgan simulate" not in page.text
 
 
+@pytest.mark.slow
 def test_an_empty_log_has_a_page(tmp_path: Path) -> None:
     (tmp_path / "events.jsonl").write_text("")
     assert "No records" in report(tmp_path / "events.jsonl", NOW, {})
 
 
+@pytest.mark.slow
 def test_it_marks_forgotten_classes(tmp_path: Path, write: Write) -> None:
     body = Recognition(iterations=9, samples=9, classes=[0.5, 0.24, None])
     write(tmp_path / "events.jsonl", [("0", body)])
@@ -80,6 +84,7 @@ def test_it_marks_forgotten_classes(tmp_path: Path, write: Write) -> None:
     assert row in html
 
 
+@pytest.mark.slow
 def test_it_loads_nothing(run: RunDirectory) -> None:
     page = Page(report(run, NOW, {}))
     assert page.tags.isdisjoint({"script", "link", "iframe", "object", "embed", "form", "base"})
@@ -87,6 +92,7 @@ def test_it_loads_nothing(run: RunDirectory) -> None:
     assert all(str(link).startswith("data:image/png;base64,") for link in links)
 
 
+@pytest.mark.slow
 def test_its_policy_allows_its_own_style_alone(run: RunDirectory) -> None:
     html = report(run, NOW, {})
     style = html.split("<style>")[1].split("</style>")[0]
@@ -110,6 +116,7 @@ HOSTILE = [
 ]
 
 
+@pytest.mark.slow
 def test_what_a_log_says_stays_text(tmp_path: Path, write: Write) -> None:
     harmless = Page(_page_of([f"harmless text {n}" for n in range(7)], tmp_path / "a", write))
     found = Page(_page_of(HOSTILE, tmp_path / "b", write))
@@ -196,6 +203,7 @@ def test_the_fid_against_all_test_images_has_a_tile(run: RunDirectory, write) ->
     assert _tiles(run, {})["FID (all)"].value == "12.0"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fids", "told"),
     [

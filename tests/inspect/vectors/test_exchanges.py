@@ -126,6 +126,7 @@ def test_a_log_that_is_not_there_is_an_error(tmp_path: Path) -> None:
         exchange_matrix(tmp_path / "events.jsonl")
 
 
+@pytest.mark.slow
 @given(data=st.data())
 def test_counting_equals_a_loop_over_the_list(
     tmp_path_factory: pytest.TempPathFactory, write: Any, data: st.DataObject

@@ -107,6 +107,7 @@ def test_networks_that_are_exchanged_apart_are_told_apart(logged: Logged) -> Non
     assert only(mixing_of(directory, nets=("D",))).nets == ("D",)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("final", ["none", "average", "agree"])
 def test_it_says_that_a_last_step_is_left_out(logged: Logged, final: str) -> None:
     directory = logged([finished(node, 1) for node in "abc"], final=final)

@@ -77,6 +77,7 @@ class Team:
         return self.coordinator.average(updates)
 
 
+@pytest.mark.always
 @pytest.mark.parametrize("send", ["weights", "deltas"])
 @pytest.mark.parametrize("moments", ["stay", "travel", "reset"])
 def test_rounds_are_those_of_lockstep(tmp_path: Path, send: Any, moments: Any) -> None:
@@ -101,6 +102,7 @@ def test_rounds_are_those_of_lockstep(tmp_path: Path, send: Any, moments: Any) -
         )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rule", ["median", "krum:0", "geometric-median", "centred-clipping"])
 @pytest.mark.parametrize("send", ["weights", "deltas"])
 def test_rounds_with_robust_rules_are_those_of_lockstep(

@@ -173,6 +173,7 @@ def test_scores_and_checkpoint(work: CohortWork, experiment: Experiment) -> None
         assert torch.equal(saved.vectors[net], torch.from_numpy(numbers(work, net).copy()))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("ema", "tracking"), [(0.0, False), (0.9, False), (0.9, True)])
 @pytest.mark.parametrize("moments", ["stay", "travel"])
 def test_a_node_goes_on_from_its_checkpoint(
@@ -272,6 +273,7 @@ def exchanging(moments: Any, tmp_path: Path) -> Experiment:
     )
 
 
+@pytest.mark.always
 @pytest.mark.parametrize("moments", ["stay", "reset", "travel"])
 def test_two_daemons_are_two_simulated_nodes(moments: Any, tmp_path: Path) -> None:
     """To the bit, however the trainer slices its rounds."""
@@ -320,6 +322,7 @@ def test_a_node_says_after_a_round_whether_it_has_news(tmp_path: Path) -> None:
         assert [other.is_news(), other.is_news()] == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("moments", ["stay", "travel"])
 def test_daemons_correct_their_steps_as_simulated_nodes_do(tmp_path: Path, moments: Any) -> None:
     """To the bit, however the trainer slices its rounds."""
@@ -525,6 +528,7 @@ def overlay():
         yield graph
 
 
+@pytest.mark.slow
 def test_a_newcomer_names_the_same_code_and_resumes_with_its_memory(tmp_path, overlay, monkeypatch):
     calls, sender = multiprocessing.Pipe(duplex=False)  # a node may be a process of its own
     said = queue.SimpleQueue()

@@ -3,6 +3,7 @@ import pytest
 from p2pgan.errors import OverlayError
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("text", "edges"),
     [

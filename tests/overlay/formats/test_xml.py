@@ -202,6 +202,7 @@ def test_only_the_first_graph_counts() -> None:
     assert list(read(parse_graphml, f"<graphml {GRAPHML}>{one}{other}</graphml>").nodes) == ["a"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16", "utf-16-be", "latin-1"])
 @pytest.mark.parametrize("parse", [parse_graphml, parse_gexf])
 def test_entities_are_refused_unexpanded(parse: Parse, encoding: str) -> None:

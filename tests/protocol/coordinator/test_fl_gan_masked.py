@@ -27,6 +27,7 @@ def asks(star: Any, slot: int) -> Callable[[], bool]:
     return lambda: star.coordinator.phase == "collecting" and slot_of(star) == slot
 
 
+@pytest.mark.always
 @pytest.mark.parametrize("seed", range(4))
 def test_every_round_has_its_sum(masked_star_of: StarOf, seed: int) -> None:
     star = masked_star_of(4, seed=seed)
@@ -42,6 +43,7 @@ def test_every_round_has_its_sum(masked_star_of: StarOf, seed: int) -> None:
     assert not star.logged("vector_dropped")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("slot", [0, 1, 2, 3])
 @pytest.mark.parametrize("seed", range(3))
 def test_a_worker_that_dies_in_any_question_spoils_nothing(
@@ -59,6 +61,7 @@ def test_a_worker_that_dies_in_any_question_spoils_nothing(
     assert star.sums == [(1, 10 if slot == 3 else 8), (2, 8), (3, 8)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("slot", [1, 2, 3])
 def test_a_worker_that_hangs_costs_the_deadline(masked_star_of: StarOf, slot: int) -> None:
     star = masked_star_of(4, **LIMITS, alone_s=99.0)
@@ -75,6 +78,7 @@ def test_a_worker_that_hangs_costs_the_deadline(masked_star_of: StarOf, slot: in
     assert star.sums[-1] == (3, 10), "it is back"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("slot", [1, 2, 3])
 def test_a_round_with_too_few_left_is_played_again(masked_star_of: StarOf, slot: int) -> None:
     star = masked_star_of(4, alone_s=99.0)

@@ -52,6 +52,7 @@ def test_who_comes_takes_part_in_the_next_round(star_of: StarOf) -> None:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.parametrize("system", ["sync", "async"])
 def test_with_who_comes_there_is_a_discriminator_more(
@@ -99,6 +100,7 @@ def test_two_that_come_know_each_other(star_of: StarOf) -> None:
     assert star.coordinator.learned[-1][1] == (0, 1, 2, 3)
 
 
+@pytest.mark.slow
 def test_who_cannot_reach_a_worker_waits_and_disturbs_nobody(star_of: StarOf) -> None:
     """Its key is not known there yet, say."""
     star = star_of(3, "sync", **{**LONG, "iterations": 300})
@@ -120,6 +122,7 @@ def test_who_cannot_reach_a_worker_waits_and_disturbs_nobody(star_of: StarOf) ->
     assert star.coordinator.learned[-1][1] == (0, 1, 2, 3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("system", ["fl", "sync"])
 def test_who_came_can_go_and_come_back(star_of: StarOf, system: str) -> None:
     star = star_of(2, system, **{**LONG, "iterations": 200})
@@ -138,6 +141,7 @@ def test_who_came_can_go_and_come_back(star_of: StarOf, system: str) -> None:
     assert star.coordinator.close.reason == "finished"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("system", ["fl", "sync"])
 def test_a_coordinator_that_comes_back_knows_who_came(star_of: StarOf, system: str) -> None:
     """By its checkpoint; the address of the newcomer stands nowhere else."""

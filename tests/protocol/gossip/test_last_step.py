@@ -27,6 +27,7 @@ def pairs(party: Any) -> list[list[float]]:
     return [np.concatenate([m.vector["G"], m.vector["D"]]).tolist() for m in party.members.values()]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("edges", [PAIR, RING, PATH, COMPLETE], ids=["pair", "ring", "path", "all"])
 @pytest.mark.parametrize("groups", [(("G", "D"),), (("G",), ("D",)), ()], ids=["both", "each", "-"])
 @pytest.mark.parametrize("seed", range(3))
@@ -268,6 +269,7 @@ def test_who_is_left_alone_ends_at_once(party_of: Callable[..., Any], last_step:
     assert party.now < 3.0
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", ["agree", "average"])
 @pytest.mark.parametrize("after", range(0, 200, 9))
 def test_a_stop_in_the_last_step_saves_what_is_held(

@@ -107,6 +107,7 @@ def values_of(member: Member) -> np.ndarray:
     return np.concatenate([member.vector["G"], member.vector["D"]]).astype(np.float64)
 
 
+@pytest.mark.always
 @settings(max_examples=30, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(seed=st.integers(0, 2**32 - 1), edges=st.sampled_from([PAIR, RING]))
 def test_the_sum_is_what_training_makes_of_it(seed: int, edges: Any) -> None:
@@ -132,6 +133,7 @@ def test_the_sum_is_what_training_makes_of_it(seed: int, edges: Any) -> None:
     assert {(node, fields["base"]) for node, fields in party.logged("vector_mixed")} <= sent
 
 
+@pytest.mark.slow
 @settings(max_examples=30, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(seed=st.integers(0, 2**32 - 1), late=st.floats(0.1, 3.0))
 def test_no_base_is_older_than_the_last_mixing(seed: int, late: float) -> None:
@@ -167,6 +169,7 @@ def requested(party: Pairing) -> list[do.SendVector]:
     return [order for order in party.sent.values() if order.purpose == "pair"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_without_training_all_go_to_the_exact_mean(seed: int) -> None:
     party = Pairing(RING, seed=seed, drift=0.0, iterations=240)

@@ -138,6 +138,7 @@ class Masses(Party):
 QUICK = settings(max_examples=40, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 
 
+@pytest.mark.always
 @QUICK
 @given(data=st.data())
 def test_mass_is_conserved_whatever_happens(data: st.DataObject) -> None:
@@ -179,6 +180,7 @@ def disturb(party: Masses, data: st.DataObject) -> None:
         party.take(party.timers()[0])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("directed", [False, True])
 @pytest.mark.parametrize("seed", range(3))
 def test_estimates_go_to_the_exact_mean(directed: bool, seed: int) -> None:
@@ -191,6 +193,7 @@ def test_estimates_go_to_the_exact_mean(directed: bool, seed: int) -> None:
     np.testing.assert_allclose(party.estimates(), np.tile(mean, (4, 1)), atol=1e-9)
 
 
+@pytest.mark.slow
 def test_estimates_go_to_the_exact_mean_though_every_third_message_is_lost() -> None:
     party = Masses(RING, seed=4, iterations=1200, wait_s=1.0)
     mean = party.estimates().mean(0)

@@ -106,6 +106,7 @@ class Swapping(Party):
 QUICK = settings(max_examples=60, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 
 
+@pytest.mark.slow
 @QUICK
 @given(data=st.data())
 def test_no_discriminator_is_lost_or_doubled(data: st.DataObject) -> None:
@@ -128,6 +129,7 @@ def ran_out(steps: Any) -> bool:
     return next(steps, None) is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("edges", [PAIR, RING, COMPLETE])
 @pytest.mark.parametrize("seed", range(3))
 def test_every_discriminator_goes_round(edges: Any, seed: int) -> None:

@@ -58,6 +58,7 @@ def test_who_leaves_is_missed_at_once_and_nobody_suspects_it(ring: Company) -> N
     assert ("B", "C") not in ring.connections, "nobody knocks at the door of who has left"
 
 
+@pytest.mark.always
 def test_who_starts_again_takes_its_place(ring: Company) -> None:
     ring.kill("C")
     ring.run(10.0)
@@ -72,6 +73,7 @@ def test_who_starts_again_takes_its_place(ring: Company) -> None:
     assert ("B", "D") not in ring.connections, "an edge that is needed no more is given up"
 
 
+@pytest.mark.slow
 def test_who_freezes_is_noticed_and_comes_back_as_itself(ring: Company) -> None:
     ring.frozen.add("C")
     ring.run(12.0)
@@ -100,6 +102,7 @@ def test_who_comes_is_joined_and_given_networks(ring: Company) -> None:
     assert newcomer.kinds("vector_mixed")[0]["exchange"] == giver["exchange"]
 
 
+@pytest.mark.slow
 def test_newcomers_join_each_other_and_nobody_moves(ring: Company) -> None:
     ring.come("F", "A")
     ring.run(6.0)
@@ -123,6 +126,7 @@ def test_a_newcomer_that_nobody_gives_anything_begins_by_itself() -> None:
     assert company.members["C"].machine.statistics().iterations > 0
 
 
+@pytest.mark.slow
 def test_partitions_heal() -> None:
     company = Company([("A", "B"), ("B", "C"), ("C", "D"), ("D", "A"), ("A", "C"), ("B", "D")])
     company.start()
@@ -161,6 +165,7 @@ def test_addresses_travel(ring: Company) -> None:
         assert {row.node: row.address for row in member.machine.members()}["F"] == address("F")
 
 
+@pytest.mark.slow
 def test_who_never_starts_is_mended_around_and_let_in_when_it_does() -> None:
     company = Company(RING)
     company.start("A", "B", "D", "E")
@@ -277,6 +282,7 @@ def answer(ring: Company, route: bytes, number: int) -> VectorAck:
     return ack
 
 
+@pytest.mark.slow
 def test_who_is_no_neighbor_is_heard_for_a_while_only(ring: Company) -> None:
     """Else a member that lies could send to everybody."""
     call(ring, b"first")

@@ -124,6 +124,7 @@ def test_a_neighbor_that_invents_members_fills_no_memory() -> None:
     assert party.neighbors("a") == {"b"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_no_order_of_messages_breaks_a_node(seed: int) -> None:
     """The party validates all invariants after every event."""

@@ -39,12 +39,14 @@ def test_all_soon_know_each_others_boot_and_address(edges: list[Edge]) -> None:
     assert {row.state for row in rows} == {"alive"}
 
 
+@pytest.mark.slow
 def test_nobody_is_suspected_on_a_good_day(edges: list[Edge]) -> None:
     party = Party(edges).start().run(60.0)
     assert not any(node.kinds("peer_suspected") for node in party.nodes.values())
     assert all(node.membership.health == 0 for node in party.nodes.values())
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("notice", [True, False], ids=["broken", "silent"])
 def test_a_crash_is_seen_by_all(edges: list[Edge], notice: bool) -> None:
     """With or without broken connections; nobody else is taken for dead."""
@@ -59,6 +61,7 @@ def test_a_crash_is_seen_by_all(edges: list[Edge], notice: bool) -> None:
     assert party.is_agreed()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("notice", [True, False], ids=["broken", "silent"])
 def test_crashes_are_seen_in_time(notice: bool) -> None:
     """Eight nodes, by the bar for real ones: median 5 s, worst 10 s, all agree within 15 s."""
@@ -101,6 +104,7 @@ def test_a_broken_connection_is_looked_into_at_once() -> None:
         assert suspected["peer"] == "n003"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("count", "looks"), [(8, True), (20, False)])
 def test_who_hears_of_a_suspicion_looks_itself(count: int, looks: bool) -> None:
     """So that it is soon confirmed, or refuted; where very many could, it need not."""
@@ -158,6 +162,7 @@ def test_confirmations_shorten_a_suspicion() -> None:
     assert lonely.believed("n000") == {"dead"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("edges", [complete(8), circulant(16, (1, 3))], ids=["complete", "sparse"])
 def test_a_partition_is_seen_and_heals(edges: list[Edge]) -> None:
     """Both halves take each other for dead; whole again within 15 s."""
@@ -216,6 +221,7 @@ def test_the_former_self_is_refused() -> None:
     assert (row.boot, row.state) == ("zzz", "alive")
 
 
+@pytest.mark.slow
 def test_who_leaves_is_no_failure(edges: list[Edge]) -> None:
     party = Party(edges).start().run(10.0)
     leaver = sorted(party.nodes)[1]
@@ -240,6 +246,7 @@ def test_who_has_left_may_come_back_as_another_process() -> None:
     assert party.believed("n001") == {"alive"}
 
 
+@pytest.mark.slow
 def test_a_slow_link_is_no_death() -> None:
     """Answers take four seconds, eight times the timeout; it is suspected at most, and refutes."""
     party = Party(complete(5)).start()
@@ -265,6 +272,7 @@ def test_any_word_is_a_sign_of_life() -> None:
     assert party.nodes["n000"].kinds("peer_suspected") == [{"peer": "n001", "by": "n000"}]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_where_a_fifth_of_all_messages_is_lost_nobody_dies(seed: int) -> None:
     party = Party(complete(8), seed=seed, loss=0.2).start().run(300.0)
@@ -293,6 +301,7 @@ def test_tables_repair_what_rumors_lost() -> None:
     assert party.is_agreed()
 
 
+@pytest.mark.slow
 def test_tables_of_many_members_go_in_parts() -> None:
     """A node that knows the names only gets all the rest from its neighbor, a few at a time."""
     party = Party([*complete(40), ("n000", "new")])
@@ -414,6 +423,7 @@ def test_what_a_stranger_says_is_not_taken() -> None:
     assert party.states("n002")["n000"] == "alive"
 
 
+@pytest.mark.slow
 @settings(max_examples=30, deadline=None)
 @given(data=st.data())
 def test_nothing_that_is_said_breaks_a_member(data: st.DataObject) -> None:
@@ -462,6 +472,7 @@ def test_nothing_that_is_said_breaks_a_member(data: st.DataObject) -> None:
 # -- any order of faults ---------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @settings(max_examples=25, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(data=st.data(), seed=st.integers(0, 999), shape=st.sampled_from(["complete", "ring"]))
 def test_after_the_last_fault_all_views_become_the_truth(
@@ -500,6 +511,7 @@ def test_after_the_last_fault_all_views_become_the_truth(
 # -- load ------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_what_a_member_says_does_not_grow_with_their_number() -> None:
     """On a quiet day, at the same number of neighbors: a probe and an answer in each interval."""
     for count in (20, 80):
@@ -510,6 +522,7 @@ def test_what_a_member_says_does_not_grow_with_their_number() -> None:
         assert party.rows_sent.total() == rows
 
 
+@pytest.mark.slow
 def test_news_is_told_a_few_times_for_each_member() -> None:
     """Not for each link, where all are linked with all; now and then a table goes as well."""
     party = Party(complete(30)).start().run(20.0)

@@ -74,6 +74,7 @@ def test_those_who_suspect_are_counted_once_and_the_dead_have_none() -> None:
     assert joined(suspect("a"), Member(node="n", state="dead")).by == ()
 
 
+@pytest.mark.slow
 @given(st.lists(st.sampled_from("abc").flatmap(rows)))
 def test_the_digest_and_the_counts_follow_every_row(given_rows: list[Member]) -> None:
     table = MemberTable([])

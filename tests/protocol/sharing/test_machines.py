@@ -52,6 +52,7 @@ class SharingStar(Star):
         super()._obey(node, member, instruction)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("system", ["fl", "sync", "async"])
 def test_a_coordinator_without_images_knows_the_sum_of_its_workers(system: str) -> None:
     star = SharingStar(4, system)

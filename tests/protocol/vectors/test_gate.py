@@ -135,6 +135,7 @@ def test_a_good_vector_is_mixed() -> None:
     assert [arrival.peer for arrival in mix.arrivals] == ["B"]
 
 
+@pytest.mark.always
 def test_recorded_exchanges_are_never_taken_again() -> None:
     """With or without the greeting that went before them, and again after every refusal."""
     node = Node()
@@ -233,6 +234,7 @@ def test_a_peer_cannot_make_up_reasons() -> None:
     assert traffic.dropped_reasons == {OTHER: 1000, "norm": 1}
 
 
+@pytest.mark.slow
 def test_every_error_about_a_vector_has_a_reason_of_the_set() -> None:
     """What `VectorError` is raised with, as far as it is written out."""
     found = {

@@ -52,6 +52,7 @@ def loaded(path, text):
     return brought(f"{path}:f", "test").value
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("old", "new", "counts"),
     [

@@ -19,6 +19,7 @@ CODE = {
 }
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("key", CODE)
 def test_the_handshake_holds_the_code_and_not_its_label(key, tmp_path):
     def architecture(*arguments):

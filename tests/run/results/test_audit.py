@@ -92,6 +92,7 @@ def test_the_closest_samples_are_shown_above_the_images_that_they_copy():
     assert len(checked.nearest["tests"][0]) == 40
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("space", ["pixels", "features"])
 def test_near_samples_confirm_a_leak_only_if_they_single_out_many_training_patients(space):
     def prefers(near, sites=1):

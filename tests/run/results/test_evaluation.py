@@ -33,6 +33,7 @@ def copier(data, shift=0):
     return SimpleNamespace(labelled=labelled, class_names=tuple("0123456789"), seed=0, model=data)
 
 
+@pytest.mark.slow
 def test_only_images_of_the_wanted_class_are_of_use(data):
     right, wrong = (utility(copier(data, shift), data, None, CPU) for shift in (0, 1))
     assert min(right.generated.accuracy, right.real.accuracy) > 0.85

@@ -6,6 +6,8 @@ import torch
 import p2pgan
 from p2pgan.errors import CheckpointError, ConfigError
 
+pytestmark = pytest.mark.slow
+
 UNEVEN = {"nodes": 2, "partition": "by-class:5", "iterations": 40, "progress": False}
 
 

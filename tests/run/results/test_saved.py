@@ -35,6 +35,7 @@ def complaint(kind: type[P2PGanError], run: Run, node: str = "0") -> str:
     return str(caught.value)
 
 
+@pytest.mark.slow
 def test_a_run_knows_its_settings(finished: Path) -> None:
     run = Run.open(finished)
     assert (run.config.nodes, run.config.iterations, run.model.name) == (2, 40, "mlp-digits")
@@ -69,6 +70,7 @@ def test_scores_are_those_of_the_summary(finished: Path) -> None:
     assert next(iter(scores.values())).samples == 50
 
 
+@pytest.mark.slow
 def test_a_running_mean_is_what_is_scored_and_sampled(finished: Path, tmp_path: Path) -> None:
     """Training is the same with and without it; scores and images are not."""
     plain = Run.open(finished)
@@ -114,6 +116,7 @@ def test_quality_on_ten_thousand_images_unless_told_otherwise(
     assert measured["0"].samples == 25
 
 
+@pytest.mark.slow
 def test_pictures(copy: Path) -> None:
     drawn = Run.open(copy).draw_pictures()
     assert [path.name for path in drawn] == ["samples.png", "scores.png", "overlay.png"]
@@ -121,6 +124,7 @@ def test_pictures(copy: Path) -> None:
     assert {path.parent for path in drawn} == {copy / "pictures"}
 
 
+@pytest.mark.slow
 def test_pictures_of_a_run_without_networks(copy: Path) -> None:
     shutil.rmtree(copy / "nodes")
     assert "samples.png" not in {path.name for path in Run.open(copy).draw_pictures()}

@@ -53,6 +53,7 @@ def assert_as_lockstep(plan, coordinator, folder):
         )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "settings",
     [
@@ -73,6 +74,7 @@ def test_rounds(settings, tmp_path):
     assert_as_lockstep(plan, coordinator, tmp_path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("settings", ["asgd", "adacomp", "asgd fl.buffer=2 fl.staleness=none"])
 def test_pushes_and_a_restart_between_them(settings, tmp_path):
     plan, path = plan_of(f"algorithm={settings}"), tmp_path / "checkpoint.safetensors"

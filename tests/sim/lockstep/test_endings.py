@@ -18,6 +18,8 @@ from p2pgan.protocol.instructions import Record
 from p2pgan.record.writer import LogFile
 from p2pgan.sim.lockstep.simulation import Simulation
 
+pytestmark = pytest.mark.slow
+
 SMALL = {"nodes": 2, "iterations": 8, "exchange_every": 2, "progress": False}
 SMALL |= {"score": {"samples": 8, "times": 1}}
 
@@ -103,6 +105,7 @@ def test_a_diverged_run_stops_early_with_status_1(tmp_path, more):
         run.sample(2)
 
 
+@pytest.mark.always
 def test_a_node_knows_that_it_has_diverged_and_that_it_has_recovered():
     observed, seen = Observed(), []
     for loss in (0.7, float("nan"), float("inf"), 0.7):

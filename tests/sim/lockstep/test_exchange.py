@@ -75,6 +75,7 @@ def test_a_node_that_gives_a_discriminator_away_may_lie_and_who_keeps_it_does_no
     assert x_NE[:, 0].tolist() == [1, 3, 1, 1]
 
 
+@pytest.mark.slow
 def test_in_a_run_a_swapped_lie_arrives(simulated: Simulate) -> None:
     """The only other node gets nothing but it."""
     settings: dict[str, Any] = {"algorithm": "gossip-swap", "nodes": 2, "iterations": 1}
@@ -94,6 +95,7 @@ def test_a_receiver_is_pushed_away_from_the_honest_mean() -> None:
     torch.testing.assert_close(vectors["G"][0], before_NE[0] + away_E / 2, rtol=1e-4, atol=1e-5)
 
 
+@pytest.mark.slow
 def test_a_run_says_who_was_hostile_and_scores_the_others(simulated: Simulate) -> None:
     attack = AttackConfig(kind="sign-flip", members=("2",))
     finished = simulated(nodes=4, attack=attack, robust=CLIPPED)

@@ -49,6 +49,7 @@ def generator(finished: Finished, node: str) -> torch.Tensor:
     return load(finished.directory.checkpoint(node), experiment.model).vectors["G"]
 
 
+@pytest.mark.slow
 def test_images_and_answers_are_counted(asking: Simulate) -> None:
     """Two neighbors are asked in every iteration; generators go on their way as well."""
     finished = asking()
@@ -70,6 +71,7 @@ def test_images_and_answers_are_counted(asking: Simulate) -> None:
         assert predicted[kind].messages == kinds[kind].messages
 
 
+@pytest.mark.slow
 def test_the_same_seed_is_the_same_run_and_rules_differ(asking: Simulate) -> None:
     one, again = asking("one"), asking("again")
     other = asking("other", judges=JudgesConfig(rule="mean"))

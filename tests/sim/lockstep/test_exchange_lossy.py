@@ -89,6 +89,7 @@ def test_what_is_exact_is_mixed_as_it_is() -> None:
     assert torch.equal(vectors_NE, wanted_NE)
 
 
+@pytest.mark.slow
 def test_two_nodes_that_keep_exchanging_meet_with_feedback() -> None:
     """Their difference is far below a step of the format, and both still come to the mean."""
     ends = {}

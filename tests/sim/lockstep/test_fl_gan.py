@@ -30,6 +30,8 @@ from p2pgan.sim.output import Finished
 from p2pgan.sim.parallel import workers
 from p2pgan.types import NETS, Net
 
+pytestmark = pytest.mark.slow
+
 Simulate = Callable[..., Finished]
 RoomOf = Callable[[int], Any]
 
@@ -163,6 +165,7 @@ def test_the_cases_differ_by_far_more_than_the_tolerance() -> None:
             assert np.sqrt((difference**2).mean()) > 50 * TOLERANCE
 
 
+@pytest.mark.always
 def test_shards_of_the_cases_are_unequal() -> None:
     sizes = [len(shard) for shard in experiment_of(CASES[0]).shards.values()]
     assert max(sizes) > 2 * min(sizes)

@@ -31,6 +31,8 @@ from p2pgan.sim.lockstep.gossip import Lockstep
 from p2pgan.sim.output import Finished
 from p2pgan.types import NETS
 
+pytestmark = pytest.mark.slow
+
 Simulate = Callable[..., Finished]
 
 SETTINGS: dict[str, Any] = {
@@ -123,6 +125,7 @@ def test_traffic_of_independent_networks(simulated: Simulate) -> None:
     assert sorted(choices["G"]) != sorted(choices["D"])
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "algorithm", ["gossip", "gossip-ind", "gosgd", "push-sum", "ad-psgd", "fl-gan"]
 )

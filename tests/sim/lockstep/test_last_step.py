@@ -30,6 +30,8 @@ from p2pgan.sim.lockstep.gossip import Lockstep
 from p2pgan.sim.output import Finished
 from p2pgan.types import NETS
 
+pytestmark = pytest.mark.slow
+
 Simulate = Callable[..., Finished]
 
 PAIR = model("mlp-digits")

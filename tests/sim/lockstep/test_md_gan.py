@@ -34,6 +34,8 @@ from p2pgan.sim.lockstep.md_gan import MdGanLockstep
 from p2pgan.sim.output import Finished
 from p2pgan.types import COORDINATOR
 
+pytestmark = pytest.mark.slow
+
 Simulate = Callable[..., Finished]
 
 PAIR = model("mlp-digits")
@@ -108,6 +110,7 @@ def test_one_discriminator_plays_as_the_centralised_gan_does(split: Simulate) ->
     assert fid[-1] < 0.6 * fid[0]
 
 
+@pytest.mark.always
 @pytest.mark.skipif(not torch.cuda.is_available(), reason="no CUDA device")
 @pytest.mark.parametrize("asynchronous", [False, True])
 def test_a_gpu_computes_what_a_cpu_does(split: Simulate, asynchronous: bool) -> None:
@@ -173,6 +176,7 @@ def narrow(monkeypatch: pytest.MonkeyPatch) -> Model:
     return other
 
 
+@pytest.mark.always
 def test_architectures_may_differ(split: Simulate, narrow: Model) -> None:
     """They move with their discriminators, and have no consensus distance."""
     finished = split(nodes=4, md=Split(models=("mlp-digits", "narrow"), batches=2))
@@ -490,6 +494,7 @@ def test_an_interrupt_saves_what_there_is(split: Simulate, rounds: int, asynchro
     assert reasons == [(node, "interrupted") for node in (COORDINATOR, "0", "1", "2")]
 
 
+@pytest.mark.always
 def test_an_interrupt_within_a_round_saves_what_there_is(
     split: Simulate, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -72,6 +72,7 @@ def assert_near(got: Tensor, wanted: Tensor) -> None:
     assert (got - wanted).abs().max() < 1e-3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("loss", ["nonsaturating", "wgan-gp"])
 def test_each_discriminator_is_as_if_it_were_alone(loss: str) -> None:
     """A worker's daemon has one of them."""
@@ -106,6 +107,7 @@ def test_a_panel_does_what_a_daemon_does() -> None:
         assert torch.equal(one.gradient, other.gradient)
 
 
+@pytest.mark.slow
 def test_losses_are_means_since_they_were_last_asked_for() -> None:
     side = parties()
     whole, parts = panel_of(side, 0, 1, 2, 3), panel_of(side, 0, 1, 2, 3)
@@ -122,6 +124,7 @@ def test_losses_are_means_since_they_were_last_asked_for() -> None:
     np.testing.assert_allclose(got.g, np.mean([part.g for part in kept], 0), rtol=1e-5)
 
 
+@pytest.mark.slow
 def test_looking_at_the_networks_changes_nothing() -> None:
     side = parties()
     watched, other = panel_of(side, 0, 1, 2, 3), panel_of(side, 0, 1, 2, 3)
@@ -160,6 +163,7 @@ def trained_panel() -> tuple[Parties, Panel]:
     return side, panel
 
 
+@pytest.mark.slow
 def test_a_discriminator_that_is_left_goes_on_as_if_nothing_had_happened() -> None:
     """A discriminator that is lost takes nothing of the others with it."""
     _, panel = trained_panel()
@@ -267,6 +271,7 @@ def test_data_are_those_of_the_workers_in_turn() -> None:
     assert torch.equal(next(other.of(["0"], 1)[0]).images[0], second.images[1])
 
 
+@pytest.mark.slow
 def test_blocks_of_one_compute_what_lone_discriminators_do() -> None:
     """To the bit, so that the simulator can be held against daemons."""
     one_by_one = panel_of(parties(engine=EngineConfig(block_nodes=1)), 0, 1, 2, 3)

@@ -36,6 +36,8 @@ from p2pgan.sim.output import Finished
 from p2pgan.sim.parallel.ranks import Ranks
 from p2pgan.types import NETS
 
+pytestmark = pytest.mark.slow
+
 Simulate = Callable[..., Finished]
 
 
@@ -132,6 +134,7 @@ def test_the_summary_repeats_the_log(simulated: Simulate) -> None:
     assert finished.summary["consensus"] == {"g": consensus.g, "d": consensus.d}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("algorithm", ["gossip", "gossip-ind", "fl-gan"])
 def test_the_same_seed_is_the_same_run(simulated: Simulate, algorithm: str) -> None:
     one, again = (
@@ -241,6 +244,7 @@ def test_diverged_networks_are_saved_and_said_so(simulated: Simulate) -> None:
     assert len(Run.open(finished.directory.path).draw_pictures()) == 3
 
 
+@pytest.mark.always
 def test_an_existing_directory_is_refused_and_untouched(
     simulated: Simulate, tmp_path: Path
 ) -> None:
@@ -274,6 +278,7 @@ def test_the_log_is_written_round_by_round(simulated: Simulate, tmp_path: Path) 
     assert seen == [3, 6, 9, 12]
 
 
+@pytest.mark.always
 @pytest.mark.parametrize(
     "settings",
     [
@@ -423,6 +428,7 @@ def test_images_of_all_nodes_together_are_scored(simulated: Simulate) -> None:
     assert simulated("other", algorithm="fl-gan", nodes=2).summary["together"] is None
 
 
+@pytest.mark.always
 @pytest.mark.parametrize("algorithm", ["md-gan", "gossip-samples"])
 def test_one_generator_is_not_shared_out_nor_are_images(
     simulated: Simulate, room: RoomOf, tmp_path: Path, algorithm: str
@@ -461,6 +467,7 @@ def test_an_interrupt_of_one_rank_ends_all_after_the_same_round(
     ] * 3
 
 
+@pytest.mark.always
 def test_a_second_interrupt_amid_a_round_leaves_without_a_word(
     simulated: Simulate, room: RoomOf, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -474,6 +481,7 @@ def test_a_second_interrupt_amid_a_round_leaves_without_a_word(
     assert [type(one) for one in found] == [KeyboardInterrupt] * 2
 
 
+@pytest.mark.always
 def test_more_ranks_than_nodes_write_nothing(
     simulated: Simulate, room: RoomOf, tmp_path: Path
 ) -> None:
@@ -482,6 +490,7 @@ def test_more_ranks_than_nodes_write_nothing(
     assert files(tmp_path) == set()
 
 
+@pytest.mark.always
 def test_ranks_with_other_settings_write_nothing(
     simulated: Simulate, room: RoomOf, tmp_path: Path
 ) -> None:

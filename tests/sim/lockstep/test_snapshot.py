@@ -12,6 +12,8 @@ from p2pgan.record.parts import Lines
 from p2pgan.sim.lockstep.run import simulate
 from p2pgan.sim.parallel import workers
 
+pytestmark = pytest.mark.slow
+
 NOWHERE = Path("no-data-needed")
 SMALL = "nodes=4 iterations=12 exchange_every=2 device=cpu score.samples=20 score.every=4 "
 KINDS = [

@@ -52,6 +52,7 @@ def mixings(draw: st.DrawFn) -> tuple[int, np.ndarray, int]:
     return ranks, w_NN / w_NN.sum(1, keepdims=True), draw(st.integers(0, 999))
 
 
+@pytest.mark.slow
 @given(mixing=mixings())
 def test_mixing_over_ranks_is_mixing(room: RoomOf, mixing: tuple[int, np.ndarray, int]) -> None:
     count, w_NN, seed = mixing
@@ -65,6 +66,7 @@ def test_mixing_over_ranks_is_mixing(room: RoomOf, mixing: tuple[int, np.ndarray
     torch.testing.assert_close(found_NP.double(), exact_NP, rtol=1e-5, atol=1e-6)
 
 
+@pytest.mark.slow
 @given(mixing=mixings(), data=st.data())
 def test_what_is_no_number_reaches_those_alone_who_hear_from_it(
     room: RoomOf, mixing: tuple[int, np.ndarray, int], data: st.DataObject

@@ -24,6 +24,8 @@ from p2pgan.sim.lockstep.run import simulate
 from p2pgan.sim.parallel.ranks import Place, joined
 from p2pgan.types import NETS
 
+pytestmark = pytest.mark.slow
+
 PROGRAM = """
 import os, signal, sys
 from pathlib import Path
@@ -217,6 +219,7 @@ def test_a_process_that_waits_for_processes_that_never_come_gives_up(tmp_path: P
     assert not distributed.is_initialized()
 
 
+@pytest.mark.always
 def test_one_process_by_itself_is_a_group_too(tmp_path: Path) -> None:
     """The group is taken down again, so that another run can follow in the same process."""
     for name in ("one", "two"):
@@ -232,6 +235,7 @@ def test_one_process_by_itself_is_a_group_too(tmp_path: Path) -> None:
         assert not distributed.is_initialized()
 
 
+@pytest.mark.always
 def test_without_a_place_there_is_no_group() -> None:
     with joined(None, "auto", 1) as ranks:
         assert ranks.is_alone

@@ -27,7 +27,10 @@ from p2pgan.types import NETS
 ENDLESS = 10**9
 """Iterations that no test waits for."""
 
-pytestmark = pytest.mark.skipif(not sys.platform.startswith("linux"), reason="no forks here")
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(not sys.platform.startswith("linux"), reason="no forks here"),
+]
 
 
 def experiment(**settings: Any) -> Experiment:

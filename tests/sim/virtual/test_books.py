@@ -8,6 +8,8 @@ import pytest
 from p2pgan.inspect.vectors.exchanges import tally
 from p2pgan.sim.output import Finished
 
+pytestmark = pytest.mark.slow
+
 TROUBLE: dict[str, Any] = {
     "train": "gradient-free",
     "iteration_s": 1.0,

@@ -61,6 +61,7 @@ def settings(draw: st.DrawFn) -> dict[str, Any]:
     return kept | {"calm_s": draw(st.sampled_from([0.0, 100.0, 599.0, 600.0, 1000.0]))}
 
 
+@pytest.mark.slow
 @given(settings(), st.integers(1, 8), st.integers(0, 1000))
 def test_outages_are_in_order_and_apart(given: dict[str, Any], count: int, seed: int) -> None:
     found = planned(count, seed, **given)
@@ -75,6 +76,7 @@ def test_outages_are_in_order_and_apart(given: dict[str, Any], count: int, seed:
                 assert end < start
 
 
+@pytest.mark.slow
 @given(settings(), st.integers(1, 8), st.integers(0, 1000))
 def test_the_end_is_calm(given: dict[str, Any], count: int, seed: int) -> None:
     calm_from_s = HORIZON_S - given["calm_s"]
@@ -85,6 +87,7 @@ def test_the_end_is_calm(given: dict[str, Any], count: int, seed: int) -> None:
             assert one.to_s <= calm_from_s
 
 
+@pytest.mark.slow
 @given(settings(), st.integers(2, 8), st.integers(0, 1000))
 def test_nothing_happens_before_a_node_comes_or_after_it_is_gone(
     given: dict[str, Any], count: int, seed: int
@@ -130,6 +133,7 @@ def test_the_seed_decides() -> None:
     assert planned(**EVERYTHING) != planned(seed=1, **EVERYTHING)
 
 
+@pytest.mark.slow
 def test_crashes_are_geometric_per_iteration() -> None:
     """The thesis's 0.0004; a machine of double speed crashes twice as often."""
     nodes = names(2000)
@@ -145,6 +149,7 @@ def test_crashes_are_geometric_per_iteration() -> None:
         assert np.median(iterations) == pytest.approx(2500 * math.log(2), rel=0.15)
 
 
+@pytest.mark.slow
 def test_a_node_that_starts_again_crashes_again() -> None:
     found = planned(200, crash=0.01, restart_s=5.0, iteration_s=0.1, horizon_s=3000.0)
     down_s = [to_s - from_s for from_s, to_s in spans(found, "crash")]
@@ -153,6 +158,7 @@ def test_a_node_that_starts_again_crashes_again() -> None:
     assert np.mean(down_s) == pytest.approx(5, rel=0.05)
 
 
+@pytest.mark.slow
 def test_sessions_have_their_means_and_shape() -> None:
     found = planned(200, sessions="lognormal:90,0.5,30", horizon_s=36_000.0)
     by_node: dict[str, list[tuple[float, float]]] = {}
@@ -170,6 +176,7 @@ def test_sessions_have_their_means_and_shape() -> None:
     assert np.mean(first) == pytest.approx(45, abs=4 * 40 / math.sqrt(200))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "settings"),
     [
@@ -199,6 +206,7 @@ def test_partitions_halve_the_overlay_anew_each_time() -> None:
     assert planned(1, partitions=60.0) == []
 
 
+@pytest.mark.slow
 def test_joins_are_a_share_of_all_but_the_first() -> None:
     found = planned(2000, joins=0.25)
     assert {(one.kind, one.from_s) for one in found} == {("late", 0.0)}

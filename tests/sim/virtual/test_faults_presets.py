@@ -65,6 +65,7 @@ def test_the_same_seed_draws_the_same_faults() -> None:
     assert len({resolved(RANDOM, seed, ROUND_S) for seed in range(50)}) == 50
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("key", RATES)
 def test_a_fault_is_left_out_of_half_of_the_runs(key: str) -> None:
     drawn = np.array(played(key))
@@ -77,6 +78,7 @@ def test_a_fault_is_left_out_of_half_of_the_runs(key: str) -> None:
     assert logs.mean() == pytest.approx((least + most) / 2, abs=error)
 
 
+@pytest.mark.slow
 def test_faults_are_left_out_independently() -> None:
     zeros = np.array(
         [[getattr(resolved(RANDOM, seed, ROUND_S), key) == 0 for key in RATES] for seed in SEEDS]
@@ -85,12 +87,14 @@ def test_faults_are_left_out_independently() -> None:
     assert np.abs(between).max() < 5 / math.sqrt(len(SEEDS))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("key", LENGTHS)
 def test_lengths_are_never_zero(key: str) -> None:
     drawn = played(key)
     assert LENGTHS[key].least <= min(drawn) <= max(drawn) <= LENGTHS[key].most
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("iteration_s", [0.01, 0.5])
 def test_crashes_are_drawn_per_run_however_long_an_iteration_is(iteration_s: float) -> None:
     config = VirtualConfig(preset="random", iteration_s=iteration_s)
@@ -112,6 +116,7 @@ def test_a_crash_is_no_more_than_certain() -> None:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("key", "forms"),
     [

@@ -38,6 +38,7 @@ def test_the_thesiss_classes_are_dealt_exactly() -> None:
     assert Counter(dealt(THESIS, 1)) == {10: 1}
 
 
+@pytest.mark.slow
 @given(
     st.lists(st.integers(1, 1000), min_size=1, max_size=6),
     st.integers(1, 300),

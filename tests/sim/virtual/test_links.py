@@ -251,6 +251,7 @@ def test_unlimited_connections_take_no_time() -> None:
     assert [through(lines, ("a", "b", 10**12, now)) for now in (0.1, 0.1, 7.3)] == [0.1, 0.1, 7.3]
 
 
+@pytest.mark.slow
 @given(calls(), st.sampled_from([1, 2.5]))
 def test_a_connection_sends_one_message_after_the_other(sent: list[Call], mbps: float) -> None:
     """Against a naive model: each direction of each connection is busy until it is not."""
@@ -298,6 +299,7 @@ def test_a_node_that_waits_at_home_does_not_hold_up_the_others_downlink() -> Non
     assert through(lines, ("c", "b", MEGABYTE, 0.5)) == pytest.approx(8.5)
 
 
+@pytest.mark.slow
 @given(calls(), st.sampled_from([(1, 2), (2, 1), (1, 1), (5, 1)]))
 def test_no_line_carries_more_than_it_can(sent: list[Call], home: tuple[int, int]) -> None:
     """Whatever the order of the calls: every downlink's times are apart, and none is too early."""
@@ -330,6 +332,7 @@ def test_a_gap_is_used_only_by_what_fits() -> None:
     assert line.take(1, 0, 0) == 14
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.integers(1, 9), st.integers(0, 30), st.integers(0, 3)), max_size=30))
 def test_a_line_gives_the_first_gap(orders: list[tuple[int, int, int]]) -> None:
     """Against a naive model that looks at every second."""

@@ -18,6 +18,8 @@ from p2pgan.record.reader import read
 from p2pgan.sim.output import Finished
 from p2pgan.sim.virtual.standin import stand_in
 
+pytestmark = pytest.mark.slow
+
 Virtual = Callable[..., Finished]
 
 FAULTS: dict[str, Any] = {

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 import numpy as np
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -55,6 +56,7 @@ def check_order(sent: Sequence[tuple[float, Way]], arrived: Sequence[tuple[float
         assert at_s[number] == due_s
 
 
+@pytest.mark.slow
 @given(st.lists(WAYS, max_size=30), st.booleans())
 def test_only_who_overtakes_leaves_the_order(ways: list[tuple[int, int, bool]], back: bool) -> None:
     party = Party()
@@ -170,6 +172,7 @@ CHUNKS = st.lists(
 """Of each chunk: seconds on its way, the same of its copy, and until it is sent."""
 
 
+@pytest.mark.slow
 @given(CHUNKS, st.booleans(), st.booleans())
 def test_chunks_keep_their_order_and_copies_come_after_the_whole(
     chunks: list[tuple[int, int, int]], overtakes: bool, doubled: bool

@@ -35,6 +35,7 @@ def speak_again(party: Party, how: str) -> None:
         party.network.heal(frozenset("b"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", SILENCES)
 @given(
     times=st.lists(st.integers(2, 30), max_size=20),

@@ -9,6 +9,8 @@ from p2pgan.sim.virtual.trial import trial
 from tests.sim.virtual.planted import PLANTS, WATCHED_PLANTS, Plant
 from tests.sim.virtual.trials import TRIAL_NODES, clean_trial
 
+pytestmark = pytest.mark.slow
+
 SEEDS_MAX = 200
 
 

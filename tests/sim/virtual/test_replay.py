@@ -14,6 +14,8 @@ from p2pgan.sim.output import Finished as Lockstep
 from p2pgan.sim.virtual.replay import check_same, first_play
 from p2pgan.sim.virtual.run import simulate
 
+pytestmark = pytest.mark.slow
+
 Virtual = Callable[..., Finished]
 
 EVENTFUL: dict[str, Any] = {
@@ -122,6 +124,7 @@ def test_a_run_by_another_clock_is_refused(simulated: Callable[..., Lockstep]) -
     assert "--clock virtual" in caught.value.hint
 
 
+@pytest.mark.always
 def test_a_folder_without_a_run_is_refused(tmp_path: Path) -> None:
     for path in (tmp_path, tmp_path / "none"):
         with pytest.raises(RecordError, match="a run directory"):
@@ -142,6 +145,7 @@ def test_the_threads_of_the_first_play_are_those_of_the_second(virtual: Virtual)
     assert name == "run"
 
 
+@pytest.mark.always
 @pytest.mark.parametrize(
     ("losses", "rounds", "drift"),
     [

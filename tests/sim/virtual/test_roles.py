@@ -95,6 +95,7 @@ def test_what_is_saved_goes_to_the_node_s_disk(peers: tuple[CohortNodes, StandIn
     assert written == [path]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("algorithm", "node", "work"),
     [
@@ -137,6 +138,7 @@ SLOW = {"1": 1e6, "2": 1e6}
 """Neighbors that are there, and take what comes, but never end a round of their own."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("algorithm", ["standalone", "gossip", "gosgd", "push-sum", "ad-psgd"])
 def test_a_crash_after_a_checkpoint_changes_nothing(tmp_path: Path, algorithm: str) -> None:
     """It draws the same neighbors, weighs the same, and makes the same networks; what was on its

@@ -52,6 +52,8 @@ from p2pgan.sim.virtual.standin import StandIn
 from p2pgan.sim.virtual.worker import VirtualWorker
 from p2pgan.types import NETS
 
+pytestmark = pytest.mark.slow
+
 T = TypeVar("T")
 
 Virtual = Callable[..., Finished]
@@ -354,6 +356,7 @@ def test_a_run_ends_though_a_node_sleeps_for_ever(
     assert finished.summary["virtual"]["faults"] == {"absence": 1}
 
 
+@pytest.mark.always
 def test_a_node_that_is_forgotten_is_found(
     virtual: Virtual, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -364,6 +367,7 @@ def test_a_node_that_is_forgotten_is_found(
         virtual(made_up=MADE_UP)
 
 
+@pytest.mark.always
 def test_if_all_crash_for_good_there_is_a_summary_without_scores(virtual: Virtual) -> None:
     finished = virtual(made_up={**MADE_UP, "crash": 1.0})
     assert finished.summary["virtual"]["survivors"] == 0
@@ -374,6 +378,7 @@ def test_if_all_crash_for_good_there_is_a_summary_without_scores(virtual: Virtua
 # -- what cannot be run ----------------------------------------------------------------------------
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("settings", "at"),
     [
@@ -409,12 +414,14 @@ def test_what_cannot_be_run_is_one_line(
     assert list(tmp_path.iterdir()) == [], "nothing is written"
 
 
+@pytest.mark.always
 def test_an_earlier_run_is_not_written_over(virtual: Virtual) -> None:
     virtual(made_up=MADE_UP)
     with pytest.raises(RecordError, match="not empty"):
         virtual(made_up=MADE_UP)
 
 
+@pytest.mark.always
 def test_a_preset_is_resolved_before_anything_is_made_of_it() -> None:
     config = RunConfig(nodes=2, virtual=VirtualConfig(preset="extreme", **MADE_UP), device="cpu")
     design = prepared(config, Path("none"))
@@ -504,6 +511,7 @@ def test_the_last_report_has_the_scores_of_nodes_that_ended_early(tmp_path):
     assert [one.iterations for one in reports[-1].scores] == [15, 15]
 
 
+@pytest.mark.always
 def test_too_many_voters_are_refused_before_their_overlay_is_built(tmp_path: Path) -> None:
     config = RunConfig(nodes=10**6, final="agree", virtual=VirtualConfig(train="none"))
     with pytest.raises(ConfigError, match="at most 3,000"):

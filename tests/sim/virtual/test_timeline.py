@@ -16,6 +16,7 @@ def play(timeline: Timeline) -> None:
         pass
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(INSTANTS, st.booleans()), max_size=30))
 def test_things_happen_in_order_unless_they_are_called_off(plan: list[tuple[float, bool]]) -> None:
     """Those of one instant in the order in which they were set."""

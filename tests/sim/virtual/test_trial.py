@@ -44,17 +44,20 @@ TRACED_S = 120.0
 """Six rounds, with all kinds of faults in them."""
 
 
+@pytest.mark.always
 @pytest.mark.parametrize("seed", range(SEEDS))
 def test_no_check_fails(seed: int) -> None:
     assert clean_trial(seed, watched=False).events > 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS_OF_MANY)
 def test_no_check_fails_among_many(seed: int) -> None:
     """Hubs have more connections here, and queues more to hold."""
     assert trial(seed).events > 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", WATCHED_SEEDS)
 def test_no_check_fails_with_failure_detection(seed: int) -> None:
     assert clean_trial(seed, watched=True).events > 0
@@ -74,6 +77,7 @@ def tried(seeds: Iterable[int]) -> set[str]:
     return unusual | kinds
 
 
+@pytest.mark.slow
 def test_the_seeds_try_every_algorithm_overlay_and_fault() -> None:
     found = tried(SEEDS_OF_MANY)
     assert found == tried(WATCHED_SEEDS) == tried(range(SEEDS)) == tried(range(200))
@@ -91,6 +95,7 @@ def trace_of(seed: int, folder: Path, threads: int) -> str:
     return run.trace.digest()
 
 
+@pytest.mark.slow
 def test_a_seed_has_one_trace_on_any_number_of_threads(tmp_path: Path) -> None:
     traces = set()
     for seed in range(TRACED):
@@ -107,6 +112,7 @@ def test_a_seed_has_one_trace_on_any_number_of_threads(tmp_path: Path) -> None:
 SWAP_SEEDS = range(50)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SWAP_SEEDS)
 def test_one_discriminator_dies_with_its_node(seed: int) -> None:
     result = swap_trial(seed)

@@ -221,6 +221,7 @@ MANY_PAUSES = st.lists(st.tuples(st.integers(0, 20), st.integers(1, 9)), max_siz
 """Seconds after the one before, and how long."""
 
 
+@pytest.mark.slow
 @given(MANY_PAUSES, st.integers(1, 30), st.integers(1, 30), st.integers(1, 30))
 def test_a_planned_stop_is_exact_whatever_holds_a_node_up(
     pauses: list[tuple[int, int]], iterations: int, until_s: int, others: int
@@ -340,6 +341,7 @@ def trained(experiment: Experiment, *, batched: bool) -> tuple[dict[Net, torch.T
     return {net: cohort.exchanged[net].clone() for net in NETS}, all_.calls
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("moments", ["stay", "reset", "travel"])
 def test_batches_change_nothing_however_speeds_differ(moments: Any) -> None:
     experiment = small(algorithm="gossip", exchange=ExchangeConfig(moments=moments))

@@ -45,6 +45,7 @@ def test_an_iteration_of_the_digits_by_hand() -> None:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["mlp-digits", "mlp-mnist", "cnn-mnist-ch4"])
 def test_plain_training_computes_what_is_counted(name: str) -> None:
     pair = model(name)

@@ -8,6 +8,8 @@ from p2pgan.inspect.summary import summarise
 from p2pgan.record.rundir import RunDirectory
 from tools.benches.log import NODES, Run
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("has_daemons", [False, True])
 def test_every_vector_of_its_log_has_an_end(tmp_path: Path, has_daemons: bool) -> None:

@@ -4,6 +4,8 @@ import pytest
 
 from tools.benches.machine import NODES, Ring
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("neighbors", [2, 6])
 def test_every_event_of_a_run_is_counted(neighbors: int) -> None:

@@ -26,6 +26,7 @@ def same_network(network: Network) -> tuple[torch.nn.Sequential, list[Tensor]]:
     return plain, views
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["mlp-digits", "mlp-mnist", "cnn-mnist-ch4"])
 @pytest.mark.parametrize("net", ["G", "D"])
 def test_modules_are_the_same_functions(name: str, net: str) -> None:

@@ -116,6 +116,7 @@ def test_results_are_the_same_after_a_file(tmp_path: Path) -> None:
         load(tmp_path / "none.json")
 
 
+@pytest.mark.slow
 def test_only_the_marked_block_of_a_page_is_replaced(tmp_path: Path) -> None:
     page = tmp_path / "results" / "page.md"
     page.parent.mkdir()
@@ -148,6 +149,7 @@ def test_a_page_without_block_is_refused(tmp_path: Path, text: str) -> None:
         bench_report.write_page(FULL, page)
 
 
+@pytest.mark.slow
 def test_the_figure_is_small_and_the_same_every_time(tmp_path: Path) -> None:
     first, second = tmp_path / "a.svg", tmp_path / "b.svg"
     draw(POINTS, first)

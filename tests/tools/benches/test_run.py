@@ -113,6 +113,7 @@ def test_sides_take_turns_and_a_failing_one_does_not_stop_the_others(
     assert (results["b"].error, results["c"].error) == ("lost", "never came")
 
 
+@pytest.mark.slow
 def test_a_real_process_answers_twice() -> None:
     job = Job(side="plain", nodes=2, batch=2, exchange_every=1, threads=1)
     measured = measure({"plain": job}, repeats=2, seconds=0.0)["plain"]
@@ -183,12 +184,14 @@ def test_runs_take_turns_and_one_that_fails_is_not_run_again(tmp_path: Path) -> 
     assert "timed out" in found["bad"][1]
 
 
+@pytest.mark.slow
 def test_a_run_as_users_type_it_gives_its_speed_and_its_start(tmp_path: Path) -> None:
     started_s = Simulation(iterations=1, exchange_every=1, nodes=2).run(tmp_path / "run", threads=1)
     assert started_s > 0
     assert speed_of(tmp_path / "run") > 0
 
 
+@pytest.mark.slow
 def test_a_run_that_is_refused_says_why(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("in the way")
     with pytest.raises(ValueError, match=r"^p2pgan: "):

@@ -1,6 +1,10 @@
 """The benchmark of virtual time plays what it is asked for."""
 
+import pytest
+
 from tools.benches.virtual import play
+
+pytestmark = pytest.mark.slow
 
 
 def test_events_and_seconds_are_counted() -> None:

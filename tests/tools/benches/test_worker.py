@@ -29,6 +29,7 @@ def test_samples_last_as_long_as_asked_and_leave_nothing_out() -> None:
     assert all(a.peak_bytes > 2**20 for a in answers)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("side", ["plain", "node", "simulator"])
 def test_every_side_tells_its_node_iterations(side: str) -> None:
     nodes = 1 if side == "node" else 2
@@ -97,6 +98,7 @@ def test_memory_of_children_is_counted_and_what_is_shared_once(tmp_path: Path) -
     assert bench_worker._share_bytes(rollup) == 300 * 1024
 
 
+@pytest.mark.slow
 def test_a_child_that_shares_everything_costs_little() -> None:
     context = multiprocessing.get_context("fork")
     here, there = context.Pipe()

@@ -74,6 +74,7 @@ def test_everything_passes_both_ways(link: Link) -> None:
         sending.join()
 
 
+@pytest.mark.slow
 def test_a_slow_link_takes_its_time(link: Link) -> None:
     """Never less than the rate allows, there and back; the first piece is paid for as well."""
     link.slow(200_000)
@@ -84,6 +85,7 @@ def test_a_slow_link_takes_its_time(link: Link) -> None:
     assert time.monotonic() - begun_s >= 50_000 / 200_000
 
 
+@pytest.mark.slow
 def test_a_delay_is_for_each_way(link: Link) -> None:
     link.delay(0.1)
     begun_s = time.monotonic()

@@ -9,6 +9,7 @@ from tests.daemon.forked import Forked
 from tools.reliability import kill_saves
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not sys.platform.startswith("linux"), reason="forks")
 def test_nothing_is_lost_at_any_point_in_saving() -> None:
     """In a process of its own, which has no threads that a fork would miss."""

@@ -6,6 +6,7 @@ from tools.reliability import kill_swaps
 from tools.reliability.kill_swaps import Aftermath, killed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_every_survivor_has_a_discriminator_of_its_own(seed, tmp_path, monkeypatch):
     monkeypatch.setattr(kill_swaps, "ITERATIONS", 70)

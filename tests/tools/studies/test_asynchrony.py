@@ -36,6 +36,7 @@ def test_every_combination_is_a_configuration(algorithm: str, condition: str) ->
     assert config.algorithm == ALGORITHMS[algorithm]["algorithm"]
 
 
+@pytest.mark.slow
 def test_a_run_is_played_once_and_drawn(tmp_path: Path) -> None:
     curve = play("push", "equal", BASE, tmp_path)
     assert curve.points[-1].time_s <= 40.0

@@ -14,6 +14,8 @@ from tools.studies import inversion as attack_inversion
 from tools.studies.inversion import SIGHTS, attack, search
 from tools.studies.sent import rounds_of
 
+pytestmark = pytest.mark.slow
+
 
 def prepared(moments: str, every: int = 1) -> Experiment:
     config = RunConfig(
@@ -28,6 +30,7 @@ def prepared(moments: str, every: int = 1) -> Experiment:
     return prepare(config, Path())
 
 
+@pytest.mark.always
 def test_the_true_images_have_the_gradient_that_is_sent() -> None:
     """With the first moment, an attacker has exactly what the search compares with."""
     experiment = prepared("travel")

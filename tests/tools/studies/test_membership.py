@@ -28,6 +28,7 @@ def prepared(algorithm: str) -> Experiment:
     return prepare(config, Path())
 
 
+@pytest.mark.slow
 def test_neighbors_are_heard_out() -> None:
     leaks = by_neighbors(prepared("gossip"))
     assert [leak.attacker for leak in leaks] == ["neighbor", "calibrated"]
@@ -40,6 +41,7 @@ def test_images_are_looked_at() -> None:
     assert all(0 <= figure <= 1 for figure in leak[1:])
 
 
+@pytest.mark.slow
 def test_workers_and_coordinator_are_heard_out(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(attack_membership, "SURROGATE_STEPS", 3)
     leaks = in_split_runs(prepared("md-gan"))

@@ -3,10 +3,12 @@
 from pathlib import Path
 
 import msgspec
+import pytest
 
 from tools.studies.privacy import EPSILONS, Point, config_of, draw, play, rows, write_table
 
 
+@pytest.mark.slow
 def test_a_run_is_played_once_and_drawn(tmp_path: Path) -> None:
     config = msgspec.structs.replace(
         config_of("gossip", 10.0, 1), nodes=2, images=80, iterations=2, exchange_every=1

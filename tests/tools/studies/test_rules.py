@@ -3,6 +3,8 @@
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from tools.studies.rules import play, table
 
 BASE: dict[str, Any] = {
@@ -16,6 +18,7 @@ BASE: dict[str, Any] = {
 }
 
 
+@pytest.mark.slow
 def test_a_run_is_played_once(tmp_path: Path) -> None:
     summary = play(tmp_path, "noise", "trimmed-mean:1", 1, BASE)
     assert len(summary["hostile"]) == 1

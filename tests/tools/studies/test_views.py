@@ -6,6 +6,8 @@ import pytest
 
 from tools.studies import views
 
+pytestmark = pytest.mark.slow
+
 
 def test_a_table_grows_with_the_members_and_views_do_not(
     capsys: pytest.CaptureFixture[str],

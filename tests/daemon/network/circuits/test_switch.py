@@ -193,6 +193,7 @@ def exchange(nodes, until, chunk_bytes):
     until(lambda: nodes.turn() or nodes.came["a"] == nodes.came["b"] == DATA)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("chunk_bytes", [2048, 524_288])
 def test_one_connection_serves_both_ways_until_it_ends(nodes, until, chunk_bytes):
     a = nodes.add("a", b=nodes.closed_port)
@@ -204,6 +205,7 @@ def test_one_connection_serves_both_ways_until_it_ends(nodes, until, chunk_bytes
     until(lambda: nodes.ways("ab") == ("none", "none"))
 
 
+@pytest.mark.slow
 def test_two_closed_ports_meet_at_a_relay(nodes, until):
     relay = nodes.add("r")
     nodes.add("a", r=relay.address, b=nodes.closed_port)

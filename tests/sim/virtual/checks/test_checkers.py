@@ -22,11 +22,13 @@ def sampled_trace(seed: int, folder: Path, check_nodes: int) -> str:
     return run.trace.digest()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, 2, 4])
 def test_a_sample_raises_no_false_alarm_and_changes_no_event(seed: int, tmp_path: Path) -> None:
     assert sampled_trace(seed, tmp_path, 4) == clean_trial(seed, watched=False).trace
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("plant", "seed"),
     [(planted.wrong_weights, 0), (planted.lost_acknowledgment, 0), (planted.mass_lost, 4)],
@@ -44,6 +46,7 @@ def test_only_followed_nodes_have_a_story(tmp_path: Path) -> None:
     assert ["TrainingDone" in story.of(node) for node in "012"] == [True, False, True]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("check_nodes", "sweeps"), [(3, SWEEPS_PER_WHOLE), (2, 1)])
 def test_a_sample_sweeps_the_whole_overlay_rarely(
     check_nodes: int, sweeps: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -10,6 +10,8 @@ from p2pgan.protocol.links.handshake import Outward
 from p2pgan.sim.virtual.checks.members import HEALED_S, active_views, pieces
 from tests.sim.virtual.trials import Recorded
 
+pytestmark = pytest.mark.slow
+
 CALM = {"duration_s": 600.0, "calm_s": 590.0}
 
 

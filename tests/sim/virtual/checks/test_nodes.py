@@ -46,6 +46,7 @@ def test_a_node_that_waits_for_others_in_vain_goes_on(tmp_path: Path) -> None:
     assert phase_of(recorded, "0") == "training"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("timer", "phase"), [("gather", "gathering"), ("settle", "settling"), ("drain", "leaving")]
 )
@@ -120,6 +121,7 @@ def test_queues_are_bounded(tmp_path: Path, what: str) -> None:
         recorded.checkers._look()
 
 
+@pytest.mark.slow
 def test_a_checkpoint_can_be_loaded(tmp_path: Path) -> None:
     recorded = Recorded(tmp_path).until(45.0)
     saved = next(m for m in recorded.moments if isinstance(m.event, ev.SavingDone))
@@ -132,6 +134,7 @@ def test_a_checkpoint_can_be_loaded(tmp_path: Path) -> None:
             recorded.checkers.watch(replace(saved, event=event, instructions=()))
 
 
+@pytest.mark.slow
 def test_discriminators_go_round(tmp_path: Path) -> None:
     """Three nodes: two swap in every round, and the third with the next that is free."""
     run = Recorded(tmp_path, algorithm="gossip-swap")

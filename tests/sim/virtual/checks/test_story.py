@@ -72,6 +72,7 @@ def test_a_trace_knows_what_came(tmp_path: Path) -> None:
     assert traces[0].digest() != traces[1].digest()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [3, 7])
 def test_a_seed_is_one_trace_on_any_number_of_threads(seed: int) -> None:
     threads = torch.get_num_threads()

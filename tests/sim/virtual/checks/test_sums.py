@@ -32,6 +32,7 @@ def recorded(folder: Path, **changes: Any) -> Recorded:
     return Recorded(folder, algorithm="push-sum", virtual=virtual, **changes)
 
 
+@pytest.mark.slow
 def test_mass_goes_round(tmp_path: Path) -> None:
     run = recorded(tmp_path)
     run.play()
@@ -94,6 +95,7 @@ def drifting(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(CohortWork, "mix", shaky)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("broken", "complaint"),
     [
@@ -131,6 +133,7 @@ def test_a_piece_does_not_stay_in_doubt(tmp_path: Path, monkeypatch: pytest.Monk
         recorded(tmp_path, virtual={"duration_s": 900.0, "calm_s": 890.0}).play()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("restart_s", [0.0, 20.0])
 def test_what_ends_with_a_life_is_not_missed(tmp_path: Path, restart_s: float) -> None:
     run = recorded(tmp_path, virtual={"crash": 0.01, "restart_s": restart_s, "duration_s": 300.0})
@@ -163,6 +166,7 @@ def without_bases(own_P: Tensor, incoming: list[Incoming], own_weight: float) ->
     return [0.5] * len(incoming)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("algorithm", "wrong", "complaint"),
     [
@@ -184,6 +188,7 @@ def test_mixtures_by_weight_and_by_difference(
         Recorded(tmp_path, algorithm=algorithm).until(60.0)
 
 
+@pytest.mark.slow
 def test_sums_of_statistics_are_checked(tmp_path, monkeypatch):
     def play(name):
         world = checked_run(config_of(nodes=6), tmp_path / name, statistics=True).world

@@ -95,6 +95,7 @@ def test_what_is_taken_is_acknowledged_at_once(recorded: Recorded) -> None:
     assert "no acknowledgment" in complaint(recorded, silent).got
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["vector_mixed", "vector_judged", "vector_dropped"])
 def test_a_vector_ends_once(recorded: Recorded, kind: str) -> None:
     moment, record = recorded.find("vector_mixed")
@@ -169,6 +170,7 @@ def test_vectors_of_runs_with_a_coordinator_are_left_alone(recorded: Recorded) -
         )
 
 
+@pytest.mark.slow
 def test_long_delays_are_no_violation(tmp_path: Path) -> None:
     """As in the preset `extreme`: most vectors are overtaken on their way."""
     virtual = {"delay_rounds": 10.0, "duration_s": 3000.0}

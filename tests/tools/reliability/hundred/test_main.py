@@ -14,6 +14,8 @@ from p2pgan.record.schema import NodeStarted
 from tools.reliability.hundred.__main__ import parse
 from tools.reliability.hundred.switch import obstacle
 
+pytestmark = pytest.mark.slow
+
 FEW = (
     "--nodes 5 --degree 2 --kills 1 --joins 1 --slow 1 --reference 0 --round-s 0.1 --probe-s 0.1 "
     "--steady-s 0.5 --kill-s 1 --join-s 1 --partition-s 0.5 --heal-s 1 --slow-s 0.3"
@@ -57,6 +59,7 @@ def test_no_daemon_outlives_a_killed_command(tmp_path) -> None:
     assert all(ended)
 
 
+@pytest.mark.always
 @pytest.mark.parametrize(
     ("words", "named"),
     [

@@ -2,8 +2,12 @@
 
 import math
 
+import pytest
+
 from tools.reliability.hundred import simulated
 from tools.reliability.hundred.__main__ import parse
+
+pytestmark = pytest.mark.slow
 
 
 def test_every_fault_of_the_scenario_shows(tmp_path) -> None:

@@ -1,0 +1,71 @@
+"""Which tests and cases `--quick` runs."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from tests.daemon.forked import Forked
+
+PLAIN = """
+import pytest
+from hypothesis import settings
+from pytest import mark
+
+@pytest.fixture(params="xyz")
+def way(request): ...
+
+def test_plain(): assert settings().max_examples == 25
+
+@mark.slow
+def test_slow(): ...
+
+@mark.parametrize(("a", "b"), [(0, 0), (0, 1), (1, 0), (1, 1)])
+def test_table(a, b): ...
+
+@mark.parametrize("seed", range(5, 50))
+def test_seeds(seed): ...
+
+@mark.parametrize("a", "abcde")
+@mark.parametrize("b", "1234")
+def test_grid(a, b, way): ...
+
+@mark.sampled
+@mark.parametrize("a", "abcde")
+def test_sampled(a): ...
+"""
+
+SLOW = """
+from pytest import mark
+
+pytestmark = mark.slow
+
+def test_in_slow_file(): ...
+
+@mark.always
+@mark.parametrize("a", "ab")
+@mark.parametrize("seed", range(3))
+def test_always(a, seed): ...
+"""
+
+
+def passed(folder):
+    options = "-p", "tests.selection", "--disable-plugin-autoload", "--quick", "-v"
+    with Forked("-m", "pytest", *options, folder, cwd=Path(__file__).parents[1]) as run:
+        assert run.wait() == 0, run.output
+    cases = {}
+    for name, case in re.findall(r"::test_(\w+)\[?([\w-]*)]? PASSED", run.output):
+        cases.setdefault(name, []).append(case)
+    return cases
+
+
+@pytest.mark.slow
+def test_the_quick_run_follows_the_markers_and_covers_every_value_of_a_grid(tmp_path):
+    (tmp_path / "test_1.py").write_text(PLAIN)
+    (tmp_path / "test_2.py").write_text(SLOW)
+    cases = passed(tmp_path)
+    assert cases == passed(tmp_path)
+    counts = {name: len(found) for name, found in cases.items()}
+    assert counts == {"plain": 1, "table": 4, "seeds": 2, "grid": 5, "sampled": 2, "always": 2}
+    assert cases["seeds"] == ["5", "6"]
+    assert {*"".join(cases["grid"])} == {*"abcde1234xyz-"}
