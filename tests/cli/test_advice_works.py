@@ -3,8 +3,6 @@
 import re
 import shlex
 import sys
-import tarfile
-from pathlib import Path
 from typing import NamedTuple
 
 import numpy as np
@@ -15,7 +13,6 @@ from p2pgan.cli.app import main
 from p2pgan.cli.show import _apart_lines
 from p2pgan.config.toml import to_tables, to_toml
 from p2pgan.gan.models import BUILT_IN
-from p2pgan.library import briefing
 from p2pgan.library.sources import Sources
 from p2pgan.record import verdict
 from p2pgan.record.rundir import RunDirectory
@@ -23,6 +20,7 @@ from p2pgan.run import compatibility
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.prepare import with_model
 from tests.docs.parsing import leaf_commands
+from tests.released.archives import unpack
 from tests.sites import write_shaded, write_sites
 
 COMMANDS = leaf_commands()
@@ -157,7 +155,7 @@ def inputs(tmp_path_factory):
 
 
 @pytest.fixture
-def run(inputs, tmp_path, monkeypatch, capsys):
+def run(inputs, tmp_path, monkeypatch, capsys, no_forecasts, rough_site_models):
     """Runs a command line as the program does, and returns its status and all that it said."""
 
     def accepted(*arguments):
@@ -168,7 +166,6 @@ def run(inputs, tmp_path, monkeypatch, capsys):
     (tmp_path / "old.npy").touch()
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(sys, "excepthook", sys.excepthook)  # Typer replaces it
-    monkeypatch.setattr(briefing, "_TRIAL_S", 1e-4)
     monkeypatch.setattr("p2pgan.run.results.saved.Run.draw_pictures", lambda run: [])
     monkeypatch.setattr("p2pgan.run.results.sheets.draw_comparison", lambda *drawn: None)
     monkeypatch.setattr("p2pgan.comparison.pictures.draw", lambda *drawn: [])
@@ -208,8 +205,7 @@ def test_the_advice_is_accepted(situation, run, request):
     if "dinov2" in advice:
         request.getfixturevalue("pretrained")
     if "finished/" in command:
-        with tarfile.open(Path(__file__).parents[1] / "released/0.3.0-sites.tar.xz") as archive:
-            archive.extractall("finished", filter="data")
+        unpack("0.3.0-sites", "finished")
     if before:
         assert run(before)[0] == 0
     _, said = run(command)

@@ -81,9 +81,9 @@ def test_an_attack_agrees_with_a_plain_loop_and_a_weak_one_is_inconclusive():
     ["--set privacy.epsilon=10", "--model mlp-digits -i 20 --set train.conditional=true"],
     ids=["private", "open"],
 )
+@pytest.mark.usefixtures("rough_audits")
 def test_the_page_and_the_export_carry_the_verdict(tmp_path, monkeypatch, more):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("p2pgan.gan.scoring.utility.STEPS_MAX", 10)  # no accuracy is checked here
     write_sites(tmp_path / "sites", {"a": (0, 1), "<b>": (2,)}, count=150)
     (tmp_path / "sites/a/digit-0").rename(tmp_path / "sites/a/<i>")
     done(f"simulate --dataset sites:sites --out run --no-pictures --set score.samples=20 {more}")

@@ -10,13 +10,12 @@ from p2pgan.comparison._design import WAYS
 from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.config.toml import flat, read_settings
 from p2pgan.errors import P2PGanError
-from p2pgan.library import briefing
 from p2pgan.run import _resolver
 from p2pgan.run.defaults import _Row
 from tests.docs.terminal import done, p2pgan
 from tests.sites import write_shaded, write_sites
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("rough_site_models")]
 
 DATA = "--data sites/a --data sites/b --data sites/c"
 QUICK = "--set score.times=1 --set score.samples=16 --set score.final_samples=16 --out c"
@@ -26,7 +25,6 @@ QUICK = "--set score.times=1 --set score.samples=16 --set score.final_samples=16
 def small_sites(tmp_path, monkeypatch):
     write_sites(tmp_path / "sites")
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(briefing, "_TRIAL_S", 1e-4)
     monkeypatch.setattr("p2pgan.comparison.pictures.draw", lambda *drawn: [])
     monkeypatch.setattr("p2pgan.comparison.results.publish", lambda figure, path: None)
 

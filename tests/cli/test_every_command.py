@@ -52,11 +52,8 @@ def test_commands_that_prepare_a_run(terminal):
     assert "torch" in terminal.run("p2pgan doctor").lower()
 
 
-def test_commands_that_train_and_use_a_generator(terminal, monkeypatch):
-    monkeypatch.setattr("p2pgan.library.audit._SAMPLES", 50)
-    monkeypatch.setattr("p2pgan.library.audit._SAMPLES_MIN", 50)
-    monkeypatch.setattr("p2pgan.run.results._worth._SAMPLES_MIN", 50)
-    monkeypatch.setattr("p2pgan.gan.scoring.utility.STEPS_MAX", 5)
+@pytest.mark.usefixtures("rough_audits", "rough_site_models")
+def test_commands_that_train_and_use_a_generator(terminal):
     write_shaded(Path("north"), "dark")
     write_shaded(Path("south"), "light")
     assert "dark" in terminal.run("p2pgan data check north south")

@@ -11,7 +11,7 @@ from p2pgan.run.own_code.loading import admit
 from p2pgan.run.results.saved import Run
 from tests.daemon.forked import Forked
 from tests.docs.pages import FENCE, GUIDES, INDENTED, blocks, files, prompts
-from tests.docs.terminal import NOT_RUN, Terminal, done, follow
+from tests.docs.terminal import NOT_RUN, VARIABLES, Terminal, done, follow
 from tests.sites import write_shaded
 
 pytestmark = pytest.mark.usefixtures("empty_folder", "brief_library", "blank_figures")
@@ -74,6 +74,7 @@ CHECKS = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize("guide", [name for name in GUIDES if name != "three-hospitals"])
+@pytest.mark.usefixtures("no_forecasts", "rough_audits", "rough_site_models")
 def test_a_guide_works_as_written(guide, monkeypatch):
     """The hospitals need several machines: see `test_three_hospitals.py`."""
     if guide in ("README", "own-images", "release"):
@@ -84,6 +85,9 @@ def test_a_guide_works_as_written(guide, monkeypatch):
             write_shaded(Path(site), shade, side=8)
     if guide in ("README", "own-images"):
         monkeypatch.setenv("P2PGAN_BATCH_SIZE", "2")
+        monkeypatch.setitem(VARIABLES, "P2PGAN_ITERATIONS", "4")
+    if guide in ("README", "comparing"):  # `own-images` has the default scorer
+        monkeypatch.setitem(VARIABLES, "P2PGAN_SCORE__SCORER", "random")
     printed = follow(guide)
     if guide in CHECKS:
         CHECKS[guide](printed)

@@ -18,7 +18,6 @@ from p2pgan.daemon import joining
 from p2pgan.daemon.up.processes import NodeProcesses
 from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.gan.models import model
-from p2pgan.library import briefing
 from p2pgan.library._comparing import Planner
 from p2pgan.library._resolving import resolved
 from p2pgan.library._study_room import slots_for
@@ -32,7 +31,7 @@ from tests.sites import write_shaded
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.usefixtures("pretrained"),
+    pytest.mark.usefixtures("pretrained", "no_forecasts", "rough_site_models"),
     pytest.mark.filterwarnings("ignore::UserWarning"),
 ]
 
@@ -51,11 +50,6 @@ def sites(tmp_path_factory):
         for name in ("both", site):
             write_shaded(root / "labeled" / site / name, shade, count=30)
     return {kind: [root / kind / "north", root / kind / "south"] for kind in FOLDERS}
-
-
-@pytest.fixture(autouse=True)
-def no_trial(monkeypatch):
-    monkeypatch.setattr(briefing, "_TRIAL_S", 1e-4)
 
 
 def assert_fits(name, kind):

@@ -1,7 +1,6 @@
 """A rotation and a study of a `parts-` model that version 0.3.0 wrote open, sample and train on."""
 
 import math
-import tarfile
 from pathlib import Path
 
 import numpy as np
@@ -13,6 +12,7 @@ from p2pgan.library import study
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.results.saved import Run
 from tests.docs.terminal import done, p2pgan
+from tests.released.archives import unpack
 from tests.study.processes import run_stored, status
 
 pytestmark = pytest.mark.slow
@@ -20,8 +20,7 @@ pytestmark = pytest.mark.slow
 
 @pytest.fixture(autouse=True)
 def _stored(tmp_path, monkeypatch):
-    with tarfile.open(Path(__file__).with_name("0.3.0-sites.tar.xz")) as archive:
-        archive.extractall(tmp_path, filter="data")
+    unpack("0.3.0-sites", tmp_path)
     monkeypatch.chdir(tmp_path)
 
 

@@ -10,7 +10,6 @@ import json
 import math
 import re
 import shutil
-import tarfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -32,6 +31,7 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import KINDS, NodeStopped
 from p2pgan.run.prepare import prepare
 from p2pgan.run.results.saved import Run
+from tests.released.archives import unpack
 from tools import make_released
 
 HERE = Path(__file__).parent
@@ -43,8 +43,7 @@ LATER = [version for version in VERSIONS if version != "0.1.0"]
 
 
 def unpacked(version: str, folder: Path) -> Path:
-    with tarfile.open(HERE / f"{version}.tar.xz") as archive:
-        archive.extractall(folder, filter="data")
+    unpack(version, folder)
     return folder
 
 

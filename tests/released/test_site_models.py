@@ -7,7 +7,6 @@ their wide axes, so that the archive is small. Such a generator counts as collap
 command that trains it ends with status 1.
 """
 
-import tarfile
 from pathlib import Path
 
 import numpy as np
@@ -16,6 +15,7 @@ import pytest
 from p2pgan.library import study
 from p2pgan.record.rundir import RunDirectory, records_of
 from tests.docs.terminal import done, p2pgan
+from tests.released.archives import unpack
 from tests.study.processes import run_stored, status
 
 pytestmark = pytest.mark.slow
@@ -23,8 +23,7 @@ pytestmark = pytest.mark.slow
 
 @pytest.fixture(autouse=True)
 def _stored(tmp_path, monkeypatch):
-    with tarfile.open(Path(__file__).with_name("bf7adb4f-sites.tar.xz")) as archive:
-        archive.extractall(tmp_path, filter="data")
+    unpack("bf7adb4f-sites", tmp_path)
     monkeypatch.chdir(tmp_path)
 
 
