@@ -14,7 +14,7 @@ SAMPLE = 2
 """The cases of a `sampled` test, and the values of a parameter `seed`, that a quick run keeps."""
 
 EXAMPLES = 25
-"""The examples that Hypothesis tries in a quick run, unless a test names its own number."""
+"""The examples that Hypothesis tries in a quick run, instead of 100."""
 
 
 def pytest_addoption(parser):
@@ -25,6 +25,11 @@ def pytest_collection(session):
     if session.config.option.quick:
         settings.register_profile("quick", settings(), max_examples=EXAMPLES)
         settings.load_profile("quick")
+
+
+def examples(count):
+    """Returns a test's own number of examples for Hypothesis, of which a quick run tries fewer."""
+    return max(1, count * settings().max_examples // 100)
 
 
 def pytest_collection_modifyitems(config, items):

@@ -163,6 +163,7 @@ def test_all_that_the_messages_name_exists():
     assert not wrong, "\n".join(wrong)
 
 
+@pytest.mark.slow
 def test_the_search_finds_the_messages():
     assert sum("`--" in text for _, text in messages()) > 200
     assert sum("`p2pgan " in text for _, text in messages()) > 40

@@ -29,7 +29,7 @@ def complete(tmp_path, monkeypatch, capsys):
     return ask
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("line", "offered"),
     [
@@ -61,6 +61,7 @@ def test_other_shells_replace_the_whole_assignment(complete):
     assert '"train.loss=hinge"' in complete("simulate --set train.loss=h", "zsh")
 
 
+@pytest.mark.slow
 def test_a_path_is_left_to_bash_behind_a_colon(complete, tmp_path):
     (tmp_path / "runs/demo").rename(tmp_path / "runs/12:30")
     assert complete("logs summary runs/1") == "runs/12:30"

@@ -52,6 +52,7 @@ def test_the_file_sets_nothing_and_shows_what_a_new_run_gets():
     assert flat(uncommented)["train.loss"] != plain["train.loss"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("word", "written"), [("--toml", "ε".encode()), ("privacy", rb"\u03b5")])
 def test_greek_letters_pass_a_narrow_encoding(monkeypatch, word, written):
     out = io.TextIOWrapper(io.BytesIO(), "cp1252")

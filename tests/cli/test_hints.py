@@ -30,6 +30,7 @@ def test_a_hint_names_only_options_of_the_command(name):
         assert (f"`{flag} 3`" if flag in FLAGS[name] else setting) in hint
 
 
+@pytest.mark.slow
 def test_train_prints_the_rewritten_hint(monkeypatch, capsys):
     def refuse(*arguments):
         raise ConfigError(message="too large", at="batch_size", hint="use `--batch-size 2`")

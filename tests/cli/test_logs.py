@@ -328,11 +328,13 @@ def test_rounds_that_make_no_sense_are_refused(mixed: Path, rounds: str) -> None
         assert isinstance(invoke(command, mixed, "--rounds", rounds).exception, RecordError)
 
 
+@pytest.mark.slow
 def test_report_goes_into_the_run(run: RunDirectory) -> None:
     assert output("report", run.path) == f"{run.path / 'report.html'}\n"
     assert "<h1>trial</h1>" in (run.path / "report.html").read_text(encoding="utf-8")
 
 
+@pytest.mark.slow
 def test_report_writes_over_nothing_but_pages(run: RunDirectory, tmp_path: Path) -> None:
     assert output("report", run.events, "--out", tmp_path / "a.html") == f"{tmp_path / 'a.html'}\n"
     result = invoke("report", run.path, "--out", run.events)

@@ -209,6 +209,7 @@ def test_where_others_can_call_it_a_node_wants_keys(two: Path, tmp_path: Path) -
     assert "A.key_secret" in refused("--id", "A", *words, "--keys", str(tmp_path / "keys"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("missing", ["A", "B"])
 def test_a_missing_address_is_named(tmp_path: Path, missing: str) -> None:
     addresses = {n: None if n == missing else "tcp://127.0.0.1:5999" for n in "AB"}
@@ -305,6 +306,7 @@ def test_scores_are_rounded_in_the_table_alone(
     assert json.loads(p2pgan(*words, "--json").stdout)["nodes"][0]["fid"] == 12.34567
 
 
+@pytest.mark.slow
 def test_who_came_later_goes_on_by_joining(tmp_path: Path) -> None:
     own = tmp_path / "run" / "nodes" / "newbie"
     own.mkdir(parents=True)
@@ -366,7 +368,7 @@ def refused_role(tmp_path: Path, *arguments: str) -> P2PGanError:
     return result.exception
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "at"),
     [

@@ -114,6 +114,7 @@ def test_settings_come_from_everywhere(
     assert found == {"algorithm": "fl-gan", "seed": 5, "exchange_every": 4, "rounds": 5}
 
 
+@pytest.mark.slow
 def test_an_interrupted_run_is_shown_and_is_status_130(
     app: typer.Typer, monkeypatch: pytest.MonkeyPatch
 ) -> None:

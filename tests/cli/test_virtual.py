@@ -54,6 +54,7 @@ def test_it_prints_scores_faults_and_places(app: typer.Typer, tmp_path: Path) ->
         assert (tmp_path / line).is_file()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("train", ["gradient-free", "none"])
 def test_without_networks_there_is_nothing_to_draw(
     app: typer.Typer, tmp_path: Path, train: str
@@ -65,6 +66,7 @@ def test_without_networks_there_is_nothing_to_draw(
     assert not (tmp_path / "here/pictures").exists()
 
 
+@pytest.mark.slow
 def test_train_is_short_for_a_setting(app: typer.Typer, tmp_path: Path) -> None:
     run(app, *MADE_UP, "--out", "here")
     assert 'train = "gradient-free"' in (tmp_path / "here/run.toml").read_text()
@@ -72,6 +74,7 @@ def test_train_is_short_for_a_setting(app: typer.Typer, tmp_path: Path) -> None:
     assert 'train = "none"' in (tmp_path / "there/run.toml").read_text()
 
 
+@pytest.mark.slow
 def test_logs_show_what_happened(app: typer.Typer) -> None:
     crash = ["--set", "virtual.crash=0.02", "--set", "virtual.restart_s=0.1"]
     run(app, *MADE_UP, *crash, "--out", "here")
@@ -132,6 +135,7 @@ def test_processes_do_not_share_a_run_in_virtual_time(
 # -- once more -------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_a_replay_is_the_same(app: typer.Typer, tmp_path: Path) -> None:
     faults = ["--set", "virtual.preset=random", "--set", "virtual.loss=0.1", "--seed", "3"]
     run(app, *MADE_UP, *faults, "--out", "first")
@@ -156,6 +160,7 @@ def test_logs_replay_plays_the_whole_run_again_and_leaves_nothing(
     assert [path.name for path in tmp_path.iterdir()] == ["first"]
 
 
+@pytest.mark.slow
 def test_a_changed_log_is_noticed(app: typer.Typer, tmp_path: Path) -> None:
     run(app, *MADE_UP, "--out", "first")
     path = tmp_path / "first/events.jsonl"

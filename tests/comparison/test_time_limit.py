@@ -58,6 +58,7 @@ def _work(channel):
     channel.recv()
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux has worker processes")
 @pytest.mark.filterwarnings("ignore::DeprecationWarning")
 def test_the_time_of_a_worker_counts_while_it_lives_and_afterwards():

@@ -35,6 +35,7 @@ def test_every_agent_gets_the_same_sum(agents, P):
         assert torch.equal(one["ring"], sums[0]["ring"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("P", VALUES)
 def test_messages_and_bytes_follow_the_formula(agents, P):
     n, sent = len(agents), [agent["sums"][P]["sent"] for agent in agents]
@@ -44,7 +45,7 @@ def test_messages_and_bytes_follow_the_formula(agents, P):
     assert sum(map(sum, sent)) == 2 * (n - 1) * 8 * P
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_synchronous_sgd_is_one_large_batch(agents, example):
     inputs, hidden, batch = example.INPUTS, example.HIDDEN, len(agents) * example.BATCH
     rng = torch.Generator().manual_seed(0)

@@ -44,6 +44,7 @@ def test_a_name_chooses_the_generator_of_its_site(run, tmp_path):
     assert "of south" in result.output
 
 
+@pytest.mark.slow
 def test_the_picture_of_the_overlay_shows_the_names(run, monkeypatch):
     directory, drawn = RunDirectory(run.path), []
     monkeypatch.setattr(run_figures, "overlay_figure", drawn.append)

@@ -48,6 +48,7 @@ def test_the_controls_are_one_image_of_each_patient_who_was_not_trained_on():
         assert found.controls == 20
 
 
+@pytest.mark.slow
 def test_the_sites_of_one_audit_share_its_rate_of_false_alarms():
     images = patterns(np.random.default_rng(0).standard_normal((320, 25)))
     labels = np.zeros(60, int)

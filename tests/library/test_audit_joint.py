@@ -50,6 +50,7 @@ def test_statistics_of_a_few_patients_are_a_leak_whatever_the_samples_show(repor
     assert "smallest stored count" in page
 
 
+@pytest.mark.slow
 def test_the_attacks_on_an_untrained_prior_and_discriminator_find_only_planted_leaks(report):
     document, _ = report
     (on_prior,) = [row for row in document["sites"][1]["attacks"] if "prior" in row["attack"]]

@@ -52,6 +52,7 @@ def test_unfit_nodes_are_left_out_and_named(tmp_path, capsys):
     ]
 
 
+@pytest.mark.slow
 def test_an_animation_shows_the_frames_in_a_loop(run, tmp_path):
     frames = run.interpolate(4, latents=2, frames=3, node=1).numpy()
     path = run.animate(tmp_path / "a.gif", 4, latents=2, frames=3, node=1)

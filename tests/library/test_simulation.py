@@ -107,6 +107,7 @@ def test_a_file_of_settings_loads_no_code(tmp_path):
         p2pgan.simulate(config=tmp_path / "a.toml")
 
 
+@pytest.mark.slow
 def test_a_models_learning_rate_becomes_a_setting_of_the_run():
     model = p2pgan.Model(*pair(), learning_rate=0.01)
     run = p2pgan.simulate(nodes=1, model=model, train={"learning_rate_d": 0.02}, **QUICK)

@@ -302,7 +302,6 @@ def test_what_a_task_would_ignore_is_refused(more, at):
     assert at in caught.value.at
 
 
-@pytest.mark.always
 def test_an_error_in_a_step_names_the_users_line():
     with pytest.raises(ConfigError, match=r"test_task\.py:\d+"):
         p2pgan.simulate(model=Adversaries, data=torch.randn(99, 5), iterations=5, **ALONE)

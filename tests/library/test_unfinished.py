@@ -83,7 +83,6 @@ def test_a_class_that_was_not_learned_is_refused_everywhere(run, tmp_path):
     assert not any(load_file(path)[name].any() for name in ("age", "clocks", "editions"))
 
 
-@pytest.mark.always
 def test_a_traced_generator_fails_for_a_class_that_was_not_learned():
     generator = PlainGenerator(torch.nn.Identity(), "", latent=1, classes=3, missing=(0,))
     traced = torch.export.load(io.BytesIO(encode(generator, ".pt2", "{}")[".pt2"])).module()

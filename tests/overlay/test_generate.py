@@ -94,6 +94,7 @@ def test_a_prime_grid_is_a_line() -> None:
     assert nx.is_isomorphic(drawn("grid", 7).graph, nx.path_graph(7))
 
 
+@pytest.mark.slow
 @settings(deadline=None)
 @given(st.integers(3, 7), st.integers(3, 7))
 def test_everybody_on_a_torus_has_four_neighbors(rows: int, columns: int) -> None:

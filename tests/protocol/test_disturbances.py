@@ -27,10 +27,11 @@ from p2pgan.protocol.messages import (
     VectorAck,
     Welcome,
 )
+from tests.selection import examples
 
 StarOf = Callable[..., Any]
 
-QUICK = settings(max_examples=40, deadline=None, suppress_health_check=[HealthCheck.too_slow])
+QUICK = settings(max_examples=examples(40), suppress_health_check=[HealthCheck.too_slow])
 
 
 def quiet_steps(star: Any, count: int) -> None:
@@ -169,7 +170,7 @@ messages = st.one_of(
 
 
 @pytest.mark.always
-@settings(max_examples=60, deadline=None, suppress_health_check=[HealthCheck.too_slow])
+@settings(max_examples=examples(60), suppress_health_check=[HealthCheck.too_slow])
 @given(
     seed=st.integers(0, 99),
     lead=st.integers(0, 60),

@@ -35,6 +35,7 @@ def test_the_samples_are_the_same(folder):
     done(f"logs summary {folder}")
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("pretrained")
 def test_the_run_resumes():
     assert clocks_in("run", "0") == [8, 8]
@@ -42,6 +43,7 @@ def test_the_run_resumes():
     assert clocks_in("run", "0") == [12, 12]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("pretrained")
 def test_the_study_goes_on():
     assert [row["name"] for row in status("study")["members"]] == ["a", "b"]

@@ -117,6 +117,7 @@ def test_virtual_time_may_end_a_run_before_its_iterations(run):
     assert look(run).standing == "finished"
 
 
+@pytest.mark.slow
 def test_a_stand_in_has_no_losses_and_has_not_diverged(run):
     begin(run, "", "virtual", virtual={"train": "none"})
     run.write("a", schema.RoundFinished(round=1, iterations=10, train_s=1), 1)
@@ -128,6 +129,7 @@ def test_an_older_log_has_the_real_score_in_its_summary(run):
     assert look(run).real_fid == 7.5
 
 
+@pytest.mark.slow
 def test_daemons_resumed_after_a_kill_are_not_stuck_and_the_pause_is_not_spent(daemons):
     daemons.write("a", schema.RunStarted(config={"iterations": 100}, versions={}), 86_400)
     daemons.write("a", schema.NodeStarted(), 86_400)

@@ -99,7 +99,7 @@ def test_parts_visit_all_sites_of_their_pool_and_no_other(seed):
     assert visits == {(1, 1), (4, 4), *((site, part) for site in ALIKE for part in ALIKE)}
 
 
-@pytest.mark.always
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(10))
 def test_a_part_that_a_broken_swap_has_lost_finds_a_holder_again(acquainted, seed):
     rng, (holders, parts) = np.random.default_rng(seed), acquainted
@@ -135,7 +135,7 @@ def test_a_site_takes_its_part_back_when_a_swap_is_undone(acquainted):
     assert holder.rotation.unpack(holder.carried, holder.part, parts).slot == own
 
 
-@pytest.mark.always
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(20))
 def test_a_forged_parcel_changes_neither_a_known_plan_nor_the_pool(acquainted, seed):
     (holder, *_), parts = acquainted

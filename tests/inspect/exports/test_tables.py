@@ -67,6 +67,7 @@ def test_every_kind_has_columns_that_duckdb_knows() -> None:
     assert list(columns("peer_joined")) == ["run", "node", "seq", "wall", "time_s", "clock", "peer"]
 
 
+@pytest.mark.slow
 def test_a_number_too_large_for_parquet_is_told(
     run: RunDirectory, tmp_path: Path, write: Write
 ) -> None:

@@ -456,6 +456,7 @@ def test_work_that_nobody_asked_for_is_our_own_fault(
         party.tell("A", event)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("edges", [PAIR, RING], ids=["pair", "ring"])
 @pytest.mark.parametrize("share", [0.2, 0.9, 1.1], ids=["early", "late", "while averaging"])
 def test_a_node_that_joins_takes_part_in_the_last_average(last_step, edges, share):

@@ -14,6 +14,7 @@ from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.gossip.pairs import PATIENCE
 from p2pgan.protocol.messages import Refuse
 from tests.protocol.party import Member, Party
+from tests.selection import examples
 
 RING = [("A", "B"), ("B", "C"), ("C", "D"), ("D", "A")]
 PAIR = [("A", "B")]
@@ -108,7 +109,7 @@ def values_of(member: Member) -> np.ndarray:
 
 
 @pytest.mark.always
-@settings(max_examples=30, deadline=None, suppress_health_check=[HealthCheck.too_slow])
+@settings(max_examples=examples(30), suppress_health_check=[HealthCheck.too_slow])
 @given(seed=st.integers(0, 2**32 - 1), edges=st.sampled_from([PAIR, RING]))
 def test_the_sum_is_what_training_makes_of_it(seed: int, edges: Any) -> None:
     """After every step, in any order of messages and work."""
@@ -134,7 +135,7 @@ def test_the_sum_is_what_training_makes_of_it(seed: int, edges: Any) -> None:
 
 
 @pytest.mark.slow
-@settings(max_examples=30, deadline=None, suppress_health_check=[HealthCheck.too_slow])
+@settings(max_examples=examples(30), suppress_health_check=[HealthCheck.too_slow])
 @given(seed=st.integers(0, 2**32 - 1), late=st.floats(0.1, 3.0))
 def test_no_base_is_older_than_the_last_mixing(seed: int, late: float) -> None:
     """Messages wait for long; what is late is averaged. The party asserts it at every mixing."""

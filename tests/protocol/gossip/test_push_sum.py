@@ -17,6 +17,7 @@ from p2pgan.protocol.frames import split
 from p2pgan.protocol.messages import VectorAck, Welcome
 from p2pgan.protocol.vectors.retransmission import RESEND_MAX_S, RESEND_TIMER
 from tests.protocol.party import Member, Party
+from tests.selection import examples
 
 RING = [("A", "B"), ("B", "C"), ("C", "D"), ("D", "A")]
 TRIANGLE = [("A", "B"), ("B", "C"), ("C", "A")]
@@ -135,7 +136,7 @@ class Masses(Party):
         return connection.back if back else connection.forward
 
 
-QUICK = settings(max_examples=40, deadline=None, suppress_health_check=[HealthCheck.too_slow])
+QUICK = settings(max_examples=examples(40), suppress_health_check=[HealthCheck.too_slow])
 
 
 @pytest.mark.always

@@ -29,6 +29,7 @@ def edges(request: pytest.FixtureRequest) -> list[Edge]:
     return SHAPES[request.param]
 
 
+@pytest.mark.sampled
 def test_all_soon_know_each_others_boot_and_address(edges: list[Edge]) -> None:
     party = Party(edges).start().run(3.0)
     assert party.is_agreed()

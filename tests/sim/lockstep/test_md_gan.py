@@ -176,7 +176,6 @@ def narrow(monkeypatch: pytest.MonkeyPatch) -> Model:
     return other
 
 
-@pytest.mark.always
 def test_architectures_may_differ(split: Simulate, narrow: Model) -> None:
     """They move with their discriminators, and have no consensus distance."""
     finished = split(nodes=4, md=Split(models=("mlp-digits", "narrow"), batches=2))

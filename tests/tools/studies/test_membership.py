@@ -35,6 +35,7 @@ def test_neighbors_are_heard_out() -> None:
     assert all(0 <= figure <= 1 for leak in leaks for figure in leak[1:])
 
 
+@pytest.mark.slow
 def test_images_are_looked_at() -> None:
     (leak,) = by_images(prepared("gossip-samples"))
     assert leak.attacker == "images"

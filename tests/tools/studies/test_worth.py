@@ -11,6 +11,7 @@ def drawn(rng, count, signal=1.0):
     return worth.Labeled(rng.standard_normal((count, 40)) + 2 * signal * np.eye(40)[labels], labels)
 
 
+@pytest.mark.slow
 def test_real_images_are_as_useful_as_pooling_and_noise_is_useless():
     rng = np.random.default_rng(0)
     sites, test = [drawn(rng, 40) for _ in range(4)], drawn(rng, 1000)
@@ -20,6 +21,7 @@ def test_real_images_are_as_useful_as_pooling_and_noise_is_useless():
     assert np.isnan(worth.usefulness(sites[:1], pool, test))
 
 
+@pytest.mark.slow
 def test_copies_reveal_their_images_and_new_images_do_not():
     trained, unseen, spare, new = np.random.default_rng(0).integers(0, 256, (4, 300, 1, 8, 8), "u1")
     assert worth.membership(trained, trained, unseen, spare) == 1

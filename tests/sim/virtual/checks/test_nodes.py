@@ -77,6 +77,7 @@ def test_a_training_that_never_ends_is_found(tmp_path: Path) -> None:
     assert "`1`" in caught.value.at
 
 
+@pytest.mark.slow
 def test_a_pause_is_no_fault_of_the_node(tmp_path: Path) -> None:
     recorded = Recorded(tmp_path)
     outage = Outage(kind="pause", nodes=frozenset("1"), from_s=25.0, to_s=90.0)

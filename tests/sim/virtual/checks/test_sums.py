@@ -127,6 +127,7 @@ def test_the_weighted_numbers_are_summed_too(
     assert caught.value.got.startswith("an error of 0,")
 
 
+@pytest.mark.slow
 def test_a_piece_does_not_stay_in_doubt(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Exchanges, "acknowledged", lambda self, peer, ack: None)
     with pytest.raises(CheckFailed, match="an answer to a push-sum message"):
