@@ -49,6 +49,7 @@ def exported(run):
     return load_file(run.parent / "generator.safetensors")
 
 
+@pytest.mark.slow
 def test_the_exported_weights_do_not_depend_on_the_images_of_small_classes(tmp_path):
     (run, said), (other, _) = (trained(tmp_path / f"{seed}", seed) for seed in (1, 2))
     warning = next(line for line in said.splitlines() if "left out of its training" in line)
@@ -60,6 +61,7 @@ def test_the_exported_weights_do_not_depend_on_the_images_of_small_classes(tmp_p
     assert sorted(about["missing_classes"]) == sorted(SMALL)
 
 
+@pytest.mark.slow
 def test_a_sites_images_can_be_compared_with_a_run_that_lacks_its_small_classes(tmp_path):
     write_site(tmp_path / "all.npz", 0, 1)
     with np.load(tmp_path / "all.npz") as whole:
@@ -70,6 +72,7 @@ def test_a_sites_images_can_be_compared_with_a_run_that_lacks_its_small_classes(
     assert len(data.labels) + len(data.test_labels) == 80
 
 
+@pytest.mark.slow
 def test_the_audit_samples_a_site_that_has_withdrawn_and_notices_a_restart(tmp_path):
     path, _ = trained(tmp_path, 1)
 

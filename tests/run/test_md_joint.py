@@ -163,6 +163,7 @@ def test_a_late_worker_is_credited_only_with_its_own_answers(sites):
     assert roll.clocks() == {plan.size_table.slot("0"): 3, plan.size_table.slot("1"): 1}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("change", ["none", "count", "class", "look"])
 def test_a_worker_with_other_images_begins_a_new_edition(sites, change):
     parties, rng = parties_of(sites), np.random.default_rng(0)
