@@ -154,6 +154,9 @@ class Trainees(Protocol):
     def forget(self, nodes: Collection[int] | None = None, nets: Collection[Net] = NETS) -> None:
         """Resets the Adam state of the networks `nets` at the given node indices (default: all)."""
 
+    def align(self, node: int, played: int) -> None:
+        """Tells a node's training step that `played` iterations of the current round are over."""
+
     def replay(self, nodes: Collection[int]) -> None:
         """Refills these nodes' replay buffers with images from their own generators."""
 
@@ -268,6 +271,11 @@ class Cohort:
             for of_block, block in self.blocks.items():
                 places = [place for place, node in enumerate(of_block) if node in forgetful]
                 block.forget(places, nets)
+
+    def align(self, node: int, played: int) -> None:
+        """Tells a node's training step that `played` iterations of the current round are over."""
+        if align := getattr(self.task, "align", None):
+            align(node, played)
 
     def replay(self, nodes: Collection[int]) -> None:
         """Refills these nodes' replay buffers with images from their current generators."""

@@ -2,7 +2,8 @@
 
 A cohort supplies the networks, optimizers, batches and random streams, and takes care of exchanges
 and checkpoints. A task supplies the training step; one that has state of its own also has
-the methods `remember` and `recall`. The tasks of the site models are in `p2pgan.gan.sites`.
+the methods `remember` and `recall`, and one that follows the rounds has `align`. The tasks of the
+site models are in `p2pgan.gan.sites`.
 
 Shape letters: N nodes, K steps.
 """

@@ -196,6 +196,17 @@ class JointTask:
             learner.began = learner.descent.steps
             learner.attendance.patience = max(_PATIENCE_MIN, _PATIENCE_ROUNDS * iterations)
 
+    def align(self, node: int, played: int) -> None:
+        """Makes a node's rounds end at its exchanges, of which the last was `played` steps ago.
+
+        A stretch between two exchanges would become the rehearsal's teacher before any mean has
+        shortened it, and the prior would diverge.
+        """
+        learner = self._learners[node]
+        if self._played(learner) != played:
+            learner.began = learner.descent.steps - played
+            learner.drift_P.zero_()
+
     def train(self, block: Block, feed: Feed, nodes: Sequence[int], iterations: int) -> Losses:
         (index,) = nodes
         learner, player = self._learners[index], block.generator

@@ -59,6 +59,7 @@ class UpdateWork(CohortWork):
         own = {net: self._own(net).clone() for net in NETS} if kept else {}
         super().adopt(arrival)
         self._round_from = self._iterations
+        self._cohort.align(self._index, 0)
         if self._sends_deltas or self._write_changes:
             self._adopted = {net: self._own(net).clone() for net in NETS}
         for net, own_E in own.items():

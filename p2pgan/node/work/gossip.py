@@ -310,6 +310,7 @@ class CohortWork(ScoredWork):
             for tracking in self._round.tracked.values():
                 tracking.begin()
             self._iterations = arrival.number
+            self._cohort.align(self._index, self._played)
             # Restart the running mean from the received generator.
             if self._experiment.config.train.ema:
                 self._scored.copy_(self._cohort.vectors["G"][self._index])
@@ -458,6 +459,7 @@ class CohortWork(ScoredWork):
                 hint="resume with the run's original settings",
             ) from None
         self._iterations = saved.iterations
+        self._cohort.align(self._index, self._played)
 
     @property
     def _scored(self) -> torch.Tensor:

@@ -49,6 +49,7 @@ PACK: Final = -6
 TAKE: Final = -7
 STATE: Final = -8
 RESTORE: Final = -9
+ALIGN: Final = -10
 """The codes of orders other than training. A training order is its positive number of iterations.
 An order's argument follows as a second message.
 """
@@ -104,6 +105,9 @@ class WorkerPool:
         for order, net in FORGET.items():
             if net in nets:
                 self._everywhere(order, nodes)
+
+    def align(self, node: int, played: int) -> None:
+        self._at(node, ALIGN, msgspec.msgpack.encode(played))
 
     def replay(self, nodes: Collection[int]) -> None:
         self._everywhere(REPLAY, nodes)
@@ -281,6 +285,9 @@ def _obey(cohort: Cohort, order: int, nodes: Sequence[int], channel: Connection)
         return msgspec.msgpack.encode(cohort.remember(nodes[0]))
     if order == RECALL:
         cohort.recall(nodes[0], msgspec.msgpack.decode(channel.recv_bytes(), type=Memory))
+        return b""
+    if order == ALIGN:
+        cohort.align(nodes[0], msgspec.msgpack.decode(channel.recv_bytes(), type=int))
         return b""
     if order == STATE:
         return cohort.state(nodes[0])
