@@ -287,6 +287,7 @@ def subject_of(whole, monkeypatch, tmp_path):
         run = SimpleNamespace(
             config=SimpleNamespace(dataset=dataset, score=None),
             directory=SimpleNamespace(path=tmp_path),
+            model=whole[0].model,
             prepared=lambda *_: lambda node: plan,
             say=print,
             class_names=(),
