@@ -11,6 +11,7 @@ from typer.testing import CliRunner
 from p2pgan.cli.app import app
 from p2pgan.config.toml import config_from
 from p2pgan.data.images import _tiff
+from p2pgan.data.images._survey import Findings
 from p2pgan.data.images.sources import survey
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.library.data import settings_of
@@ -530,3 +531,11 @@ def test_images_along_the_last_axis_are_reported(tmp_path, rng):
     np.savez(tmp_path / "wide.npz", images=np.load(tmp_path / "last.npy"), labels=np.arange(16) % 2)
     wide = Read(tmp_path / "wide.npz")
     assert (wide.images.classes, "moveaxis" in wide.said) == (("0", "1"), False)
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_the_median_size_is_that_of_a_real_image_however_the_images_are_turned(seed):
+    sizes = np.random.default_rng(seed).integers(8, 300, (21, 2)).tolist()
+    _, *median = Findings(Counter(map(tuple, sizes))).shape
+    assert median in sizes
+    assert min(median) == np.median(np.min(sizes, 1))

@@ -96,9 +96,10 @@ class Findings:
         has_color = self.colored > (self.sizes.total() / 2 if rules.is_private else 0)
         if rules.color != "auto":
             has_color = rules.color == "color"
-        heights, widths = np.sort([*self.sizes.elements()], axis=0).T
-        middle = len(heights) // 2  # of two middle sizes, the larger loses less
-        return 3 if has_color else 1, int(heights[middle]), int(widths[middle])
+        # The shorter side decides, as it sets the side of the square that an image is cropped to.
+        sizes = sorted(self.sizes.elements(), key=lambda size: (min(size), max(size), size))
+        height, width = sizes[len(sizes) // 2]  # of two middle sizes, the larger loses less
+        return 3 if has_color else 1, int(height), int(width)
 
 
 def of_arrays(parts: Sequence[ArrayPart]) -> Findings:
