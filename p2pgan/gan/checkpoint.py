@@ -172,6 +172,8 @@ def load(path: Path, model: Model) -> Checkpoint:
     Raises:
         CheckpointError: if the file is missing, corrupt, or of another model.
     """
+    if path.is_dir():
+        raise CheckpointError(message="this is a folder, not a checkpoint file", at=str(path))
     if not path.is_file():
         raise CheckpointError(message="the checkpoint file does not exist", at=str(path))
     try:

@@ -112,6 +112,11 @@ class Forecast(NamedTuple):
                 f"classes: {len(experiment.class_names)} (exports will include their names); "
                 "`--set train.conditional=false` trains without them"
             )
+        if _makes_only_neighbors(experiment):
+            lines.append(
+                "warning: under a robust rule, a node's generator makes only its own and its "
+                "neighbors' images; use a complete overlay to make those of all sites"
+            )
         expected = f"expected: about {left_text(total_s)} for {count_text(iterations, 'iteration')}"
         each, fanout = communication(config), min(config.exchange.fanout, len(experiment.nodes) - 1)
         sent = (each.worker_sends or 0) * each.with_coordinator
@@ -123,6 +128,15 @@ class Forecast(NamedTuple):
             if config.final == "average":
                 expected += _final_traffic(experiment)
         return [*lines, expected, *notice(experiment)]
+
+
+def _makes_only_neighbors(experiment: Experiment) -> bool:
+    """Returns whether some site's image counts never reach a node (`SizeTable.guarded`)."""
+    table, chosen = experiment.size_table, experiment.algorithm
+    if table is None or table.is_trusting or chosen.has_coordinator or "G" not in chosen.mixed:
+        return False
+    neighbors = experiment.overlay.neighbor_indices()
+    return any(len(own) < len(neighbors) - 1 for own in neighbors)
 
 
 def _final_traffic(experiment: Experiment) -> str:

@@ -198,7 +198,9 @@ class Experiment(RunPlan):
         try:
             saved = load(path, self._given_model)
         except CheckpointError as error:
-            hint = "give the path of a checkpoint file, such as RUN/nodes/0/best.safetensors"
+            found = sorted(path.glob("nodes/*/checkpoint.safetensors"))
+            example = found[0] if found else "RUN/nodes/0/best.safetensors"
+            hint = f"give the path of a checkpoint file, such as {example}"
             if about_of(path) is not None:
                 hint = "copy `model`, `classes` and `train.conditional` from its run's `run.toml`"
             raise error.changed(at=f"--from {path}", hint=hint) from None

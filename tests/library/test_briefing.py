@@ -1,0 +1,41 @@
+"""What a run says before it trains."""
+
+import pytest
+
+from p2pgan.errors import CheckpointError
+from p2pgan.library.briefing import Forecast
+from tests.gan.sites.plans import plan_of
+from tests.sites import write_shaded
+
+pytestmark = pytest.mark.usefixtures("pretrained")
+
+
+@pytest.fixture(scope="module")
+def sites(tmp_path_factory):
+    root = tmp_path_factory.mktemp("sites")
+    for site in "abcd":
+        write_shaded(root / site, "dark", 14, side=17)
+    return f"sites:{root}"
+
+
+@pytest.mark.parametrize(
+    ("given", "is_warned"),
+    [
+        ({"overlay": "ring", "robust__generator": "clipped-gossip"}, True),
+        ({"overlay": "complete", "robust__generator": "clipped-gossip"}, False),
+        ({"overlay": "ring"}, False),
+        ({"algorithm": "fl-gan", "robust__generator": "median"}, False),
+    ],
+    ids=str,
+)
+def test_it_warns_if_a_robust_rule_keeps_sites_out_of_a_generator(sites, given, is_warned):
+    lines = Forecast(plan_of(sites, **given), 0.1).lines()
+    assert any("its neighbors' images" in line for line in lines) == is_warned
+
+
+def test_a_run_directory_as_the_start_is_answered_with_its_checkpoint(sites, tmp_path):
+    (path := tmp_path / "nodes" / "west" / "checkpoint.safetensors").parent.mkdir(parents=True)
+    path.touch()
+    with pytest.raises(CheckpointError, match="is a folder") as caught:
+        _ = plan_of(sites, start_from=str(tmp_path)).given_vectors
+    assert str(path) in str(caught.value)
