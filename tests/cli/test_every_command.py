@@ -57,7 +57,9 @@ def test_commands_that_train_and_use_a_generator(terminal):
     write_shaded(Path("north"), "dark")
     write_shaded(Path("south"), "light")
     assert "dark" in terminal.run("p2pgan data check north south")
-    terminal.run("p2pgan train north south -i 4 --set batch_size=2 --out run")
+    terminal.run(
+        "p2pgan train north south -i 4 --set batch_size=2 --set score.scorer=random --out run"
+    )
     terminal.run("p2pgan sample run --count 4 --out samples")
     assert len(list(Path("samples").rglob("*.png"))) == 4
     assert "1 (south)" in terminal.run("p2pgan score run")

@@ -53,6 +53,7 @@ def test_the_same_seed_gives_the_same_images(run: Path, tmp_path: Path) -> None:
     assert one == same != other
 
 
+@pytest.mark.slow
 def test_a_picture(run: Path, tmp_path: Path) -> None:
     out = tmp_path / "images.png"
     output("sample", run, "--node", 0, "--out", out)

@@ -29,7 +29,6 @@ def test_the_kind_describes_the_model_that_is_built(name):
         assert built.sites[1] == kind.slots
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     "name", ["parts-64", "parts-64-x17", "pixel-7", "projected-64-x2", "pixel-64-deep", "mixture-8"]
 )

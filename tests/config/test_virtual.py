@@ -36,7 +36,6 @@ def test_by_default_nothing_happens_to_anybody() -> None:
     assert (config.speeds, config.sessions) == ("equal", "none")
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(("name", "value"), WRONG)
 def test_what_makes_no_sense_is_refused_by_name(name: str, value: Any) -> None:
     with pytest.raises(ConfigError) as caught:

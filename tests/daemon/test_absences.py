@@ -34,6 +34,16 @@ def test_a_neighbor_that_never_came_spoils_the_result():
     assert [line[:19] for line in found.warnings()] == ["`c` never took part"]
 
 
+@pytest.mark.parametrize("has_sent", [True, False])
+def test_a_failed_neighbor_spoils_the_result_at_once_only_if_it_has_sent_nothing(has_sent):
+    found = Absences(["b"])
+    found.add(PeerJoined(peer="b"))
+    if has_sent:
+        found.add(VectorReceived(peer="b", round=1, exchange="1", nets=("G",), bytes=4))
+    found.add(PeerLost(peer="b", reason="silent"))
+    assert found.spoil_result != has_sent
+
+
 @pytest.mark.parametrize(
     ("story", "is_warned", "is_spoiled"),
     [

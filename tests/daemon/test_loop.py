@@ -306,7 +306,6 @@ def test_watchers_are_told_the_first_and_the_last_word(
     assert [health.at_s for health in told] == sorted(health.at_s for health in told)
 
 
-@pytest.mark.slow
 def test_a_failure_of_the_work_ends_that_node_alone(
     start: Callable[..., list[Node]], until: Until
 ) -> None:

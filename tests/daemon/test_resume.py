@@ -99,7 +99,6 @@ def test_who_cannot_read_its_last_checkpoint_takes_the_one_before(tmp_path: Path
     assert not list(path.parent.glob(".*"))
 
 
-@pytest.mark.slow
 def test_time_saves_as_well(tmp_path: Path) -> None:
     daemon = DaemonConfig(wait_s=0.0, checkpoint_s=1e-6)
     experiment = experiment_of(tmp_path, daemon=daemon)
@@ -110,7 +109,6 @@ def test_time_saves_as_well(tmp_path: Path) -> None:
     ]
 
 
-@pytest.mark.slow
 def test_a_disk_that_fails_for_a_while_is_borne(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -54,7 +54,6 @@ def test_plans_are_plain_data(tmp_path: Path) -> None:
     assert dataclasses.is_dataclass(plan)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("address", "told"),
     [("ipc://inner", ""), ("ipc://new", "ipc://new"), ("tcp://0.0.0.0:5550", "")],

@@ -32,7 +32,6 @@ def test_digits_have_1600_training_and_197_test_images_of_all_classes(tmp_path: 
     assert abs(share - 197 / 1797).max() < 1 / per_class.min()
 
 
-@pytest.mark.slow
 def test_digits_are_those_of_scikit_learn_each_in_one_part(tmp_path: Path) -> None:
     """Reading the file directly saves half a second; it must not change what is read."""
     from sklearn.datasets import load_digits

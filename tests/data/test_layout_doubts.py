@@ -193,6 +193,7 @@ def test_the_hint_for_folders_beside_the_splits_works_at_once(root, rng):
         Read(root, **{"site.split": "set"})
 
 
+@pytest.mark.slow
 def test_flat_pictures_that_may_be_a_class_are_not_dropped_silently(root, rng):
     fill(fill(root, rng, "photo/dog", "photo/cat"), rng, "sketch/dog", "sketch/cat", make=blob)
     assert "`site.keep_masks=true`" in Read(root).warnings
@@ -200,7 +201,6 @@ def test_flat_pictures_that_may_be_a_class_are_not_dropped_silently(root, rng):
         Read(root, classes=["photo", "sketch"])
 
 
-@pytest.mark.slow
 def test_near_copies_stay_on_one_side_of_a_split_by_content(root, rng):
     root.mkdir()
     for number in range(40):

@@ -77,7 +77,6 @@ def test_a_private_run_reads_every_layout_alike_or_names_a_setting(root, rng, la
     )
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     "names",
     [
@@ -132,7 +131,6 @@ def test_a_split_is_found_at_any_depth(root, rng, folders, counts, classes):
     assert (read.counts, read.classes) == (counts, tuple(classes.split()))
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("folders", "setting", "counts", "classes"),
     [
@@ -181,7 +179,6 @@ def labels(rng):
     return rng.permutation(64).astype(np.uint8).reshape(8, 8).repeat(16, 0).repeat(16, 1)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("make", [blob, drawing, labels, lambda rng: blob(rng) // 128])
 @pytest.mark.parametrize(
     ("image", "mask"),
@@ -284,7 +281,6 @@ def test_tables_that_disagree_need_a_choice(root, rng):
     assert Read(root, **{"site.labels": "second.csv"}).classes == ("x", "y", "z")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("layout", "name"), [("Roboflow", "train/_classes.csv"), ("CheXpert", "small/train.csv")]
 )
@@ -341,7 +337,6 @@ def test_a_test_folder_of_only_copies_is_replaced(root, rng):
     assert Read(root, **PRIVATE).counts == (20, 20)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("name", ["a.png", "a.dcm", "a.nii.gz", "a.tif", "IM1", "a.npz", "a.zip"])
 def test_a_git_lfs_pointer_is_named(root, name):
     for number in range(5):

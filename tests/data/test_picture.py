@@ -24,6 +24,7 @@ def test_another_suffix_is_refused_with_those_that_can_be_drawn(tmp_path: Path) 
         draw_shards(SHARDS, "title", tmp_path / "shards.pgn")
 
 
+@pytest.mark.slow
 def test_a_place_that_cannot_be_written_is_one_line(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     with pytest.raises(DataError, match=r"at .*shards.png") as caught:

@@ -152,7 +152,6 @@ def test_one_private_file_does_not_switch_the_layout(tmp_path, rng):
         assert changed_units(before, after) <= 1
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("names", "together", "unit"),
     [

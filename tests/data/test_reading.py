@@ -112,7 +112,6 @@ def test_a_lookup_table_has_the_width_of_its_entries(scans, used, declared):
     assert np.abs(shown(scan(scans / "a.dcm", ramp, VOILUTSequence=[table])) - ramp).max() <= 1
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("most", [0, 200])
 def test_a_fourth_channel_that_is_no_transparency_is_left_out(scans, most):
     for number in range(20):
@@ -150,7 +149,6 @@ def test_odd_exif_does_not_stop_the_turn(scans):
     assert (shown(save(scans / "a.png", noise(0), exif=exif)) == noise(0)[::-1, ::-1]).all()
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("name", ["{}_mask.png", "masks/{}.png", "{}-seg.jpg", "GT/{}.bmp"])
 def test_masks_are_left_out(scans, name):
     fill(scans, [f"{number}.png" for number in range(20)])
@@ -175,7 +173,6 @@ def test_saved_screens_and_runs_are_left_out(scans):
     assert (count(found), "saved screen" in said, "run directories" in said) == (20, True, True)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("name", "together"),
     [
@@ -261,7 +258,6 @@ def test_a_table_gives_the_classes(scans, head, row, encoding):
     assert classes(read(scans, **CONDITIONAL)[0]) == KINDS
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("text", "cause"),
     [

@@ -14,7 +14,6 @@ def loss(real=torch.neg, penalty=None):
     return differentiated(own, "mine", "x.py:1")
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("name", LOSSES)
 @torch.inference_mode()
 def test_slopes_are_those_written_out(name):

@@ -193,7 +193,6 @@ def test_nodes_never_mix(name: str) -> None:
         assert not torch.equal(old[1], new[1])
 
 
-@pytest.mark.sampled
 @pytest.mark.usefixtures("route")
 @pytest.mark.parametrize("name", CASES)
 def test_inputs_and_gradients_in_any_layout(name: str) -> None:

@@ -102,7 +102,6 @@ class Step:
         return gradient_1P[0]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("name", UNCOUPLED)
 def test_each_image_is_clipped_by_itself(name: str) -> None:
     """Lengths of two norms or of patches are those of gradients that somebody writes down."""

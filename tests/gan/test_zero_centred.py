@@ -29,7 +29,6 @@ def naive(network, vector, real, fake, labels, conditional):
     return loss_d, loss_g + classes
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("name", "conditional", "is_written_out"),
     [

@@ -70,6 +70,7 @@ def test_virtual_time_resumes_as_if_never_stopped(tmp_path, monkeypatch, algorit
     assert (one / best).read_bytes() == (other / best).read_bytes()
 
 
+@pytest.mark.always
 def test_more_private_iterations_need_a_budget(tmp_path):
     spent = play(tmp_path, privacy={"noise": 2}).summary["privacy"]["epsilon"]
     for privacy in (None, {"budget": spent}):

@@ -76,7 +76,6 @@ def rehearsed(overlay, kind):
     )
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("overlay", OVERLAYS)
 @pytest.mark.parametrize("kind", DRAWS)
 @pytest.mark.parametrize("seed", range(4))

@@ -130,7 +130,6 @@ def test_a_median_written_by_a_user_is_the_median(name, settings):
     assert torch.equal(*map(generators, runs))
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("algorithm", "settings", "said"),
     [

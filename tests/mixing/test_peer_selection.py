@@ -265,7 +265,6 @@ def test_the_second_network_is_pushed_to_other_neighbors_as_far_as_there_are_any
         assert len({*first, *second}) == min(degree, 2 * count)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("graph", "fixed_points", "forced"),
     [

@@ -87,7 +87,6 @@ def test_there_is_an_end_where_nothing_moves(monkeypatch: pytest.MonkeyPatch) ->
     assert averaging_rounds(nobody, pair, rng()) == 7
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("rounds", [spreading_rounds, averaging_rounds])
 def test_a_single_node_and_the_same_stream(rounds: object) -> None:
     assert callable(rounds)

@@ -95,7 +95,6 @@ REFERENCES: dict[str, Callable[[Rows, np.ndarray, np.ndarray], np.ndarray]] = {
 }
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("at_once", [robust.VALUES_AT_ONCE, 3 * ROWS])
 @pytest.mark.parametrize("text", ROBUST)
 def test_a_rule_is_its_definition(text: str, at_once: int, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -121,7 +120,6 @@ def test_the_median_of_any_number_of_rows(rows: int) -> None:
 # -- what holds for all of them --------------------------------------------------------------------
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("text", ROBUST)
 @few
 @given(seed=SEEDS)
@@ -142,7 +140,6 @@ def test_equal_rows_are_the_result(text: str) -> None:
         torch.testing.assert_close(made_P, same_P, rtol=1e-5, atol=1e-6)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("text", ROBUST)
 @few
 @given(seed=SEEDS)
@@ -153,7 +150,6 @@ def test_what_is_moved_as_a_whole_moves_the_result_as_far(text: str, seed: int) 
     torch.testing.assert_close(moved_P, made_P + by_P, rtol=1e-4, atol=1e-4)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("text", ROBUST)
 @few
 @given(

@@ -113,7 +113,6 @@ def total(values: Mapping[int, np.ndarray], places: Sequence[int]) -> np.ndarray
 # -- the sum ---------------------------------------------------------------------------------------
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("drops", [*product((1, 2, 3, NEVER), repeat=3)], ids=str)
 def test_masks_cancel_whoever_drops_out_and_when(drops: tuple[int, ...]) -> None:
     """To the bit, down to the threshold; below it there is no sum."""
@@ -128,7 +127,6 @@ def test_masks_cancel_whoever_drops_out_and_when(drops: tuple[int, ...]) -> None
     assert np.array_equal(played.sum_P, total(values, played.came))
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("lost", [*combinations(range(1, 8), 2)][::4], ids=str)
 def test_seven_may_lose_two(lost: tuple[int, int]) -> None:
     values, terms = values_of(7), SumTerms(occasion=b"", least=least_of(7), most=7)
@@ -285,7 +283,6 @@ def two_views(
     return first, play(changed, FIVE, drops, seeded(7)), secrets
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("drops", "moved", "late"),
     [

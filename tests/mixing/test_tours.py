@@ -66,7 +66,6 @@ def test_on_a_ring_they_travel_round_and_round() -> None:
     assert mean_absence(ring, is_random=True) > 9
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "graph", [nx.complete_graph(10), nx.random_regular_graph(4, 30, seed=1), nx.path_graph(8)]
 )

@@ -38,7 +38,6 @@ def settings_of(nodes: int, changes: dict[str, Any]):
     return machine_inputs(plan, base, place, known).settings
 
 
-@pytest.mark.slow
 def test_auto_takes_partial_views_for_large_runs_that_need_no_table() -> None:
     assert has_partial_views(plan_of(LARGE, {}))
     assert not has_partial_views(plan_of(TABLE_NODES_MAX, {}))

@@ -116,7 +116,6 @@ def written(path: Path, parts: list[Any]) -> Path:
     return path
 
 
-@pytest.mark.slow
 def test_the_first_difference_is_shown_with_what_came_before(taped: Taped, tmp_path: Path) -> None:
     tape = taped(algorithm="fl-gan").checkpoint("1").with_name("machine.tape")
     birth, *steps = read(tape)
@@ -157,7 +156,6 @@ def test_nothing_may_be_missing(taped: Taped, tmp_path: Path, what: str) -> None
         play(written(tmp_path / "tape", [birth, *steps]))
 
 
-@pytest.mark.slow
 def test_a_tape_that_was_cut_short_is_played_as_far_as_it_goes(
     taped: Taped, tmp_path: Path
 ) -> None:
@@ -175,7 +173,6 @@ def test_what_is_no_tape_is_one_line(tmp_path: Path, data: bytes) -> None:
         play(tmp_path / "tape")
 
 
-@pytest.mark.slow
 def test_a_tape_of_another_version_names_who_wrote_it(taped: Taped, tmp_path: Path) -> None:
     birth, *_ = read(taped(algorithm="fl-gan").checkpoint("1").with_name("machine.tape"))
     assert isinstance(birth, TapeHeader)

@@ -60,7 +60,6 @@ def settings_of(experiment: Experiment, seat: NodePlace) -> PeerSettings:
     return peer_settings(experiment, experiment.overlay, seat, peer_draws(experiment, seat))
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("algorithm", "node", "machine", "work"),
     [

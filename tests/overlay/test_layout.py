@@ -59,6 +59,7 @@ def test_a_file_that_lies_about_its_sides_is_drawn_anyhow(said: str) -> None:
     assert np.isfinite(positions(Overlay("liar", graph))).all()
 
 
+@pytest.mark.slow
 def test_many_nodes_are_laid_out_quickly() -> None:
     assert np.isfinite(positions(family("random-regular", 300))).all()
 
@@ -70,6 +71,7 @@ def test_positions_do_not_depend_on_edge_attributes() -> None:
     np.testing.assert_array_equal(positions(Overlay("a", plain)), positions(Overlay("b", heavy)))
 
 
+@pytest.mark.slow
 def test_leaves_of_the_same_hubs_are_pushed_apart() -> None:
     where = positions(family("barabasi-albert", 300))
     assert gap(where) > 0.02 * np.ptp(where, axis=0).max()

@@ -150,7 +150,6 @@ def test_a_bad_link_carries_vectors_all_the_time(what: str, seed: int) -> None:
     assert len(party.logged("vector_received")) > 800
 
 
-@pytest.mark.slow
 @QUICK
 @given(rates=weathers, seed=st.integers(0, 2**32 - 1))
 def test_lost_farewells_delay_nobody_beyond_the_drain_time(

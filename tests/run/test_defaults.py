@@ -55,7 +55,6 @@ def test_what_is_said_counts_even_where_it_is_the_plain_value():
     assert best().keys() - left == {"train.ema", "train.conditional", "train.projection", "classes"}
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("algorithm", ALGORITHMS)
 def test_every_algorithm_gets_the_loss_and_rates_of_its_model(algorithm):
     found = best(algorithm=algorithm)

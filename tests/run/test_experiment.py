@@ -277,7 +277,6 @@ def test_cuda_without_a_device() -> None:
     assert "--device cpu" in complaint(ConfigError, device="cuda")
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("settings", "same"),
     [

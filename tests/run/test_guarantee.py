@@ -201,7 +201,6 @@ def test_the_notice_warns_of_a_large_delta_and_lists_what_a_run_cannot_know(
     assert "several sites" in said
 
 
-@pytest.mark.slow
 def test_a_finished_run_refuses_another_epsilon(tmp_path):
     scans, out = write_scans(tmp_path / "scans"), tmp_path / "run"
     p2pgan.simulate(dataset=f"sites:{scans}|", out=out, privacy={"epsilon": 5}, **QUICK)

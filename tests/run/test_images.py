@@ -62,7 +62,6 @@ def test_every_image_is_in_the_shard_or_the_tests_of_its_node(sites: Path) -> No
         assert len(np.unique(together)) == len(together)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("conditional", [False, True])
 def test_a_daemon_has_what_a_simulation_gives_its_node(sites: Path, conditional: bool) -> None:
     train = TrainConfig(conditional=conditional)

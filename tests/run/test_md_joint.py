@@ -62,7 +62,6 @@ def test_it_is_the_default_on_own_images(sites, given):
     assert defaults_of(sites, algorithm="md-gan", revision=5, **given).model != "joint-17"
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     "given",
     [
@@ -83,7 +82,6 @@ def test_settings_that_it_cannot_follow_are_refused(sites, given):
     assert next(iter(given)).replace("__", ".") in caught.value.at
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("images", ["float32", "bytes"])
 @pytest.mark.parametrize("share", [1.0, 0.1])
 def test_payloads_arrive_as_sent_and_have_the_predicted_size(sites, images, share):

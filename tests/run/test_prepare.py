@@ -45,7 +45,6 @@ def test_a_coordinator_needs_no_images(algorithm: str, dataset: str) -> None:
     assert found.size_of("0") is None
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("algorithm", SYSTEMS)
 def test_it_agrees_with_workers_that_bring_their_own(algorithm: str, sites: Path) -> None:
     worker = prepare(config(algorithm=algorithm, data=str(sites / "a")), Path("nowhere"))

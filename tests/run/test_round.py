@@ -23,7 +23,6 @@ def played(run, parts):
     return cohort.vectors["D"]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     "settings",
     [

@@ -109,7 +109,6 @@ def test_a_node_with_few_test_images_shares_none(tmp_path: Path) -> None:
     assert experiment.scoring.shared_reference is None
 
 
-@pytest.mark.slow
 def test_it_can_be_turned_off(sites: Path) -> None:
     score_config = ScoreConfig(samples=20, scorer="digits", shared=False)
     experiment = prepare(config(sites, score=score_config), Path())

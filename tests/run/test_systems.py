@@ -69,7 +69,6 @@ def test_a_hub_in_the_overlay_is_the_coordinator(
     assert list(found.shards) == list(found.nodes)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("algorithm", ["fl-gan", "md-gan"])
 @pytest.mark.parametrize(
     ("settings", "same"),

@@ -125,7 +125,6 @@ def with_a_result_that_the_founder_only_hears_of(sites):
     assert "fetching its result" in a.replica.obstacle(300)
 
 
-@pytest.mark.slow
 def test_an_end_that_comes_too_late_does_not_end_the_next_extension(sites):
     a, b, _ = sites
     with_a_result_that_the_founder_only_hears_of(sites)
@@ -150,7 +149,6 @@ def test_an_extension_asks_the_same_of_old_and_new_sites(sites):
     assert a.replica.is_out_of_time
 
 
-@pytest.mark.slow
 def test_a_steward_can_end_a_study_whose_result_was_lost_with_its_holders(sites):
     a = sites[0]
     with_a_result_that_the_founder_only_hears_of(sites)

@@ -49,6 +49,7 @@ def test_errors_show_control_characters():
     assert "`3\\r\\x1b`" in str(ConfigError(expected="3", got="`3\r\x1b`", at="x"))
 
 
+@pytest.mark.slow
 def test_dollars_in_a_picture_are_no_formula(tmp_path):
     draw(Overlay("$a^^$", nx.Graph([("$_^$", "b")])), tmp_path / "o.svg")
     assert "$_^$" in (tmp_path / "o.svg").read_text()

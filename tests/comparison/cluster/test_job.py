@@ -25,6 +25,7 @@ def order(tmp_path, monkeypatch):
     return tmp_path / "0.order"
 
 
+@pytest.mark.slow
 def test_code_that_was_edited_in_the_queue_is_not_trained(order, capsys):
     Path("nets.py").write_text(PAIR + "# another\n")
     assert job.main(str(order)) == 1

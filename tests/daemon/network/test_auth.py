@@ -333,7 +333,6 @@ def test_a_neighbor_is_called_once_its_key_is_there(
     until(lambda: all([called.of(ev.LinkUp), d.of(ev.LinkUp)]))
 
 
-@pytest.mark.slow
 def test_a_key_whose_owner_fills_the_memory_is_let_in_again_after_a_while(
     called: Party, join: Callable[..., Party], until: Until, monkeypatch: pytest.MonkeyPatch
 ) -> None:

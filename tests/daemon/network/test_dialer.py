@@ -55,7 +55,6 @@ def test_a_name_of_both_families_is_listened_at_in_both(ipv6, zone, node, until)
     until(lambda: reached(a) == {"four", "six"})
 
 
-@pytest.mark.slow
 def test_there_may_be_more_neighbors_than_zeromq_has_sockets_by_default(node, until):
     allow_descriptors()
     if not has_room(500, 500):

@@ -10,7 +10,6 @@ from p2pgan.errors import TransportError
 from p2pgan.node.wire import RECONNECT_MAX_MS, RECONNECT_MS
 
 
-@pytest.mark.slow
 def test_a_dead_peer_is_knocked_at_less_and_less_often(monkeypatch: pytest.MonkeyPatch) -> None:
     """Pauses of ZeroMQ's own, with a hundredth of our times; 5 s in the end."""
     monkeypatch.setattr(sockets, "RECONNECT_MS", RECONNECT_MS // 100)

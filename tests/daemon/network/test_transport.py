@@ -85,7 +85,6 @@ def test_messages_go_there_and_answers_come_back(pair: tuple[Party, Party], unti
     assert (answered.peer, answered.message) == ("B", LeaveAck(clock=6))
 
 
-@pytest.mark.slow
 def test_no_answer_is_left_lying_while_much_is_sent(pair: tuple[Party, Party]) -> None:
     """ZeroMQ signals once: what it notices while it sends has to be looked for. A poll that misses
     an answer would wait for longer than this test may last."""

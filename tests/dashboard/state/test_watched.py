@@ -194,6 +194,7 @@ def test_pictures_never_come_from_outside_the_run(run: Any, path: str, is_shown:
     assert watched(run).picture("a", 21) is None
 
 
+@pytest.mark.slow
 def test_a_single_log_has_no_pictures_and_no_overlay(run: Any, tmp_path: Path) -> None:
     run.write("a", SamplesSaved(path="a.png", iterations=20, count=4, columns=2), 1)
     log = tmp_path / "alone.jsonl"

@@ -39,7 +39,6 @@ def read(path):
     return data.images.tolist(), data.labels.tolist(), data.class_names, data.note
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("wrapped", [True, False])
 @pytest.mark.parametrize("kind", ["zip", "tar", "gztar", "bztar", "xztar"])
 def test_the_same_as_unpacked(pets, kind, wrapped):
@@ -83,7 +82,6 @@ def test_names_as_windows_and_macos_write_them(tmp_path):
         assert list(opened.members) == [("a", "b.png"), ("bénin", "c.png"), ("d.png",)]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["zip", "tar", "gztar"])
 def test_one_that_ends_early_is_refused_wherever_it_ends(pets, kind):
     path = packed(pets, kind)

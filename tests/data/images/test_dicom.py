@@ -169,7 +169,6 @@ def test_any_name_will_do_also_in_an_archive(tmp_path, name, packing):
     assert count(dataset(tmp_path / "scans")) == count(dataset(tmp_path / packed)) == 6
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("named", [".", "DICOMDIR"])
 def test_patients_of_a_disc_are_no_classes_and_its_icons_no_scans(tmp_path, named):
     for patient in ("LOVELACE", "BABBAGE"):

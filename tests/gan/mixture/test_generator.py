@@ -77,7 +77,6 @@ def test_one_more_image_or_patient_moves_all_sums_by_at_most_one_deviation(
     assert 0.5 < sum(moved) <= 1
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("sigma", [0.05, 0.3])
 def test_samples_have_the_mean_and_the_greys_of_their_class(sigma):
     data = digits()
@@ -188,7 +187,6 @@ def test_a_run_says_beforehand_that_its_images_are_too_few(tmp_path):
     assert (tmp_path / "run/summary.json").is_file()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["files", "array"])
 def test_with_privacy_one_bright_image_changes_no_other(tmp_path, kind):
     scans = np.random.default_rng(0).integers(0, 4096, (41, 8, 8), np.uint16)

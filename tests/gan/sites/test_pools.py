@@ -33,6 +33,7 @@ def test_only_alike_sites_share_a_pool(seed):
     assert [{*plan[slot].tolist()} for slot in range(5)] == [{0, 2}, {1}, {0, 2}, {3}, {4}]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(20))
 def test_every_site_of_a_pool_teaches_all_its_parts(seed):
     rng = np.random.default_rng(seed)

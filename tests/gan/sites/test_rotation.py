@@ -99,7 +99,6 @@ def test_parts_visit_all_sites_of_their_pool_and_no_other(seed):
     assert visits == {(1, 1), (4, 4), *((site, part) for site in ALIKE for part in ALIKE)}
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(10))
 def test_a_part_that_a_broken_swap_has_lost_finds_a_holder_again(acquainted, seed):
     rng, (holders, parts) = np.random.default_rng(seed), acquainted
@@ -111,7 +110,6 @@ def test_a_part_that_a_broken_swap_has_lost_finds_a_holder_again(acquainted, see
     assert all(holder.part.weights_P[0] == holder.part.slot for holder in holders)
 
 
-@pytest.mark.always
 @pytest.mark.parametrize("older", [0, 2])
 def test_of_two_copies_of_a_part_the_older_goes_on(acquainted, older):
     holders, parts = acquainted
@@ -135,7 +133,6 @@ def test_a_site_takes_its_part_back_when_a_swap_is_undone(acquainted):
     assert holder.rotation.unpack(holder.carried, holder.part, parts).slot == own
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(20))
 def test_a_forged_parcel_changes_neither_a_known_plan_nor_the_pool(acquainted, seed):
     (holder, *_), parts = acquainted

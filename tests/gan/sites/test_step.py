@@ -233,7 +233,6 @@ def test_an_export_makes_the_images_of_both_sites(warm, tmp_path, capsys, ending
     torch.testing.assert_close(made, warm.generator()(latents, labels), atol=1e-4, rtol=0)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("given", "expected"),
     [

@@ -154,7 +154,6 @@ def test_what_is_beyond_the_limit_is_clipped_and_counted(tmp_path: Path) -> None
     assert floats(model_of(team.coordinator))[:3].tolist() == pytest.approx([2.0] * 3)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("send", ["weights", "deltas"])
 def test_a_mean_that_one_worker_has_spoilt_is_not_taken(tmp_path: Path, send: str) -> None:
     """The round can be played again from the same model."""

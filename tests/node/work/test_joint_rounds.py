@@ -48,6 +48,7 @@ def stretches(work, iterations):
     return found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("own", "given"), [(0, 7), (1, 6), (1, 8)])
 def test_a_newcomer_keeps_the_rounds_of_its_neighbor_also_after_resuming(
     plan, tmp_path, own, given
@@ -61,6 +62,7 @@ def test_a_newcomer_keeps_the_rounds_of_its_neighbor_also_after_resuming(
     assert stretches(CohortWork(plan, seat, own_cohort(plan, "0")), PERIOD) == [PERIOD - 1]
 
 
+@pytest.mark.slow
 def test_a_worker_whose_round_was_cut_short_begins_the_next_one_anew(sites, tmp_path):
     plan = plan_of(sites, exchange_every=PERIOD, algorithm="fl-gan")
     work = UpdateWork(plan, seat_of("0", tmp_path / "a"))

@@ -43,7 +43,6 @@ def test_every_round_has_its_sum(masked_star_of: StarOf, seed: int) -> None:
     assert not star.logged("vector_dropped")
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("slot", [0, 1, 2, 3])
 @pytest.mark.parametrize("seed", range(3))
 def test_a_worker_that_dies_in_any_question_spoils_nothing(

@@ -141,7 +141,6 @@ def test_who_came_can_go_and_come_back(star_of: StarOf, system: str) -> None:
     assert star.coordinator.close.reason == "finished"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("system", ["fl", "sync"])
 def test_a_coordinator_that_comes_back_knows_who_came(star_of: StarOf, system: str) -> None:
     """By its checkpoint; the address of the newcomer stands nowhere else."""

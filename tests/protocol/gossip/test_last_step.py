@@ -27,7 +27,6 @@ def pairs(party: Any) -> list[list[float]]:
     return [np.concatenate([m.vector["G"], m.vector["D"]]).tolist() for m in party.members.values()]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("edges", [PAIR, RING, PATH, COMPLETE], ids=["pair", "ring", "path", "all"])
 @pytest.mark.parametrize("groups", [(("G", "D"),), (("G",), ("D",)), ()], ids=["both", "each", "-"])
 @pytest.mark.parametrize("seed", range(3))

@@ -426,7 +426,6 @@ def test_vectors_that_are_begun_and_never_finished_are_faults(party_of: Callable
 # -- leaving ---------------------------------------------------------------------------------------
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("after", range(0, 120, 7))
 def test_a_stop_at_any_moment_leaves_in_good_order(
     party_of: Callable[..., Any], after: int

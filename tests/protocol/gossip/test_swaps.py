@@ -129,7 +129,6 @@ def ran_out(steps: Any) -> bool:
     return next(steps, None) is None
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("edges", [PAIR, RING, COMPLETE])
 @pytest.mark.parametrize("seed", range(3))
 def test_every_discriminator_goes_round(edges: Any, seed: int) -> None:

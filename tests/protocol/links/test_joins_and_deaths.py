@@ -73,7 +73,6 @@ def test_who_starts_again_takes_its_place(ring: Company) -> None:
     assert ("B", "D") not in ring.connections, "an edge that is needed no more is given up"
 
 
-@pytest.mark.slow
 def test_who_freezes_is_noticed_and_comes_back_as_itself(ring: Company) -> None:
     ring.frozen.add("C")
     ring.run(12.0)
@@ -126,7 +125,6 @@ def test_a_newcomer_that_nobody_gives_anything_begins_by_itself() -> None:
     assert company.members["C"].machine.statistics().iterations > 0
 
 
-@pytest.mark.slow
 def test_partitions_heal() -> None:
     company = Company([("A", "B"), ("B", "C"), ("C", "D"), ("D", "A"), ("A", "C"), ("B", "D")])
     company.start()
@@ -282,7 +280,6 @@ def answer(ring: Company, route: bytes, number: int) -> VectorAck:
     return ack
 
 
-@pytest.mark.slow
 def test_who_is_no_neighbor_is_heard_for_a_while_only(ring: Company) -> None:
     """Else a member that lies could send to everybody."""
     call(ring, b"first")

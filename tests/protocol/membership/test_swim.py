@@ -105,7 +105,6 @@ def test_a_broken_connection_is_looked_into_at_once() -> None:
         assert suspected["peer"] == "n003"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("count", "looks"), [(8, True), (20, False)])
 def test_who_hears_of_a_suspicion_looks_itself(count: int, looks: bool) -> None:
     """So that it is soon confirmed, or refuted; where very many could, it need not."""

@@ -63,7 +63,6 @@ def test_who_comes_later_knows_the_sum_and_stays_out_of_it() -> None:
         party.check(node, "abc")
 
 
-@pytest.mark.slow
 def test_three_that_come_later_make_a_sum_of_their_own() -> None:
     party = Sharers(tuple(combinations("abcdef", 2)), wait_s=1.0)
     party.start(*"abc")
@@ -93,7 +92,6 @@ def test_who_comes_amid_it_is_in_it() -> None:
     assert len(rosters) == 1
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_who_is_started_again_before_it_tells_its_key_tells_it_then(seed: int) -> None:
     party = Sharers(RING, seed=seed, iterations=400)

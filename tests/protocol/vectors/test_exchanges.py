@@ -358,7 +358,6 @@ def test_a_piece_that_a_later_vector_cuts_off_is_refused_for_good(
     assert answers(core) == ["incomplete"]
 
 
-@pytest.mark.slow
 @given(
     st.lists(
         st.tuples(st.integers(0, 4), st.sampled_from([START, REST, slice(None)]), st.booleans()),

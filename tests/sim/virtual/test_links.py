@@ -51,6 +51,7 @@ def margin(of: float, count: int = MANY) -> float:
     return 4 * float(np.sqrt(of * (1 - of) / count))
 
 
+@pytest.mark.slow
 @given(st.floats(0, 1e9), st.integers(0, 10**9), st.sampled_from([None, "v"]))
 def test_by_default_messages_are_there_at_once(now: float, size: int, vector: str | None) -> None:
     one = links()
@@ -126,6 +127,7 @@ def test_vectors_alone_are_delayed_by_rounds() -> None:
     assert sent(one, 10) == [[Delivery(now, False, False)] for now in range(10)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("settings", "kinds"),
     [

@@ -146,6 +146,7 @@ def test_what_is_lost_is_counted_and_what_is_doubled_comes_twice() -> None:
     assert party.in_flight() == 0
 
 
+@pytest.mark.slow
 @given(st.integers(0, 2**32 - 1))
 def test_a_changed_bit_makes_a_header_malformed_and_is_not_counted(seed: int) -> None:
     """The other copy is whole."""

@@ -95,7 +95,7 @@ def test_what_is_saved_goes_to_the_node_s_disk(peers: tuple[CohortNodes, StandIn
     assert written == [path]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("algorithm", "node", "work"),
     [

@@ -367,7 +367,6 @@ def test_a_node_that_is_forgotten_is_found(
         virtual(made_up=MADE_UP)
 
 
-@pytest.mark.always
 def test_if_all_crash_for_good_there_is_a_summary_without_scores(virtual: Virtual) -> None:
     finished = virtual(made_up={**MADE_UP, "crash": 1.0})
     assert finished.summary["virtual"]["survivors"] == 0
@@ -414,7 +413,6 @@ def test_what_cannot_be_run_is_one_line(
     assert list(tmp_path.iterdir()) == [], "nothing is written"
 
 
-@pytest.mark.always
 def test_an_earlier_run_is_not_written_over(virtual: Virtual) -> None:
     virtual(made_up=MADE_UP)
     with pytest.raises(RecordError, match="not empty"):

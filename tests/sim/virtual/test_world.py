@@ -126,7 +126,6 @@ def test_a_node_that_crashes_comes_back_as_another_incarnation(played: Play) -> 
     assert one.injected == [(5.05, "crash", "begins"), (8.0, "crash", "ends")]
 
 
-@pytest.mark.always
 def test_a_node_that_has_saved_nothing_begins_where_it_began(played: Play) -> None:
     one = played(outage("crash", "1", 5.05, 8.0), algorithm="standalone", daemon=NEVER_SAVES)
     assert one.told("1", "node_stopped")[-1][0] == pytest.approx(8.0 + RUN_S)
@@ -280,7 +279,6 @@ def test_a_stop_reaches_all_and_no_node_comes_any_more(prepared: Play) -> None:
     assert begun == [(5.0, "crash"), (9.0, "freeze")], "nothing befalls a node after a stop"
 
 
-@pytest.mark.always
 @pytest.mark.parametrize("kind", ["absence", "freeze"])
 @pytest.mark.parametrize("stops", [True, False])
 def test_no_node_waits_for_one_that_sleeps_for_ever(prepared: Play, kind: Any, stops: bool) -> None:

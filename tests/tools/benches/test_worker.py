@@ -77,6 +77,7 @@ def test_a_job_that_cannot_be_done_says_why(capsys: pytest.CaptureFixture[str]) 
     assert "\n" not in failure.why
 
 
+@pytest.mark.slow
 def test_ceilings_are_printed_once(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

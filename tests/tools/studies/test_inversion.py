@@ -30,7 +30,6 @@ def prepared(moments: str, every: int = 1) -> Experiment:
     return prepare(config, Path())
 
 
-@pytest.mark.always
 def test_the_true_images_have_the_gradient_that_is_sent() -> None:
     """With the first moment, an attacker has exactly what the search compares with."""
     experiment = prepared("travel")

@@ -75,7 +75,6 @@ def test_a_peer_that_is_given_up_leaves_nothing_behind():
     assert not any(trunk.legs for trunk in mesh.trunks.values())
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(10))
 def test_whatever_breaks_links_alternate_messages_keep_their_order_and_all_heals(seed):
     rng, edges = random.Random(seed), ["ab", "ar", "br", "as", "bs"]

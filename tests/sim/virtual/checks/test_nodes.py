@@ -88,6 +88,7 @@ def test_a_pause_is_no_fault_of_the_node(tmp_path: Path) -> None:
     recorded.until(119.0)
 
 
+@pytest.mark.slow
 def test_the_last_step_begins_though_a_node_is_gone(tmp_path: Path) -> None:
     """A node that waits for the dead waits for `final_wait_s`, and the check bears with that."""
     recorded = Recorded(tmp_path, iterations=20, final="average", virtual={"duration_s": 300.0})
@@ -143,6 +144,7 @@ def test_discriminators_go_round(tmp_path: Path) -> None:
     run.find("vector_mixed")
 
 
+@pytest.mark.slow
 def test_one_that_stays_though_it_was_taken_is_found_out(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

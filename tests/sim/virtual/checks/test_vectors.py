@@ -105,6 +105,7 @@ def test_a_vector_ends_once(recorded: Recorded, kind: str) -> None:
     assert "not held" in complaint(recorded, said(moment, again)).got
 
 
+@pytest.mark.slow
 def test_a_repetition_may_be_dropped_as_often_as_it_comes(recorded: Recorded) -> None:
     moment, record = recorded.find("vector_received")
     for _ in range(2):

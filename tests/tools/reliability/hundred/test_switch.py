@@ -45,6 +45,7 @@ def test_a_host_has_no_way_out() -> None:
     assert [route.split()[0] for route in routes] == ["10.0.0.0/16"]
 
 
+@pytest.mark.slow
 @needs_switch
 def test_a_slow_link_is_slow_both_ways_until_it_is_restored() -> None:
     with Switch(2) as switch:
