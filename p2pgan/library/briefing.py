@@ -3,6 +3,7 @@
 import math
 import time
 from collections import Counter
+from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from p2pgan import optional
@@ -112,11 +113,7 @@ class Forecast(NamedTuple):
                 f"classes: {len(experiment.class_names)} (exports will include their names); "
                 "`--set train.conditional=false` trains without them"
             )
-        if _makes_only_neighbors(experiment):
-            lines.append(
-                "warning: under a robust rule, a node's generator makes only its own and its "
-                "neighbors' images; use a complete overlay to make those of all sites"
-            )
+        lines += _table_warnings(experiment)
         expected = f"expected: about {left_text(total_s)} for {count_text(iterations, 'iteration')}"
         each, fanout = communication(config), min(config.exchange.fanout, len(experiment.nodes) - 1)
         sent = (each.worker_sends or 0) * each.with_coordinator
@@ -130,13 +127,25 @@ class Forecast(NamedTuple):
         return [*lines, expected, *notice(experiment)]
 
 
-def _makes_only_neighbors(experiment: Experiment) -> bool:
-    """Returns whether some site's image counts never reach a node (`SizeTable.guarded`)."""
+def _table_warnings(experiment: Experiment) -> Iterator[str]:
+    """Yields the reasons why a generator's table of image counts will misrepresent some sites."""
     table, chosen = experiment.size_table, experiment.algorithm
-    if table is None or table.is_trusting or chosen.has_coordinator or "G" not in chosen.mixed:
-        return False
+    if table is None or not ("G" in chosen.mixed or chosen.is_split):
+        return
+    slots = [table.slot(node) for node in experiment.nodes]
+    if sharing := sum(count for count in Counter(slots).values() if count > 1):
+        yield (
+            f"warning: the generator tells at most {table.shape[1]} sites apart, so {sharing} "
+            "sites share their entry with another, which disturbs their images"
+        )
+    if table.is_trusting or chosen.has_coordinator:
+        return
     neighbors = experiment.overlay.neighbor_indices()
-    return any(len(own) < len(neighbors) - 1 for own in neighbors)
+    if any(len(own) < len(neighbors) - 1 for own in neighbors):  # see `SizeTable.guarded`
+        yield (
+            "warning: under a robust rule, a node's generator makes only its own and its "
+            "neighbors' images; use a complete overlay to make those of all sites"
+        )
 
 
 def _final_traffic(experiment: Experiment) -> str:

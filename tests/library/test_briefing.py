@@ -3,6 +3,7 @@
 import pytest
 
 from p2pgan.errors import CheckpointError
+from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.library.briefing import Forecast
 from tests.gan.sites.plans import plan_of
 from tests.sites import write_shaded
@@ -31,6 +32,13 @@ def sites(tmp_path_factory):
 def test_it_warns_if_a_robust_rule_keeps_sites_out_of_a_generator(sites, given, is_warned):
     lines = Forecast(plan_of(sites, **given), 0.1).lines()
     assert any("its neighbors' images" in line for line in lines) == is_warned
+
+
+@pytest.mark.parametrize(("slots", "is_warned"), [(3, True), (4, False)])
+def test_it_warns_if_there_are_more_sites_than_slots(sites, slots, is_warned):
+    plan = plan_of(sites)
+    vars(plan)["size_table"] = SizeTable.of((1, slots, 1), plan.nodes, is_trusting=True)
+    assert any("2 sites share" in line for line in Forecast(plan, 0.1).lines()) == is_warned
 
 
 def test_a_run_directory_as_the_start_is_answered_with_its_checkpoint(sites, tmp_path):
