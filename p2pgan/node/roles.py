@@ -282,6 +282,7 @@ def peer_settings(
         state=resumption.sealed.machine if resumption is not None else b"",
         is_again=resumption is not None,
         is_site=bool(design.images_told and design.algorithm.groups) and config.revision > 2,
+        is_paced=design.model.kind.is_joint,
         last_step=_last_step(design, overlay, seat.node, draws.judges),
         common=sum_settings(design, seat, ways=2),
         wait_s=config.daemon.wait_s,

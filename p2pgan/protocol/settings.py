@@ -424,6 +424,11 @@ class PeerSettings(NodeSettings):
     """Whether the node is a site whose neighbors hold data that it lacks. A site that starts late
     fetches its neighbors' networks, and it does not resume without its neighbors.
     """
+    is_paced: bool = False
+    """Whether the node sends its networks only once their last transfer has ended, since transfers
+    that share a slow link would all be late. Such a link thus lengthens the period, and the rounds
+    of the last step.
+    """
 
     def __post_init__(self) -> None:
         NodeSettings.__post_init__(self)

@@ -5,7 +5,7 @@ prior takes a step toward the site's clusters. The losses are those in `_remakin
 in a short warm-up, which is a regression on pixels.
 
 The mean of several sites' steps is less noisy than each, and so a longer step is safe. At the end
-of a round, a site therefore stretches the change that it has made, up to twice its length.
+of a round that began with a mean, a site therefore stretches its change, up to twice its length.
 
 Shape letters: B batch, P trained values of the generator, Z noise.
 """
@@ -287,7 +287,9 @@ class JointTask:
         """Adds the last step to the round's change, and stretches that if the round is over."""
         learner.drift_P += learner.descent.change_P
         left = (learner.began - learner.descent.steps) % self.period
-        if not left:
+        # A robust rule lets no clock through, so it cannot tell whether networks arrive.
+        since = learner.descent.steps - self.period
+        if not left and (learner.attendance.has_news(since) or not self.table.is_trusting):
             factor = min(_STRETCH_MAX, math.sqrt(1 + len(self._training(learner, roll))))
             learner.descent.add(tensors, learner.drift_P, factor - 1)
         if not left or left >= _STRETCHED_MAX:

@@ -3,7 +3,7 @@
 The prior knows which descriptions the other sites have. A site draws some, and trains the generator
 to treat them as a *teacher* does. For sites that are training, the teacher is the generator as the
 last exchange left it, and only images unlike the site's own are rehearsed. For sites that have
-fallen silent, it is a copy of the generator from the time when that was noticed.
+fallen silent, it is a copy of the generator from the time when a site last fell silent.
 
 Shape letters: B batch, D description, K classes, S slots, Z noise.
 """
@@ -20,6 +20,9 @@ from p2pgan.gan.sites._prior import Clusters, Flow, normal, times_of
 
 PLANNED: Final = 8
 """The iterations whose lessons are prepared at once."""
+
+_PAUSE_MAX: Final = 256
+"""The longest pause, in iterations, that a site is expected to repeat."""
 
 IMAGES, _POINTS = 2, 16
 """The images, and the points of the prior's flow, that are rehearsed in an iteration."""
@@ -44,23 +47,38 @@ class Lesson(NamedTuple):
 class Attendance:
     """Tells from the other sites' clocks which of them are still training."""
 
-    STATE = ("_clocks", "_moved_at", "silent")
+    STATE = ("_clocks", "_moved_at", "_pauses", "silent")
 
     def __init__(self, patience: int) -> None:
-        """A site counts as silent if its clock stands for `patience` of this site's iterations."""
+        """A site counts as silent if its clock stands for `patience` of this site's iterations.
+
+        A site that has paused before gets twice its longest pause. Otherwise a slow site would fall
+        silent again and again, and each time renew the teacher of the sites that have left.
+        """
         self.patience = patience
         self._clocks: dict[int, float] = {}
         self._moved_at: dict[int, int] = {}
+        self._pauses: dict[int, int] = {}
         self.silent: list[int] = []
 
     def note(self, clocks: dict[int, float], now: int) -> bool:
         """Takes the others' clocks by slot, and returns whether a site has just fallen silent."""
         for slot, clock in clocks.items():
             if abs(clock - self._clocks.get(slot, -1)) >= 1:
+                pause = min(now - self._moved_at.get(slot, now), _PAUSE_MAX)
+                self._pauses[slot] = max(pause, self._pauses.get(slot, 0))
                 self._clocks[slot], self._moved_at[slot] = clock, now
         before = {*self.silent}
-        self.silent = [slot for slot in clocks if now - self._moved_at[slot] >= self.patience]
+        self.silent = [
+            slot
+            for slot in clocks
+            if now - self._moved_at[slot] >= max(self.patience, 2 * self._pauses[slot])
+        ]
         return not before.issuperset(self.silent)
+
+    def has_news(self, since: int) -> bool:
+        """Returns whether some other site's clock has moved at or after this iteration."""
+        return any(moved_at >= since for moved_at in self._moved_at.values())
 
 
 class Teacher(NamedTuple):

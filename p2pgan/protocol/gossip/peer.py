@@ -121,8 +121,7 @@ class PeerMachine(Machine):
         elif name == optional.last_step_machine.SETTLE_TIMER and self.phase is Phase.SETTLING:
             self._begin_if_wait_is_over()
         elif name == ROUND_TIMER and self.phase is Phase.CONCLUDING:
-            self._is_due = True
-            self._go_on_concluding()
+            self._end_round_of_last_step()
         elif self.phase is not Phase.CLOSED:
             self._trade.fired(name)
             self._mix_if_swapped()
@@ -432,6 +431,15 @@ class PeerMachine(Machine):
         self._last_step.begin()
         self._is_due = True
         self._go_on_concluding()
+
+    def _end_round_of_last_step(self) -> None:
+        assert self._last_step is not None
+        last = self._last_step.settings
+        if self._settings.is_paced and any(map(self._exchanges.is_sending, last.groups)):
+            self._set_timer(ROUND_TIMER, last.round_s)
+        else:
+            self._is_due = True
+            self._go_on_concluding()
 
     def _go_on_concluding(self) -> None:
         """Advances the vote or averaging that follows training, as far as running jobs allow.

@@ -167,6 +167,8 @@ class Push(Strategy):
         rule = self.settings.weighting
         peers: Sequence[str] = ()
         for nets in self.settings.groups:
+            if self.settings.is_paced and self.exchanges.is_sending(nets):
+                continue
             peers = self.targets(ready, round, nets, taken=peers)
             weight = rule.give(len(peers)) if rule is not None and peers else 0.0
             for peer in peers:

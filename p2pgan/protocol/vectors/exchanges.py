@@ -55,6 +55,9 @@ receiver may have accepted the same vector earlier.
 MAX_UNACKNOWLEDGED: Final = 1024
 """Unanswered vectors per peer; a slow honest peer has about a hundred in flight."""
 
+_SENDING_MAX_S: Final = 15.0
+"""The time after which an unanswered transfer holds up no others, as it may have been lost."""
+
 
 class Outgoing(Value, frozen=True, kw_only=True):
     """A transfer of weights or other bulk data that this node sent, and that is not acknowledged
@@ -107,8 +110,9 @@ class Exchanges:
     node; the inbox holds at most one received transfer per sender, set of networks and purpose.
     """
 
-    __slots__ = ("_begun", "_bytes_of", "_core", "_counter", "_gate", "_prefix", "_quiet",
-                 "_unanswered", "_unwanted", "inbox", "outstanding", "traffic")  # fmt: skip
+    __slots__ = ("_begun", "_bytes_of", "_core", "_counter", "_gate", "_latest",
+                 "_prefix", "_quiet", "_unanswered", "_unwanted", "inbox", "outstanding",
+                 "traffic")  # fmt: skip
 
     def __init__(
         self,
@@ -136,6 +140,8 @@ class Exchanges:
         """The latest `QUIET` vector to each peer."""
         self._begun: list[str] = []
         """Vectors sent since the last validation."""
+        self._latest: dict[Nets, tuple[str, float]] = {}
+        """The id and the time of the latest transfer of each group of networks."""
 
     def recall(
         self, sent: int, met: Mapping[str, SavedWindow], decided: Mapping[str, LatestDecisions]
@@ -175,6 +181,7 @@ class Exchanges:
         id."""
         self._counter += 1
         exchange = f"{self._prefix}{self._counter}"
+        self._latest[nets] = exchange, self._core.now
         size = len(parcel.data) or self._bytes_of(nets)
         out = Outgoing(
             peer=peer,
@@ -244,6 +251,11 @@ class Exchanges:
         self._gate.windows.pop(peer, None)
         self._gate.decisions.latest.pop(peer, None)
         self.traffic.forget(peer)
+
+    def is_sending(self, nets: Nets) -> bool:
+        """Returns whether the latest transfer of these networks is still under way."""
+        exchange, sent_s = self._latest.get(nets, ("", 0.0))
+        return exchange in self.outstanding and self._core.now < sent_s + _SENDING_MAX_S
 
     def owes(self, peer: str) -> bool:
         """Returns whether `peer` has yet to acknowledge any transfer from this node."""

@@ -180,3 +180,11 @@ def test_a_site_is_silent_while_its_clock_stands():
         has_fallen = attendance.note({5: clock, 9: 8.0 * round_ + 8}, 8 * round_)
         seen.append((has_fallen, attendance.silent))
     assert seen == [(False, [])] * 4 + [(True, [5]), (False, [5])] + [(False, [])] * 2
+
+
+@pytest.mark.parametrize("slowness", [5, 12, 30])
+def test_a_slow_site_falls_silent_at_most_once_until_it_leaves(slowness):
+    attendance = Attendance(patience=64)
+    falls = [attendance.note({5: 8.0 * (n // slowness)}, 8 * n) for n in range(200)]
+    assert sum(falls) == (8 * slowness > 64)
+    assert attendance.note({5: 8.0 * (199 // slowness)}, 8 * 300)
