@@ -391,6 +391,8 @@ DEFAULTS_FOOT = """
 - *All classes seen* means `iid` shards, `centralised` or `gossip-swap`.
 - *No plain averaging* means `gossip-swap`, `gossip-feedback`, `gossip-samples` or `md-gan`.
 - *GPU* means a run on one, except a study and a coordinator's daemons, which share their settings.
+- *Slow mixing* means that peers send both networks on an overlay whose spectral gap is below 0.15,
+  such as a ring of ten nodes.
 - *Many nodes* means more than 20.
 - *Other draw* means a permutation or a schedule.
 - *Joins* means that you set `membership.joins=true`.

@@ -24,6 +24,8 @@ from p2pgan.errors import ConfigError, OverlayError
 from p2pgan.gan.models import Model, fitting_model, fitting_site_model, is_single, model
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.mixing.peer_selection import permutation
+from p2pgan.overlay.analysis import overlay_gap
+from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
 from p2pgan.overlay.schedules import schedule_of
 from p2pgan.run._reading import reading_rules
@@ -40,6 +42,9 @@ SMALL_SIDE: Final = 16
 
 _MANY_NODES: Final = 20
 """With more nodes, pairwise averaging mixes too slowly at the default `exchange_every`."""
+
+_SLOW_GAP: Final = 0.15
+"""The spectral gap below which an overlay mixes slowly, as a ring of ten nodes does."""
 
 _DIGITS: Final = 10
 
@@ -103,6 +108,7 @@ class Situation:
             "peers": bool(chosen.mixed) and not chosen.has_coordinator,
             "alone": not chosen.groups and not chosen.has_coordinator,
             "partners for all": kind.is_joint and self.way != "study" and self._has_partners,
+            "slow mixing": kind.is_joint and self.way != "study" and self._mixes_slowly,
             "many nodes": (config.nodes or 0) > _MANY_NODES,
             "period in passes": config.exchange_epochs is not None,
             "conditional": config.train.conditional,
@@ -127,18 +133,37 @@ class Situation:
             return False
         return config.device.startswith("cuda") or device_of(config) != "cpu"
 
+    @cached_property
+    def _sparse_overlay(self) -> Overlay | None:
+        """The run's overlay, unless it is the complete one, or preparing the run will refuse it."""
+        config = self.config
+        if kind_of(config.dataset) == SITES and config.nodes is None and is_family(config.overlay):
+            config = msgspec.structs.replace(config, nodes=len(self.sites))
+        with suppress(OverlayError):
+            return None if config.overlay == "complete" else system_of(config).overlay()
+        return None
+
     @property
     def _has_partners(self) -> bool:
         """Whether each node can send to one neighbor and receive from one, unlike in a star."""
         config = self.config
-        if kind_of(config.dataset) == SITES and config.nodes is None and is_family(config.overlay):
-            config = msgspec.structs.replace(config, nodes=len(self.sites))
-        if config.overlay == "complete" and config.nodes is not None:
-            return config.nodes > 1
-        with suppress(OverlayError):
-            neighbors = system_of(config).overlay().neighbor_indices()
-            return bool(permutation(fixed_points=False)(neighbors, stream(0, EVERYONE, "draws")))
+        if config.overlay == "complete":
+            is_counted = kind_of(config.dataset) == SITES and config.nodes is None
+            return (len(self.sites) if is_counted else config.nodes) != 1
+        if self._sparse_overlay is not None:
+            neighbors = self._sparse_overlay.neighbor_indices()
+            with suppress(OverlayError):
+                permutation(fixed_points=False)(neighbors, stream(0, EVERYONE, "draws"))
+                return True
         return False
+
+    @property
+    def _mixes_slowly(self) -> bool:
+        """Whether peers that send both their networks are far apart in the overlay."""
+        chosen = algorithm(self.config.algorithm)
+        if "D" not in chosen.mixed or chosen.has_coordinator or self._sparse_overlay is None:
+            return False
+        return 0 < overlay_gap(self._sparse_overlay).value < _SLOW_GAP
 
     def model_name(self, family: Family) -> str:
         """Returns the name of the family's model for the run's images and sites.

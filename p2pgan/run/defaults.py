@@ -164,6 +164,8 @@ TABLE: Final = (
     _Row(("joint", "peers", "partners for all"), {"exchange.fixed_points": False}, _TUNED),
     _Row(("joint", "peers"), {"exchange.weighting": "uniform"}, _SMALL_SITES, unless=("study",)),
     _Row(("joint", "averaging coordinator"), {"fl.weighting": "uniform"}, _SMALL_SITES),
+    _Row(("joint", "slow mixing"), {"final": "agree"}, "the mean of distant nodes is blurred",
+        unless=("early stopping", "study")),
     _Row(("joint", "peers"), {"final": "average"}, _ONE_RESULT, unless=("early stopping", "study")),
     _Row(("joint", "GPU"), {"batch_size": 24}, "it learns more in an iteration",
         unless=("md-gan",)),

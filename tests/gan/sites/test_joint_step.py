@@ -60,6 +60,7 @@ def average(cohort):
         rows[:] = rows.mean(0)
 
 
+@pytest.mark.slow
 def test_one_generator_makes_both_sites_in_their_shares(warm):
     assert (warm.settings["model"], warm.settings["algorithm"]) == ("joint-17-gray", "gossip")
     for node in ("0", "1"):
@@ -88,6 +89,7 @@ def test_every_loss_moves_the_generator(plan, monkeypatch):
         assert (moved[0] - without).abs().max() > 1e-5
 
 
+@pytest.mark.always
 def test_every_trained_tensor_moves(plan):
     generator = plan.model.generator
     before, after = (
@@ -96,6 +98,50 @@ def test_every_trained_tensor_moves(plan):
     assert not any(map(torch.equal, before[: generator.trained], after))
 
 
+@pytest.mark.always
+@pytest.mark.usefixtures("no_warm_up")
+def test_the_discriminator_trains_too(plan):
+    cohort = plan.cohort(plan.nodes[:1], threads=1)
+    cohort.train(2)
+    judge = plan.model.discriminator
+    before, after = (
+        judge.views(one[None]) for one in (plan.first_vectors["D"], cohort.vectors["D"][0])
+    )
+    moved = [not torch.equal(a, b) for a, b in zip(before, after, strict=True)]
+    assert sum(moved) > 0.8 * len(moved)
+
+
+def test_a_round_that_began_without_a_mean_is_not_stretched(plan, monkeypatch):
+    changes, trained_values = [], plan.model.generator.parameters
+    cohort = plan.cohort(plan.nodes, threads=1)
+    cohort.train(2)
+    average(cohort)
+    cohort.train(2, [0])
+    start = cohort.state(0)
+    for most in (1.0, _joint_step._STRETCH_MAX):
+        monkeypatch.setattr(_joint_step, "_STRETCH_MAX", most)
+        cohort.restore(0, start)
+        cohort.train(2, [0])
+        changes.append(cohort.vectors["G"][0, :trained_values].clone())
+    assert torch.equal(*changes)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("clock", ["lockstep", "virtual"])
+def test_a_long_ring_elects_one_generator(tmp_path, clock):
+    for site in range(10):
+        write_shaded(tmp_path / f"site{site}", "dark", 20, side=8)
+    given = {"overlay": "ring", "model": "joint-8-gray", "iterations": 2, "exchange_every": 2}
+    run = simulate(f"sites:{tmp_path}", clock=clock, **given)
+    assert (run.summary["final"]["step"], run.summary["final"]["agreed"]) == ("agree", 10)
+    saved = Run.open(run.path)
+    first, *others = (saved.checkpoint(node).generator for node in run.nodes)
+    trained_values = slice(saved.model.generator.parameters)
+    for other in others:  # the winner's weights travel in 8 bits
+        torch.testing.assert_close(other[trained_values], first[trained_values], atol=0.02, rtol=0)
+
+
+@pytest.mark.sampled
 @pytest.mark.parametrize(("others", "factor"), [(0, 1), (1, 2**0.5), (3, 2), (15, 2)])
 def test_a_round_is_stretched_by_the_root_of_the_number_of_sites(plan, monkeypatch, others, factor):
     changes, trained_values = [], plan.model.generator.parameters
@@ -124,6 +170,7 @@ def test_the_norm_gate_admits_any_restored_roll(plan):
     assert usual.admit("1", largest.numpy(), 41, 0)
 
 
+@pytest.mark.always
 def test_the_sketch_fades_out_whatever_the_images_are(plan):
     layer = plan.model.generator.with_weights(trained(plan, 10))
     assert float(layer.weights["sketch"]) == pytest.approx(0.99**10)
@@ -138,6 +185,7 @@ def test_a_node_sits_a_round_out_only_where_the_overlay_demands_it(tmp_path, ove
     assert defaults_of(f"sites:{tmp_path}", overlay=overlay).exchange.fixed_points == sits_out
 
 
+@pytest.mark.always
 def test_a_round_in_pieces_equals_a_whole_one(plan):
     cohort = plan.cohort(plan.nodes[:1], threads=1)
     for _ in range(4):
@@ -145,6 +193,7 @@ def test_a_round_in_pieces_equals_a_whole_one(plan):
     assert torch.equal(cohort.vectors["G"][0], trained(plan, 4))
 
 
+@pytest.mark.always
 @pytest.mark.parametrize("period", [3, 10])
 def test_a_site_that_is_restored_after_a_round_trains_the_same(sites, period):
     plan = plan_of(sites, exchange_every=period, train__precision="float32")
@@ -159,6 +208,7 @@ def test_a_site_that_is_restored_after_a_round_trains_the_same(sites, period):
     assert torch.equal(cohort.vectors["G"], resumed.vectors["G"])
 
 
+@pytest.mark.slow
 def test_a_site_that_has_left_is_rehearsed_and_so_not_forgotten(plan, monkeypatch):
     monkeypatch.setattr(_joint_step, "WARM_UP", 1000)  # its step is cheaper
     monkeypatch.setattr(_joint_step, "_PATIENCE_MIN", 2)
@@ -184,6 +234,7 @@ def test_a_site_that_has_left_is_rehearsed_and_so_not_forgotten(plan, monkeypatc
     assert changes[0] < 0.6 * changes[1]
 
 
+@pytest.mark.slow
 def test_two_cores_take_two_steps_from_the_same_weights(plan, monkeypatch):
     with calls_on(1):
         side_by_side = trained(plan, 5, threads=2)
@@ -193,6 +244,7 @@ def test_two_cores_take_two_steps_from_the_same_weights(plan, monkeypatch):
     assert torch.equal(side_by_side, trained(plan, 5))
 
 
+@pytest.mark.slow
 def test_a_resumed_run_equals_an_uninterrupted_one(sites, tmp_path, monkeypatch):
     monkeypatch.setattr(_joint_step, "WARM_UP", 3)
     settings = {"exchange_every": 2, "final": "none"}
@@ -205,6 +257,7 @@ def test_a_resumed_run_equals_an_uninterrupted_one(sites, tmp_path, monkeypatch)
         assert torch.equal(one.vectors["D"], other.vectors["D"])
 
 
+@pytest.mark.always
 @pytest.mark.usefixtures("no_warm_up")
 def test_the_step_needs_no_float64(plan):
     cohort = plan.cohort(plan.nodes[:1], threads=1)
@@ -223,6 +276,7 @@ def test_the_step_needs_no_float64(plan):
     assert torch.float64 not in types
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("no_warm_up")
 def test_large_color_images_train_in_bfloat16(tmp_path, monkeypatch):
     for module in ("sites._assembly", "hardware"):
@@ -233,6 +287,7 @@ def test_large_color_images_train_in_bfloat16(tmp_path, monkeypatch):
     assert trained(plan, 2, threads=2).isfinite().all()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ending", [".pt2", ".safetensors", ".onnx"])
 def test_an_export_makes_the_images_of_both_sites(warm, tmp_path, ending):
     path = tmp_path / f"generator{ending}"
@@ -250,6 +305,7 @@ def test_an_export_makes_the_images_of_both_sites(warm, tmp_path, ending):
     torch.testing.assert_close(made, warm.generator()(latents, labels), atol=1e-3, rtol=0)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "given",
     [
@@ -268,6 +324,7 @@ def test_one_model_serves_every_way_to_train(sites, given):
     assert (config.model, config.train.ema) == ("joint-17-gray", 0.997)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "settings",
     [
