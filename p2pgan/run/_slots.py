@@ -15,7 +15,7 @@ def size_table_of(config: RunConfig, model: Model, overlay: Overlay) -> SizeTabl
     # In a study the overlay lists only this site, so the slot comes from its attribute.
     named = overlay.graph.nodes(data="slot")
     own = {node: slot % model.sites[1] for node, slot in named if type(slot) is int}
-    return replace(table, slots={**table.slots, **own})
+    return replace(table, slots={**table.slots, **own}, is_relayed=model.kind.is_joint)
 
 
 def _in_order(overlay: Overlay) -> list[str]:

@@ -8,6 +8,8 @@ from p2pgan.library.briefing import Forecast
 from tests.gan.sites.plans import plan_of
 from tests.sites import write_shaded
 
+OLDER = "pixel-16-gray"
+
 pytestmark = pytest.mark.usefixtures("pretrained")
 
 
@@ -22,9 +24,10 @@ def sites(tmp_path_factory):
 @pytest.mark.parametrize(
     ("given", "is_warned"),
     [
-        ({"overlay": "ring", "robust__generator": "clipped-gossip"}, True),
-        ({"overlay": "complete", "robust__generator": "clipped-gossip"}, False),
-        ({"overlay": "ring"}, False),
+        ({"overlay": "ring", "robust__generator": "clipped-gossip", "model": OLDER}, True),
+        ({"overlay": "complete", "robust__generator": "clipped-gossip", "model": OLDER}, False),
+        ({"overlay": "ring", "model": OLDER}, False),
+        ({"overlay": "ring", "robust__generator": "clipped-gossip"}, False),
         ({"algorithm": "fl-gan", "robust__generator": "median"}, False),
     ],
     ids=str,

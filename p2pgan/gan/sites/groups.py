@@ -126,6 +126,9 @@ class SizeTable:
     is_trusting: bool
     """Whether reported sizes are trusted. If not, all sites count equally, and a node accepts a
     slot only from the site that owns it."""
+    is_relayed: bool = False
+    """Whether a node that does not trust still fills the empty slot of a known site from any
+    sender. Otherwise it could sample only its neighbors' images."""
 
     @classmethod
     def of(cls, shape: tuple[int, ...], nodes: Iterable[str], *, is_trusting: bool) -> "SizeTable":
@@ -171,6 +174,10 @@ class SizeTable:
         yield
         for sender, vector_P in arrivals.items():
             self.write(table_KSJ, sender, self.view(vector_P)[:, self.slot(sender)].to(own_P))
+        for node, slot in self.slots.items() if self.is_relayed else ():
+            for vector_P in arrivals.values():
+                if not table_KSJ[:, slot].any():
+                    self.write(table_KSJ, node, self.view(vector_P)[:, slot].to(own_P))
         self.view(own_P).copy_(table_KSJ)
 
     def only(self, vector_P: Tensor, node: str) -> Tensor:

@@ -59,6 +59,27 @@ def test_under_a_robust_rule_a_sender_sets_its_own_slot_alone():
     assert float(sizes.sum()) == 2
 
 
+@pytest.mark.parametrize("seed", range(5))
+def test_relayed_shares_reach_all_of_a_ring_and_replace_no_known_ones(seed):
+    rng, nodes = np.random.default_rng(seed), [*"abcdef"]
+    table = SizeTable((3, 8, 1), dict(zip(nodes, range(6), strict=True)), False, is_relayed=True)
+    vectors, wanted = {node: torch.zeros(24) for node in nodes}, torch.zeros(24)
+    for node in nodes:
+        counts = torch.from_numpy(rng.integers(1, 99, (3, 1))).float()
+        for vector in (vectors[node], wanted):
+            table.write(table.view(vector), node, counts)
+    for place in rng.integers(6, size=200):
+        sender, own = nodes[place], vectors[nodes[(place + rng.choice([-1, 1])) % 6]]
+        with table.guarded(own, {sender: vectors[sender]}):
+            own.zero_()
+    lie = torch.rand(24)
+    table.view(lie)[:, 1] = table.view(wanted)[:, 1]
+    with table.guarded(vectors["a"], {"b": lie}):
+        vectors["a"].copy_(lie)
+    for vector in vectors.values():
+        torch.testing.assert_close(vector, wanted)
+
+
 @pytest.mark.parametrize("seed", range(10))
 def test_narrow_clusters_part_the_kinds_of_a_small_site_but_hide_each_image(seed):
     rng = np.random.default_rng(seed)
