@@ -8,10 +8,12 @@ from p2pgan.config.toml import RUN_TABLE, flat, read_tables
 from p2pgan.data.images.fitting import reading_progress
 from p2pgan.gan.scoring import resnet
 from p2pgan.library.paths import data_dir
+from p2pgan.library.remarks import warn
 from p2pgan.library.sources import Sources
 from p2pgan.run._resolver import Resolved, resolve
 from p2pgan.run._situation import Situation, Way
 from p2pgan.run.images import Say
+from p2pgan.text.wording import printable
 
 
 def resolved(config: RunConfig, sources: Sources, way: Way, say: Say, **facts: Any) -> Resolved:
@@ -40,3 +42,9 @@ def resolved(config: RunConfig, sources: Sources, way: Way, say: Say, **facts: A
 def is_stored(sources: Sources) -> bool:
     """Returns whether the settings come from the `run.toml` of an earlier run."""
     return sources.file is not None and RUN_TABLE in read_tables(sources.file)
+
+
+def only_warnings(line: str) -> None:
+    """Takes the lines about a run that shows no progress, and issues the warnings among them."""
+    if line.startswith("warning: "):
+        warn(printable(line))

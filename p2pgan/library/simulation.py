@@ -5,12 +5,13 @@ from typing import Literal, Unpack
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.values import check
+from p2pgan.library._resolving import only_warnings
 from p2pgan.library._run_warnings import with_warnings
 from p2pgan.library.argument_types import AlgorithmLike, Data, ModelLike, OverlayLike
 from p2pgan.library.arguments import read_arguments, with_settings
 from p2pgan.library.briefing import brief
 from p2pgan.library.grids import recipe_layers
-from p2pgan.library.paths import PathLike, absolute, temporary
+from p2pgan.library.paths import PathLike, absolute, data_dir, temporary
 from p2pgan.library.progress import stderr_lines
 from p2pgan.library.remarks import warn
 from p2pgan.library.resuming import resumed
@@ -20,7 +21,8 @@ from p2pgan.library.starting import new_config, run_lockstep, run_virtual
 from p2pgan.library.tracking import Track, Tracking
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.prepare import with_model
+from p2pgan.run.images import has_own
+from p2pgan.run.prepare import prepare_all, with_model
 from p2pgan.run.results import saved
 from p2pgan.sim.interrupt import deferred_sigterm
 
@@ -88,6 +90,8 @@ def simulate(
         path = target = temporary(wanted.algorithm) if out is None else absolute(out)
         if progress:
             wanted = brief(wanted, stderr_lines())
+        elif has_own(wanted) and wanted.virtual.train == "networks":
+            wanted = prepare_all(wanted, data_dir(), only_warnings)
     else:
         check(not isinstance(resume, bool), "resume", "the directory of the run to resume", resume)
         path = absolute(resume)

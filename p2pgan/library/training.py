@@ -13,6 +13,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.values import check
 from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.gan.models import is_single
+from p2pgan.library._resolving import only_warnings
 from p2pgan.library._run_warnings import with_warnings
 from p2pgan.library._unfinished import warn_if_unfinished
 from p2pgan.library.arguments import read_arguments, with_settings
@@ -89,7 +90,7 @@ def train_sites(
     the end, a picture of real and generated images is saved.
     """
     start_s, given = time.monotonic(), sources.given()
-    say = stderr_lines(is_shown=is_shown)
+    say = stderr_lines() if is_shown else only_warnings
     if minutes is not None:
         is_time = isinstance(minutes, int | float) and 0 < minutes < math.inf
         check(is_time, "--minutes", "a number of minutes above 0", minutes)

@@ -376,7 +376,7 @@ def check_small(config: RunConfig, shards: Mapping[str, Indices], say: Say) -> N
         if len(shard) < BY_HEART and not (config.privacy.is_on or config.scorer in OF_SINGLE):
             say(
                 f"warning: {len(shard)} images{whose} to train on: with fewer than {BY_HEART}, the "
-                "networks memorize them, and can reveal them when they leave the site"
+                "networks may memorize them, and reveal them when they leave the site"
             )
         if len(shard) >= batch:
             continue

@@ -1,12 +1,14 @@
 """The images of a class that a site leaves out reach no export, and hinder no later command."""
 
 import json
+import warnings
 from pathlib import Path
 
 import numpy as np
 import pytest
 from safetensors.torch import load_file
 
+from p2pgan import simulate, train
 from p2pgan.gan.sites._roll import Roll
 from p2pgan.library.paths import data_dir
 from p2pgan.run.results._audited_joint import has_restarted
@@ -14,6 +16,7 @@ from p2pgan.run.results._audited_sites import audited_sites
 from p2pgan.run.results._site_images import training_images
 from p2pgan.run.results.saved import Run
 from tests.docs.terminal import done, p2pgan
+from tests.sites import write_shaded
 
 pytestmark = pytest.mark.usefixtures("pretrained")
 
@@ -89,3 +92,16 @@ def test_the_audit_samples_a_site_that_has_withdrawn_and_notices_a_restart(tmp_p
     assert not has_restarted(sampler)
     roll.renew(*roll.clocks())
     assert has_restarted(sampler)
+
+
+@pytest.mark.parametrize("way", [train, simulate])
+def test_a_run_that_shows_no_progress_still_warns(tmp_path, way):
+    for site, light in (("a", 40), ("b", 14)):
+        write_shaded(tmp_path / site, "dark", 40, side=8)
+        write_shaded(tmp_path / site, "light", light, side=8)
+    given = {"model": "joint-8-gray", "iterations": 1, "progress": False}
+    given |= {"score": {"scorer": "random", "samples": 8}, "engine": {"threads": 1}}
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always")
+        way(dataset=f"sites:{tmp_path}", **given)
+    assert any("left out of its training" in str(one.message) for one in caught)
