@@ -168,16 +168,24 @@ def runs_of(
 
 
 def samples_of(runs: list[p2pgan.Run], labels: list[np.ndarray], *, has_labels: bool) -> Images:
-    """Returns shuffled samples of some runs, in the shares of each run's training `labels`."""
+    """Returns shuffled samples of some runs, in the shares of each run's `labels`."""
     factor, parts = worth.SAMPLES / sum(map(len, labels)), []
     for run, own in zip(runs, labels, strict=True):
         for label, count in zip(*np.unique(own * has_labels, return_counts=True), strict=True):
             name = f"class{label}" if has_labels else None
-            made = run.sample(math.ceil(count * factor), label=name)
+            made = run.sample(math.ceil(count * factor), label=name, seed=len(parts))
             pixels = (made * 127.5 + 127.5).round().byte().numpy()
             parts.append(Images(pixels, np.full(len(made), label)))
     samples = Images(*map(np.concatenate, zip(*parts, strict=True)))
     return samples.some(np.random.default_rng(0).permutation(len(samples.labels)))
+
+
+def trained_on(run: p2pgan.Run, shard: np.ndarray, labels: np.ndarray) -> np.ndarray:
+    """Returns a site's images, without the classes that were too small for a run to train on."""
+    settings = run.settings
+    if not settings["train"]["conditional"] or not settings["model"].startswith("joint-"):
+        return shard
+    return shard[np.bincount(labels[shard])[labels[shard]] >= settings["site"]["min_patients"]]
 
 
 class Usefulness:
@@ -260,7 +268,11 @@ def main() -> None:
             runs = [*runs_of(way, folders, place, options, seed, stage)]
             spent_s[place] += processor_seconds() - start_s
             seconds = spent_s[place]
-            labels = [training.labels[one] for one in shards] if way == "apart" else [held.labels]
+            used = [trained_on(runs[0], one, training.labels) for one in shards]
+            members = training.some(np.sort(np.concatenate(used)))
+            labels = [training.labels[one] for one in used]
+            if way != "apart":  # each class that some site has taught gets its true share
+                labels = [held.labels[np.isin(held.labels, members.labels)]]
             samples = samples_of(runs, labels, has_labels=has_labels)
             judged, summary = samples.some(slice(IMAGES)), runs[0].summary
             verdict = judge(judged.pixels)
@@ -271,7 +283,7 @@ def main() -> None:
             # All sites' bytes over all sites' seconds is the rate of a site that has its own core.
             rate = 8e-6 * summary["traffic"]["bytes_total"] / seconds
             pretrained, untrained = useful(judged) if useful else (math.nan, math.nan)
-            auc = worth.membership(samples.pixels, held.pixels, test.pixels, spare.pixels)
+            auc = worth.membership(samples.pixels, members.pixels, test.pixels, spare.pixels)
             print(
                 f"{way:9} {seed:4} {summary['iterations']:11} {verdict.distance:9.0f} "
                 f"{verdict.kinds:8} {verdict.recall:7.2f} {pretrained:23.2f} {untrained:10.2f} "
