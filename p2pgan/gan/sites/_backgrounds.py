@@ -14,6 +14,7 @@ import torch
 from torch import Tensor
 
 from p2pgan.gan.sites._generator import PartsGenerator
+from p2pgan.gan.sites._joint import JointGenerator
 from p2pgan.pixels import to_float
 
 _SHARE_MIN: Final = 0.1
@@ -58,5 +59,5 @@ def _background(pixels_NC: np.ndarray) -> tuple[np.ndarray, int]:
     if exact < _SHARE_MIN * len(pixels_NC):
         return color_C, 0
     gaps_N = np.abs(pixels_NC.astype(int) - color_C).max(1)
-    margins = range(PartsGenerator.MARGIN_MAX + 1)
+    margins = range(JointGenerator.MARGIN_MAX + 1)
     return color_C, max(one for one in margins if exact >= _PURITY * (gaps_N <= one).sum())

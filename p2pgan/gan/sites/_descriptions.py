@@ -76,12 +76,12 @@ class Describer:
         generator, images = self._generator, torch.from_numpy(to_float(pixels)).to(self._device)
         color, contrast = tone = _tone_of(images)
         plain = standardized(images, tone)
-        units = images.new_tensor([4.0, 10.0, 10.0][: generator.channels])
+        units = images.new_tensor(generator.COLOR_UNITS[: generator.channels])
         channels, rows, columns, gains = generator.basis(images)
         amplitudes = ((opponent(generator, plain) @ columns * rows).sum(2) * channels).sum(1)
         pieces = [
             opponent(generator, color).flatten(1) * units,
-            2 * (contrast.log().flatten(1) + 1.6),
+            2 * (contrast.log().flatten(1) + generator.CONTRAST_SHIFT),
             amplitudes * gains / generator.side**2,
             (self._features(plain) - self._neutral) @ self._projection,
             images.new_tensor([[margin_of(one) / 2] for one in pixels]),

@@ -37,6 +37,8 @@ class JointGenerator(nn.Module):
     """The spread of the prior's noise. A small flow underestimates the variety of its data."""
     CONTRAST = 0.45
     """The contrast of a standardized image."""
+    COLOR_UNITS, CONTRAST_SHIFT = (4.0, 10.0, 10.0), 1.6
+    """What gives the color and the logarithm of the contrast a spread of about 1 around 0."""
     MARGIN_MAX = 4
     """The most gray levels from which a pixel is drawn onto a flat background."""
 
@@ -282,9 +284,9 @@ class JointGenerator(nn.Module):
 
     def tone(self, descriptions: Tensor) -> tuple[Tensor, Tensor]:
         """Returns the mean color `(B, C, 1, 1)` and the contrast `(B, 1, 1, 1)` of each image."""
-        units = descriptions.new_tensor([4.0, 10.0, 10.0][: self.channels])
+        units = descriptions.new_tensor(self.COLOR_UNITS[: self.channels])
         color = self.rgb((descriptions[:, : self.channels] / units)[..., None, None])
-        contrast = (descriptions[:, self.channels] / 2 - 1.6).clamp(-5, 1).exp()
+        contrast = (descriptions[:, self.channels] / 2 - self.CONTRAST_SHIFT).clamp(-5, 1).exp()
         return color.clamp(-1, 1), contrast[:, None, None, None]
 
     def flattened(self, images: Tensor, descriptions: Tensor) -> Tensor:
