@@ -270,9 +270,6 @@ class VectorMixed(_Vector, frozen=True, kw_only=True):
     began it."""
     groups: list[str] | None = None
     """For a `parts-` model, the nodes whose newer description of their images was taken."""
-    lag: int | None = None
-    """For a `joint-` model, the iterations by which the vector was behind the node. The node has
-    added its own changes of that time to the vector before it averaged."""
 
 
 class VectorReturned(_Vector, frozen=True, kw_only=True):

@@ -89,7 +89,6 @@ class MergeNotes:
     def __init__(self) -> None:
         self._shares: dict[str, dict[Net, float]] = {}
         self._taken: dict[str, Versions] = {}
-        self._lags: dict[str, int] = {}
 
     def add(self, net: Net, mixes: Mixer, messages: Sequence[str], shares: Sequence[float]) -> None:
         """Notes the last call of `mixes`, which gave `shares` to the messages with these keys."""
@@ -97,10 +96,6 @@ class MergeNotes:
             self._shares.setdefault(message, {})[net] = float(share)
         if isinstance(mixes, NewestWins):
             self._taken.update(zip(messages, mixes.taken, strict=True))
-
-    def add_lag(self, message: str, iterations: int) -> None:
-        """Notes that the node has added its own last `iterations` to a message's networks."""
-        self._lags[message] = iterations
 
     def weights(self) -> dict[str, float]:
         """Returns each message's weight: the least of its networks' shares, or NaN if one is."""
@@ -113,9 +108,6 @@ class MergeNotes:
             known = {net: share for net, share in shares.items() if not math.isnan(share)}
             if {*known.values()} - {_least(shares)}:
                 details.setdefault(message, {})["weights"] = known
-        for message, lag in self._lags.items():
-            if lag:
-                details.setdefault(message, {})["lag"] = lag
         return details
 
 

@@ -108,7 +108,6 @@ class Replay:
     def settle(self, *nodes):
         for node in nodes:
             if arrivals := self.waiting.pop(node, None):
-                self.node = node
                 self.held[node] = self.merge(self, self.held[node], arrivals)
 
 
@@ -128,14 +127,14 @@ def weight_in(body, net):
     return body.weights[net] if getattr(body, "weights", None) else body.weight
 
 
-def check(run, clock, steps, merges, trained=slice(None)):
+def check(run, clock, steps, merges):
     """Compares the replay of each network in `merges` with the checkpoints; returns the merges."""
     saved, records = Run.open(run.path), list(skimmed(RunDirectory.open(run.path)))
     by_node = dict(zip(saved.overlay.nodes, map(steps.get, range(len(steps))), strict=True))
     for net, merge in merges.items():
         for node, held in Replay(net, by_node, merge, clock == "lockstep").play(records).items():
             real = saved.checkpoint(node).vectors[net].double()
-            torch.testing.assert_close(held[trained], real[trained], rtol=0, atol=2e-6)
+            torch.testing.assert_close(held, real, rtol=0, atol=2e-6)
     mixed = [record.body for record in records if isinstance(record.body, VectorMixed)]
     assert mixed
     return mixed
@@ -191,28 +190,6 @@ def alike(tmp_path_factory, pretrained):
         for shade in "dark", "light":
             write_shaded(root / site, shade, count, side=8)
     return f"sites:{root}"
-
-
-@pytest.mark.parametrize("algorithm", ["gossip", "gossip-ind"])
-def test_late_networks_of_the_default_model_are_brought_up_to_date(
-    clock, steps, alike, algorithm, monkeypatch
-):
-    monkeypatch.setattr("p2pgan.gan.sites._joint_step.WARM_UP", 0)
-    settings = {"dataset": alike, "model": "joint-8-gray", "iterations": 8, "overlay": "complete"}
-    if clock == "virtual":
-        settings["virtual"] = {"speeds": "lognormal:0.3", "latency_s": "uniform:0,0.03"}
-    run = simulate(0, clock, algorithm=algorithm, **settings)
-
-    def caught_up(replay, own, arrivals):
-        done = replay.steps[replay.node][: replay.trained[replay.node]]
-        changes = [(0.5 if replay.net == "G" else 1) * (after - before) for before, after in done]
-        later = [(body, vector + sum(changes[::-1][: body.lag or 0])) for body, vector in arrivals]
-        return weighted(replay, own, later)
-
-    generator = Run.open(run.path).model.generator
-    mixed = check(run, clock, steps, {"G": caught_up}, slice(generator.parameters))
-    check(run, clock, steps, {"D": caught_up})
-    assert any(body.lag for body in mixed) == (clock == "virtual")
 
 
 @pytest.mark.parametrize("seed", range(2))

@@ -33,7 +33,6 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.instructions import OwnMix
 from p2pgan.record.schema import Recognition
-from p2pgan.run._catching_up import catch_up_of
 from p2pgan.run._merging import Details, MergeNotes, RowKeeper, details_of, mixer_of, versions_of
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
@@ -152,7 +151,6 @@ class CohortWork(ScoredWork):
         if seat.resumption is not None:
             self.restore(seat.resumption.checkpoint, seat.resumption.kept)
         self._rows_kept = RowKeeper(experiment, seat.node, self._own("G"))
-        self._catch_up = catch_up_of(experiment, self._networks)
 
     def train(self, iterations: int) -> tuple[float, float]:
         if self.is_idle:
@@ -187,8 +185,6 @@ class CohortWork(ScoredWork):
             self._round.start(self._iterations // every, [self._index] if self._iterations else [])
         if self._ledger is not None and not self._ledger.is_once:
             self._ledger.spend(iterations)
-        if self._catch_up is not None:
-            self._catch_up.begin()
 
     @property
     def _played(self) -> int:
@@ -203,8 +199,6 @@ class CohortWork(ScoredWork):
         """
         self._iterations += iterations
         self._round.end(self._played or self._experiment.exchange_every)
-        if self._catch_up is not None:
-            self._catch_up.end(iterations)
         loss_g, loss_d = float(losses.g[self._index]), float(losses.d[self._index])
         if not math.isfinite(loss_g):  # an infinite loss signals a diverged generator
             is_sound = self._cohort.vectors["G"][self._index].sum().isfinite()
@@ -273,10 +267,6 @@ class CohortWork(ScoredWork):
                 for part in whole
                 if net in part.arrival.nets and part.arrival.purpose != "swap"
             }
-            for one in whole:
-                if self._catch_up and one.exchange in parts and one.arrival.purpose == "mix":
-                    lag = self._catch_up.apply(one.arrival.peer, net, parts[one.exchange].vector_P)
-                    notes.add_lag(one.exchange, lag)
             if parts:
                 if isinstance(order, do.OwnMix):
                     merged = self._own_mixer(order, net, own_E, parts)
