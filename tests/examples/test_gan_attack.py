@@ -15,6 +15,7 @@ example = SimpleNamespace(**runpy.run_path(str(PATH)))
 
 
 @pytest.mark.slow
+@pytest.mark.filterwarnings("ignore:a private run scales each image")
 def test_the_member_gets_the_victims_digits_and_fewer_under_noise(tmp_path):
     x, y, _, _ = p2pgan.dataset("digits")
     with torch.random.fork_rng():
