@@ -81,6 +81,7 @@ def test_a_resumed_run_equals_an_uninterrupted_one(sites, tmp_path):
 
 
 @pytest.mark.usefixtures("pretrained")
+@pytest.mark.filterwarnings("ignore:the images are enlarged")
 def test_large_images_train_in_bfloat16_too(sites, monkeypatch):
     for module in ("sites.task", "hardware"):
         monkeypatch.setattr(f"p2pgan.gan.{module}.has_bfloat16", lambda device: True)
