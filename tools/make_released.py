@@ -36,6 +36,7 @@ from html.parser import HTMLParser
 from pathlib import Path
 from types import ModuleType
 from typing import Any
+from unittest import mock
 
 import httpx
 import msgspec
@@ -259,7 +260,7 @@ def write_node_files() -> None:
 def node_handshake(given: dict[str, Any]) -> dict[str, str]:
     """Returns the handshake and run name that `p2pgan node start` gets with these options.
 
-    The node is only planned, so it opens no socket.
+    The node is only planned, and meets no other daemon, so it opens no socket.
     """
     from p2pgan.library.node_options import NodeOptions, Role
     from p2pgan.library.node_plan import plan_node
@@ -267,7 +268,8 @@ def node_handshake(given: dict[str, Any]) -> dict[str, str]:
 
     given = {"overlay": "peers.json", **given}
     id, data, assignments = given.pop("id", "0"), given.pop("data", None), given.pop("set", ())
-    with tempfile.TemporaryDirectory() as folder:
+    alone = mock.patch("p2pgan.library._other_sites._overlay_to_meet", return_value=None)
+    with tempfile.TemporaryDirectory() as folder, alone:
         own = NodeOptions(id, Role.auto, None, None, None, Path(folder, "run"), False, None, False)
         sources = Sources(given, assignments=assignments)
         plan, experiment = plan_node(sources, own._replace(data=data), None, lambda line: None)
