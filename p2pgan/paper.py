@@ -174,7 +174,7 @@ def ramp(stops: tuple[str, ...] = AMOUNTS) -> "Colormap":
     """Returns a colormap that interpolates between evenly spaced colors."""
     from matplotlib.colors import LinearSegmentedColormap
 
-    return LinearSegmentedColormap.from_list("ramp", stops, 32)
+    return LinearSegmentedColormap.from_list("ramp", [*stops], 32)
 
 
 def color_bar(axes: "Axes", colors: "ScalarMappable", **place: Any) -> "Colorbar":
