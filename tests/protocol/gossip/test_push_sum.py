@@ -31,7 +31,8 @@ class Masses(Party):
     """A party that merges for real, in float64, without training; messages vanish and come twice.
 
     A piece in doubt counts where it is: with its receiver if that has accepted it, else with its
-    sender. Machines do not know which; the party does.
+    sender, even after that has ended and logged it as dropped. Machines do not know which; the
+    party does.
     """
 
     def __init__(self, edges: Any, *, directed: bool = False, **common: Any) -> None:
@@ -51,6 +52,10 @@ class Masses(Party):
         self.chunk_bytes = 16
         self.received: set[str] = set()
         """Exchange ids of what was accepted."""
+        self.pieces: dict[str, tuple[float, np.ndarray]] = {}
+        """The weight and values of everything that has been in doubt, by exchange id."""
+        self.abandoned: set[str] = set()
+        """Exchange ids of what a node dropped as it ended."""
         for member in self.members.values():
             values = self.rng.normal(size=VALUES)
             member.vector = {"G": values[:2], "D": values[2:]}
@@ -58,8 +63,12 @@ class Masses(Party):
 
     def _obey(self, node: str, member: Member, instruction: do.Instruction) -> None:
         super()._obey(node, member, instruction)
-        if isinstance(instruction, do.Record) and instruction.kind == "vector_received":
-            self.received.add(instruction.fields["exchange"])
+        match instruction:
+            case do.Record(kind="vector_received", fields={"exchange": exchange}):
+                self.received.add(exchange)
+            case do.Record(kind="vector_dropped", fields={"exchange": exchange, "reason": reason}):
+                if member.phase in ENDS and reason == "peer_lost":
+                    self.abandoned.add(exchange)
 
     def _is_finite(self, payload: bytes | memoryview) -> bool:
         return bool(np.isfinite(np.frombuffer(payload, np.float64)).all())
@@ -96,10 +105,11 @@ class Masses(Party):
                 data = data or member.kept[arrival.exchange][1]
                 found.append((arrival.weight, np.frombuffer(data, np.float64)))
             for doubt in trade._doubts.by_peer.values():
-                if doubt.out.exchange not in self.received:
-                    data = member.kept[doubt.out.exchange][1]
-                    found.append((doubt.weight, np.frombuffer(data, np.float64)))
-        return found
+                exchange = doubt.out.exchange
+                self.pieces[exchange] = doubt.weight, np.frombuffer(member.kept[exchange][1])
+                if exchange not in self.received:
+                    found.append(self.pieces[exchange])
+        return found + [self.pieces[exchange] for exchange in self.abandoned - self.received]
 
     def check_mass(self) -> None:
         total, weight = self.mass()
