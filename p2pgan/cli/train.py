@@ -20,7 +20,7 @@ from p2pgan.cli.options import (
 from p2pgan.cli.runs import run_option
 from p2pgan.text.escaping import printable, shell_word
 
-_OFFERED = {"seed", "device", "start_from", "model", "labels"}
+_OFFERED = {"algorithm", "seed", "device", "start_from", "model", "labels"}
 """The shared options that `train` offers. `--set` reaches all other settings."""
 
 
@@ -57,8 +57,7 @@ def train(
     """Train one generator on your own images.
 
     Each PATH holds the images of one site, and all sites are simulated on this machine. A single
-    PATH gives ordinary, undistributed training. Subfolders are image classes. The sites gossip,
-    unless `--set algorithm=NAME` chooses another algorithm.
+    PATH gives ordinary, undistributed training. Subfolders are image classes.
 
     Example: p2pgan train ./north ./south ./east --minutes 20
     """

@@ -108,6 +108,24 @@ def accepts_old_calls(old: str, new: str) -> bool:
     return True
 
 
+REWORDED = {
+    "training is with everybody after": "training has reached all nodes after",
+    "did not reach everybody:": "did not reach all nodes:",
+    "Training in each node's networks (row), by who made it (column),": (
+        "Share of each node's networks (row) that each node (column) has trained,"
+    ),
+    "That is ": "On average, nodes are ",
+    "such steps apart, on average over the looks.": "such steps from their mean.",
+}
+"""Phrases of released views, and today's words for them. No figure is among them."""
+
+
+def reworded(text: str) -> str:
+    for before, after in REWORDED.items():
+        text = text.replace(before, after)
+    return text
+
+
 def changes(old: Any, new: Any, at: str, tolerance: float = 1e-6) -> Iterator[str]:
     """Yields the old values that are gone or different. Tables may have new fields."""
     if isinstance(old, dict) and isinstance(new, dict):
@@ -125,7 +143,7 @@ def changes(old: Any, new: Any, at: str, tolerance: float = 1e-6) -> Iterator[st
             yield f"{at} was {old} and is {new}"
     elif at.endswith(" text") and isinstance(new, str):
         words = iter(new.split())  # the old words stay in order, and new ones may come between
-        if lost := next((word for word in old.split() if word not in words), None):
+        if lost := next((word for word in reworded(old).split() if word not in words), None):
             yield f"{at} has lost `{lost}`:\n{old}\nis now\n{new}"
     elif old != new:
         yield f"{at} was {old!r} and is {new!r}"

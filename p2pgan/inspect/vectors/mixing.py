@@ -497,7 +497,7 @@ def mixing_text(groups: Sequence[Mixing]) -> str:
 def _parts(mixing: Mixing) -> Iterator[str]:
     yield "\n".join(_facts(mixing))
     if len(mixing.nodes) <= MATRIX_NODES_MAX:
-        head = "Training in each node's networks (row), by who made it (column), in %:"
+        head = "Share of each node's networks (row) that each node (column) has trained, in %:"
         yield f"{head}\n\n{_matrix(mixing)}"
     if mixing.spread:
         yield f"{_about_distances(mixing)}\n\n{_distances(mixing)}"
@@ -520,10 +520,10 @@ def _facts(mixing: Mixing) -> Iterator[str]:
     if mixing.median_reach is not None:
         median = number_text(mixing.median_reach)
         noun = "round" if mixing.median_reach == 1 else "rounds"
-        yield f"reach: a node's training is with everybody after {median} {noun} (median)"
+        yield f"reach: a node's training has reached all nodes after {median} {noun} (median)"
     missed = [node for node, rounds in mixing.reach.items() if rounds is None]
     if missed:
-        yield f"  {len(missed)} of {nodes} did not reach everybody: {_named(missed)}"
+        yield f"  {len(missed)} of {nodes} did not reach all nodes: {_named(missed)}"
     if nodes > 1:
         yield "influence on the others, 1 being an even share:"
         ranked = sorted(mixing.heard.items(), key=lambda item: (-item[1], natural(item[0])))
@@ -560,7 +560,7 @@ def _about_distances(mixing: Mixing) -> str:
 
 
 def _steps(mixing: Mixing) -> Iterator[str]:
-    yield f"That is {number_text(mixing.steps)} such steps apart, on average over the looks."
+    yield f"On average, nodes are {number_text(mixing.steps)} such steps from their mean."
     if mixing.overlay_steps is not None:
         yield (
             f"  {number_text(mixing.overlay_steps)} if all averaged with all their neighbors in "
