@@ -113,6 +113,11 @@ def site_names(log: Log) -> Names:
     return names_by_node(begun.config.get("dataset"), begun.shards or ())
 
 
+def ids_in(log: Log) -> Mapping[str, str]:
+    """Returns the id of each node that the records of `log` call by its site's name."""
+    return {name: node for node, name in log.names.items()} if isinstance(log, _Retold) else {}
+
+
 def relabeled(overlay: "Overlay", log: Log) -> "Overlay":
     """Returns a run's overlay with its nodes called as in the records of `log`."""
     return with_site_names(overlay, log) if isinstance(log, _Retold) else overlay

@@ -11,6 +11,7 @@ import msgspec
 from p2pgan.config._metrics import own_title
 from p2pgan.config.scorers import metrics_of, scorer_of
 from p2pgan.errors import P2PGanError
+from p2pgan.inspect._named import ids_in
 from p2pgan.inspect._study import has_rotated
 from p2pgan.inspect.troubles import NodeTroubles, Troubles
 from p2pgan.inspect.vectors.accounts import OpenVector, OpenVectors
@@ -237,7 +238,7 @@ def read_summary(
     log: Log, *others: Reader, vectors: VectorTally | None = None
 ) -> tuple[RunSummary, RunHistory]:
     """Like `summarise`, but also returns the `RunHistory` that was built from the log."""
-    collected = _Collected(vectors or VectorTally())
+    collected = _Collected(vectors or VectorTally(ids=ids_in(log)))
     for records in filter(None, map(list, skimmed_gulps(log))):
         collected.add(records)
         for reader in others:

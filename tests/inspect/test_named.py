@@ -1,13 +1,19 @@
 """Sites in the subfolders of one folder have their names in every view and call."""
 
 import json
+import random
 
 import pytest
 
 import p2pgan
 from p2pgan.inspect import run_figures
+from p2pgan.inspect._named import named
+from p2pgan.inspect.summary import summarise
+from p2pgan.inspect.vectors.exchanges import tally
 from p2pgan.overlay.files import read
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.schema import RunStarted, Shard, VectorDropped, VectorSent
+from p2pgan.types import SITE_SEPARATOR
 from tests.docs.terminal import p2pgan as command
 from tests.sites import write_shaded
 
@@ -68,3 +74,25 @@ def test_the_node_commands_show_the_names_and_keep_the_ids_in_json(run, monkeypa
     assert "north" in command(f"node pause --run {run.path}").stdout
     (node,) = json.loads(command(f"node peers --run {run.path} --json").stdout)["nodes"]
     assert (node["node"], node["peers"][0]["peer"]) == ("0", "1")
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_names_change_no_count_of_vectors(tmp_path, write, seed):
+    rng = random.Random(seed)
+    config = {"dataset": f"sites:north{SITE_SEPARATOR}south{SITE_SEPARATOR}"}
+    shards = dict.fromkeys("01", Shard(images=9, classes=[9]))
+    lines = [("0", RunStarted(config=config, versions={}, shards=shards))]
+    for number in range(40):
+        sender, receiver = rng.sample("01", 2)
+        fields = {"round": 1, "nets": ["G"], "exchange": f"{sender}.boot.{number}"}
+        fields["purpose"] = rng.choice(["mix", "feedback"])
+        if fields["purpose"] == "mix":
+            lines.append((sender, VectorSent(peer=receiver, bytes=1, **fields)))
+        for node, peer in rng.sample([(sender, receiver), (receiver, sender)], rng.randint(1, 2)):
+            lines.append((node, VectorDropped(peer=peer, reason="incomplete", **fields)))
+    log = tmp_path / "events.jsonl"
+    write(log, lines)
+    by_id, by_name = tally(log), tally(named(log))
+    assert by_name.nodes() == ["north", "south"]
+    assert (by_name.reasons, by_name.refused) == (by_id.reasons, by_id.refused)
+    assert len(summarise(named(log)).warnings) == len(summarise(log).warnings)

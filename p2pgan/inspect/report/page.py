@@ -22,7 +22,7 @@ from p2pgan.config.run import RunConfig, partition_of
 from p2pgan.config.scorers import Metric, networks_of, titles_of
 from p2pgan.config.toml import RUN_TABLE, flat
 from p2pgan.errors import P2PGanError
-from p2pgan.inspect._named import named, site_names
+from p2pgan.inspect._named import ids_in, named, site_names
 from p2pgan.inspect._study import as_trained
 from p2pgan.inspect.report.collected import ReportData, of_the_end, over_time
 from p2pgan.inspect.report.figures import (
@@ -178,7 +178,8 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
         RecordError: if the log cannot be read.
         ConfigError: if neither the log nor `run.toml` holds the configuration.
     """
-    log, collected, vectors = named(log), ReportData(), VectorTally()
+    log = named(log)
+    collected, vectors = ReportData(), VectorTally(ids=ids_in(log))
     summary = summarise(log, collected, vectors=vectors)
     result, tables = result_of(log), _tables(log) or collected.traffic.config
     stands = verdict(summary, collected.last, now, is_over=bool(result))

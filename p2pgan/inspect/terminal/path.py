@@ -8,6 +8,7 @@ import msgspec
 
 from p2pgan.config.scorers import networks_of, scorer_of
 from p2pgan.errors import RecordError
+from p2pgan.inspect._named import ids_in
 from p2pgan.inspect.clock import RecordClock
 from p2pgan.inspect.terminal.sentences import words
 from p2pgan.inspect.terminal.tail import fields_of
@@ -64,7 +65,7 @@ def way_of(log: Log, exchange: str) -> VectorPath:
     Raises:
         RecordError: if the log cannot be read, or has no transfer with this id.
     """
-    tally, clock = VectorTally(), RecordClock()
+    tally, clock = VectorTally(ids=ids_in(log)), RecordClock()
     records: list[tuple[Record, float, str]] = []
     reasons: dict[str, str] = {}
     is_single = False

@@ -7,6 +7,7 @@ import msgspec
 
 from p2pgan.config._metrics import main_metric
 from p2pgan.config.scorers import metrics_of
+from p2pgan.inspect._named import ids_in
 from p2pgan.inspect.clock import RecordClock
 from p2pgan.inspect.summary import NodeSummary, RunSummary, summarise
 from p2pgan.inspect.terminal.sentences import REFUSALS, Narrator, Weight, weight_of, words
@@ -137,7 +138,7 @@ class NodeStory(msgspec.Struct, frozen=True, kw_only=True):
 class _Teller:
     """Builds the entries of one node's history from log records."""
 
-    def __init__(self, node: str) -> None:
+    def __init__(self, node: str, tally: VectorTally) -> None:
         self._node = node
         self._clock, self._narrator = RecordClock(), Narrator()
         self.chapters: list[Chapter] = []
@@ -145,7 +146,7 @@ class _Teller:
         self.discarded: Counter[str] = Counter()
         """Counts of vectors that the node received but did not use, by reason."""
         self._is_up = False
-        self.tally = VectorTally()
+        self.tally = tally
         """Counts the vectors from and to this node."""
 
     def add(self, record: Record) -> None:
@@ -282,7 +283,7 @@ def story_of(log: Log, node: str) -> NodeStory:
     Raises:
         RecordError: if the log cannot be read, or has no record of the node.
     """
-    teller = _Teller(node)
+    teller = _Teller(node, VectorTally(ids=ids_in(log)))
     summary: RunSummary = summarise(log, teller)
     check_nodes([node], teller.writers, "ID")
     (own,) = (one for one in summary.nodes if one.node == node)

@@ -128,7 +128,9 @@ class Accounts:
     node's records must come in order; those of different nodes may interleave freely.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, ids: Mapping[str, str] | None = None) -> None:
+        """Takes the id of each node that the records call by another name."""
+        self._ids = ids or {}
         self._open: dict[str, _Passage] = {}
         self._given_up: dict[str, deque[str]] = {}
         self._lives: dict[str, Life] = {}
@@ -154,6 +156,10 @@ class Accounts:
         if life is None:
             life = self._lives[node] = node, 0
         return life
+
+    def is_from(self, node: str, exchange: str) -> bool:
+        """Returns whether `node` is the sender of a transfer, whose id begins with the sender's."""
+        return exchange.startswith(f"{self._ids.get(node, node)}.")
 
     def sent(self, node: str, body: VectorSent) -> None:
         passage = self._open.get(body.exchange)
@@ -215,7 +221,7 @@ class Accounts:
 
     def _dropped_unknown(self, node: str, body: VectorDropped) -> Drop:
         """Classifies the drop of an untracked transfer, which is finished or was never seen."""
-        if body.exchange.startswith(f"{node}."):
+        if self.is_from(node, body.exchange):
             return Drop.KNOWN  # senders record what they send first
         if body.reason == REPEATED:
             return Drop.COPY

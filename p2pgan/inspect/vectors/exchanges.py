@@ -7,12 +7,13 @@ records. Shape letters: N nodes.
 import re
 import sys
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, Literal
 
 import msgspec
 
 from p2pgan.errors import RecordError
+from p2pgan.inspect._named import ids_in
 from p2pgan.inspect.vectors.accounts import Accounts, Drop, OpenVectors
 from p2pgan.record.rundir import Log, skimmed_gulps
 from p2pgan.record.schema import (
@@ -119,14 +120,20 @@ class VectorTally:
         nets: count only transfers that carry the generator (`G`), the discriminator (`D`) or
             `both`; `None` counts all.
         rounds: count only transfers that were sent in one of these rounds; `None` counts all.
+        ids: the id of each node that the records call by its site's name.
     """
 
-    def __init__(self, nets: Nets | None = None, rounds: range | None = None) -> None:
+    def __init__(
+        self,
+        nets: Nets | None = None,
+        rounds: range | None = None,
+        ids: Mapping[str, str] | None = None,
+    ) -> None:
         self._nets, self._rounds = nets, rounds
         self._edges: dict[tuple[str, str], Edge] = {}
         self._staleness: dict[tuple[str, str], list[int]] = {}
         """Per edge: the sum of staleness in rounds, and the number of vectors."""
-        self._accounts = Accounts()
+        self._accounts = Accounts(ids)
         self._named: set[str] = set()
         self.writers: set[str] = set()
         """Nodes with a record of their own."""
@@ -236,7 +243,7 @@ class VectorTally:
 
     def _count_dropped(self, node: str, body: VectorDropped) -> None:
         if body.purpose in UNRECORDED:
-            if not body.exchange.startswith(f"{node}."):  # the sender only repeats the refusal
+            if not self._accounts.is_from(node, body.exchange):  # a sender repeats the refusal
                 self.refused[body.purpose, body.reason] += 1
             self._named.add(body.peer)
             return
@@ -362,7 +369,7 @@ def tally(log: Log, nets: Nets | None = None, rounds: range | None = None) -> Ve
     Raises:
         RecordError: if the log cannot be read.
     """
-    counted = VectorTally(nets, rounds)
+    counted = VectorTally(nets, rounds, ids_in(log))
     for records in skimmed_gulps(log):
         counted.add_all(list(records))
     return counted
