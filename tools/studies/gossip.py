@@ -41,7 +41,7 @@ from tools.studies.judge import IMAGES, Judge
 
 WAYS = ("gossip", "apart", "together")
 CLASS_IMAGES_MAX = 600
-JUDGING, SITE_TESTS = 1200, 20
+JUDGING, SITE_TESTS = 1200, 100
 SUFFIXES = {".png", ".jpg", ".jpeg", ".bmp", ".tif", ".tiff", ".webp"}
 
 
@@ -121,13 +121,13 @@ def write_sites(
 ) -> list[Path]:
     """Writes each site's folder. With `spare` images for its tests, it trains on all its own."""
     folders = [out / f"site{number}" for number in range(len(shards))]
-    for folder, shard in zip(folders, shards, strict=True):
+    for site, (folder, shard) in enumerate(zip(folders, shards, strict=True)):
         parts = {folder: training.some(shard)}
         if spare is not None:
             known = np.flatnonzero(np.isin(spare.labels, training.labels[shard]))
             parts = {
                 folder / "train": parts[folder],
-                folder / "test": spare.some(known[:SITE_TESTS]),
+                folder / "test": spare.some(known[site :: len(shards)][:SITE_TESTS]),
             }
         for part, images in parts.items():
             for number, (pixels, label) in enumerate(zip(*images, strict=True)):

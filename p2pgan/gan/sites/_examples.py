@@ -110,6 +110,21 @@ class Examples:
         classes = rng.choice(len(members), count, p=chances)
         return self._described(self.shard[[rng.choice(members[one]) for one in classes]])
 
+    def varied(
+        self, rng: np.random.Generator, real: Described, paired: int
+    ) -> tuple[Tensor, Tensor]:
+        """Returns the descriptions of a batch for the decoder, and those for the discriminator.
+
+        The first `paired` images keep their own. For the others, the decoder gets a new shape and
+        texture from the image's cluster, and the discriminator gets that cluster's mean.
+        """
+        asked_BD, shown_BD = real.descriptions_BD.clone(), real.descriptions_BD.clone()
+        if paired < len(real.images):
+            means, draws = self.clusters.nearby(rng, asked_BD[paired:], real.labels_B[paired:])
+            pattern = slice(self.generator.channels + 1, -1)
+            asked_BD[paired:, pattern], shown_BD[paired:] = draws[:, pattern], means
+        return asked_BD, shown_BD
+
     def members(self, cluster: int) -> tuple[Described, np.ndarray]:
         """Returns the images of one of the `clusters`, and their patients."""
         places = np.concatenate(self._clustered)[self.clusters.members[cluster]]

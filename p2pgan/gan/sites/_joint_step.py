@@ -4,6 +4,10 @@ In each iteration the decoder remakes a batch of the site's images from their de
 prior takes a step toward the site's clusters. The losses are those in `_remaking.WEIGHTS`, except
 in a short warm-up, which is a regression on pixels.
 
+A decoder that only ever remakes a few hundred images turns the new descriptions of the prior into
+blends of them. As a site trains on, more of its batch is therefore unpaired: such an image is made
+from a drawn description, and need not have the layout of any real one.
+
 The mean of several sites' steps is less noisy than each, and so a longer step is safe. At the end
 of a round that began with a mean, a site therefore stretches its change, up to twice its length.
 
@@ -56,6 +60,9 @@ _PRIOR_HASTE, _HASTY_STEPS = 4.0, 128
 _SKETCH_DECAY: Final = 0.1
 """The weight decay by which the sketch fades out in some hundred iterations. No loss trains it."""
 
+_UNPAIRED_MAX, _UNPAIRED_FROM, _UNPAIRED_BY = 2 / 3, 512, 1536
+"""The greatest share of unpaired images in a batch, and a site's steps between which it rises."""
+
 _FLOW_POINTS: Final = 64
 
 
@@ -63,6 +70,11 @@ class _Drawn(NamedTuple):
     """The random inputs of one iteration."""
 
     real: Described
+    paired: int
+    """How many images, from the first, are remade from their own descriptions."""
+    asked_BD: Tensor
+    shown_BD: Tensor
+    """The descriptions that the decoder gets, and those that the discriminator gets."""
     noise_BZ: Tensor
     uniforms: Tensor
     """The zoom and the shifts of up to two views."""
@@ -78,6 +90,12 @@ class _Gradients(NamedTuple):
     of_judge: Sequence[Tensor]
     loss_g: Tensor
     of_generator: Sequence[Tensor]
+
+
+def _paired(batch: int, steps: int) -> int:
+    """Returns how many images of a batch are paired, at a site that has made so many steps."""
+    progress = (steps - _UNPAIRED_FROM) / (_UNPAIRED_BY - _UNPAIRED_FROM)
+    return max(1, batch - round(batch * _UNPAIRED_MAX * min(1, max(0, progress))))
 
 
 def _optimizer(name: str) -> type[Regression | RmsProp | Shampoo]:
@@ -327,7 +345,11 @@ class JointTask:
         if not is_warming_up:
             assert examples.scales  # computed here, before the lanes need them
         flow = Flow(points, times, codes, velocities)
-        return _Drawn(real, noise_BZ, uniforms, flow, lesson, is_warming_up)
+        paired = _paired(self.batch, learner.descent.steps)
+        asked_BD, shown_BD = examples.varied(rng, real, paired)
+        return _Drawn(
+            real, paired, asked_BD, shown_BD, noise_BZ, uniforms, flow, lesson, is_warming_up
+        )
 
     def _gradients(
         self, learner: _Learner, tensors: Sequence[Tensor], judge: Bound, drawn: _Drawn
@@ -340,9 +362,12 @@ class JointTask:
             return _Gradients(images.new_zeros(()), (), *descended(losses, tensors))
         fake = real._replace(images=images)
         of_real, of_fake = (examples.seen(one, iter(drawn.uniforms)) for one in (real, fake))
-        looks = examples.look(real, of_real), examples.look(fake, of_fake)
-        losses |= distances(*looks, examples.scales)
-        losses["pixels"] = pixel_distance(real.images, images)
+        paired = drawn.paired
+        wanted, made = examples.look(real, of_real), examples.look(fake, of_fake)
+        misses = distances(wanted.paired(paired), made.paired(paired), examples.scales)
+        misses["pixels"] = pixel_distance(real.images[:paired], images[:paired])
+        losses |= {name: miss * (paired / self.batch) for name, miss in misses.items()}
+        real, fake = (one._replace(descriptions_BD=drawn.shown_BD) for one in (real, fake))
         seen = (real, of_real), (fake, of_fake)
         with arithmetic(self.precision, images.device):
             loss_d, losses["fooling"] = judged(self.generator, judge, self.loss, *seen)
@@ -351,7 +376,7 @@ class JointTask:
 
     def _made(self, weights: Weights, drawn: _Drawn) -> tuple[Tensor, dict[str, Tensor]]:
         """Returns the remakes of the real images, and the loss on any rehearsed images."""
-        inputs: Sequence[Tensor] = drawn.noise_BZ, *drawn.real[1:]
+        inputs: Sequence[Tensor] = drawn.noise_BZ, drawn.asked_BD, drawn.real.labels_B
         lesson = drawn.lesson if drawn.lesson and len(drawn.lesson.images) else None
         if lesson is not None:
             inputs = [torch.cat(pair) for pair in zip(inputs, lesson[:3], strict=True)]

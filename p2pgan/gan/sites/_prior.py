@@ -140,6 +140,16 @@ class Clusters:
             velocities_BD + means_BD,
         )
 
+    def nearby(
+        self, rng: np.random.Generator, descriptions_BD: Tensor, labels_B: Tensor
+    ) -> tuple[Tensor, Tensor]:
+        """Returns the mean of each description's nearest cluster of its class, and a draw."""
+        distances_BG = torch.cdist(descriptions_BD, self.means_GD)
+        chosen = distances_BG.masked_fill(labels_B[:, None] != self.labels_G, torch.inf).argmin(1)
+        means_BD, spreads_BD = self.means_GD[chosen], self.variances_GD[chosen].sqrt()
+        offsets_BD = spreads_BD * normal(rng, *means_BD.shape, like=means_BD)
+        return means_BD, means_BD + (self.axes_GDD[chosen] @ offsets_BD[..., None])[..., 0]
+
     def are_foreign(self, descriptions_BD: Tensor, labels_B: Tensor) -> Tensor:
         """Returns which descriptions are of another class or kind than all of the site's images."""
         is_far_B = torch.cdist(descriptions_BD, self.means_GD).amin(1) > self.reach

@@ -69,6 +69,13 @@ class Look(NamedTuple):
             _spectrum(opponent(generator, images)),
         )
 
+    def paired(self, count: int) -> "Look":
+        """Returns it with layouts and spreads for only the first `count` images."""
+        return self._replace(
+            layouts=[one[:count] for one in self.layouts],
+            spreads=[one[:count] for one in self.spreads],
+        )
+
 
 def distances(wanted: Look, made: Look, scales: Sequence[float]) -> dict[str, Tensor]:
     """Returns the losses that compare statistics, by their names in `WEIGHTS`.

@@ -137,6 +137,18 @@ def test_every_cluster_spans_enough_patients(seed):
     assert min(len({*patients[places]}) for places in clusters) >= least
 
 
+@pytest.mark.parametrize("seed", range(3))
+def test_nearby_descriptions_follow_the_nearest_gaussian_of_their_class(seed):
+    values, _, clusters = clustered(seed, 8)
+    rng, own, label = np.random.default_rng(seed), values[seed], seed % 2
+    means, draws = clusters.nearby(rng, own.expand(8000, -1), torch.full((8000,), label))
+    of_class = [one for one, each in enumerate(clusters.labels_G) if each == label]
+    nearest = min(of_class, key=lambda one: (clusters.means_GD[one] - own).norm())
+    assert (means == clusters.means_GD[nearest]).all()
+    along = (draws - means) @ clusters.axes_GDD[nearest] / clusters.variances_GD[nearest].sqrt()
+    torch.testing.assert_close(along.T @ along / 8000, torch.eye(40), atol=0.07, rtol=0)
+
+
 def test_a_gaussian_has_room_beside_the_span_of_its_images():
     values = torch.randn(12, 60)
     mean, variances, axes = _prior._gaussian(values, np.arange(12))

@@ -45,6 +45,13 @@ def no_warm_up(monkeypatch):
     monkeypatch.setattr(_joint_step, "WARM_UP", 0)
 
 
+@pytest.fixture
+def unpaired(no_warm_up, monkeypatch):
+    """Makes a site train from its first step as it does late in a long run."""
+    monkeypatch.setattr(_joint_step, "_UNPAIRED_FROM", -2)
+    monkeypatch.setattr(_joint_step, "_UNPAIRED_BY", -1)
+
+
 def simulate(sites, **settings):
     return p2pgan.simulate(dataset=sites, **(SMALL | settings))
 
@@ -87,6 +94,40 @@ def test_every_loss_moves_the_generator(plan, monkeypatch):
     assert torch.equal(moved[0], moved[1])
     for without in moved[2:]:
         assert (moved[0] - without).abs().max() > 1e-5
+
+
+@pytest.mark.parametrize(("batch", "last"), [(1, 1), (2, 1), (6, 2), (24, 8)])
+def test_ever_fewer_images_are_paired_but_never_none(batch, last):
+    counts = [_joint_step._paired(batch, steps) for steps in range(0, 5000, 50)]
+    assert counts == sorted(counts, reverse=True)
+    assert (counts[0], counts[-1]) == (batch, last)
+
+
+@pytest.mark.always
+@pytest.mark.usefixtures("unpaired")
+def test_an_unpaired_image_has_a_drawn_pattern_and_no_real_one_to_match(plan, monkeypatch):
+    batches, compared = [], []
+    drawn, pixel_distance = _joint_step.JointTask._drawn, _joint_step.pixel_distance
+
+    def noting(*given, **named):
+        batches.append(drawn(*given, **named))
+        return batches[-1]
+
+    def comparing(real, fake):
+        compared.append(real)
+        return pixel_distance(real, fake)
+
+    monkeypatch.setattr(_joint_step.JointTask, "_drawn", noting)
+    monkeypatch.setattr(_joint_step, "pixel_distance", comparing)
+    trained(plan, 1)
+    (batch,) = batches
+    is_own = batch.asked_BD == batch.real.descriptions_BD
+    assert is_own[0].all()
+    assert is_own[:, [0, 1, -1]].all()  # the color, the contrast and the margin
+    assert not is_own[1:, 2:-1].any()
+    assert torch.equal(batch.shown_BD[0], batch.asked_BD[0])
+    assert (batch.shown_BD != batch.real.descriptions_BD)[1:, 2:-1].all()
+    assert torch.equal(compared[0], batch.real.images[:1])
 
 
 @pytest.mark.always
@@ -247,6 +288,8 @@ def test_two_cores_take_two_steps_from_the_same_weights(plan, monkeypatch):
 @pytest.mark.slow
 def test_a_resumed_run_equals_an_uninterrupted_one(sites, tmp_path, monkeypatch):
     monkeypatch.setattr(_joint_step, "WARM_UP", 3)
+    monkeypatch.setattr(_joint_step, "_UNPAIRED_FROM", 3)
+    monkeypatch.setattr(_joint_step, "_UNPAIRED_BY", 6)
     settings = {"exchange_every": 2, "final": "none"}
     whole = simulate(sites, iterations=8, **settings)
     simulate(sites, iterations=6, out=tmp_path / "run", **settings)
@@ -258,7 +301,7 @@ def test_a_resumed_run_equals_an_uninterrupted_one(sites, tmp_path, monkeypatch)
 
 
 @pytest.mark.always
-@pytest.mark.usefixtures("no_warm_up")
+@pytest.mark.usefixtures("unpaired")
 def test_the_step_needs_no_float64(plan):
     cohort = plan.cohort(plan.nodes[:1], threads=1)
     cohort.train(1)  # the whitening is fitted once, on the CPU
