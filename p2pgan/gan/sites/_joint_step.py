@@ -375,7 +375,7 @@ class JointTask:
         return _Gradients(loss_d.detach(), of_judge, *descended(losses, tensors))
 
     def _made(self, weights: Weights, drawn: _Drawn) -> tuple[Tensor, dict[str, Tensor]]:
-        """Returns the remakes of the real images, and the loss on any rehearsed images."""
+        """Returns the generated images of the batch, and the loss on any rehearsed images."""
         inputs: Sequence[Tensor] = drawn.noise_BZ, drawn.asked_BD, drawn.real.labels_B
         lesson = drawn.lesson if drawn.lesson and len(drawn.lesson.images) else None
         if lesson is not None:

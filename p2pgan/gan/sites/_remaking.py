@@ -70,7 +70,7 @@ class Look(NamedTuple):
         )
 
     def paired(self, count: int) -> "Look":
-        """Returns it with layouts and spreads for only the first `count` images."""
+        """Returns a copy that has the layouts and spreads of only the first `count` images."""
         return self._replace(
             layouts=[one[:count] for one in self.layouts],
             spreads=[one[:count] for one in self.spreads],
