@@ -62,7 +62,8 @@ class CodecConfig(Table, frozen=True, kw_only=True):
     sparse: Annotated[str, LATER] = "auto"
     """Send changes instead of whole networks. `top:SHARE`: that share of each tensor's changes,
     largest first; `rank:R`: a rank-R approximation; `none`: off. `auto`: `top:0.01` for `adacomp`,
-    else `none`. Whole networks still use `codec.format`.
+    changes in 3 bits for daemons of a `joint-` model on a slow link, else `none`. Whole networks
+    still use `codec.format`.
     """
     bits: Annotated[int, between(2, 8), LATER] = 5
     """Bits per sparse value, 2 to 8, before entropy coding."""

@@ -150,7 +150,8 @@ class CodecSettings(TypedDict, total=False):
     sparse: str
     """Send changes instead of whole networks. `top:SHARE`: that share of each tensor's changes,
     largest first; `rank:R`: a rank-R approximation; `none`: off. `auto`: `top:0.01` for `adacomp`,
-    else `none`. Whole networks still use `codec.format`.
+    changes in 3 bits for daemons of a `joint-` model on a slow link, else `none`. Whole networks
+    still use `codec.format`.
     """
     bits: int
     """Bits per sparse value, 2 to 8, before entropy coding."""

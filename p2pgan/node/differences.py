@@ -3,6 +3,9 @@
 The state machine treats messages as opaque bytes. This module encodes them for each neighbor,
 checks incoming ones, and expands those into full vectors for the mixer. The `reason` field of an
 acknowledgment tells the sender which copy of its networks the receiver keeps.
+
+Peers that send changes only on a slow link otherwise send bare networks, which pass through as they
+are. Their size tells them apart: a change is far smaller, and a first copy has a header.
 """
 
 from collections.abc import Mapping
@@ -36,6 +39,10 @@ class Differences:
         """Starts without copies. `check` is applied to received weights once they are decoded."""
         self._check = check
         self._copies = {nets: plan.copies(nets) for nets in plan.algorithm.groups}
+        self._bare_bytes = {
+            nets: None if plan.sparse else sum(plan.codecs[net].bytes for net in nets)
+            for nets in plan.algorithm.groups
+        }
         self._waiting: dict[tuple[str, Nets], Decoded] = {}
         """The latest message of each sender, until it is mixed."""
         self._receipt = "", ""
@@ -52,7 +59,7 @@ class Differences:
         An empty string means that it is accepted. Only then is our copy of the sender's weights
         updated.
         """
-        if arrival.purpose != "mix":
+        if not self._is_encoded(arrival):
             return self._check(arrival, round)
         copies = self._copies[arrival.nets]
         try:
@@ -83,10 +90,10 @@ class Differences:
             case do.HangUp():
                 self.see(ev.LinkDown(peer=order.peer))
             case do.Mix():
-                order = self.whole(order)
-                for arrival in order.arrivals:
-                    if arrival.purpose == "mix":
-                        del self._waiting[arrival.peer, arrival.nets]
+                whole = self.whole(order)
+                for arrival in filter(self._is_encoded, order.arrivals):
+                    del self._waiting[arrival.peer, arrival.nets]
+                return whole
         return order
 
     def see(self, event: ev.Event) -> None:
@@ -107,8 +114,11 @@ class Differences:
             message = self._waiting[arrival.peer, arrival.nets]
             return replace(arrival, data=words(torch.cat(message.nearest(self._own(arrival.nets)))))
 
-        arrivals = (vector(one) if one.purpose == "mix" else one for one in mix.arrivals)
+        arrivals = (vector(one) if self._is_encoded(one) else one for one in mix.arrivals)
         return replace(mix, arrivals=tuple(arrivals))
+
+    def _is_encoded(self, arrival: Arrival) -> bool:
+        return arrival.purpose == "mix" and len(arrival.data) != self._bare_bytes[arrival.nets]
 
     def _own(self, nets: Nets) -> list[Tensor]:
         return [torch.from_numpy(np.frombuffer(self.snapshot[net], "<f4").copy()) for net in nets]

@@ -4,6 +4,7 @@ This module passes the rules of `p2pgan.mixing` and their random streams to the 
 machine, which imports neither. Daemons and virtual-time simulations both call `assemble`.
 """
 
+import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -50,6 +51,9 @@ from p2pgan.seeds import stream
 from p2pgan.types import COORDINATOR, Net
 
 Snapshot = Mapping[Net, bytes]
+
+_SLOW_TRANSFER_S: Final = 2.0
+"""The time of a transfer beyond which changes save far more time than their encoding takes."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -289,8 +293,17 @@ def peer_settings(
         drain_s=config.daemon.drain_s,
         is_plain=design.is_plain,
         inspect=of_networks(design, seat),
-        encoded_max=design.copies(design.algorithm.mixed).most_bytes if design.sparse else 0,
+        encoded_max=design.copies(design.algorithm.mixed).most_bytes if design.change_codecs else 0,
+        slow_transfer_s=None if design.sparse else _slow_transfer_s(design),
     )
+
+
+def _slow_transfer_s(plan: RunPlan) -> float:
+    """Returns how long a transfer may take before a peer sends changes unasked."""
+    config = plan.config
+    is_free = config.codec.sparse == "auto" and config.membership.views != "partial"
+    needs_whole = plan.algorithm.has_own_mixer or config.attack.kind != "none"
+    return _SLOW_TRANSFER_S if is_free and not needs_whole else math.inf
 
 
 def _own(plan: RunPlan, node: str) -> OwnSettings | None:

@@ -58,7 +58,7 @@ def part(design: RunPlan, arrival: Arrival, net: Net) -> Tensor:
 
     The tensor holds the weights, followed by Adam's moments if the run sends them.
     """
-    if design.sparse:  # `Differences` has already expanded mixed vectors to float32
+    if design.change_codecs:  # `Differences` has already expanded mixed vectors to float32
         sizes = [design.codecs[other].values for other in arrival.nets]
         if len(arrival.data) == optional.md_parties.WORD_BYTES * sum(sizes):
             return torch.split(_row(arrival.data, "<f4")[0], sizes)[arrival.nets.index(net)]

@@ -429,6 +429,8 @@ class PeerSettings(NodeSettings):
     that share a slow link would all be late. Such a link thus lengthens the period, and the rounds
     of the last step.
     """
+    slow_transfer_s: float | None = None
+    """If set, the node uses `encode` only for some rounds after a transfer has taken this long."""
 
     def __post_init__(self) -> None:
         NodeSettings.__post_init__(self)

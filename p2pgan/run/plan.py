@@ -40,6 +40,10 @@ _AVERAGING_MIN = 10
 """Minimum rounds of the last step for asynchronous nodes. They mix a vector one round after it was
 sent, so they need several rounds even on a complete overlay."""
 
+_SLOW_LINK_BITS = 3
+"""The bits per value of the changes that peers send on a slow link. They then take a fifth of
+the bytes of `int8`, so that one passes a link of 2 Mbit/s within a round."""
+
 
 @dataclass(frozen=True)
 class RunPlan(ABC):
@@ -327,12 +331,28 @@ class RunPlan(ABC):
     def sparse(self) -> "Mapping[Net, optional.sparse.SparseCodec]":
         """The sparse encoder of weight changes for each network; empty without `codec.sparse`."""
         share_and_rank, bits = self.algorithm.sparse(self.config), self.config.codec.bits
+        return {} if share_and_rank is None else self._sparse_codecs(bits, *share_and_rank)
+
+    @cached_property
+    def change_codecs(self) -> "Mapping[Net, optional.sparse.SparseCodec]":
+        """The codecs of the changes that a peer may receive; empty if it gets only whole networks.
+
+        Without `codec.sparse`, peers that round a `joint-` model send changes on a slow link.
+        """
+        pushes = self.algorithm.traits.trade == "push" and not self.algorithm.has_coordinator
+        is_rounded = self.config.codec.format != "float32" and bool(self.algorithm.mixed)
+        if not self.sparse and self.model.kind.is_joint and pushes and is_rounded:
+            return self._sparse_codecs(_SLOW_LINK_BITS, share=1.0, rank=0)
+        return self.sparse
+
+    def _sparse_codecs(
+        self, bits: int, share: float, rank: int
+    ) -> "Mapping[Net, optional.sparse.SparseCodec]":
         return {
             net: optional.sparse.SparseCodec(
-                tuple(one.matrices), one.size - one.parameters, bits, *share_and_rank
+                tuple(one.matrices), one.size - one.parameters, bits, share, rank
             )
             for net, one in self.model.networks.items()
-            if share_and_rank is not None
         }
 
     def copies(self, nets: Iterable[Net]) -> "optional.copies.Copies":
@@ -340,7 +360,7 @@ class RunPlan(ABC):
 
         Sparse gossip sends only changes relative to them. `nets` are the networks sent together.
         """
-        codecs = [(self.codecs[net], self.sparse[net]) for net in nets]
+        codecs = [(self.codecs[net], self.change_codecs[net]) for net in nets]
         return optional.copies.Copies(codecs, self.config.codec.copies)
 
     @cached_property

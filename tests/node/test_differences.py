@@ -1,13 +1,16 @@
 """Sparse gossip between hosts: receipts, refusals, and whole runs over bad links."""
 
+import math
 from pathlib import Path
 
+import numpy as np
 import pytest
 import torch
+from msgspec.structs import replace
 
 from p2pgan.library.sources import Sources
 from p2pgan.node.differences import Differences
-from p2pgan.node.vectors import of_networks
+from p2pgan.node.vectors import of_networks, part
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
@@ -19,9 +22,13 @@ from p2pgan.run.prepare import prepare
 from p2pgan.sim.virtual.run import simulate
 from p2pgan.types import NETS
 from tests.node.seats import seat_of
+from tests.sites import write_shaded
 
 WHOLE = 200_000
 """Bytes of the digits' networks, at least."""
+
+STEP = 0.005
+"""How far a weight typically moves between two messages."""
 
 
 def config_of(settings=""):
@@ -32,6 +39,15 @@ def config_of(settings=""):
 @pytest.fixture(scope="module")
 def plan():
     return prepare(config_of(), Path())
+
+
+@pytest.fixture(scope="module")
+def joint_plan(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("sites")
+    for site in ("north", "south"):
+        write_shaded(folder / site, "dark", 20, side=8)
+    given = [f"dataset=sites:{folder}", "model=joint-8-gray", "codec.format=int8"]
+    return prepare(Sources({}, assignments=given).config(), Path())
 
 
 def peer(plan, times=1.0):
@@ -67,6 +83,35 @@ def test_a_refused_difference_spoils_no_copy(plan, times, reason):
     a.snapshot = honest
     assert send(a, b, lambda data: data[:-4]) == (False, "malformed")
     assert send(a, b) == (False, "")
+
+
+@pytest.mark.usefixtures("pretrained")
+@pytest.mark.parametrize("seed", range(3))
+def test_bare_networks_and_changes_may_follow_each_other_in_any_order(joint_plan, seed):
+    plan, rng = joint_plan, np.random.default_rng(seed)
+    a, b = peer(plan), peer(plan)
+    vectors, copied = dict(plan.first_vectors), -1
+    for number, is_bare in enumerate([False, *(rng.random(6) < 0.5)]):
+        for net, vector in vectors.items():
+            step = np.zeros(len(vector), np.float32)
+            trained = plan.model.networks[net].parameters
+            step[:trained] = rng.normal(0, STEP, trained)
+            vectors[net] = vector + torch.from_numpy(step)
+        a.snapshot = {net: words(vector) for net, vector in vectors.items()}
+        bare = b"".join(plan.codecs[net].to_bytes(vectors[net]) for net in NETS)
+        data = bare if is_bare else a.encode("b", NETS)
+        arrival = Arrival(peer="a", exchange=f"a.{number}", nets=NETS, round=1, data=data)
+        assert b.inspect(replace(arrival, data=data[:-4]), 1) in ("malformed", "no_copy")
+        assert b.inspect(arrival, 1) == ""
+        ack = VectorAck(clock=1, exchange=arrival.exchange, accepted=True, reason="")
+        a.see(ev.Answered(peer="b", message=b.translated(do.Reply(route=b"", message=ack)).message))
+        (mixed,) = b.translated(do.Mix(arrivals=(arrival,))).arrivals
+        assert (mixed.data == bare) == is_bare
+        for net, vector in vectors.items():
+            trained = plan.model.networks[net].parameters
+            error = (part(plan, mixed, net) - vector)[:trained]
+            assert error.square().mean().sqrt() < 0.9 * STEP * math.sqrt(number - copied)
+        copied = copied if is_bare else number
 
 
 @pytest.mark.slow

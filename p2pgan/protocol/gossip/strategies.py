@@ -6,7 +6,7 @@ This module holds the interface and the push strategies. The other strategies ar
 
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Mapping, Sequence
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival
@@ -16,6 +16,9 @@ from p2pgan.protocol.links.neighborhood import Neighborhood
 from p2pgan.protocol.messages import Nets, Readiness
 from p2pgan.protocol.settings import Adjacency, PeerSettings
 from p2pgan.protocol.vectors.exchanges import Exchanges, Outgoing, Parcel
+
+_SLOW_ROUNDS: Final = 128
+"""The rounds for which a link counts as slow after a slow transfer. Then it is tried again."""
 
 
 class Held(NamedTuple):
@@ -161,19 +164,31 @@ class Strategy(ABC):
 class Push(Strategy):
     """The exchange strategy that sends weights to random neighbors, and averages those received."""
 
-    __slots__ = ()
+    __slots__ = ("_slow_until",)
+
+    def __init__(
+        self, core: Core, settings: PeerSettings, neighborhood: Neighborhood, exchanges: Exchanges
+    ) -> None:
+        super().__init__(core, settings, neighborhood, exchanges)
+        self._slow_until = 0
+        """The first round in which the node's link no longer counts as slow."""
 
     def send(self, ready: Sequence[str], round: int) -> None:
-        rule = self.settings.weighting
+        rule, slow_s = self.settings.weighting, self.settings.slow_transfer_s
         peers: Sequence[str] = ()
         for nets in self.settings.groups:
+            if slow_s is not None and self.exchanges.is_sending(nets, for_s=slow_s):
+                self._slow_until = round + _SLOW_ROUNDS
             if self.settings.is_paced and self.exchanges.is_sending(nets):
                 continue
+            encodes = slow_s is None or round < self._slow_until
             peers = self.targets(ready, round, nets, taken=peers)
             weight = rule.give(len(peers)) if rule is not None and peers else 0.0
             for peer in peers:
-                parcel = Parcel(weight=weight, data=self.settings.encode(peer, nets))
-                self.exchanges.send(peer, nets, round=round, parcel=parcel)
+                data = self.settings.encode(peer, nets) if encodes else b""
+                self.exchanges.send(
+                    peer, nets, round=round, parcel=Parcel(weight=weight, data=data)
+                )
 
     def targets(
         self, ready: Sequence[str], round: int, nets: Nets, taken: Sequence[str] = ()

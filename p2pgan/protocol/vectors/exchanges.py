@@ -252,10 +252,10 @@ class Exchanges:
         self._gate.decisions.latest.pop(peer, None)
         self.traffic.forget(peer)
 
-    def is_sending(self, nets: Nets) -> bool:
-        """Returns whether the latest transfer of these networks is still under way."""
+    def is_sending(self, nets: Nets, for_s: float = 0.0) -> bool:
+        """Returns whether the latest transfer of `nets` is under way and `for_s` seconds old."""
         exchange, sent_s = self._latest.get(nets, ("", 0.0))
-        return exchange in self.outstanding and self._core.now < sent_s + _SENDING_MAX_S
+        return exchange in self.outstanding and for_s <= self._core.now - sent_s < _SENDING_MAX_S
 
     def owes(self, peer: str) -> bool:
         """Returns whether `peer` has yet to acknowledge any transfer from this node."""
