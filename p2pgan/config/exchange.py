@@ -62,14 +62,14 @@ class CodecConfig(Table, frozen=True, kw_only=True):
     sparse: Annotated[str, LATER] = "auto"
     """Send changes instead of whole networks. `top:SHARE`: that share of each tensor's changes,
     largest first; `rank:R`: a rank-R approximation; `none`: off. `auto`: `top:0.01` for `adacomp`,
-    changes in 3 bits for daemons of a `joint-` model on a slow link, else `none`. Whole networks
-    still use `codec.format`.
+    else `none`, except that peers of a `joint-` model may send changes on a slow link. Whole
+    networks still use `codec.format`.
     """
     bits: Annotated[int, between(2, 8), LATER] = 5
-    """Bits per sparse value, 2 to 8, before entropy coding."""
+    """Bits per value of a `top:` or `rank:` codec, 2 to 8, before entropy coding."""
     copies: Annotated[int, SOME, LATER] = 16
-    """Number of neighbors to which sparse gossip sends only changes; a node keeps a copy of the
-    weights for each. The other neighbors receive whole networks."""
+    """Number of neighbors to which a `top:` or `rank:` codec sends only changes; a node keeps a
+    copy of the weights for each. The other neighbors receive whole networks."""
 
     def _check(self) -> None:
         if self.sparse not in ("auto", "none"):

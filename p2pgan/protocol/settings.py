@@ -430,7 +430,9 @@ class PeerSettings(NodeSettings):
     of the last step.
     """
     slow_transfer_s: float | None = None
-    """If set, the node uses `encode` only for some rounds after a transfer has taken this long."""
+    """The node uses `encode` only for some rounds after a transfer has been unanswered for this
+    long. With `None` it always does, and with infinity never.
+    """
 
     def __post_init__(self) -> None:
         NodeSettings.__post_init__(self)

@@ -40,6 +40,9 @@ _AVERAGING_MIN = 10
 """Minimum rounds of the last step for asynchronous nodes. They mix a vector one round after it was
 sent, so they need several rounds even on a complete overlay."""
 
+_SLOW_LINK_COPIES = 16
+"""The most neighbors to which a peer sends changes on a slow link."""
+
 _SLOW_LINK_BITS = 3
 """The bits per value of the changes that peers send on a slow link. They then take a fifth of
 the bytes of `int8`, so that one passes a link of 2 Mbit/s within a round."""
@@ -337,7 +340,8 @@ class RunPlan(ABC):
     def change_codecs(self) -> "Mapping[Net, optional.sparse.SparseCodec]":
         """The codecs of the changes that a peer may receive; empty if it gets only whole networks.
 
-        Without `codec.sparse`, peers that round a `joint-` model send changes on a slow link.
+        Peers of a `joint-` model send changes unasked on a slow link, unless `codec.format` is
+        exact. A peer accepts those even if its own `codec.sparse` is `none`.
         """
         pushes = self.algorithm.traits.trade == "push" and not self.algorithm.has_coordinator
         is_rounded = self.config.codec.format != "float32" and bool(self.algorithm.mixed)
@@ -361,7 +365,8 @@ class RunPlan(ABC):
         Sparse gossip sends only changes relative to them. `nets` are the networks sent together.
         """
         codecs = [(self.codecs[net], self.change_codecs[net]) for net in nets]
-        return optional.copies.Copies(codecs, self.config.codec.copies)
+        most = self.config.codec.copies if self.sparse else _SLOW_LINK_COPIES
+        return optional.copies.Copies(codecs, most)
 
     @cached_property
     def sends_changes(self) -> bool:

@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 import numpy as np
 
+from p2pgan.config._model_kind import model_kind
 from p2pgan.config.robust import RobustConfig
 from p2pgan.errors import RecordError
 from p2pgan.inspect._named import keeps_newest
@@ -362,6 +363,8 @@ class MixingAnalysis:
         """Whether nodes begin alike, and training alone moves them apart."""
         self._staleness: Counter[int] = Counter()
         self._is_attacked = False
+        self._sizes: set[int | None] = set()
+        """The bytes of the mixed messages. Those of a `joint-` model differ only as changes."""
 
     def add(self, record: Record) -> None:
         self.lineage.add(record)
@@ -372,6 +375,8 @@ class MixingAnalysis:
                 is_ours = {*self._course.nets} <= {*body.nets}
                 if is_ours and body.round + late in self._window:
                     self._staleness[late] += 1
+                    if body.purpose is None:
+                        self._sizes.add(body.bytes)
             case FaultInjected(fault="attack"):
                 self._is_attacked = True
 
@@ -428,7 +433,8 @@ class MixingAnalysis:
             yield "the coordinator's momentum is left out"
         if self._course.is_federated and config.get("fl", {}).get("elastic"):
             yield "what workers keep of their own networks (`fl.elastic`) is left out"
-        if ":" in config.get("codec", {}).get("sparse", ""):
+        had_slow_link = len(self._sizes) > 1 and model_kind(config.get("model")).is_joint
+        if had_slow_link or ":" in config.get("codec", {}).get("sparse", ""):
             yield "weights hold for the values that were sent (`codec.sparse`); others mix less"
         if unknown := self.lineage.remix.unknown:
             yield (

@@ -1,8 +1,10 @@
 """On a slow link, the default model's daemons send less often, and then only their changes."""
 
 import pytest
+from typer.testing import CliRunner
 
 import p2pgan
+from p2pgan.cli.app import app
 from p2pgan.protocol.gossip import strategies
 from p2pgan.record.rundir import RunDirectory, skimmed
 from p2pgan.record.schema import VectorDropped, VectorMixed, VectorSent
@@ -43,11 +45,17 @@ def shares(bodies, kind):
     return [size / sizes[0] for size in sizes]
 
 
+def tells_of_changes(run):
+    """Whether the analysis of mixing notes that some values were not sent."""
+    return "`codec.sparse`" in CliRunner().invoke(app, ["logs", "mixing", str(run.path)]).output
+
+
 @pytest.mark.parametrize("link", ["unlimited", "home:10,10"])
 def test_a_node_skips_rounds_only_while_its_link_is_full(tmp_path, link):
     virtual = {"iteration_s": 0.15, "bandwidth_mbps": link}
     run, bodies = simulated(tmp_path, SITES, ROUNDS, virtual=virtual)
     assert {*shares(bodies, VectorSent)} == {1}
+    assert not tells_of_changes(run)
     sent = sum(isinstance(body, VectorSent) and body.round <= ROUNDS for body in bodies)
     assert any(isinstance(body, VectorMixed) and body.round <= ROUNDS for body in bodies)
     averaged = sum(isinstance(body, VectorMixed) and body.round > ROUNDS for body in bodies)
@@ -62,7 +70,8 @@ def test_a_node_skips_rounds_only_while_its_link_is_full(tmp_path, link):
     "algorithm", ["gossip", pytest.param("gossip-ind", marks=pytest.mark.slow)]
 )
 def test_a_node_on_a_slow_link_sends_changes_that_its_peer_mixes(tmp_path, algorithm):
-    _, bodies = simulated(tmp_path, 2, 16, virtual=SLOW, algorithm=algorithm, final="none")
+    run, bodies = simulated(tmp_path, 2, 16, virtual=SLOW, algorithm=algorithm, final="none")
+    assert tells_of_changes(run)
     bodies = [body for body in bodies if "G" in getattr(body, "nets", ())]
     bare, first_copy, *changes = shares(bodies, VectorSent)
     assert bare < first_copy
