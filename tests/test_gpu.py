@@ -151,7 +151,15 @@ def test_the_default_model_for_own_images_trains(gpu, monkeypatch, algorithm, cl
 @pytest.mark.parametrize(("device", "batch"), [("auto", 24), ("cuda:0", 24), ("cpu", 6)])
 def test_the_default_model_gets_a_larger_batch_on_the_gpu(tmp_path, device, batch):
     write_shaded(tmp_path / "a", "dark", 20, side=32)
-    words = ["config", "--data", str(tmp_path / "a"), "--set", f"device={device}"]
+    words = [
+        "config",
+        "--data",
+        str(tmp_path / "a"),
+        "--set",
+        f"device={device}",
+        "--set",
+        "iterations=9",
+    ]
     assert re.search(rf"^batch_size +{batch} ", CliRunner().invoke(app, words).stdout, re.MULTILINE)
 
 

@@ -13,6 +13,7 @@ from p2pgan.config._model_kind import model_kind
 from p2pgan.config.values import check
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.inspect.progress import left_text
+from p2pgan.library._batch_in_time import smaller_batch
 from p2pgan.library.briefing import Forecast
 from p2pgan.library.paths import data_dir
 from p2pgan.run.experiment import Experiment
@@ -62,6 +63,11 @@ def timed(run: PlannedRun, minutes: float) -> PlannedRun:
             message = "DP-SGD needs a fixed number of iterations, so that its ε can be computed"
             raise ConfigError(message=message, at="--minutes", hint="use `--iterations` instead")
     forecast = _forecast(run)
+    if "batch_size" in run.cell.defaults and not config.device.startswith("cuda"):
+        wall_s = 60 * minutes * forecast.iteration_s / _iteration_s(forecast)
+        if batch := smaller_batch(forecast, wall_s, given=()):
+            run = with_defaults(run, batch)
+            forecast = _forecast(run)
     iterations = max(1, round(60 * minutes / _iteration_s(forecast)))
     if iterations <= forecast.experiment.exchange_every:
         iterations = _tried(forecast.experiment, minutes)

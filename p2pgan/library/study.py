@@ -51,6 +51,7 @@ from p2pgan.gan.models import (
     model,
 )
 from p2pgan.gan.scoring import resnet
+from p2pgan.library._batch_in_time import smaller_batch
 from p2pgan.library._study_room import parts_in_a_message
 from p2pgan.library._study_settings import (
     OF_MACHINES,
@@ -125,14 +126,16 @@ def found(
     config = resolved_study(sources, site.data, sites, say).config
     is_joint = model_kind(config.model).is_joint
     classes = founding_classes(config, given, site.data)
-    plan = _prepared(
-        with_classes(config, united([classes])) if classes else config, site, None, say
-    )
+    founding = with_classes(config, united([classes])) if classes else config
+    plan = _prepared(founding, site, None, say)
     room = (plan.model.sites or (1, SITES_MAX))[1]
     check(sites <= room, "--sites", f"at most the {room} sites that the model has room for", sites)
     forecast = Forecast.of(plan, is_one_node=True)
     has_limit = "iterations" not in given and not model_kind(config.model).is_fitted
     limit_s = 60 * (minutes or _MINUTES) if has_limit else 0.0
+    if has_limit and (batch := smaller_batch(forecast, limit_s, given)):
+        plan = _prepared(with_settings(founding, batch), site, None)
+        forecast = Forecast.of(plan, is_one_node=True)
     iterations, every, rotates = rounds_of(plan, given, sites, forecast._fitting(limit_s))
     lengths = {"iterations": iterations, "exchange_every": every, "exchange_epochs": None}
     found = {key: flat(to_tables(plan.config))[key] for key in ("model", "batch_size")}

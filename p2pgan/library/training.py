@@ -10,9 +10,11 @@ from typing import Any, Final, Unpack
 
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import flat
 from p2pgan.config.values import check
 from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.gan.models import is_single
+from p2pgan.library._batch_in_time import smaller_batch
 from p2pgan.library._resolving import only_warnings
 from p2pgan.library._run_warnings import with_warnings
 from p2pgan.library._unfinished import warn_if_unfinished
@@ -29,7 +31,7 @@ from p2pgan.library.starting import new_config, run_lockstep
 from p2pgan.library.tracking import Tracking
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import defaults
-from p2pgan.run.images import Say
+from p2pgan.run.images import Say, unheard
 from p2pgan.run.results import saved, sheets
 from p2pgan.run.results.best_node import taken
 from p2pgan.run.resume import stored_config
@@ -126,6 +128,8 @@ def train_sites(
         )
     forecast, iterations, rounds = survey_run(config, say), None, 0
     done = config.iterations if resume else 0
+    if minutes and not resume and (batch := smaller_batch(forecast, 60 * minutes, flat(given))):
+        forecast = survey_run(defaults.with_settings(config, batch), unheard)
     if minutes:
         every = forecast.experiment.exchange_every
         if model_kind(config.model).has_parts and not resume and given.keys().isdisjoint(_PERIODS):

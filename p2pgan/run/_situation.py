@@ -40,6 +40,10 @@ Way = Literal["all nodes", "daemon", "study"]
 SMALL_SIDE: Final = 16
 """Images of at most this side get a model without a pretrained network."""
 
+LONG_ITERATIONS: Final = 640
+"""With time for so many large batches, a `joint-` model learns at least as much from them as from
+the small batches that take the same time."""
+
 _MANY_NODES: Final = 20
 """With more nodes, pairwise averaging mixes too slowly at the default `exchange_every`."""
 
@@ -117,6 +121,7 @@ class Situation:
             "early stopping": config.score.patience > 0,
             "score gate": bool(config.robust.score_gate) and "algorithm" not in self.given,
             "joins": "membership.joins" in self.given and config.membership.joins,
+            "long run": config.iterations >= LONG_ITERATIONS,
             "GPU": kind.is_joint and self._has_gpu,
             "own samples": config.samples != SamplesConfig(),
         }

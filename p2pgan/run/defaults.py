@@ -14,7 +14,7 @@ from p2pgan.config.scorers import DINO, RANDOM
 from p2pgan.config.toml import config_from, merge, nested, to_tables
 from p2pgan.gan.hardware import Hardware, cores, threads_of_calls
 from p2pgan.gan.models import RESIDUAL
-from p2pgan.run._situation import Situation, has_own_images
+from p2pgan.run._situation import LONG_ITERATIONS, Situation, has_own_images
 from p2pgan.run.systems import System
 
 Shell = Literal["all nodes", "one node"]
@@ -169,6 +169,8 @@ TABLE: Final = (
     _Row(("joint", "peers"), {"final": "average"}, _ONE_RESULT, unless=("early stopping", "study")),
     _Row(("joint", "GPU"), {"batch_size": 24}, "it learns more in an iteration",
         unless=("md-gan",)),
+    _Row(("joint", "long run"), {"batch_size": 24},
+        f"for {LONG_ITERATIONS} iterations or more; a time limit that fits fewer takes 6"),
     _Row(("site model",), {"batch_size": 6}, _TUNED),
     _Row(("study", "parts"), {"exchange_every": 64}, "a study sends only the part that has changed",
         unless=("period in passes",)),

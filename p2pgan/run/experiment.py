@@ -379,7 +379,7 @@ class Experiment(RunPlan):
                 self.shards[node],
                 config.batch_size,
                 stream(seed, node, "batches"),
-                repeats=bool(self.tests),
+                repeats=bool(self.tests) or self.model.kind.is_joint,
             )
             for node in nodes
         ]

@@ -337,7 +337,8 @@ def _from_shared(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say)
     is_blind = config.partition.partition(":")[0] in ("iid", "quantity")
     expected = "`iid` or `quantity:ALPHA`, since the data have no classes to split by"
     check(is_blind or images.dataset.targets is None, "--partition", expected, config.partition)
-    check_enough(config, images.dataset, config.batch_size)
+    fewest = _fewest_images(config, pair)
+    check_enough(config, images.dataset, fewest)
     overlay = overlay_of(config, chosen)
     rng = stream(config.seed, EVERYONE, "partition")
     shards = partition(system_of(config).partition, images.dataset.labels, len(overlay.nodes), rng)
@@ -356,11 +357,20 @@ def _from_shared(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say)
             raise ConfigError(message=message, at=config.dataset, hint=hint)
         draws = drawn_by_content(images.dataset.images, b"shard") * len(shards)
         shards = [np.flatnonzero(draws.astype(int) == place) for place in range(len(shards))]
-    check_shards(shards, config.batch_size, overlay.nodes)
+    check_shards(shards, fewest, overlay.nodes)
     sites = {node: (shard, None) for node, shard in zip(overlay.nodes, shards, strict=True)}
     images = _protected(config, replace(images, sites=sites), say)
-    check_shards([shard for shard, _ in images.sites.values()], config.batch_size, overlay.nodes)
+    check_shards([shard for shard, _ in images.sites.values()], fewest, overlay.nodes)
     return config, overlay, images
+
+
+def _fewest_images(config: RunConfig, pair: Model) -> int:
+    """Returns the smallest batch that a node's share of a data set must be able to fill.
+
+    A `joint-` model may repeat images in a batch, so its large batch needs no larger share.
+    """
+    batch_size = config.batch_size or pair.batch_size
+    return min(batch_size, pair.batch_size) if pair.kind.is_joint else batch_size
 
 
 def _from_own(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say) -> Gathered:
@@ -451,7 +461,7 @@ def with_worker(experiment: Experiment, node: str, since: int) -> Experiment:
                 config, experiment.dataset, {node: last}, (), unheard
             )
             last = kept[node]
-        check_shards([last], config.batch_size or 1, [node])
+        check_shards([last], _fewest_images(config, experiment.model), [node])
         shards[node] = last
     return replace(experiment, shards=shards, tests=tests)
 

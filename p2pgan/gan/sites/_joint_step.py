@@ -60,8 +60,12 @@ _PRIOR_HASTE, _HASTY_STEPS = 4.0, 128
 _SKETCH_DECAY: Final = 0.1
 """The weight decay by which the sketch fades out in some hundred iterations. No loss trains it."""
 
-_UNPAIRED_MAX, _UNPAIRED_FROM, _UNPAIRED_BY = 2 / 3, 512, 1536
-"""The greatest share of unpaired images in a batch, and a site's steps between which it rises."""
+_UNPAIRED_MAX, _UNPAIRED_FROM, _UNPAIRED_BY = 2 / 3, 3072, 9216
+"""The greatest share of unpaired images in a batch, and the numbers of images that a site has
+trained on between which it rises."""
+
+_WIDE_BATCH: Final = 16
+"""From this size, the operations of one batch keep several cores busy, and need no lanes."""
 
 _FLOW_POINTS: Final = 64
 
@@ -94,7 +98,7 @@ class _Gradients(NamedTuple):
 
 def _paired(batch: int, steps: int) -> int:
     """Returns how many images of a batch are paired, at a site that has made so many steps."""
-    progress = (steps - _UNPAIRED_FROM) / (_UNPAIRED_BY - _UNPAIRED_FROM)
+    progress = (batch * steps - _UNPAIRED_FROM) / (_UNPAIRED_BY - _UNPAIRED_FROM)
     return max(1, batch - round(batch * _UNPAIRED_MAX * min(1, max(0, progress))))
 
 
@@ -235,7 +239,7 @@ class JointTask:
         with (
             torch.inference_mode(False),
             torch.enable_grad(),
-            lanes_on(roll.age.device, iterations) as lanes,
+            lanes_on(roll.age.device, iterations if self.batch < _WIDE_BATCH else 1) as lanes,
         ):
             sketches = sketches_of(learner.examples.clusters)
             with torch.inference_mode():

@@ -21,4 +21,5 @@ def defaults_of(sites, shell="all nodes", **given):
 
 
 def plan_of(sites, **given):
-    return prepare(defaults_of(sites, batch_size=3, score__scorer="random", **given), None)
+    given = {"batch_size": 3, "score__scorer": "random"} | given
+    return prepare(defaults_of(sites, **given), None)

@@ -3,6 +3,7 @@
 import runpy
 from contextlib import nullcontext
 
+import numpy as np
 import pytest
 import torch
 from torch.overrides import TorchFunctionMode
@@ -98,9 +99,15 @@ def test_every_loss_moves_the_generator(plan, monkeypatch):
 
 @pytest.mark.parametrize(("batch", "last"), [(1, 1), (2, 1), (6, 2), (24, 8)])
 def test_ever_fewer_images_are_paired_but_never_none(batch, last):
-    counts = [_joint_step._paired(batch, steps) for steps in range(0, 5000, 50)]
+    counts = [_joint_step._paired(batch, steps) for steps in range(0, 10_000, 50)]
     assert counts == sorted(counts, reverse=True)
     assert (counts[0], counts[-1]) == (batch, last)
+
+
+def test_the_unpaired_share_follows_the_images_that_a_site_has_trained_on():
+    for steps in np.random.default_rng(0).integers(500, size=50).tolist():
+        small, large = _joint_step._paired(6, 4 * steps), _joint_step._paired(24, steps)
+        assert large / 4 == pytest.approx(small, abs=0.5)
 
 
 @pytest.mark.always
@@ -286,10 +293,25 @@ def test_two_cores_take_two_steps_from_the_same_weights(plan, monkeypatch):
 
 
 @pytest.mark.slow
+def test_two_cores_share_each_step_of_a_large_batch(sites):
+    plan = plan_of(sites, exchange_every=2, batch_size=24, train__precision="float32")
+    widths, lanes_on = [], _joint_step.lanes_on
+
+    def noting(device, jobs):
+        widths.append(jobs)
+        return lanes_on(device, jobs)
+
+    with calls_on(1), pytest.MonkeyPatch.context() as patch:
+        patch.setattr(_joint_step, "lanes_on", noting)
+        trained(plan, 2, threads=2)
+    assert set(widths) == {1}
+
+
+@pytest.mark.slow
 def test_a_resumed_run_equals_an_uninterrupted_one(sites, tmp_path, monkeypatch):
     monkeypatch.setattr(_joint_step, "WARM_UP", 3)
-    monkeypatch.setattr(_joint_step, "_UNPAIRED_FROM", 3)
-    monkeypatch.setattr(_joint_step, "_UNPAIRED_BY", 6)
+    monkeypatch.setattr(_joint_step, "_UNPAIRED_FROM", 18)
+    monkeypatch.setattr(_joint_step, "_UNPAIRED_BY", 36)
     settings = {"exchange_every": 2, "final": "none"}
     whole = simulate(sites, iterations=8, **settings)
     simulate(sites, iterations=6, out=tmp_path / "run", **settings)

@@ -1,0 +1,23 @@
+"""Takes back the large batch of a long run if a time limit leaves too few iterations for it."""
+
+from collections.abc import Collection
+
+from p2pgan.library.briefing import Forecast
+from p2pgan.run._situation import LONG_ITERATIONS
+
+
+def smaller_batch(forecast: Forecast, seconds: float, given: Collection[str]) -> dict[str, int]:
+    """Returns the `batch_size` that a new run needs to end within `seconds`, if it needs another.
+
+    The defaults are chosen before the run's speed is known, and so take it for a long one.
+
+    Args:
+        forecast: the run with these defaults.
+        given: the keys that the user has set.
+    """
+    experiment = forecast.experiment
+    usual = experiment.model.batch_size
+    is_enlarged = "batch_size" not in given and experiment.config.batch_size != usual
+    if not (experiment.model.kind.is_joint and is_enlarged) or experiment.device.type != "cpu":
+        return {}
+    return {"batch_size": usual} if forecast._fitting(seconds) < LONG_ITERATIONS else {}

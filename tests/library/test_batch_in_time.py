@@ -1,0 +1,89 @@
+"""A run gets the large batch exactly if it has the iterations, or the time, for it."""
+
+import tomllib
+from pathlib import Path
+
+import numpy as np
+import pytest
+from typer.testing import CliRunner
+
+from p2pgan.cli.app import app
+from p2pgan.config.toml import config_from
+from p2pgan.library._comparing_time import timed
+from p2pgan.library.briefing import Forecast
+from p2pgan.run.prepare import prepare
+from p2pgan.sim.lockstep.simulation import Simulation
+from p2pgan.study.folder import StudyFolder
+from tests.sites import write_shaded
+
+pytestmark = pytest.mark.usefixtures("pretrained")
+
+COMMANDS = {
+    "train": "train north",
+    "compare": "compare --data north --nodes 2 --algorithms gossip --set engine.threads=1 --out c",
+    "study": "study new s --data north --address 127.0.0.1:1",
+}
+ITERATION_S = {6: 0.1, 24: 0.3}
+
+
+class BegunError(Exception):
+    """Ends a command when its training would begin."""
+
+
+@pytest.fixture
+def begun(tmp_path, monkeypatch):
+    """Returns the settings with which a command begins, on a machine of a known speed."""
+    monkeypatch.chdir(tmp_path)
+    write_shaded(Path("north"), "dark", 44, side=17)
+    configs = []
+
+    def forecast(experiment, **_):
+        return Forecast(experiment, ITERATION_S[experiment.config.batch_size])
+
+    def begin(self, experiment, *_, **__):
+        configs.append(experiment.config)
+        raise BegunError
+
+    def plan(run, minutes):
+        configs.append(timed(run, minutes).config)
+        raise BegunError
+
+    def settings(words):
+        result = CliRunner().invoke(app, [*words.split(), "--set", "score.scorer=random"])
+        if words.startswith("study"):
+            assert result.exit_code == 0, result.output
+            return config_from(
+                tomllib.loads(StudyFolder.open(Path("s")).members().terms.settings), at="s"
+            )
+        assert configs, result.exception
+        return configs[0]
+
+    monkeypatch.setattr(Forecast, "of", forecast)
+    monkeypatch.setattr(Simulation, "__init__", begin)
+    monkeypatch.setattr("p2pgan.library._comparing.timed", plan)
+    return settings
+
+
+@pytest.mark.parametrize("command", COMMANDS)
+@pytest.mark.parametrize(("fitting", "batch"), [((50, 639), 6), ((641, 5000), 24)])
+def test_a_time_limit_is_filled_with_the_batch_that_suits_it(begun, command, fitting, batch):
+    seconds = ITERATION_S[24] * np.random.default_rng(len(command)).uniform(*fitting)
+    config = begun(f"{COMMANDS[command]} --minutes {seconds / 60}")
+    assert config.batch_size == batch
+    assert config.iterations == pytest.approx(seconds / ITERATION_S[batch], abs=8)
+
+
+@pytest.mark.parametrize("command", COMMANDS)
+def test_the_batch_of_a_user_is_kept(begun, command):
+    assert begun(f"{COMMANDS[command]} --minutes 1 --set batch_size=24").batch_size == 24
+
+
+@pytest.mark.parametrize(("iterations", "batch"), [(639, 6), (640, 24)])
+def test_iterations_decide_without_a_time_limit(begun, iterations, batch):
+    assert begun(f"train north -i {iterations}").batch_size == batch
+
+
+def test_a_share_that_is_smaller_than_the_large_batch_is_not_refused(begun):
+    config = begun("simulate --data north -n 2 --set train.conditional=false")
+    assert config.batch_size == 24
+    assert max(map(len, prepare(config, Path()).shards.values())) < 24
