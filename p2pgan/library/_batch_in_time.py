@@ -7,7 +7,7 @@ from p2pgan.run._situation import LONG_ITERATIONS
 
 
 def smaller_batch(forecast: Forecast, seconds: float, given: Collection[str]) -> dict[str, int]:
-    """Returns the `batch_size` that a new run needs to end within `seconds`, if it needs another.
+    """Returns the small `batch_size` for a new run that `seconds` make short, or else nothing.
 
     The defaults are chosen before the run's speed is known, and so take it for a long one.
 

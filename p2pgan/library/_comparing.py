@@ -132,7 +132,10 @@ class Planner:
             self.warn(line.replace("this run", label_of(run.cell), 1))
 
         with in_run(run.cell):
-            found = resolved(run.config, self.sources, "all nodes", warn, given=given)
+            # Runs that vary in their length all get the defaults of the shortest.
+            shortest = min(grid.vary.get("iterations", [run.config.iterations]))
+            config = with_settings(run.config, {"iterations": shortest})
+            found = resolved(config, self.sources, "all nodes", warn, given=given)
         return with_defaults(run, found.values)
 
     def _scored_alike(self, new: Groups) -> Groups:

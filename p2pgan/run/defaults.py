@@ -170,7 +170,8 @@ TABLE: Final = (
     _Row(("joint", "GPU"), {"batch_size": 24}, "it learns more in an iteration",
         unless=("md-gan",)),
     _Row(("joint", "long run"), {"batch_size": 24},
-        f"for {LONG_ITERATIONS} iterations or more; a time limit that fits fewer takes 6"),
+        "it suits a long run; the batch is 6 if a time limit allows fewer than "
+        f"{LONG_ITERATIONS} iterations"),
     _Row(("site model",), {"batch_size": 6}, _TUNED),
     _Row(("study", "parts"), {"exchange_every": 64}, "a study sends only the part that has changed",
         unless=("period in passes",)),

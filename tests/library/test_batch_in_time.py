@@ -83,6 +83,18 @@ def test_iterations_decide_without_a_time_limit(begun, iterations, batch):
     assert begun(f"train north -i {iterations}").batch_size == batch
 
 
+def test_a_comparison_of_lengths_does_not_also_compare_batches(begun, monkeypatch):
+    batches = []
+
+    def note(runs, *_):
+        batches.extend(run.config.batch_size for run in runs.values())
+        raise BegunError
+
+    monkeypatch.setattr("p2pgan.library._comparing._possible", note)
+    CliRunner().invoke(app, f"{COMMANDS['compare']} --vary iterations=600,700".split())
+    assert batches == [6, 6]
+
+
 def test_a_share_that_is_smaller_than_the_large_batch_is_not_refused(begun):
     config = begun("simulate --data north -n 2 --set train.conditional=false")
     assert config.batch_size == 24
