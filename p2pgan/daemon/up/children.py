@@ -19,8 +19,9 @@ import signal
 import sys
 import threading
 import traceback
+from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from multiprocessing import connection
 from multiprocessing.connection import Connection
 from pathlib import Path
@@ -54,6 +55,8 @@ class ChildPlan:
     """An unused pipe end; the guard sees when all nodes have closed theirs."""
     code: tuple[tuple[str, str], ...] = ()
     """The key and source of each piece of custom code that the user named for this run."""
+    _environment: Mapping[str, str] = field(default_factory=os.environ.copy, repr=False)
+    """The supervisor's variables. The fork server keeps those that its process had at first."""
 
 
 def grace_s(drain_s: float) -> float:
@@ -69,6 +72,8 @@ def run_child(post: ChildPlan) -> None:
     gc.freeze()  # a collection would touch, and so copy, all pages of the imported modules
     # In its own process group, a terminal's Ctrl-C reaches only the supervisor, which forwards it.
     os.setpgid(0, 0)
+    os.environ.clear()
+    os.environ.update(post._environment)
     _die_with_fork_server()
     file = post.stderr.open("a", buffering=1)
     os.dup2(file.fileno(), 1)

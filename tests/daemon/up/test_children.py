@@ -11,10 +11,14 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
+from p2pgan.config.run import RunConfig
+from p2pgan.daemon.up import children
+from p2pgan.daemon.up.forks import warm_up
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import NodeStarted, NodeStopped, RoundFinished
 from tests.daemon.forked import Forked
@@ -164,3 +168,20 @@ def test_what_reaches_the_whole_group_stops_the_nodes_in_good_order(
     assert session.supervisor.wait() == 0, session.supervisor.output
     assert session.stopped() == {"0", "1", "2"}
     until(session.is_over)
+
+
+def run_telling(post):
+    """As `run_child`, with a node that only prints a variable of its environment."""
+    children.run_node = lambda plan, say: say(os.environ["P2PGAN_WEIGHTS_DIR"])
+    children.run_child(post)
+
+
+def test_a_node_has_the_environment_of_its_own_run_and_not_of_an_earlier_one(tmp_path, monkeypatch):
+    for name in ("first", "second"):
+        monkeypatch.setenv("P2PGAN_WEIGHTS_DIR", name)
+        context, plan = warm_up(), SimpleNamespace(config=RunConfig())
+        post = children.ChildPlan(plan=plan, stderr=tmp_path / name, lifeline=context.Pipe()[0])
+        process = context.Process(target=run_telling, args=(post,))
+        process.start()
+        process.join()
+        assert (tmp_path / name).read_text() == f"{name}\n"
