@@ -253,7 +253,8 @@ def nothing_is_unpickled_or_evaluated(source: Source) -> Breaches:
 def environment_is_for_the_command_line(source: Source) -> Breaches:
     # These read `P2PGAN_DATA_DIR`, `P2PGAN_WEIGHTS_DIR` and Slurm's variables.
     others = ("library/paths.py", "gan/scoring/resnet.py", "comparison/cluster/engines.py")
-    may_read = source.part == "cli" or source.inside in others
+    # This one reads no variable, but hands them all on to a node's process.
+    may_read = source.part == "cli" or source.inside in (*others, "daemon/up/children.py")
     for name, line in source.names:
         if not may_read and name in ("os.environ", "os.getenv", "os.putenv", "environ"):
             yield line, f"uses {name}"
