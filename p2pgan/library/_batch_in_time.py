@@ -7,9 +7,9 @@ from p2pgan.run._situation import LONG_ITERATIONS
 
 
 def smaller_batch(forecast: Forecast, seconds: float, given: Collection[str]) -> dict[str, int]:
-    """Returns the small `batch_size` for a new run that `seconds` make short, or else nothing.
+    """Returns the small `batch_size` if too few large batches fit into `seconds`, else nothing.
 
-    The defaults are chosen before the run's speed is known, and so take it for a long one.
+    The defaults are chosen before the run's speed is known, so they assume a long run.
 
     Args:
         forecast: the run with these defaults.
