@@ -378,8 +378,7 @@ def check_small(config: RunConfig, shards: Mapping[str, Indices], say: Say) -> N
                 f"warning: {len(shard)} images{whose} to train on: with fewer than {BY_HEART}, the "
                 "networks may memorize them, and reveal them when they leave the site"
             )
-        # A `joint-` model always draws with replacement, and its batch may not be settled yet.
-        if len(shard) >= batch or model_kind(config.model).is_joint:
+        if len(shard) >= batch:
             continue
         if config.privacy.is_on:
             raise DataError(

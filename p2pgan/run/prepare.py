@@ -387,7 +387,9 @@ def _from_own(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say) ->
     config = named(config, images, say)
     check_fits(model_of(config), images.dataset, config, batch_size)
     images = _protected(config, images, say)
-    check_small(config, {node: shard for node, (shard, _) in images.sites.items()}, say)
+    # A time limit may yet take back a large batch, so the warning goes by the small one.
+    smallest = msgspec.structs.replace(config, batch_size=_fewest_images(config, model_of(config)))
+    check_small(smallest, {node: shard for node, (shard, _) in images.sites.items()}, say)
     return config, overlay, images
 
 

@@ -99,3 +99,14 @@ def test_a_share_that_is_smaller_than_the_large_batch_is_not_refused(begun):
     config = begun("simulate --data north -n 2 --set train.conditional=false")
     assert config.batch_size == 24
     assert max(map(len, prepare(config, Path()).shards.values())) < 24
+
+
+@pytest.mark.parametrize("iterations", [2, 640])
+@pytest.mark.parametrize(("images", "warnings"), [(5, 1), (16, 0)])
+def test_only_a_site_that_cannot_fill_the_small_batch_is_warned(
+    begun, iterations, images, warnings
+):
+    write_shaded(Path("few"), "dark", images, side=17)
+    told = []
+    prepare(begun(f"train few -i {iterations} --set site.min_patients=3"), Path(), told.append)
+    assert sum("fewer than a batch" in line for line in told) == warnings
