@@ -156,7 +156,7 @@ TABLE: Final = (
     _Row(("own images",), {"model": _SMALL_MODEL}, "it fits your images"),
     _Row(("site model",), {"algorithm": "gossip-sites"}, "this model's discriminators stay local",
         unless=("joint",)),
-    _Row(("joint", "md-gan"), {"exchange_every": 32}, "moves take little of the traffic",
+    _Row(("joint", "md-gan"), {"exchange_every": 64}, "moves take little of the traffic",
         unless=("period in passes",)),
     _Row(("joint", "md-gan"), {"md.images": "bytes"}, "about a third of the traffic"),
     _Row(("joint",), {"exchange_every": 8}, _TUNED, unless=("period in passes", "alone")),

@@ -29,7 +29,7 @@ from p2pgan.gan.sites._discriminator import JointDiscriminator
 from p2pgan.gan.sites._features import augmented, whitening
 from p2pgan.gan.sites._joint import new_joint
 from p2pgan.gan.sites._prior import Flow, prior_loss
-from p2pgan.gan.sites._remaking import WEIGHTS, Look, distances, pixel_distance
+from p2pgan.gan.sites._remaking import WEIGHTS, Look, distances, feature_distances, pixel_distance
 from p2pgan.run.defaults import best_settings, with_settings
 from p2pgan.run.prepare import prepare
 from tools.benches.worker import convolution_gflops
@@ -40,7 +40,12 @@ CPU, BATCH, POINTS, STEPS = torch.device("cpu"), 6, 64, 32
 def ours(threads: int) -> Callable[[int], object]:
     images = np.random.default_rng(0).integers(256, size=(300, 3, 64, 64), dtype=np.uint8)
     held = hold({"": [ArrayPart(images, ())]})
-    given = {"dataset": held.name, "algorithm": "centralised", "score.scorer": "random"}
+    given = {
+        "dataset": held.name,
+        "algorithm": "centralised",
+        "score.scorer": "random",
+        "batch_size": BATCH,
+    }
     config = with_settings(RunConfig(), given)
     plan = prepare(with_settings(config, best_settings(config, given, "all nodes", Path())), Path())
     cohort = plan.cohort(plan.nodes, threads=threads)
@@ -80,6 +85,7 @@ def plain() -> Callable[[int], object]:
         wanted = Look.of(maker, real, descriptions, of_real)
         losses = distances(wanted, Look.of(maker, fake, descriptions, of_fake), [1.0] * 4)
         losses["pixels"] = pixel_distance(real, fake)
+        losses |= feature_distances(of_real, of_fake, BATCH)
         points, velocities = torch.randn(2, POINTS, maker.described)
         flow = Flow(points, torch.rand(POINTS, 1), maker.codes(slots, slots), velocities)
         losses["prior"] = prior_loss(maker, weights, flow)

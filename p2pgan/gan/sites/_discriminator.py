@@ -8,8 +8,11 @@ from torch import Tensor, nn
 from p2pgan.gan.sites._heads import STAGE_HEADS, Head
 from p2pgan.gan.sites.networks import SiteGenerator
 
-_NARROW_HEADS: Final = {64: (32, 32, 32), 128: (48, 48), 256: (64,)}
+_NARROW_HEADS: Final = {64: (32, 32, 32), 128: (64, 64), 256: (256,)}
 """The widths of the head on each stage of the frozen network, by that stage's width."""
+
+_CODE_GAIN: Final = 4.0
+"""The factor on an image's code, with which the heads learn soon enough what fits a description."""
 
 
 class JointDiscriminator(nn.Module):
@@ -25,6 +28,7 @@ class JointDiscriminator(nn.Module):
 
     def forward(self, features: Sequence[Tensor], code: Tensor) -> list[Tensor]:
         """Returns the logits `(B, patches)` of each head."""
+        code = _CODE_GAIN * code
         return [head(maps, code) for head, maps in zip(self.heads, features, strict=True)]
 
 

@@ -28,6 +28,18 @@ _AT_ONCE: Final = 32
 _SCALE_FLOOR: Final = 0.05
 """The least spread, for each value of a layout, that a site's images are taken to have."""
 
+ORIENTATIONS: Final = (0, 0, *range(8))
+"""The orientations among which a batch draws the one that the frozen network sees it in.
+
+A pattern that fools that network in one orientation seldom does so in all. Upright is the most
+frequent, since the discriminator could otherwise not tell mirrored samples from right ones."""
+
+
+def oriented(images: Tensor, orientation: int) -> Tensor:
+    """Returns images in one of the eight symmetries of a square, of which 0 changes nothing."""
+    is_mirrored, quarter_turns = divmod(orientation, 4)
+    return (images.flip(3) if is_mirrored else images).rot90(quarter_turns, (2, 3))
+
 
 class Described(NamedTuple):
     """Images in [-1, 1], with their descriptions and their classes."""
@@ -141,10 +153,13 @@ class Examples:
             torch.from_numpy(self.labels[indices]).long().to(self.device),
         )
 
-    def seen(self, batch: Described, uniforms: Iterator[Tensor]) -> list[Tensor]:
+    def seen(
+        self, batch: Described, uniforms: Iterator[Tensor], orientation: int = 0
+    ) -> list[Tensor]:
         """Returns the whitened features of a batch, zoomed and shifted by the next `uniforms`."""
         plain = standardized(batch.images, self.generator.tone(batch.descriptions_BD))
-        maps = self.stages([view[0] for view in augmented(plain[None], uniforms)])
+        views = augmented(plain[None], uniforms)
+        maps = self.stages([oriented(view[0], orientation) for view in views])
         pairs = zip(maps, self._whitening, strict=True)
         return [functional.conv2d(one, weight, bias) for one, (weight, bias) in pairs]
 
@@ -153,8 +168,11 @@ class Examples:
 
     @cached_property
     def _whitening(self) -> list[tuple[Tensor, Tensor]]:
+        orientations = itertools.cycle(ORIENTATIONS)
+
         def features(views: Sequence[Tensor]) -> list[Tensor]:
-            return self.stages([*map(standardized, views)])
+            orientation = next(orientations)
+            return self.stages([oriented(standardized(view), orientation) for view in views])
 
         return fitted_whitening(features, self.images, self.shard, self.device)
 

@@ -32,6 +32,8 @@ class JointGenerator(nn.Module):
     CODE, STYLE, GRAINS = 16, 128, 4
     """The size of a class's or site's code, that of the hidden layer which all stages of the
     decoder read, and the number of noise maps for each stage."""
+    BENDS = (0.2, 0.075)
+    """The factors on the local shifts that the decoder's first stages add to its warp."""
     PRIOR_WIDTH, PRIOR_STYLE, PRIOR_BLOCKS, PRIOR_STEPS = 160, 64, 2, 8
     TEMPERATURE = 1.1
     """The spread of the prior's noise. A small flow underestimates the variety of its data."""
@@ -86,10 +88,14 @@ class JointGenerator(nn.Module):
             "film": (2 * sum(widths), self.STYLE),
             "film_bias": (2 * sum(widths),),
             "sketch": (1,),
+            "pose": (6, self.STYLE),
+            "pose_bias": (6,),
         }
         for stage, width in enumerate(widths):
             shapes[f"place{stage}_bias"] = (self.start * 2**stage, self.start * 2**stage, width)
             shapes[f"grain{stage}"] = (width, self.GRAINS)
+            if stage < len(self.BENDS):
+                shapes[f"bend{stage}"], shapes[f"bend{stage}_bias"] = (2, width), (2,)
             if stage + 1 < len(widths):
                 shapes[f"up{stage}"] = (width, 4, 4, widths[stage + 1])
                 shapes[f"up{stage}_bias"] = (widths[stage + 1],)
@@ -240,19 +246,28 @@ class JointGenerator(nn.Module):
     def pattern(self, weights: dict[str, Tensor], noise: Tensor, style: Tensor) -> Tensor:
         """Returns standardized images in opponent colors.
 
-        Each stage adds its own details to the enlarged image of the stage before it.
+        Each stage adds its own details to the enlarged image of the stage before it. The last stage
+        first warps what the others have painted. A shape is thus learned once for all its sizes and
+        positions, and a shape between two known ones is not a double exposure of both.
         """
         maps = self.dense(weights, "first", style)
         maps = torch.unflatten(maps, 1, (self.start, self.start, -1))
         films = self.dense(weights, "film", style)[:, None, None]
-        images = noise.new_zeros(())
+        pose = torch.unflatten(self.dense(weights, "pose", style).float(), 1, (2, 3))
+        images, bends = noise.new_zeros(()), []
         gains = noise.new_tensor([1.0, 0.5, 0.5][: self.channels])[:, None, None]
         for stage, film in enumerate(torch.split(films, [2 * width for width in self.widths], 3)):
             scale, shift = film.chunk(2, 3)
             maps = functional.layer_norm(maps, maps.shape[3:])
             maps = maps.add(weights[f"place{stage}_bias"], alpha=3)
             maps = maps + functional.linear(self.grain(noise, stage), weights[f"grain{stage}"])
-            maps = functional.silu(torch.addcmul(shift, maps, 1 + scale)).permute(0, 3, 1, 2)
+            maps = functional.silu(torch.addcmul(shift, maps, 1 + scale))
+            if stage < len(self.BENDS):
+                bend = self.dense(weights, f"bend{stage}", maps).float()
+                bends.append(self.BENDS[stage] * bend.permute(0, 3, 1, 2))
+            maps = maps.permute(0, 3, 1, 2)
+            if stage + 1 == len(self.widths):
+                maps, images = self.warped(maps, pose, bends), self.warped(images, pose, bends)
             out, bias = weights[f"out{stage}"].permute(0, 3, 1, 2), weights[f"out{stage}_bias"]
             details = functional.conv2d(maps, out, bias, 1, out.shape[2] // 2).float()
             details = functional.pixel_shuffle(details, 2) * gains
@@ -263,6 +278,24 @@ class JointGenerator(nn.Module):
             up, bias = weights[f"up{stage}"].permute(0, 3, 1, 2), weights[f"up{stage}_bias"]
             maps = functional.conv_transpose2d(maps, up, bias, 2, 1).permute(0, 2, 3, 1)
         return images
+
+    def warped(self, maps: Tensor, pose: Tensor, bends: list[Tensor]) -> Tensor:
+        """Resamples square maps `(B, C, H, W)` at shifted places, as a spatial transformer does.
+
+        A shift is the sum of the affine function `pose`, `(B, 2, 3)`, and of the coarse fields in
+        `bends`, each `(B, 2, h, w)`. Places run from -1 to 1, across and then down.
+        """
+        side = maps.shape[3]
+        line = (2 * torch.arange(side, device=maps.device) + 1) / side - 1
+        pose = (pose + torch.eye(2, 3, device=maps.device))[..., None, None]
+        places = pose[:, :, 0] * line + (pose[:, :, 1] * line[:, None] + pose[:, :, 2])
+        for bend in bends:
+            places = places + functional.interpolate(bend, (side, side), mode="bilinear")
+        # Places become indices, so they must stay in range even if the weights have diverged.
+        places = places.nan_to_num().clamp(-3.0, 3.0).permute(0, 2, 3, 1)
+        return functional.grid_sample(
+            maps.float(), places, padding_mode="reflection", align_corners=False
+        )
 
     def grain(self, noise: Tensor, stage: int) -> Tensor:
         """Spreads the noise of each image over maps `(B, H, W, GRAINS)` of white noise."""

@@ -33,12 +33,12 @@ from p2pgan.gan.players import Player
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.sites import _rehearsal
 from p2pgan.gan.sites._distances import relative_errors, total
-from p2pgan.gan.sites._examples import Described, Examples
+from p2pgan.gan.sites._examples import ORIENTATIONS, Described, Examples
 from p2pgan.gan.sites._joint import JointGenerator, Weights
 from p2pgan.gan.sites._lanes import Lanes, lanes_on
 from p2pgan.gan.sites._prior import Flow, Regression, normal, prior_loss
 from p2pgan.gan.sites._rehearsal import Attendance, Lesson, Teacher
-from p2pgan.gan.sites._remaking import WEIGHTS, distances, pixel_distance
+from p2pgan.gan.sites._remaking import WEIGHTS, distances, feature_distances, pixel_distance
 from p2pgan.gan.sites._roll import Roll, Tenure, sketches_of
 from p2pgan.gan.sites._shampoo import RmsProp, Shampoo
 from p2pgan.gan.sites._site import WARM_UP
@@ -82,6 +82,7 @@ class _Drawn(NamedTuple):
     noise_BZ: Tensor
     uniforms: Tensor
     """The zoom and the shifts of up to two views."""
+    orientation: int
     flow: Flow
     lesson: Lesson | None
     is_warming_up: bool
@@ -351,8 +352,9 @@ class JointTask:
         flow = Flow(points, times, codes, velocities)
         paired = _paired(self.batch, learner.descent.steps)
         asked_BD, shown_BD = examples.varied(rng, real, paired)
+        view = uniforms, int(rng.choice(ORIENTATIONS))
         return _Drawn(
-            real, paired, asked_BD, shown_BD, noise_BZ, uniforms, flow, lesson, is_warming_up
+            real, paired, asked_BD, shown_BD, noise_BZ, *view, flow, lesson, is_warming_up
         )
 
     def _gradients(
@@ -365,12 +367,15 @@ class JointTask:
             losses["pixels"] = relative_errors(real.images, images).abs().mean()
             return _Gradients(images.new_zeros(()), (), *descended(losses, tensors))
         fake = real._replace(images=images)
-        of_real, of_fake = (examples.seen(one, iter(drawn.uniforms)) for one in (real, fake))
+        of_real, of_fake = (
+            examples.seen(one, iter(drawn.uniforms), drawn.orientation) for one in (real, fake)
+        )
         paired = drawn.paired
         wanted, made = examples.look(real, of_real), examples.look(fake, of_fake)
         misses = distances(wanted.paired(paired), made.paired(paired), examples.scales)
         misses["pixels"] = pixel_distance(real.images[:paired], images[:paired])
         losses |= {name: miss * (paired / self.batch) for name, miss in misses.items()}
+        losses |= feature_distances(of_real, of_fake, paired)
         real, fake = (one._replace(descriptions_BD=drawn.shown_BD) for one in (real, fake))
         seen = (real, of_real), (fake, of_fake)
         with arithmetic(self.precision, images.device):

@@ -20,9 +20,12 @@ from p2pgan.gan.sites._distances import pooled, relative_errors, roughness_of
 from p2pgan.gan.sites._joint import JointGenerator
 
 WEIGHTS: Final = {
-    "fooling": 1.0,  # the discriminator's heads take the remake for real
+    "fooling": 3.0,  # the discriminator's heads take the remake for real
     "pixels": 20.0,  # it has roughly the pixels of the real image
     "layout": 10.0,  # and its thumbnail, and its features in each quarter
+    "features": 10.0,  # its feature maps point the same way as the real image's
+    "content": 5.0,  # and so do their means over the image
+    "variety": 20.0,  # two remakes resemble each other as much as their real images do
     "spread": 10.0,  # each feature varies as much over the image
     "roughness": 5.0,  # neighboring pixels differ as much
     "spectrum": 5.0,  # and each band of frequencies is as strong
@@ -33,6 +36,9 @@ WEIGHTS: Final = {
 
 _BAND_EDGES: Final = (0.04, 0.08, 0.14, 0.21, 0.29, 0.37, 0.45)
 """The frequencies, in cycles per pixel, that divide each axis of the spectrum into bands."""
+
+_STAGES: Final = 3
+"""Losses are summed over the frozen network's stages, and averaged over a large image's views."""
 
 _THUMBNAIL: Final = 16
 _POWER_FLOOR, _SPREAD_FLOOR = 2e-6, 0.05
@@ -82,7 +88,7 @@ def distances(wanted: Look, made: Look, scales: Sequence[float]) -> dict[str, Te
 
     `scales` says how far each of the layouts usually lies from its mean among the site's images.
     """
-    stages = 3 / len(wanted.spreads)  # large images have two views of the three stages
+    stages = _STAGES / len(wanted.spreads)
     triples = zip(wanted.layouts, made.layouts, scales, strict=True)
     thumbnail, *quarters = ((a - b).norm(dim=1).mean() / scale for a, b, scale in triples)
     spreads = map(functional.l1_loss, made.spreads, wanted.spreads)
@@ -92,6 +98,34 @@ def distances(wanted: Look, made: Look, scales: Sequence[float]) -> dict[str, Te
         "roughness": functional.l1_loss(made.roughness, wanted.roughness),
         "spectrum": functional.l1_loss(made.spectrum, wanted.spectrum),
     }
+
+
+def feature_distances(
+    real: Sequence[Tensor], fake: Sequence[Tensor], paired: int
+) -> dict[str, Tensor]:
+    """Returns the losses that compare whole feature maps, by their names in `WEIGHTS`.
+
+    Only the first `paired` images are remakes. The losses compare directions, because a distance
+    would be smallest for faint features. Their gradients reveal single images, so MD-GAN, whose
+    workers send gradients, goes without them.
+    """
+    count, rows = len(real[0]), []
+    for of_real, of_fake in zip(real, fake, strict=True):
+        wanted, made = (one.float().flatten(2).mT for one in (of_real, of_fake))
+        features = 1 - functional.cosine_similarity(wanted.flatten(1), made.flatten(1))
+        content = 1 - functional.cosine_similarity(wanted.mean(1), made.mean(1))
+        variety = (_correlations(made) - _correlations(wanted)).abs().sum() / max(1, count - 1)
+        rows.append(torch.stack([features[:paired].sum(), content[:paired].sum(), variety]))
+    sums = _STAGES * torch.stack(rows).mean(0) / count
+    return dict(zip(("features", "content", "variety"), sums, strict=True))
+
+
+def _correlations(features: Tensor) -> Tensor:
+    """Returns how alike the layouts of any two images are, from features `(B, places, maps)`."""
+    layouts = (features - features.mean(1, keepdim=True)).flatten(1)
+    products = layouts @ layouts.T
+    scales = (products.diagonal() + 1e-6).rsqrt()
+    return products * scales * scales[:, None]
 
 
 def pixel_distance(real: Tensor, fake: Tensor) -> Tensor:

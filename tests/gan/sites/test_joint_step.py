@@ -138,6 +138,22 @@ def test_an_unpaired_image_has_a_drawn_pattern_and_no_real_one_to_match(plan, mo
 
 
 @pytest.mark.always
+@pytest.mark.usefixtures("no_warm_up")
+def test_an_image_and_its_remake_are_seen_in_the_same_drawn_orientation(plan, monkeypatch):
+    cohort, orientations = plan.cohort(plan.nodes[:1], threads=1), []
+    cohort.train(1)
+
+    def noting(images, orientation):
+        orientations.append(orientation)
+        return images
+
+    monkeypatch.setattr("p2pgan.gan.sites._examples.oriented", noting)
+    cohort.train(5)
+    assert orientations[::2] == orientations[1::2]
+    assert len({*orientations}) > 1
+
+
+@pytest.mark.always
 def test_every_trained_tensor_moves(plan):
     generator = plan.model.generator
     before, after = (
