@@ -387,8 +387,9 @@ def check_small(config: RunConfig, shards: Mapping[str, Indices], say: Say) -> N
                 at="--batch-size",
                 hint="use a smaller batch size",
             )
+        size = "" if model_kind(config.model).is_joint else f" of {batch}"  # it may yet change
         say(
-            f"warning: {len(shard)} images{whose} to train on, fewer than a batch of {batch}: "
+            f"warning: {len(shard)} images{whose} to train on, fewer than a batch{size}: "
             "batches will repeat images, so a smaller `--batch-size` is cheaper"
         )
 

@@ -110,3 +110,4 @@ def test_only_a_site_that_cannot_fill_the_small_batch_is_warned(
     told = []
     prepare(begun(f"train few -i {iterations} --set site.min_patients=3"), Path(), told.append)
     assert sum("fewer than a batch" in line for line in told) == warnings
+    assert not any("a batch of" in line for line in told)

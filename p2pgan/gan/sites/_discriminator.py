@@ -12,7 +12,7 @@ _NARROW_HEADS: Final = {64: (32, 32, 32), 128: (64, 64), 256: (256,)}
 """The widths of the head on each stage of the frozen network, by that stage's width."""
 
 _CODE_GAIN: Final = 4.0
-"""The factor on an image's code, with which the heads learn soon enough what fits a description."""
+"""The factor on an image's code. It makes the heads learn their conditioning faster."""
 
 
 class JointDiscriminator(nn.Module):

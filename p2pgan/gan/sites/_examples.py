@@ -29,10 +29,10 @@ _SCALE_FLOOR: Final = 0.05
 """The least spread, for each value of a layout, that a site's images are taken to have."""
 
 ORIENTATIONS: Final = (0, 0, *range(8))
-"""The orientations among which a batch draws the one that the frozen network sees it in.
+"""The frozen network sees each batch in one of these orientations, drawn at random.
 
 A pattern that fools that network in one orientation seldom does so in all. Upright is the most
-frequent, since the discriminator could otherwise not tell mirrored samples from right ones."""
+frequent, since the discriminator could otherwise not notice that samples are mirrored."""
 
 
 def oriented(images: Tensor, orientation: int) -> Tensor:

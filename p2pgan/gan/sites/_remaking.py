@@ -38,7 +38,7 @@ _BAND_EDGES: Final = (0.04, 0.08, 0.14, 0.21, 0.29, 0.37, 0.45)
 """The frequencies, in cycles per pixel, that divide each axis of the spectrum into bands."""
 
 _STAGES: Final = 3
-"""Losses are summed over the frozen network's stages, and averaged over a large image's views."""
+"""The number of the frozen network's stages. Losses sum over them, and average over the views."""
 
 _THUMBNAIL: Final = 16
 _POWER_FLOOR, _SPREAD_FLOOR = 2e-6, 0.05
@@ -121,9 +121,9 @@ def feature_distances(
 
 
 def _correlations(features: Tensor) -> Tensor:
-    """Returns how alike the layouts of any two images are, from features `(B, places, maps)`."""
-    layouts = (features - features.mean(1, keepdim=True)).flatten(1)
-    products = layouts @ layouts.T
+    """Returns the correlation of any two images, from their features `(B, places, maps)`."""
+    centered = (features - features.mean(1, keepdim=True)).flatten(1)
+    products = centered @ centered.T
     scales = (products.diagonal() + 1e-6).rsqrt()
     return products * scales * scales[:, None]
 
