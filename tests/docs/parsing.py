@@ -1,5 +1,6 @@
 """Parses command lines without running them."""
 
+from contextlib import ExitStack
 from typing import Any
 
 import typer
@@ -16,14 +17,16 @@ def parse(words: tuple[str, ...]) -> None:
         Exception: of the command line, for an unknown command or option or a value of a wrong type.
     """
     command, name, rest, parent = ROOT_COMMAND, "p2pgan", list(words), None
-    while True:
-        context = command.make_context(name, rest, parent=parent)
-        if not hasattr(command, "commands"):
-            return
-        name, command, rest = command.resolve_command(
-            context, [*context._protected_args, *context.args]
-        )
-        parent = context
+    with ExitStack() as contexts:  # an open one would reword the messages of later commands
+        while True:
+            context = command.make_context(name, rest, parent=parent)
+            contexts.callback(context.close)
+            if not hasattr(command, "commands"):
+                return
+            name, command, rest = command.resolve_command(
+                context, [*context._protected_args, *context.args]
+            )
+            parent = context
 
 
 def leaf_commands(command: Any = ROOT_COMMAND, words: tuple[str, ...] = ()) -> dict[str, Any]:
