@@ -174,7 +174,9 @@ class Examples:
             orientation = next(orientations)
             return self.stages([oriented(standardized(view), orientation) for view in views])
 
-        return fitted_whitening(features, self.images, self.shard, self.device)
+        # A shard may be sorted by class, and no class should be seen in one orientation only.
+        shuffled = np.random.default_rng(0).permutation(self.shard)
+        return fitted_whitening(features, self.images, shuffled, self.device)
 
     @cached_property
     def scales(self) -> list[float]:

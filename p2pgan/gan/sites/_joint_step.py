@@ -8,13 +8,9 @@ A decoder that only ever remakes a few hundred images turns the new descriptions
 blends of them. As a site trains on, more of its batch is therefore unpaired: such an image is made
 from a drawn description, and need not have the layout of any real one.
 
-The mean of several sites' steps is less noisy than each, and so a longer step is safe. At the end
-of a round that began with a mean, a site therefore stretches its change, up to twice its length.
-
 Shape letters: B batch, P trained values of the generator, Z noise.
 """
 
-import math
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -36,6 +32,7 @@ from p2pgan.gan.sites._distances import relative_errors, total
 from p2pgan.gan.sites._examples import ORIENTATIONS, Described, Examples
 from p2pgan.gan.sites._joint import JointGenerator, Weights
 from p2pgan.gan.sites._lanes import Lanes, lanes_on
+from p2pgan.gan.sites._momentum import Momentum, leap_share
 from p2pgan.gan.sites._prior import Flow, Regression, normal, prior_loss
 from p2pgan.gan.sites._rehearsal import Attendance, Lesson, Teacher
 from p2pgan.gan.sites._remaking import WEIGHTS, distances, feature_distances, pixel_distance
@@ -45,10 +42,6 @@ from p2pgan.gan.sites._site import WARM_UP
 from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.gan.tasks import Losses
 from p2pgan.gan.training_step import Block, Feed
-
-_STRETCH_MAX, _STRETCHED_MAX = 2.0, 16
-"""The greatest factor on a round's change, and the most iterations that it applies to. Over longer
-times, sites change the generator in the same way, and their mean is hardly shorter than each."""
 
 _PATIENCE_MIN, _PATIENCE_ROUNDS = 64, 8
 """The iterations, and the rounds, without news after which another site counts as silent."""
@@ -156,20 +149,21 @@ class Descent:
         self.add(tensors, self.change_P)
 
     @torch.no_grad()
-    def add(self, tensors: Sequence[Tensor], change_P: Tensor, factor: float = 1.0) -> None:
-        torch._foreach_add_([*tensors], self.views(change_P), alpha=factor)
+    def add(self, tensors: Sequence[Tensor], change_P: Tensor) -> None:
+        torch._foreach_add_([*tensors], self.views(change_P))
 
 
 class _Learner:
     """What one site keeps between the iterations, apart from the networks."""
 
-    STATE = ("descent", "drift_P", "kept", "attendance", "tenure")
+    STATE = ("descent", "drift_P", "momentum", "kept", "attendance", "tenure")
 
     def __init__(self, examples: Examples, slot: int, descent: Descent, period: int) -> None:
         self.examples, self.slot, self.descent = examples, slot, descent
         self.tenure = Tenure()
         self.drift_P = torch.zeros_like(descent.change_P)
-        """The change that the site has made in this round."""
+        """The sum of the site's steps in this round."""
+        self.momentum = Momentum()
         self.kept: list[Tensor] = []
         """The generator at the time when a site last fell silent."""
         self.attendance = Attendance(max(_PATIENCE_MIN, _PATIENCE_ROUNDS * period))
@@ -210,7 +204,9 @@ class JointTask:
         """Restores a node from the result of `remember`."""
         if state:
             learner = self._learners[node]
-            restored(learner, unpacked(state, learner.drift_P.device))
+            saved = unpacked(state, learner.drift_P.device)
+            learner.momentum = Momentum()  # it stays at rest if the state has none
+            restored(learner, {"momentum": vars(learner.momentum)} | saved)
 
     def begin_round(self, iterations: int) -> None:
         """Begins a round of this length, in a run whose rounds vary."""
@@ -220,15 +216,12 @@ class JointTask:
             learner.attendance.patience = max(_PATIENCE_MIN, _PATIENCE_ROUNDS * iterations)
 
     def align(self, node: int, played: int) -> None:
-        """Makes a node's rounds end at its exchanges, of which the last was `played` steps ago.
-
-        A stretch between two exchanges would become the rehearsal's teacher before any mean has
-        shortened it, and the prior would diverge.
-        """
+        """Makes a node's rounds end at its exchanges, of which the last was `played` steps ago."""
         learner = self._learners[node]
         if self._played(learner) != played:
             learner.began = learner.descent.steps - played
             learner.drift_P.zero_()
+            learner.momentum = Momentum()
 
     def train(self, block: Block, feed: Feed, nodes: Sequence[int], iterations: int) -> Losses:
         (index,) = nodes
@@ -280,6 +273,8 @@ class JointTask:
         is_warming_up = roll.iterations() < WARM_UP
         if self._played(learner) % _rehearsal.PLANNED == 0 or not learner.lessons:
             self._attend(learner, player, roll)
+            if not self._played(learner):
+                self._leap(learner, tensors, roll)
             learner.lessons = self._lessons(learner, tensors, roll, rngs[0])
         draws = [self._drawn(learner, rng, is_warming_up=is_warming_up) for rng in rngs]
         found = lanes.run([partial(self._gradients, learner, tensors, judge, one) for one in draws])
@@ -287,7 +282,7 @@ class JointTask:
             if gradients.of_judge:
                 judge._step(gradients.of_judge)
             descent.step(tensors, gradients.of_generator, self.rate, lanes)
-            self._stretch(learner, tensors, roll)
+            learner.drift_P += descent.change_P
             with torch.inference_mode():
                 roll.sign(learner.slot, descent.steps, learner.tenure.began)
                 player.correct()
@@ -306,17 +301,18 @@ class JointTask:
         """Returns the slots of the other sites that are training."""
         return sorted(roll.clocks().keys() - {learner.slot, *learner.attendance.silent})
 
-    def _stretch(self, learner: _Learner, tensors: Sequence[Tensor], roll: Roll) -> None:
-        """Adds the last step to the round's change, and stretches that if the round is over."""
-        learner.drift_P += learner.descent.change_P
-        left = (learner.began - learner.descent.steps) % self.period
-        # A robust rule lets no clock through, so it cannot tell whether networks arrive.
-        since = learner.descent.steps - self.period
-        if not left and (learner.attendance.has_news(since) or not self.table.is_trusting):
-            factor = min(_STRETCH_MAX, math.sqrt(1 + len(self._training(learner, roll))))
-            learner.descent.add(tensors, learner.drift_P, factor - 1)
-        if not left or left >= _STRETCHED_MAX:
-            learner.drift_P.zero_()
+    def _leap(self, learner: _Learner, tensors: Sequence[Tensor], roll: Roll) -> None:
+        """Begins a round, with a leap if a network has arrived for it or for the round before."""
+        if others := self._training(learner, roll):
+            since = learner.descent.steps - self.period
+            # A robust rule lets no clock through, so it cannot tell whether networks arrive.
+            has_merged = learner.attendance.has_news(since) or not self.table.is_trusting
+            share = leap_share(1 + len(others), self.period) if has_merged else 0.0
+            weights_P = torch.cat([one.detach().flatten() for one in tensors])
+            learner.descent.add(tensors, learner.momentum.leap(weights_P, learner.drift_P, share))
+        else:
+            learner.momentum = Momentum()
+        learner.drift_P.zero_()
 
     def _lessons(
         self, learner: _Learner, tensors: Sequence[Tensor], roll: Roll, rng: np.random.Generator

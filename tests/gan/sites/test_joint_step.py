@@ -13,6 +13,7 @@ from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import calls_on
 from p2pgan.gan.sites import _joint_step, _remaking
 from p2pgan.gan.sites._lanes import Lanes
+from p2pgan.gan.sites._momentum import leap_share
 from p2pgan.gan.sites._roll import Roll
 from p2pgan.mixing.norms import UsualNorms
 from p2pgan.node import vectors
@@ -175,19 +176,21 @@ def test_the_discriminator_trains_too(plan):
     assert sum(moved) > 0.8 * len(moved)
 
 
-def test_a_round_that_began_without_a_mean_is_not_stretched(plan, monkeypatch):
-    changes, trained_values = [], plan.model.generator.parameters
-    cohort = plan.cohort(plan.nodes, threads=1)
-    cohort.train(2)
-    average(cohort)
-    cohort.train(2, [0])
-    start = cohort.state(0)
-    for most in (1.0, _joint_step._STRETCH_MAX):
-        monkeypatch.setattr(_joint_step, "_STRETCH_MAX", most)
-        cohort.restore(0, start)
-        cohort.train(2, [0])
-        changes.append(cohort.vectors["G"][0, :trained_values].clone())
-    assert torch.equal(*changes)
+@pytest.mark.always
+def test_a_site_leaps_only_in_the_two_rounds_after_a_merge(plan, monkeypatch):
+    cohort, leaps = plan.cohort(plan.nodes, threads=1), []
+    for _ in range(2):
+        cohort.train(2)
+        average(cohort)
+    for _ in range(3):
+        start, ends = cohort.state(0), []
+        for share in (lambda *_: 0.0, leap_share):
+            monkeypatch.setattr(_joint_step, "leap_share", share)
+            cohort.restore(0, start)
+            cohort.train(2, [0])
+            ends.append(cohort.vectors["G"][0].clone())
+        leaps.append(not torch.equal(*ends))
+    assert leaps == [True, True, False]
 
 
 @pytest.mark.slow
@@ -203,21 +206,6 @@ def test_a_long_ring_elects_one_generator(tmp_path, clock):
     trained_values = slice(saved.model.generator.parameters)
     for other in others:  # the winner's weights travel in 8 bits
         torch.testing.assert_close(other[trained_values], first[trained_values], atol=0.02, rtol=0)
-
-
-@pytest.mark.sampled
-@pytest.mark.parametrize(("others", "factor"), [(0, 1), (1, 2**0.5), (3, 2), (15, 2)])
-def test_a_round_is_stretched_by_the_root_of_the_number_of_sites(plan, monkeypatch, others, factor):
-    changes, trained_values = [], plan.model.generator.parameters
-    for most in (1.0, _joint_step._STRETCH_MAX):
-        monkeypatch.setattr(_joint_step, "_STRETCH_MAX", most)
-        cohort = plan.cohort(plan.nodes[:1], threads=1)
-        roll = Roll.of(cohort.vectors["G"][0], plan.model.sites)
-        for slot in [one for one in range(20) if one != plan.size_table.slot("0")][:others]:
-            roll.sizes_KS1[0, slot], roll.presence_S[slot] = 0.01, 1
-        cohort.train(2)
-        changes.append((cohort.vectors["G"][0] - plan.first_vectors["G"])[:trained_values])
-    torch.testing.assert_close(changes[1], factor * changes[0], atol=1e-6, rtol=0)
 
 
 def test_the_norm_gate_admits_any_restored_roll(plan):

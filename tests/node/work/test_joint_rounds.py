@@ -1,4 +1,4 @@
-"""A `joint-` model stretches its change just before an exchange, wherever a node has begun."""
+"""A `joint-` model's rounds end at its exchanges, wherever a node has begun."""
 
 import pytest
 
@@ -36,14 +36,14 @@ def networks(plan, **header):
     return Arrival(peer="1", exchange="x", nets=NETS, round=1, data=data, **header)
 
 
-def stretches(work, iterations):
-    """Trains, and returns after which of the iterations the round's change was used up."""
+def round_ends(work, iterations):
+    """Trains, and returns after which of the iterations the task's round was over."""
     task = work.row.cohort.task
     assert isinstance(task, JointTask)
     found = []
     for number in range(1, iterations + 1):
         work.train(1)
-        if not task._learners[0].drift_P.any():
+        if not task._played(task._learners[0]):
             found.append(number)
     return found
 
@@ -54,12 +54,12 @@ def test_a_newcomer_keeps_the_rounds_of_its_neighbor_also_after_resuming(
     plan, tmp_path, own, given
 ):
     work = CohortWork(plan, seat_of("0", tmp_path / "a"), own_cohort(plan, "0"))
-    stretches(work, own)
+    round_ends(work, own)
     work.adopt(networks(plan, purpose="gift", number=given))
     left = PERIOD - given % PERIOD
-    assert stretches(work, left + 1) == [left]
+    assert round_ends(work, left + 1) == [left]
     seat = seat_of("0", tmp_path / "b", Resumption.read(work.save(SEALED), plan.model))
-    assert stretches(CohortWork(plan, seat, own_cohort(plan, "0")), PERIOD) == [PERIOD - 1]
+    assert round_ends(CohortWork(plan, seat, own_cohort(plan, "0")), PERIOD) == [PERIOD - 1]
 
 
 @pytest.mark.slow
@@ -68,7 +68,7 @@ def test_a_worker_whose_round_was_cut_short_begins_the_next_one_anew(sites, tmp_
     work = UpdateWork(plan, seat_of("0", tmp_path / "a"))
     work.train(1)
     work.adopt(networks(plan))
-    assert stretches(work, PERIOD) == [PERIOD]
+    assert round_ends(work, PERIOD) == [PERIOD]
 
 
 @pytest.mark.slow
