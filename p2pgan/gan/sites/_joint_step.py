@@ -32,7 +32,7 @@ from p2pgan.gan.sites._distances import relative_errors, total
 from p2pgan.gan.sites._examples import ORIENTATIONS, Described, Examples
 from p2pgan.gan.sites._joint import JointGenerator, Weights
 from p2pgan.gan.sites._lanes import Lanes, lanes_on
-from p2pgan.gan.sites._momentum import Momentum, leap_share
+from p2pgan.gan.sites._momentum import Momentum
 from p2pgan.gan.sites._prior import Flow, Regression, normal, prior_loss
 from p2pgan.gan.sites._rehearsal import Attendance, Lesson, Teacher
 from p2pgan.gan.sites._remaking import WEIGHTS, distances, feature_distances, pixel_distance
@@ -302,14 +302,11 @@ class JointTask:
         return sorted(roll.clocks().keys() - {learner.slot, *learner.attendance.silent})
 
     def _leap(self, learner: _Learner, tensors: Sequence[Tensor], roll: Roll) -> None:
-        """Begins a round, with a leap if a network has arrived for it or for the round before."""
+        """Begins a round, with a leap if other sites are training too."""
         if others := self._training(learner, roll):
-            since = learner.descent.steps - self.period
-            # A robust rule lets no clock through, so it cannot tell whether networks arrive.
-            has_merged = learner.attendance.has_news(since) or not self.table.is_trusting
-            share = leap_share(1 + len(others), self.period) if has_merged else 0.0
             weights_P = torch.cat([one.detach().flatten() for one in tensors])
-            learner.descent.add(tensors, learner.momentum.leap(weights_P, learner.drift_P, share))
+            leap_P = learner.momentum.leap(weights_P, learner.drift_P, 1 + len(others), self.period)
+            learner.descent.add(tensors, leap_P)
         else:
             learner.momentum = Momentum()
         learner.drift_P.zero_()

@@ -26,6 +26,12 @@ _MERGE_WEIGHT: Final = 0.5
 """How much the change that a merge makes counts as movement. At 0, unlike sites leap apart. At 1,
 the setback from each late network cancels most of the momentum."""
 
+_MERGE_MIN: Final = 0.01
+"""The least change, relative to a round's own steps, that is a merge and not a rounding error."""
+
+_UNMERGED_ROUNDS: Final = 2
+"""A site stops leaping after so many rounds without a merge. Random pushes often skip one."""
+
 
 def leap_share(sites: int, period: int) -> float:
     """Returns the share of the velocity to repeat, if `sites` average every `period` iterations."""
@@ -35,27 +41,32 @@ def leap_share(sites: int, period: int) -> float:
 class Momentum:
     """Follows how one site's generator moves from round to round."""
 
-    STATE = ("_start_P", "_velocity_P", "_share")
+    STATE = ("_start_P", "_velocity_P", "_share", "_period", "_unmerged")
 
     def __init__(self) -> None:
         self._start_P: Tensor | None = None
         """The weights after the last leap."""
         self._velocity_P: Tensor | None = None
-        self._share = 0.0
+        self._share, self._period = 0.0, 1
+        self._unmerged = 0
+        """How many rounds in a row have ended without a merge."""
 
-    def leap(self, weights_P: Tensor, drift_P: Tensor, share: float) -> Tensor:
-        """Returns the change with which a round begins at these weights.
+    def leap(self, weights_P: Tensor, drift_P: Tensor, sites: int, period: int) -> Tensor:
+        """Returns the change with which a round of `period` iterations begins at these weights.
 
         `drift_P` is the sum of the site's own steps in the last round. No leap is longer than that,
         whatever a peer has sent or a newcomer has adopted.
         """
-        velocity_P = torch.zeros_like(weights_P)
+        velocity_P, reach = torch.zeros_like(weights_P), drift_P.norm()
         if self._start_P is not None and self._velocity_P is not None:
-            moved_P = drift_P.lerp(weights_P - self._start_P, _MERGE_WEIGHT)
-            moved_P += self._share * self._velocity_P
+            merge_P = weights_P - self._start_P - drift_P
+            self._unmerged = 0 if merge_P.norm() > _MERGE_MIN * reach else self._unmerged + 1
+            moved_P = self._share * self._velocity_P + drift_P + _MERGE_WEIGHT * merge_P
             velocity_P = self._velocity_P.lerp(moved_P, _SMOOTHING)
-            velocity_P *= (drift_P.norm() / (_SHARE_MAX * velocity_P.norm())).clamp(max=1)
+            velocity_P *= (reach / (_SHARE_MAX * velocity_P.norm())).clamp(max=1)
+            velocity_P *= min(1, period / self._period)  # fewer steps can correct less
             velocity_P.nan_to_num_(0, 0, 0)  # a diverged generator may get sound weights again
-        leap_P = share * velocity_P
-        self._start_P, self._velocity_P, self._share = weights_P + leap_P, velocity_P, share
+        self._share = leap_share(sites, period) if self._unmerged < _UNMERGED_ROUNDS else 0.0
+        leap_P = self._share * velocity_P
+        self._start_P, self._velocity_P, self._period = weights_P + leap_P, velocity_P, period
         return leap_P

@@ -1,8 +1,8 @@
 """Keeps a site's training of a `joint-` model from undoing what the other sites have taught it.
 
 The prior knows which descriptions the other sites have. A site draws some, and trains the generator
-to treat them as a *teacher* does. For sites that are training, the teacher is the generator as the
-last exchange left it, and only images unlike the site's own are rehearsed. For sites that have
+to treat them as a *teacher* does. For sites that are training, the teacher is the generator at the
+start of the round, and only images unlike the site's own are rehearsed. For sites that have
 fallen silent, it is a copy of the generator from the time when a site last fell silent.
 
 Shape letters: B batch, D description, K classes, S slots, Z noise.
@@ -75,10 +75,6 @@ class Attendance:
             if now - self._moved_at[slot] >= max(self.patience, 2 * self._pauses[slot])
         ]
         return not before.issuperset(self.silent)
-
-    def has_news(self, since: int) -> bool:
-        """Returns whether some other site's clock has moved at or after this iteration."""
-        return any(moved_at >= since for moved_at in self._moved_at.values())
 
 
 class Teacher(NamedTuple):

@@ -31,8 +31,8 @@ class Erasure:
     nodes: Collection[str] = ()
     """The nodes whose checkpoints are deleted, since only the erased sites need them."""
     keeps_state: bool = False
-    """Whether the state for resuming stays. In a study, it holds only the site's own training. In
-    other runs, it holds copies of the whole generator."""
+    """Whether the state for resuming stays. In a study, it holds no other site's part or row of
+    the roll. In other runs, it holds copies of the whole generator."""
 
     def checkpoints(self) -> list[Path]:
         return sorted(self.directory.path.glob("nodes/*/[!.]*.safetensors"))

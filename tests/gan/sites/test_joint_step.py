@@ -11,6 +11,7 @@ from torch.overrides import TorchFunctionMode
 import p2pgan
 from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import calls_on
+from p2pgan.gan.serialisation import packed, unpacked
 from p2pgan.gan.sites import _joint_step, _remaking
 from p2pgan.gan.sites._lanes import Lanes
 from p2pgan.gan.sites._momentum import leap_share
@@ -185,7 +186,7 @@ def test_a_site_leaps_only_in_the_two_rounds_after_a_merge(plan, monkeypatch):
     for _ in range(3):
         start, ends = cohort.state(0), []
         for share in (lambda *_: 0.0, leap_share):
-            monkeypatch.setattr(_joint_step, "leap_share", share)
+            monkeypatch.setattr("p2pgan.gan.sites._momentum.leap_share", share)
             cohort.restore(0, start)
             cohort.train(2, [0])
             ends.append(cohort.vectors["G"][0].clone())
@@ -206,6 +207,19 @@ def test_a_long_ring_elects_one_generator(tmp_path, clock):
     trained_values = slice(saved.model.generator.parameters)
     for other in others:  # the winner's weights travel in 8 bits
         torch.testing.assert_close(other[trained_values], first[trained_values], atol=0.02, rtol=0)
+
+
+def test_a_state_without_momentum_resumes_at_rest(plan):
+    cohort = plan.cohort(plan.nodes, threads=1)
+    for _ in range(2):
+        cohort.train(2)
+        average(cohort)
+    saved = unpacked(cohort.task.remember(0), "cpu")
+    assert saved.pop("momentum")["_start_P"] is not None
+    cohort.task.recall(0, packed(saved))
+    recalled = unpacked(cohort.task.remember(0), "cpu")
+    assert recalled.pop("momentum")["_start_P"] is None
+    assert packed(recalled) == packed(saved)
 
 
 def test_the_norm_gate_admits_any_restored_roll(plan):
