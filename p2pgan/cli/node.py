@@ -261,7 +261,8 @@ def scores(
         for answer in answers
     ]
     of_all = ("fid_all", "nodes_all") if any(row["fid_all"] for row in rows) else ()
-    columns = ("node", "round", "iterations", "fid", *of_all, "ms", "samples")
+    of_classes = ("ms",) if "ms" in metrics_of(scorer) else ()
+    columns = ("node", "round", "iterations", "fid", *of_all, *of_classes, "samples")
     answers, rows = worded(answers, scorer), worded(rows, scorer)
     columns = tuple(worded(dict.fromkeys(columns), scorer))
     _print(answers, columns, as_json=json, rows=rows)

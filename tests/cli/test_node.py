@@ -419,3 +419,14 @@ def test_a_status_in_a_pipe_is_not_cut(monkeypatch: pytest.MonkeyPatch) -> None:
     shown = CliRunner().invoke(app, ["node", "status", "--control", "unused"]).stdout
     assert {"coordinator", "collecting", "iterations"} <= {*shown.split()}
     assert "…" not in shown
+
+
+@pytest.mark.parametrize(("scorer", "has_classes"), [("digits", True), ("random", False)])
+def test_only_a_scorer_with_classes_gets_a_column_for_ms(
+    monkeypatch, run_of_dead_nodes, scorer, has_classes
+):
+    scored = control.ScoresAnswer(node="B", fid=3.0, ms=1.0, scorer=scorer)
+    monkeypatch.setattr(control, "request", lambda address, question: scored)
+    words = ("scores", "--run", str(run_of_dead_nodes))
+    assert ("ms" in p2pgan(*words).stdout.split()) == has_classes
+    assert json.loads(p2pgan(*words, "--json").stdout)["nodes"][0]["ms"] == 1

@@ -398,7 +398,8 @@ def _of_round(kind: str, fields: Mapping[str, Any]) -> str:
     if fields.get("nodes_all") is not None:
         nodes = f"test images of {fields['nodes_all']} nodes"
         fid += f" ({_figure(fields.get('fid_all'), 1)} against the {nodes})"
-    figures = [fid, f"MS {_figure(fields.get('ms'), 2)}", *metrics]
+    has_ms = fields.get("ms") != 1  # a scorer without classes always gives 1
+    figures = [fid, f"MS {_figure(fields.get('ms'), 2)}", *metrics] if has_ms else [fid, *metrics]
     return f"{progress}: {', '.join(figures)}"
 
 

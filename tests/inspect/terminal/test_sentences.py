@@ -181,6 +181,11 @@ def test_a_vector_is_a_sentence_that_ends_with_its_id(
             "round 2, 40 iterations: FID 9.0 (7.0 against the test images of 3 nodes), MS 3.00",
         ),
         (
+            "scores",
+            {"round": 2, "iterations": 40, "fid": 9.0, "ms": 1.0},
+            "round 2, 40 iterations: FID 9.0",
+        ),
+        (
             "statistics_shared",
             {"nodes": 3},
             "FID is now also measured against the test images of 3 nodes",
