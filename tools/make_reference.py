@@ -367,7 +367,9 @@ DEFAULTS_HEAD = """\
 # Defaults
 
 A new run takes these tuned values for the keys that you leave unset, and stores them in `run.toml`.
-**To see what your run gets, pass its options to `p2pgan config`.**
+**To see what your run gets, pass its options to `p2pgan config`.** It does not time the run, so
+it shows the batch of a long run even where [a time limit](../methods/generator.md#the-batch) will
+lead to the small one.
 
 `--set defaults=plain` selects the untuned values of the [configuration page](configuration.md)
 instead. All recipes except `quickstart` use those. DP-SGD takes only a model that fits the images,
@@ -390,6 +392,7 @@ DEFAULTS_FOOT = """
   images each on average.
 - *All classes seen* means `iid` shards, `centralised` or `gossip-swap`.
 - *No plain averaging* means `gossip-swap`, `gossip-feedback`, `gossip-samples` or `md-gan`.
+- *Long run* means at least 640 iterations, or a time limit.
 - *GPU* means a run on one, except a study and a coordinator's daemons, which share their settings.
 - *Slow mixing* means that peers send both networks on an overlay whose spectral gap is below 0.15,
   such as a ring of ten nodes.

@@ -64,6 +64,7 @@ def config(
     options. The column "plain" shows the untuned defaults, which `--set defaults=plain` selects.
     KEY also shows why a run gets its value. For `node`, the first --data is that node's, and the
     others are those of the other nodes. For `study`, `--set nodes=N` stands for `--sites N`.
+    A run with a time limit measures its speed first, and may then take a smaller batch.
 
     Example: p2pgan config train --data ./north --data ./south
     """

@@ -85,8 +85,8 @@ class RunConfig(Table, frozen=True, kw_only=True):
     """Passes over a node's shard between exchanges. Set this or `exchange_every`, not both."""
     batch_size: Annotated[int | None, SOME] = None
     """Images per training step; `None`: the model's default. New runs of site models take 6,
-    and `joint-` models 24 in a long run or on a GPU. A `parts-` model doubles the batch once its
-    pairs have ended."""
+    and `joint-` models 24 in a long run and in most runs on a GPU. A `parts-` model doubles the
+    batch once its pairs have ended."""
     final: Literal["none", "agree", "average"] = "none"
     """An optional phase after gossip training: the nodes `agree` on the best node's networks, or
     `average` theirs until all are nearly equal. New runs of `gossip-sites` default to `average`,

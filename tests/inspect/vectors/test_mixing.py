@@ -114,6 +114,12 @@ def test_it_says_that_a_last_step_is_left_out(logged: Logged, final: str) -> Non
     assert ("not the last step" in mixing_text(mixing_of(directory))) == (final != "none")
 
 
+@pytest.mark.parametrize("model", ["joint-32", "mlp-digits"])
+def test_it_says_that_the_momentum_of_a_joint_model_is_left_out(logged: Logged, model: str) -> None:
+    directory = logged([finished(node, 1) for node in "abc"], model=model)
+    assert ("momentum" in mixing_text(mixing_of(directory))) == (model == "joint-32")
+
+
 def test_a_coordinator_needs_no_overlay(logged: Logged) -> None:
     way = f"a>{COORDINATOR}"
     records = [sent(way, 1), mixed(way, 1, 1.0), finished("a", 1), finished("b", 1)]
