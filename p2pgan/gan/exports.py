@@ -63,6 +63,8 @@ class Conditional(nn.Module):
         known = [label for label in range(self.classes) if label not in self.missing]
         codes = torch.diag(latents.new_ones(self.classes))
         codes = codes[known] if self.missing else codes
+        if isinstance(labels, Tensor):  # a negative label must fail, not count from the end
+            labels = torch.where(labels < 0, self.classes, labels)
         if labels is None:  # all learned classes in turn
             labels = torch.arange(latents.shape[0], device=latents.device) % len(known)
         elif self.missing:  # a traced graph fails too, because it looks for a row past the last

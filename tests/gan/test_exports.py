@@ -180,8 +180,9 @@ def test_it_is_asked_for_classes_by_number(name: str) -> None:
     wanted = own_images(pair, vector(pair), z_BZ)
     torch.testing.assert_close(images, wanted, rtol=1e-4, atol=1e-5)
     assert (generator.latent, generator.classes) == (pair.latent - 4, 4)
-    with pytest.raises(IndexError):
-        generator.module(z_BZ[:, :-4], torch.tensor([0, 1, 4]))
+    for wrong in (4, -1):
+        with pytest.raises(IndexError):
+            generator.module(z_BZ[:, :-4], torch.tensor([0, 1, wrong]))
 
 
 def test_tensors_are_named_and_laid_out_as_pytorchs_own() -> None:
