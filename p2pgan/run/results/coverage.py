@@ -48,7 +48,7 @@ def site_coverage(plan: Experiment, generator_P: Tensor) -> list[dict[str, Any]]
         {
             "node": node,
             "name": names[node],
-            "due": len(plan.shards[node]) / len(plan.dataset.images),
+            "due": len(plan.shards[node]) / sum(map(len, plan.shards.values())),
             "share": float(share),
             "coverage": _covered(own, generated_KF),
             "real_coverage": _covered(own, real_KF),

@@ -28,3 +28,5 @@ def test_forgetting_a_site_is_seen_and_not_rewarded(tmp_path, monkeypatch):
     assert forgotten["coverage"] == 0 < forgotten["real_coverage"]
     assert kept["due"] == pytest.approx(2 / 3, abs=0.05)
     assert plan.score(everything, "0").fid < plan.score(own, "0").fid
+    plan.shards["0"] = plan.shards["0"][: len(plan.shards["1"])]  # as if a class were left out
+    assert [site["due"] for site in site_coverage(plan, own)] == [0.5, 0.5]
