@@ -147,7 +147,7 @@ _SYNONYMS: Final = {
     "train.learning_rate_g": "lrg glr trainlrg",
     "train.learning_rate_d": "lrd dlr trainlrd",
     "train.discriminator_steps": "ncritic dsteps",
-    "batch_size": "bs batch",
+    "batch_size": "bs batch trainbatch trainbatchsize",
     "iterations": "epochs steps rounds",
     "nodes": "clients workers peers",
     "overlay": "topology graph",

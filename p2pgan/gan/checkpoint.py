@@ -179,6 +179,12 @@ def load(path: Path, model: Model) -> Checkpoint:
     try:
         with safetensors.safe_open(path, framework="pt") as file:
             header = (file.metadata() or {}).get(METADATA_KEY, "")
+            if not header:
+                raise CheckpointError(
+                    message="this file holds other weights, such as an export, and no checkpoint",
+                    at=str(path),
+                    hint="give a file of a run, such as `nodes/0/best.safetensors`",
+                )
             about = msgspec.json.decode(header, type=CheckpointHeader)
             _check_model(path, about, model)
             stored = file.keys()

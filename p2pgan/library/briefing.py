@@ -105,8 +105,9 @@ class Forecast(NamedTuple):
             )
         if model_kind(config.model).is_joint and config.start_from:
             lines.append(
-                "start: the generator goes on without a new warm-up, and will make only the images "
-                "of this run's sites; what it has learned from others stays in its weights"
+                "start: the generator goes on without a new warm-up, and learns to make only the "
+                "images of this run's sites; its first samples may still resemble those of earlier "
+                "sites, and what it has learned from them stays in its weights"
             )
         if config.train.conditional and model_kind(config.model).is_site_model and not _done:
             lines.append(

@@ -20,7 +20,7 @@ from p2pgan.gan.checkpoint import with_local
 from p2pgan.gan.exports import KINDS, TENSORS, endings
 from p2pgan.gan.modules._dependence import for_export
 from p2pgan.gan.sampler import Sampler
-from p2pgan.gan.scoring.quality import Copies
+from p2pgan.gan.scoring.quality import TOO_MANY, Copies
 from p2pgan.inspect._named import site_names
 from p2pgan.inspect.pictures import tiles
 from p2pgan.library._unfinished import warn_if_unfinished
@@ -228,4 +228,6 @@ def _compared(run: Run, node: str, data: Path | None, say: Say) -> Copies | None
     )
     if copies.are_many:
         say(COPIES_WARNING)
+    elif copies.near > TOO_MANY * copies.images:
+        say(f"too few test images ({copies.tests}) to tell whether these are copies")
     return copies

@@ -2,6 +2,7 @@
 
 import json
 from pathlib import Path
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -14,6 +15,7 @@ from p2pgan.cli.results import export, sample
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import CheckpointError, ConfigError, P2PGanError, RecordError
 from p2pgan.gan.exports import KINDS
+from p2pgan.gan.scoring.quality import Copies
 from p2pgan.types import COORDINATOR, Net
 from tests.daemon.forked import Forked
 
@@ -156,3 +158,14 @@ def test_a_generator_that_makes_training_images_again(
     result = done("run", "--out", "c.safetensors", "--data", "others")
     assert "reproduces training images" not in result.stderr
     assert "at others" in complaint(P2PGanError, "run", "--out", "d.pt2", "--data", "others/no")
+
+
+@pytest.mark.parametrize(
+    ("near", "tests", "is_open"), [(591, 6, True), (20, 6, False), (591, 200, False)]
+)
+def test_it_says_when_too_few_test_images_leave_copies_open(monkeypatch, near, tests, is_open):
+    found = SimpleNamespace(copies=Copies(1000, near, 74, tests))
+    monkeypatch.setattr("p2pgan.library.generators.training_images", lambda *_: None)
+    monkeypatch.setattr("p2pgan.library.generators.memorisation", lambda *_: found)
+    said = done(one_node(), "--out", "g.safetensors").stderr
+    assert ("too few test images" in said) == is_open

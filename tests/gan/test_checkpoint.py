@@ -197,7 +197,7 @@ SIZES = {"G": DIGITS.generator.size, "D": DIGITS.discriminator.size}
 @pytest.mark.parametrize(
     ("sizes", "metadata", "message"),
     [
-        (SIZES, None, "cannot read"),
+        (SIZES, None, "such as an export, and no checkpoint"),
         (SIZES, metadata_of(layout="other"), "architecture hash `other`"),
         (SIZES, metadata_of(iterations="many"), "cannot read"),
         (SIZES | {"G": 3}, GOOD, r"28992 float32 weights .* shape \(3,\)"),

@@ -101,6 +101,6 @@ def spellings_of(labels: set[str], agreed: Sequence[str], at: str) -> dict[str, 
             at=at,
             hint=f"did you mean `{near}`?"
             if near
-            else "leave those images out, or add the class to `classes`",
+            else "leave those images out, or train a new model with the class in `classes`",
         )
     return {label: names[plain(label)] for label in labels}

@@ -679,5 +679,5 @@ def _named(root: Path, file: ImageEntry, names: dict[str, str]) -> ImageEntry:
         at=str(place),
         hint=f"did you mean `{near}`? Rename the folder"
         if near
-        else "move that folder away, or add the class to `classes`",
+        else "move that folder away, or train a new model with the class in `classes`",
     )
