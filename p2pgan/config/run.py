@@ -101,10 +101,10 @@ class RunConfig(Table, frozen=True, kw_only=True):
     defaults: Annotated[Literal["best", "plain"], LOCAL] = "best"
     """`best`: a new run gets the best known values for the keys that you do not set, as `p2pgan
     config` shows them. `plain`: it gets the defaults listed here, which are those of 0.1.0."""
-    revision: Annotated[int, between(1, 6), LOCAL] = 6
-    """Selects the behavior of the version that began a stored run. Set it to 5 to pair a node with
-    one of release 0.3.0, or to get that release's default, a `parts-` model. The manual's page on
-    older models and versions lists what each revision keeps."""
+    revision: Annotated[int, between(1, 7), LOCAL] = 7
+    """Selects the behavior of the version that began a stored run. Set it to 6 to pair a node with
+    one of release 0.4.0, and to 5 for 0.3.0 or for that release's default, a `parts-` model. The
+    manual's page on older models and versions lists what each revision keeps."""
     train: TrainConfig = TrainConfig()
     exchange: ExchangeConfig = ExchangeConfig()
     swap: SwapConfig = SwapConfig()

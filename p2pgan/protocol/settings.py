@@ -1,5 +1,6 @@
 """The settings of machines, and the interfaces of the rules that the shell passes to them."""
 
+import math
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from types import MappingProxyType
@@ -325,6 +326,10 @@ class NodeSettings:
     iterations: int
     exchange_every: int
     """The number of iterations in a round."""
+    limit_s: float = math.inf
+    """The time after which training ends, even if iterations are left."""
+    timed_scores: int = 0
+    """How often the node scores within `limit_s`, at equal intervals."""
     wait_s: float = 30.0
     """Longest wait for all neighbors at the start."""
     drain_s: float = 5.0

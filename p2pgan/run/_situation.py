@@ -103,6 +103,7 @@ class Situation:
             "named model": config.model is not None,
             "revision 5": config.revision > 4,
             "revision 6": config.revision > 5,
+            "revision 7": config.revision > 6,
             "single network": is_alone,
             "built-in GAN": not is_own and not is_alone,
             "own code": is_own,
