@@ -1,0 +1,36 @@
+"""The time limit of a node, which needs no synchronized clocks: nodes tell only durations."""
+
+import math
+
+
+class TimeLimit:
+    """Measures for how long a run has trained. Without a limit, `limit_s` is infinite."""
+
+    __slots__ = ("_began_s", "_before_s", "limit_s")
+
+    def __init__(self, limit_s: float, before_s: float = 0.0) -> None:
+        """`before_s` is the time that the run had used at the node's checkpoint."""
+        self.limit_s, self._before_s = limit_s, before_s
+        self._began_s = math.inf
+
+    @property
+    def is_set(self) -> bool:
+        return self.limit_s < math.inf
+
+    def start(self, now: float) -> None:
+        """Starts the clock, unless it runs already."""
+        self._began_s = min(self._began_s, now - self._before_s)
+
+    def hear(self, used_s: float, now: float) -> None:
+        """Takes the time of a node that began earlier, so that both end together."""
+        self._began_s = min(self._began_s, now - max(used_s, self._before_s))
+
+    def used_s(self, now: float) -> float:
+        return max(self._before_s, now - self._began_s)
+
+    def is_over(self, now: float) -> bool:
+        return self.used_s(now) >= self.limit_s
+
+    def parts_over(self, parts: int, now: float) -> int:
+        """Returns how many of so many equal parts of the time have passed."""
+        return int(parts * self.used_s(now) / self.limit_s)
