@@ -7,7 +7,7 @@ from pathlib import Path
 PACKAGE = Path(__file__).parents[1] / "p2pgan"
 TARGET = PACKAGE / "library" / "settings.py"
 
-NAMED = ("algorithm", "nodes", "overlay", "data", "model")
+NAMED = ("algorithm", "nodes", "overlay", "data", "model", "minutes")
 """Keys that are parameters of their own."""
 
 WIDER = {

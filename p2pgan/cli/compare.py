@@ -50,7 +50,7 @@ SbatchOption = Annotated[
 ]
 
 
-@with_sources("algorithm", "nodes")
+@with_sources("algorithm", "nodes", "minutes")
 def compare(
     sources: Sources,
     recipe: RecipeArgument = None,

@@ -46,7 +46,9 @@ def _named(key: str, help: str, default: str) -> Any:
 
 
 OVERLAY_HELP = "A family (ring, watts-strogatz:4,0.1) or name of `p2pgan overlay list`, or a file."
-RESUME_HELP = "Resume a stopped or crashed run (alone: the latest); `-i TOTAL` extends it."
+RESUME_HELP = (
+    "Resume a stopped or crashed run (alone: the latest); `-i TOTAL` or --minutes extends it."
+)
 PARTITION_HELP = "iid, by-class, by-class:K, dirichlet:ALPHA or quantity:ALPHA."
 
 RUN_OPTIONS: dict[str, Any] = {
@@ -67,6 +69,7 @@ RUN_OPTIONS: dict[str, Any] = {
     ),
     "start_from": _option(str, "Start all nodes from this checkpoint.", "--from"),
     "iterations": _option(int, "Generator steps per node.", "--iterations", "-i", default="3000"),
+    "minutes": _option(float, "Time to train for, instead of --iterations."),
     "exchange_every": _option(
         int, "Iterations between exchanges.", default="20, or by the model and algorithm"
     ),

@@ -6,7 +6,9 @@ prepared; `run.toml` holds the resolved ones.
 """
 
 import re
-from typing import Annotated, Literal
+from typing import Annotated, Final, Literal
+
+from msgspec.structs import force_setattr
 
 from p2pgan.config.coordinator import CoordinatorConfig, FederatedConfig, SplitConfig
 from p2pgan.config.daemon import DaemonConfig, LogConfig, MembershipConfig
@@ -31,6 +33,11 @@ _DEVICE = Range(
     "`auto`, `cpu`, `cuda` or `cuda:NUMBER`",
     lambda value: re.fullmatch("auto|cpu|cuda(:[0-9]|:[1-9][0-9])?", value) is not None,
 )
+
+_MINUTES = Range("a number of minutes above 0, and at most a year", lambda m: 0 < m <= 525_600)
+
+ENDLESS: Final = 10**9
+"""The `iterations` of a run that `minutes` ends. No node reaches it, and no view shows it."""
 
 
 class RunConfig(Table, frozen=True, kw_only=True):
@@ -77,6 +84,9 @@ class RunConfig(Table, frozen=True, kw_only=True):
     iterations: Annotated[int, SOME] = 3000
     """Generator steps per node. With `fl.fraction`, only a worker that is chosen in every round
     takes that many."""
+    minutes: Annotated[float | None, _MINUTES, LATER] = None
+    """The time to train for, instead of `iterations`. Each daemon makes as many iterations as its
+    machine can, and all end together. With `--clock virtual`, the minutes are virtual."""
     exchange_every: Annotated[int | None, SOME] = None
     """Iterations between exchanges. `None`: derived from `exchange_epochs`, or else 20 (24 for
     `gossip-sites`, 1 for `gossip-swap`, 5 for `gossip-feedback`). New `gossip` runs of more than 20
@@ -128,6 +138,8 @@ class RunConfig(Table, frozen=True, kw_only=True):
     attack: AttackConfig = AttackConfig()
 
     def _check(self) -> None:
+        if self.minutes is not None:
+            force_setattr(self, "iterations", ENDLESS)
         check(self.data != "", "data", "a non-empty path to images", self.data)
         names = "distinct, non-empty class names"
         is_list = "" not in self.classes and len({*self.classes}) == len(self.classes)

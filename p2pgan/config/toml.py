@@ -110,7 +110,7 @@ def common_settings(config: RunConfig) -> dict[str, Any]:
     identified by its hash. A user's model appears only as `own`, because it is compared elsewhere,
     with a more detailed error.
     """
-    tables: dict[str, Any] = msgspec.to_builtins(config)
+    tables = all_settings(config)
     tables["dataset"] = config.dataset.partition(":")[0]
     del tables["md"]["logarithm"]  # a worker gets two batches, however many are generated
     for key, name in own_code(config).items():
@@ -318,7 +318,14 @@ def to_toml(config: RunConfig, **extra: Any) -> str:
 
 def to_tables(config: RunConfig) -> dict[str, Any]:
     """Returns the configuration as nested tables without `None` fields, which TOML lacks."""
-    return _without_none(msgspec.to_builtins(config))
+    return _without_none(all_settings(config))
+
+
+def all_settings(config: RunConfig) -> dict[str, Any]:
+    """Returns the configuration as nested plain values, with either `iterations` or `minutes`."""
+    tables: dict[str, Any] = msgspec.to_builtins(config)
+    del tables["iterations" if config.minutes else "minutes"]
+    return tables
 
 
 def _without_none(tables: Mapping[str, Any]) -> dict[str, Any]:

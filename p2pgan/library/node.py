@@ -44,6 +44,7 @@ class Node:
             the settings.
         data: this node's own images, in any form that `simulate` takes; they never leave this
             machine. With a name such as `mnist`, the node uses its shard of that data set.
+        minutes: the time for which the run trains, instead of `iterations`.
         address: where to listen, if not at the overlay's address.
         advertise: the address at which others reach it, if that differs from `address`.
         run: the name of the run. By default it is derived from the settings and the overlay.
@@ -67,6 +68,7 @@ class Node:
         model: ModelLike | None = None,
         algorithm: AlgorithmLike | None = None,
         nodes: int | None = None,
+        minutes: float | None = None,
         address: str | None = None,
         advertise: str | None = None,
         run: str | None = None,
@@ -94,7 +96,8 @@ class Node:
         self._options.check_places(join)
         self._tracking = Tracking(track)
         named = {"nodes": nodes, "algorithm": algorithm, "overlay": overlay, "model": model}
-        self._given = read_arguments({**settings, **named, "data": data}, config, is_own=True)
+        arguments = {**settings, **named, "data": data, "minutes": minutes}
+        self._given = read_arguments(arguments, config, is_own=True)
         name = self._given.sources.given().get("model", "")
         self._pair = OWN_MODELS[name] if is_own(name) else None
         self._member, self._is_shown = join, progress

@@ -36,6 +36,7 @@ def simulate(
     overlay: OverlayLike | None = None,
     data: Data | None = None,
     model: ModelLike | None = None,
+    minutes: float | None = None,
     clock: Literal["lockstep", "virtual"] = "lockstep",
     out: PathLike | None = None,
     resume: PathLike | None = None,
@@ -64,6 +65,7 @@ def simulate(
             `mnist`, which is cut into shards; or a list with the images of each node.
         model: a name, `(generator, discriminator)`, a `Model`, or a function that returns either.
             Left out: a built-in one that fits the images.
+        minutes: the time to train for, instead of `iterations`; virtual time under that clock.
         clock: `lockstep`: all nodes step together. `virtual`: each at its own pace, with the
             machines, links and faults of `virtual={...}`.
         out: the run directory, new or empty. Left out: one that is removed when Python ends.
@@ -78,7 +80,7 @@ def simulate(
         P2PGanError: for settings that cannot be run, and files that cannot be read or written.
     """
     named = {"nodes": nodes, "algorithm": algorithm, "overlay": overlay, "model": model}
-    given = read_arguments({**settings, **named, "data": data}, config)
+    given = read_arguments({**settings, **named, "data": data, "minutes": minutes}, config)
     target: Path | RunDirectory | None
     wanted: RunConfig | Experiment
     if resume is None:

@@ -33,6 +33,9 @@ Layer = tuple[Mapping[str, Any], str]
 NOT_CONFIGURATION = frozenset({"P2PGAN_DATA_DIR", "P2PGAN_WEIGHTS_DIR"})
 """Environment variables that have the prefix but are not configuration keys."""
 
+_LENGTHS = {"iterations", "minutes"}
+_PERIODS = {"exchange_every", "exchange_epochs"}
+
 
 @dataclass(frozen=True)
 class Sources:
@@ -152,7 +155,19 @@ class Sources:
                 config_from(tables, at=at)  # each alone first, so that an error names its source
             except ConfigError as error:
                 raise _naming_option(error) from None
+            _check_one_length(tables, at)
+        typed = merge(*(tables for tables, at in self._typed if at != "environment"))
+        _check_one_length(typed, "options")
         return layers
+
+
+def _check_one_length(tables: Mapping[str, Any], at: str) -> None:
+    if all(tables.get(key) is not None for key in _LENGTHS):
+        raise ConfigError(
+            message="a run is limited by `--minutes` or `iterations`, not both",
+            at="--minutes" if at == "options" else f"{at}: minutes",
+            hint="leave one of the two out",
+        )
 
 
 def _naming_option(error: ConfigError) -> ConfigError:
@@ -167,13 +182,14 @@ def _naming_option(error: ConfigError) -> ConfigError:
 def _merged(layers: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
     """Merges layers, and drops the earlier settings that a later layer supersedes.
 
-    `exchange_every` and `exchange_epochs` replace each other, and `sites:PATH` replaces `data`.
+    `exchange_every` and `exchange_epochs` replace each other, as do `iterations` and `minutes`, and
+    `sites:PATH` replaces `data`.
     """
-    periods = {"exchange_every", "exchange_epochs"}
     merged: dict[str, Any] = {}
     for tables in layers:
-        if periods & tables.keys():
-            merged = {key: value for key, value in merged.items() if key not in periods}
+        for rivals in (_LENGTHS, _PERIODS):
+            if rivals & tables.keys():
+                merged = {key: value for key, value in merged.items() if key not in rivals}
         if str(tables.get("dataset")).startswith("sites:"):
             merged.pop("data", None)
         merged = merge(merged, tables)

@@ -271,6 +271,8 @@ def peer_settings(
         net_bytes={net: codec.bytes for net, codec in design.codecs.items()},
         iterations=config.iterations,
         exchange_every=design.exchange_every,
+        limit_s=design.limit_s,
+        timed_scores=design.timed_scores,
         draw=draw,
         draw_apart=draw if design.sends_apart else None,
         exchange=design.algorithm.traits.trade,

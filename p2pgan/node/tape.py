@@ -20,7 +20,7 @@ from typing import Any, Final, Self, TypeGuard, TypeVar
 
 import msgspec
 
-from p2pgan.config.toml import without_places
+from p2pgan.config.toml import all_settings, without_places
 from p2pgan.errors import P2PGanError
 from p2pgan.node.host import EventHandler
 from p2pgan.node.members import KnownMembers
@@ -212,7 +212,7 @@ class TapeHeader(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag
             node=seat.node,
             run=seat.run,
             boot=seat.boot,
-            config=msgspec.to_builtins(without_places(experiment.config)),
+            config=all_settings(without_places(experiment.config)),
             data=experiment.data_name,
             overlay=text,
             known=known,

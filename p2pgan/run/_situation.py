@@ -44,6 +44,10 @@ LONG_ITERATIONS: Final = 640
 """With time for so many large batches, a `joint-` model learns at least as much from them as from
 the small batches that take the same time."""
 
+LONG_MINUTES: Final = 15
+"""The time that one core takes for `LONG_ITERATIONS` at up to 64 pixels. Daemons go by it, and not
+by their own speed, so that all sites choose the same batch."""
+
 _MANY_NODES: Final = 20
 """With more nodes, pairwise averaging mixes too slowly at the default `exchange_every`."""
 
@@ -122,12 +126,18 @@ class Situation:
             "early stopping": config.score.patience > 0,
             "score gate": bool(config.robust.score_gate) and "algorithm" not in self.given,
             "joins": "membership.joins" in self.given and config.membership.joins,
-            "long run": config.iterations >= LONG_ITERATIONS,
+            "long run": self._is_long,
             "GPU": kind.is_joint and self._has_gpu,
             "own samples": config.samples != SamplesConfig(),
         }
         names = {self.way, self.model.name, kind.family, chosen.name, config.train.loss}
         return names | {trait for trait in holds if holds[trait]}
+
+    @property
+    def _is_long(self) -> bool:
+        if self.config.minutes is None:
+            return self.config.iterations >= LONG_ITERATIONS
+        return self.config.minutes >= LONG_MINUTES * max(1, self.model.kind.side / 64) ** 2
 
     @property
     def _has_gpu(self) -> bool:

@@ -38,7 +38,8 @@ from p2pgan.run.components import (
 )
 
 OPTIONS: Final = {
-    key: f"--{key}".replace("_", "-") for key in ("algorithm", "final", "exchange_epochs")
+    key: f"--{key}".replace("_", "-")
+    for key in ("algorithm", "final", "exchange_epochs", "minutes")
 }
 """The command-line options by which errors name these keys."""
 
@@ -297,6 +298,17 @@ def _only_its_algorithms(family: Family, reason: str, hint: str = "") -> Refusal
 
 # fmt: off
 _WRITTEN: Final = (
+    Refusal(ALL, "minutes & task=mixture",
+            "no time limit because a private mixture is fitted once, within seconds"),
+    Refusal(ALL, "minutes & privacy.noise or privacy.epsilon",
+            "`--iterations` because DP-SGD needs a fixed number of iterations to compute its ε"),
+    Refusal({"images"}, "minutes & replay.alone>0",
+            "`--iterations` because `replay.alone` is a share of the iterations",
+            "set `replay.alone=0` to send images from the first round"),
+    Refusal(ALL, "minutes & revision=1|2|3|4|5|6",
+            "`--iterations` because nodes before revision 7 have no time limit"),
+    Refusal(ALL, "minutes & clock=lockstep|torchrun|study",
+            "the option `--minutes` because this command does not read the setting"),
     Refusal({"images"}, "final=average",
             "`none` or `agree` because the average of independently trained networks is useless",
             beside="{name}"),

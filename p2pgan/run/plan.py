@@ -4,6 +4,7 @@ State machines are built from a plan alone, so they run with real networks and w
 """
 
 import hashlib
+import math
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping
 from contextlib import AbstractContextManager
@@ -241,6 +242,17 @@ class RunPlan(ABC):
         return -(-self.config.iterations // self.exchange_every)
 
     @property
+    def limit_s(self) -> float:
+        """The time after which nodes at their own pace stop training; infinite if there is none."""
+        return 60 * (self.config.minutes or math.inf)
+
+    @property
+    def timed_scores(self) -> int:
+        """How often a node scores within `limit_s`; 0 if it scores by rounds."""
+        score = self.config.score
+        return score.times if self.config.minutes and score.every is None else 0
+
+    @property
     def round_nodes(self) -> int:
         """How many nodes train in a round."""
         return self.system.round_nodes(len(self.nodes))
@@ -426,7 +438,7 @@ class RunPlan(ABC):
         """Whether generators are scored after `round_` (counted from 1). The last always is."""
         every = self.config.score.every
         if every is None:
-            every = max(1, round(self.rounds / self.config.score.times))
+            every = 0 if self.timed_scores else max(1, round(self.rounds / self.config.score.times))
         return round_ >= self.rounds or (every > 0 and round_ % every == 0)
 
 

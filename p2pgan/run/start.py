@@ -15,7 +15,7 @@ import torch
 from p2pgan import __version__, optional
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import RUN_TABLE, to_toml, without_places
+from p2pgan.config.toml import RUN_TABLE, all_settings, to_toml, without_places
 from p2pgan.data.datasets import OWN
 from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import Checkpoint, save
@@ -93,7 +93,7 @@ def run_started(
     and so trains from the beginning.
     """
     return RunStarted(
-        config=msgspec.to_builtins(without_places(config)),
+        config=all_settings(without_places(config)),
         versions=versions(),
         commit=commit(),
         time=time,

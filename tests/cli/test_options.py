@@ -23,6 +23,7 @@ SHARED = {
     "--partition",
     "--model",
     "--iterations",
+    "--minutes",
     "--exchange-every",
     "--exchange-epochs",
     "--batch-size",

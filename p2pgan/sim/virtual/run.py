@@ -162,9 +162,11 @@ def prepared(config: RunConfig | Experiment, data_dir: Path) -> RunPlan:
     else:
         plan = prepare_all(given, data_dir, clock="virtual")
         check_own_draw(plan)
-    if config.virtual.calm_s and config.virtual.calm_s >= config.virtual.duration_s:
+    length_s = _limit_s(plan) if config.minutes else config.virtual.duration_s
+    if config.virtual.calm_s and config.virtual.calm_s >= length_s:
+        key = "minutes" if length_s == plan.limit_s else "virtual.duration_s"
         raise ConfigError(
-            expected=f"less than `virtual.duration_s` ({config.virtual.duration_s:g} s)",
+            expected=f"less than `{key}` ({length_s:g} s)",
             got=f"`{config.virtual.calm_s:g}`",
             at="virtual.calm_s",
             hint="shorten this fault-free period at the end of the run, or lengthen the run",
@@ -198,11 +200,17 @@ def physics_of(design: RunPlan, overlay: Overlay) -> Physics:
 def horizon_s(design: RunPlan, iteration_s: Mapping[str, float]) -> float:
     """Returns the simulated time at which a run is expected to end.
 
-    That is `virtual.duration_s` if set. Otherwise it is the time that the slowest node needs for
-    all iterations, given each node's seconds per iteration in `iteration_s`.
+    Without a limit of time, it is the time that the slowest node needs for all iterations, given
+    each node's seconds per iteration in `iteration_s`.
     """
-    config = design.config
-    return config.virtual.duration_s or config.iterations * max(iteration_s.values())
+    if (limit_s := _limit_s(design)) < math.inf:
+        return limit_s
+    return design.config.iterations * max(iteration_s.values())
+
+
+def _limit_s(plan: RunPlan) -> float:
+    """Returns the earlier of `minutes` and `virtual.duration_s`; infinite if neither is set."""
+    return min(plan.limit_s, plan.config.virtual.duration_s or math.inf)
 
 
 @dataclass(eq=False)
@@ -369,7 +377,7 @@ class VirtualRun:
         """
         config, iterations = self.design.config, self._made
         done = iterations.get(COORDINATOR, sum(iterations.values()) / len(self.design.nodes))
-        by_time = self.world.timeline.now / (config.virtual.duration_s or math.inf)
+        by_time = self.world.timeline.now / _limit_s(self.design)
         return min(1.0, max(done / config.iterations, by_time))
 
     def close(self) -> None:
