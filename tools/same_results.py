@@ -4,6 +4,9 @@
 
 Each side is a commit or the folder of a checkout, and NEW defaults to this checkout as it is now.
 Every algorithm runs for a few iterations in both simulators, as do variants with other features.
+So does every family of models with the tuned defaults, on small sites that the tool draws. Those
+cases need the pretrained network, and also export their generator and withdraw a site.
+
 The tool compares hashes of the saved tensors and of the log records, and exits with status 1 if a
 case differs or fails. Rounding depends on the processor and on PyTorch, so no hashes are stored:
 both sides run here, one after the other, each in a single process.
@@ -11,16 +14,19 @@ both sides run here, one after the other, each in a single process.
 
 import argparse
 import hashlib
+import importlib
 import io
 import json
 import os
+import pkgutil
 import subprocess
 import sys
 import tarfile
 import tempfile
 import warnings
 from collections import defaultdict
-from contextlib import chdir
+from contextlib import chdir, redirect_stderr
+from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -86,6 +92,57 @@ RESUMED = ("gossip", "gossip-swap", "push-sum", "fl-gan", "adacomp", "md-gan", "
 """Algorithms and variants that also stop after four iterations and resume. Virtual time resumes by
 running again from the start, so one case covers it."""
 
+ON_SITES: dict[str, Any] = {
+    "dataset": "sites:sites",
+    "iterations": 6,
+    "exchange_every": 2,
+    "batch_size": 2,
+    "device": "cpu",
+    "engine.threads": 1,
+    "site.min_patients": 10,
+    "score.scorer": "random",
+    "score.times": 1,
+    "score.samples": 8,
+}
+"""The base of the families' cases. The tuned defaults choose all else, even the default model."""
+
+SITES = {"a": ("dark",), "b": ("dark", "light"), "c": ("light",)}
+"""The classes of each site."""
+
+FAMILIES: dict[str, dict[str, Any]] = {
+    "joint": {},
+    "joint, fl-gan": FL_GAN,
+    "joint, md-gan": MD_GAN,
+    "joint, clipped-gossip": {"robust.generator": "clipped-gossip"},
+    "parts": {"model": "parts-17-gray-x3", "algorithm": "gossip-sites"},
+    "parts, deep rotation": {"model": "parts-17-gray-deep-x3", "algorithm": "gossip-swap"},
+    "projected": {"model": "projected-17-gray"},
+    "pixel": {"model": "pixel-17-gray"},
+    "pixel, fl-gan": {**FL_GAN, "model": "pixel-17-gray"},
+    # Only on a public data set does the seed draw the noise.
+    "mixture": {
+        "model": "mixture-8-gray-x3",
+        "dataset": "digits",
+        "nodes": 3,
+        "privacy.epsilon": 50.0,
+    },
+}
+"""Settings that are laid over `ON_SITES`."""
+
+FAMILIES_RESUMED = ("joint", "joint, fl-gan", "joint, md-gan", "parts")
+FAMILIES_RESTARTED = ("joint", "parts", "pixel")
+
+SHORTENED = {
+    "WARM_UP": 2,
+    "_WARM_UP": 2,
+    "PAIRED_MAX": 4,
+    "DEEP_PAIRED_MAX": 4,
+    "_UNPAIRED_FROM": 4,
+    "_UNPAIRED_BY": 8,
+    "_WHITENING_BATCHES": 1,
+}
+"""Constants of the site models, with values at which six iterations reach every loss."""
+
 TIMES = ("wall", "time_s", "train_s", "exchange_s")
 
 OF_THE_VERSION = ("config", "versions", "commit")
@@ -98,6 +155,9 @@ class Case(NamedTuple):
     clock: str
     settings: dict[str, Any]
     is_resumed: bool = False
+    is_restarted: bool = False
+    """Whether a new run starts from a checkpoint of a first one."""
+    is_on_sites: bool = False
 
 
 def cases() -> dict[str, Case]:
@@ -108,28 +168,91 @@ def cases() -> dict[str, Case]:
     every = {
         f"{clock}: {name}": Case(clock, settings[name]) for clock in CLOCKS for name in settings
     }
-    for name in (*(f"lockstep: {each}" for each in RESUMED), "virtual: gossip"):
+    for clock in CLOCKS:
+        for name, own in FAMILIES.items():
+            every[f"{clock}: family {name}"] = Case(clock, own, is_on_sites=True)
+    resumed = (*RESUMED, *(f"family {each}" for each in FAMILIES_RESUMED))
+    for name in (*(f"lockstep: {each}" for each in resumed), "virtual: gossip"):
         every[f"{name}, resumed"] = every[name]._replace(is_resumed=True)
+    for name in (f"lockstep: family {each}" for each in FAMILIES_RESTARTED):
+        every[f"{name}, from a checkpoint"] = every[name]._replace(is_restarted=True)
     return every
+
+
+def shorten_schedules() -> Hashes:
+    """Sets the constants in `SHORTENED`, wherever they are, and returns their real values."""
+    from p2pgan.gan import sites
+
+    found = pkgutil.walk_packages(sites.__path__, f"{sites.__name__}.")
+    modules = [importlib.import_module(one.name) for one in found]
+    real = {}
+    for name, short in SHORTENED.items():
+        holders = [module for module in modules if hasattr(module, name)]
+        if not holders:
+            return {ERROR: f"no site model has the constant {name}"}
+        real[name] = repr(sorted({getattr(module, name) for module in holders}))
+        for module in holders:
+            setattr(module, name, short)
+    return real
+
+
+def _write_sites(root: Path) -> None:
+    """Draws noisy images for `SITES`, of the smallest size that gets the default model."""
+    import numpy as np
+    from PIL import Image
+
+    rng = np.random.default_rng(0)
+    for site, classes in SITES.items():
+        for name in classes:
+            (root / site / name).mkdir(parents=True)
+            for number in range(14):
+                pixels = rng.integers(60, size=(17, 17), dtype=np.uint8) + 180 * (name == "light")
+                Image.fromarray(pixels).save(root / site / name / f"{number}.png")
 
 
 def run_case(case: Case) -> Hashes:
     """Runs a case with the imported package, and returns its hashes or its failure."""
     import p2pgan
 
-    settings = BASE | case.settings
-    first = _nested(settings | ({"iterations": 4} if case.is_resumed else {}))
-    with tempfile.TemporaryDirectory() as folder, warnings.catch_warnings(action="ignore"):
-        run = Path(folder, "run")
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        chdir(folder),
+        redirect_stderr(io.StringIO()),
+        warnings.catch_warnings(action="ignore"),
+    ):
+        run = Path("run")
         try:
-            p2pgan.simulate(clock=case.clock, out=run, progress=False, **first)
-            if case.is_resumed:
-                p2pgan.simulate(resume=run, iterations=settings["iterations"], progress=False)
+            return _played(case, run)
         except Exception as error:  # noqa: BLE001 (one failure must not hide the other cases)
-            if isinstance(error, p2pgan.ConfigError) and not (run / "events.jsonl").exists():
+            has_begun = (run / "events.jsonl").exists()
+            # A family's case is there to be run, so missing weights must not pass for a refusal.
+            if isinstance(error, p2pgan.ConfigError) and not (has_begun or case.is_on_sites):
                 return REFUSED
             return {ERROR: f"{type(error).__name__}: {error}"}
-        return hashes(run)
+
+
+def _played(case: Case, run: Path) -> Hashes:
+    """Runs a case in the current folder, and returns its hashes."""
+    import p2pgan
+
+    simulate = partial(p2pgan.simulate, progress=False)
+    settings = (ON_SITES if case.is_on_sites else BASE) | case.settings
+    if case.is_on_sites:
+        _write_sites(Path("sites"))
+    if case.is_restarted:
+        settings |= {"iterations": 2}
+        simulate(out="earlier", **_nested(settings))
+        settings |= {"start_from": str(min(Path("earlier").glob("nodes/*/checkpoint.*")))}
+    first = settings | ({"iterations": 4} if case.is_resumed else {})
+    done = simulate(clock=case.clock, out=run, **_nested(first))
+    if case.is_resumed:
+        done = simulate(resume=run, iterations=settings["iterations"])
+    found = hashes(run)
+    if case.is_on_sites and case.clock == "lockstep" and not (case.is_resumed or case.is_restarted):
+        found["export"] = _hash_of_tensors(done.export("export.safetensors"))
+        found["withdrawal"] = repr(done.withdraw(2, force=True))
+        found |= {f"{name} after it": one for name, one in _checkpoints(run).items()}
+    return found
 
 
 def _nested(settings: dict[str, Any]) -> dict[str, Any]:
@@ -145,16 +268,10 @@ def hashes(run: Path) -> Hashes:
 
     The files are read without p2pgan, so that a change in its readers cannot hide a difference.
     """
-    import safetensors
-
-    parts: defaultdict[str, Any] = defaultdict(hashlib.sha256)
-    for path in sorted(run.glob("nodes/*/*.safetensors")):
-        part = parts[path.relative_to(run).as_posix()]
-        for name, tensor in sorted(safetensors.deserialize(path.read_bytes())):
-            part.update(repr((name, tensor["dtype"], tensor["shape"])).encode())
-            part.update(tensor["data"])
-    if not parts:
+    checkpoints = _checkpoints(run)
+    if not checkpoints:
         return {ERROR: "the run saved no checkpoint"}
+    parts: defaultdict[str, Any] = defaultdict(hashlib.sha256)
     for line in (run / "events.jsonl").read_text(encoding="utf-8").splitlines():
         record = json.loads(line)
         kind = record["kind"]
@@ -162,7 +279,22 @@ def hashes(run: Path) -> Hashes:
         kept = {key: value for key, value in record.items() if key not in ignored}
         parts[f"{kind} records"].update(json.dumps(kept, sort_keys=True).encode())
         parts["order of records"].update(repr((record["node"], kind)).encode())
-    return {name: part.hexdigest() for name, part in parts.items()}
+    return checkpoints | {name: part.hexdigest() for name, part in parts.items()}
+
+
+def _checkpoints(run: Path) -> Hashes:
+    paths = sorted(run.glob("nodes/*/*.safetensors"))
+    return {path.relative_to(run).as_posix(): _hash_of_tensors(path) for path in paths}
+
+
+def _hash_of_tensors(path: Path) -> str:
+    import safetensors
+
+    digest = hashlib.sha256()
+    for name, tensor in sorted(safetensors.deserialize(path.read_bytes())):
+        digest.update(repr((name, tensor["dtype"], tensor["shape"])).encode())
+        digest.update(tensor["data"])
+    return digest.hexdigest()
 
 
 def differences(old: dict[str, Hashes], new: dict[str, Hashes]) -> list[str]:
@@ -201,7 +333,11 @@ def checkout_of(side: str, scratch: Path) -> Path:
 
 def run_side(checkout: Path, text: str) -> dict[str, Hashes]:
     """Runs the cases whose names contain `text` in a new process, with the checkout's package."""
-    environment = {key: value for key, value in os.environ.items() if not key.startswith("P2PGAN_")}
+    environment = {
+        key: value
+        for key, value in os.environ.items()
+        if key == "P2PGAN_WEIGHTS_DIR" or not key.startswith("P2PGAN_")
+    }
     environment |= {"PYTHONPATH": str(checkout), "OMP_NUM_THREADS": "1"}
     with tempfile.TemporaryDirectory() as folder:
         out = Path(folder, "hashes.json")
@@ -218,8 +354,11 @@ def _write_hashes(checkout: Path, text: str, out: Path) -> None:
     # An installed p2pgan could take the checkout's place, and would then be compared with itself.
     if Path(p2pgan.__file__).resolve().parents[1] != checkout:
         sys.exit(f"p2pgan was imported from {p2pgan.__file__}, not from {checkout}")
-    with chdir(out.parent):
-        results = {name: run_case(case) for name, case in cases().items() if text in name}
+    chosen = {name: case for name, case in cases().items() if text in name}
+    results = {}
+    if any(case.is_on_sites for case in chosen.values()):
+        results["the site models' schedule"] = shorten_schedules()
+    results |= {name: run_case(case) for name, case in chosen.items()}
     out.write_text(json.dumps(results), encoding="utf-8")
 
 
