@@ -49,8 +49,8 @@ def no_forecasts(monkeypatch):
 def rough_site_models():
     """Site models whiten their features with few images, and a prior's flow takes one step."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("p2pgan.gan.sites._features._WHITENING_BATCHES", 1)
-        patch.setattr("p2pgan.gan.sites._joint.JointGenerator.PRIOR_STEPS", 1)
+        patch.setattr("p2pgan.gan.sites._shared.features._WHITENING_BATCHES", 1)
+        patch.setattr("p2pgan.gan.sites._joint.networks.JointGenerator.PRIOR_STEPS", 1)
         yield
 
 

@@ -469,7 +469,8 @@ def test_help_waits_for_nothing_slow() -> None:
 CORE = """
     __init__ errors files moved optional pixels seeds types user_code text.* config.*
     compression.codec compression.formats data.batches data.datasets data.partition data.sheets
-    data._places data.types gan.* gan.scoring.* gan.sites.* mixing.* node.* node.work.* overlay.*
+    data._places data.types gan.* gan.scoring.* gan.sites.* gan.sites.*.*
+    mixing.* node.* node.work.* overlay.*
     overlay.formats.nodelink protocol.* protocol.gossip.* protocol.links.* protocol.membership.*
     protocol.vectors.* record.* run.* run.results.* sim.* sim.lockstep.* sim.parallel.* daemon.*
     daemon.network.*

@@ -138,8 +138,8 @@ def test_a_projected_model_never_waits_after_its_warm_up(gpu, monkeypatch):
     [("gossip", "lockstep"), ("gossip", "virtual"), ("fl-gan", "lockstep"), ("md-gan", "lockstep")],
 )
 def test_the_default_model_for_own_images_trains(gpu, monkeypatch, algorithm, clock):
-    monkeypatch.setattr("p2pgan.gan.sites._joint_step.WARM_UP", 2)
-    monkeypatch.setattr("p2pgan.gan.sites._split_step.WARM_UP", 2)
+    monkeypatch.setattr("p2pgan.gan.sites._joint.step.WARM_UP", 2)
+    monkeypatch.setattr("p2pgan.gan.sites._joint.md_gan_step.WARM_UP", 2)
     data = torch.utils.data.TensorDataset(images(), torch.arange(120) % 2)
     given = {"model": "joint-16-gray", "data": data, "score": UNTRAINED, "iterations": 4}
     run = p2pgan.simulate(**SMALL | given, algorithm=algorithm, clock=clock)

@@ -36,7 +36,7 @@ from p2pgan.daemon.watchers import watchers
 from p2pgan.errors import P2PGanError, RemoteProtocolError, TransportError
 from p2pgan.files import Reached, unwatched
 from p2pgan.gan.checkpoint import load
-from p2pgan.gan.sites._lanes import LANES_MAX
+from p2pgan.gan.sites._shared.lanes import LANES_MAX
 from p2pgan.node.host import Ended
 from p2pgan.node.roles import assemble
 from p2pgan.overlay import files as overlay_files

@@ -37,8 +37,8 @@ from p2pgan.gan.modules.state import seeded
 from p2pgan.gan.modules.task_network import Samples, TaskNetwork
 from p2pgan.gan.networks import Network
 from p2pgan.gan.sampler import unknown_classes
-from p2pgan.gan.sites._generator import PartsGenerator
-from p2pgan.gan.sites._joint import JointGenerator
+from p2pgan.gan.sites._joint.networks import JointGenerator
+from p2pgan.gan.sites._parts.networks import PartsGenerator
 from p2pgan.gan.sites.networks import SiteGenerator
 from p2pgan.user_code import blamed
 

@@ -34,10 +34,8 @@ from p2pgan.gan.layers import (
 from p2pgan.gan.networks import Network
 from p2pgan.gan.objective import Objective
 from p2pgan.gan.scoring import resnet
-from p2pgan.gan.sites._discriminator import JointDiscriminator, PartsDiscriminator
-from p2pgan.gan.sites._generator import PartsGenerator, new_parts
-from p2pgan.gan.sites._joint import JointGenerator, new_joint
-from p2pgan.gan.sites._parcel import Parcel
+from p2pgan.gan.sites._joint.networks import JointDiscriminator, JointGenerator, new_joint
+from p2pgan.gan.sites._parts.networks import Parcel, PartsDiscriminator, PartsGenerator, new_parts
 from p2pgan.gan.sites.networks import SiteDiscriminator, SiteGenerator, new_generator, views_of
 from p2pgan.types import Net
 from p2pgan.user_code import Registry, identity, is_own

@@ -13,7 +13,7 @@ from p2pgan import optional
 from p2pgan.compression.codec import Codec
 from p2pgan.gan.cohort import adam_of
 from p2pgan.gan.networks import Network
-from p2pgan.gan.sites._roll import VALUE_MAX, Roll
+from p2pgan.gan.sites._joint.site_table import VALUE_MAX, Roll
 from p2pgan.mixing.norms import Segment, UsualNorms
 from p2pgan.node.saving import NodePlace
 from p2pgan.protocol import instructions as do

@@ -32,9 +32,8 @@ from p2pgan.gan.losses import loss
 from p2pgan.gan.modules.game import Bound
 from p2pgan.gan.modules.layer import ModuleLayer
 from p2pgan.gan.players import Player
-from p2pgan.gan.sites._examples import Described
-from p2pgan.gan.sites._joint import JointGenerator
-from p2pgan.gan.sites._split_step import (
+from p2pgan.gan.sites._joint.examples import Described
+from p2pgan.gan.sites._joint.md_gan_step import (
     FLOW_POINTS,
     Answer,
     JointCritic,
@@ -42,6 +41,7 @@ from p2pgan.gan.sites._split_step import (
     Stage,
     recording,
 )
+from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.mixing.attacks import Liar
 from p2pgan.mixing.robust import aggregate, rule_for
 from p2pgan.run.md_gan import Parties, Payloads

@@ -11,8 +11,9 @@ from typing import Any
 
 from torch import Tensor
 
-from p2pgan.gan.sites._parts import Parts, iterations_of, take_newer
-from p2pgan.gan.sites._roll import Roll, keeping_newest_rows
+from p2pgan.gan.sites._joint.site_table import Roll, keeping_newest_rows
+from p2pgan.gan.sites._parts.layout import Parts, take_newer
+from p2pgan.gan.sites._shared.ages import iterations_of
 from p2pgan.mixing._newest import NewestWins, Versions
 from p2pgan.mixing.mixers import MeritFunction, Mixer, mixer
 from p2pgan.run.plan import RunPlan

@@ -24,7 +24,7 @@ from p2pgan.data.datasets import Dataset
 from p2pgan.data.images.sources import TEST_MIN
 from p2pgan.data.types import Indices
 from p2pgan.errors import DataError
-from p2pgan.gan.sites._clusters import CLUSTER_MIN
+from p2pgan.gan.sites._shared.clusters import CLUSTER_MIN
 from p2pgan.run._reading import Say, read_sites, wanted_shape
 from p2pgan.run._situation import surveys_of
 from p2pgan.text.wording import names_text

@@ -15,7 +15,7 @@ from p2pgan.data.images.arrays import ArrayPart
 from p2pgan.data.memory import hold
 from p2pgan.gan.models import Model, model
 from p2pgan.gan.modules.network import ModuleNetwork
-from p2pgan.gan.sites._joint import JointGenerator
+from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.prepare import prepare
 

@@ -30,8 +30,8 @@ from p2pgan.gan.hardware import Hardware
 from p2pgan.gan.latents import LatentSource, LatentStreams
 from p2pgan.gan.models import CLASSIFIERS, Model, model
 from p2pgan.gan.scoring.scores import Reference, Scores
-from p2pgan.gan.sites._parts import Parts
-from p2pgan.gan.sites._roll import Roll
+from p2pgan.gan.sites._joint.site_table import Roll
+from p2pgan.gan.sites._parts.layout import Parts
 from p2pgan.gan.stores import Store, Stores, StoreSettings, origin_of
 from p2pgan.gan.tasks import Task
 from p2pgan.run.batches import PrivacyCost, PrivateBatches, RealBatches, ShardBatches

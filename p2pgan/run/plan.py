@@ -24,8 +24,8 @@ from p2pgan.gan._old_classifiers import before_revision_5
 from p2pgan.gan.hardware import cores
 from p2pgan.gan.models import Model, model
 from p2pgan.gan.scoring.scores import Reference, Scores
-from p2pgan.gan.sites._counts import counts_guarded
-from p2pgan.gan.sites._parts import keeping_newest
+from p2pgan.gan.sites._parts.layout import keeping_newest
+from p2pgan.gan.sites._shared.merging import counts_guarded
 from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.gan.stores import packet_bytes
 from p2pgan.mixing.algorithms import Algorithm

@@ -18,7 +18,7 @@ import msgspec
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.models import OWN_MODELS, model
 from p2pgan.gan.networks import Network
-from p2pgan.gan.sites._joint import JointGenerator
+from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.mixing.algorithms import Family, algorithm
 from p2pgan.record.traffic import Prediction
 from p2pgan.run.plan import for_classes, model_of

@@ -4,7 +4,7 @@ import torch
 from torch import Tensor
 
 from p2pgan.compression.codec import Codec
-from p2pgan.gan.sites._parts import Parts
+from p2pgan.gan.sites._parts.layout import Parts
 from p2pgan.run.experiment import Experiment
 from p2pgan.study._joint import as_contribution
 from p2pgan.study._turns import extra_formats

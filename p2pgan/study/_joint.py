@@ -16,8 +16,8 @@ from torch import Tensor
 from p2pgan.compression.codec import Part
 from p2pgan.compression.formats import Exact
 from p2pgan.data.images._plan import CLASSES_MAX
-from p2pgan.gan.sites._parts import AGE_UNIT
-from p2pgan.gan.sites._roll import Roll
+from p2pgan.gan.sites._joint.site_table import Roll
+from p2pgan.gan.sites._shared.ages import AGE_UNIT
 from p2pgan.run.experiment import Experiment
 from p2pgan.study.replica import Replica
 from p2pgan.types import Net

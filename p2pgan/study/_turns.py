@@ -18,10 +18,11 @@ from torch import Tensor
 from p2pgan.compression.codec import Part
 from p2pgan.compression.formats import Exact
 from p2pgan.gan.models import Model
-from p2pgan.gan.sites._parts import AGE_UNIT, Parts, iterations_of
-from p2pgan.gan.sites._pools import divided
-from p2pgan.gan.sites._rotation import Handed
-from p2pgan.gan.sites._sketches import SKETCH
+from p2pgan.gan.sites._parts.layout import Parts
+from p2pgan.gan.sites._parts.networks import SKETCH
+from p2pgan.gan.sites._parts.pools import divided
+from p2pgan.gan.sites._parts.rotation import Handed
+from p2pgan.gan.sites._shared.ages import AGE_UNIT, iterations_of
 from p2pgan.run.experiment import Experiment
 from p2pgan.study.replica import Replica
 

@@ -20,8 +20,8 @@ from p2pgan.data.images._plan import CLASSES_MAX
 from p2pgan.errors import ConfigError, RecordError, RemoteProtocolError
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.sites._erasing import erase_site
-from p2pgan.gan.sites._parts import Parts
-from p2pgan.gan.sites._site import WARM_UP
+from p2pgan.gan.sites._parts.layout import Parts
+from p2pgan.gan.sites._shared.ages import WARM_UP
 from p2pgan.node.results import sum_up
 from p2pgan.node.saving import NodePlace, Resumption, SealedState
 from p2pgan.protocol.early_stopping import Patience

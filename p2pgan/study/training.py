@@ -11,9 +11,9 @@ from p2pgan.compression.codec import Codec, Part
 from p2pgan.compression.formats import numbers, words
 from p2pgan.gan.exports import plain_generator
 from p2pgan.gan.sites._erasing import erase_site
-from p2pgan.gan.sites._joint_step import JointTask
-from p2pgan.gan.sites._parts import Parts
-from p2pgan.gan.sites._step import PartsTask
+from p2pgan.gan.sites._joint.step import JointTask
+from p2pgan.gan.sites._parts.layout import Parts
+from p2pgan.gan.sites._parts.step import PartsTask
 from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.gan.sites.task import SiteTask
 from p2pgan.node.saving import NodePlace

@@ -9,7 +9,7 @@ import pytest
 from safetensors.torch import load_file
 
 from p2pgan import simulate, train
-from p2pgan.gan.sites._roll import Roll
+from p2pgan.gan.sites._joint.site_table import Roll
 from p2pgan.library.paths import data_dir
 from p2pgan.run.results._audited_joint import has_restarted
 from p2pgan.run.results._audited_sites import audited_sites

@@ -11,7 +11,7 @@ from safetensors.torch import load_file
 import p2pgan
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.exports import PlainGenerator, encode
-from p2pgan.gan.sites._roll import Roll
+from p2pgan.gan.sites._joint.site_table import Roll
 from p2pgan.library.sources import Sources
 from p2pgan.library.starting import new_config, run_lockstep
 from p2pgan.run.results import saved

@@ -13,7 +13,7 @@ from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
 from p2pgan.gan.sites._erasing import erase_site, slots_with_images
-from p2pgan.gan.sites._parts import Parts
+from p2pgan.gan.sites._parts.layout import Parts
 from p2pgan.run._slots import size_table_of
 from p2pgan.run.results import _erasure
 from p2pgan.run.results.saved import Run

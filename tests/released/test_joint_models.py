@@ -6,7 +6,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from p2pgan.gan.sites._roll import Roll
+from p2pgan.gan.sites._joint.site_table import Roll
 from p2pgan.library import study
 from p2pgan.run.results.saved import Run
 from tests.docs.terminal import done

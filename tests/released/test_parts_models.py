@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from p2pgan.dashboard.run_list import RunRow, _Entry
-from p2pgan.gan.sites._parts import Parts
+from p2pgan.gan.sites._parts.layout import Parts
 from p2pgan.library import study
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.results.saved import Run

@@ -6,10 +6,10 @@ import torch
 
 from p2pgan.errors import ConfigError, RemoteProtocolError
 from p2pgan.gan.serialisation import packed, restored, unpacked
-from p2pgan.gan.sites import _split_step
-from p2pgan.gan.sites._examples import Described
-from p2pgan.gan.sites._roll import Roll
-from p2pgan.gan.sites._split_step import FLOW_POINTS, Answer, Stage
+from p2pgan.gan.sites._joint import md_gan_step
+from p2pgan.gan.sites._joint.examples import Described
+from p2pgan.gan.sites._joint.md_gan_step import FLOW_POINTS, Answer, Stage
+from p2pgan.gan.sites._joint.site_table import Roll
 from p2pgan.node.work._md_joint import coordinator_gate, worker_gate
 from p2pgan.protocol.frames import Arrival
 from p2pgan.run._md_joint import JointCoordinator, JointPayloads
@@ -196,10 +196,10 @@ def test_the_images_of_a_lost_worker_are_not_forgotten(sites, monkeypatch):
     payloads, model = JointPayloads.of(parties), parties.experiment.model
     latents = torch.from_numpy(np.random.default_rng(1).standard_normal((1, 8, model.latent), "f"))
     latents[..., -2:] = torch.tensor([0.0, 1.0])
-    monkeypatch.setattr(_split_step, "WARM_UP", 0)
+    monkeypatch.setattr(md_gan_step, "WARM_UP", 0)
 
     def drift(patience):
-        monkeypatch.setattr(_split_step, "_PATIENCE", patience)
+        monkeypatch.setattr(md_gan_step, "_PATIENCE", patience)
         row, rng = parties.generator_row(), np.random.default_rng(0)
         coordinator = JointCoordinator(parties, parties.source(row).player)
         views = model.generator.views(row[:, : model.generator.size])

@@ -6,8 +6,8 @@ import torch
 
 import p2pgan
 from p2pgan.gan.checkpoint import load
-from p2pgan.gan.sites import _blends, _split_step
-from p2pgan.gan.sites._roll import Roll
+from p2pgan.gan.sites._joint import blends, md_gan_step
+from p2pgan.gan.sites._joint.site_table import Roll
 from p2pgan.gan.sites.groups import SIZE_UNIT
 from p2pgan.library.resuming import resumed
 from p2pgan.mixing.md_gan import first_places, moved
@@ -49,8 +49,8 @@ def sites(tmp_path_factory):
 @pytest.fixture
 def short_warm_up(monkeypatch):
     """MD-GAN's first iteration is blank, the second warms up, and later ones have all losses."""
-    monkeypatch.setattr(_split_step, "WARM_UP", 2)
-    monkeypatch.setattr(_blends, "_VIEWS", _blends._VIEWS[:1])
+    monkeypatch.setattr(md_gan_step, "WARM_UP", 2)
+    monkeypatch.setattr(blends, "_VIEWS", blends._VIEWS[:1])
 
 
 def came(data, peer="x", **fields):

@@ -13,7 +13,7 @@ import torch
 
 import p2pgan
 from p2pgan.gan.cohort import Cohort
-from p2pgan.gan.sites._parts import Parts
+from p2pgan.gan.sites._parts.layout import Parts
 from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.inspect.vectors._parts import spread_of
 from p2pgan.inspect.vectors.mixing import TRAINING

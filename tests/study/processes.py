@@ -6,7 +6,7 @@ from pathlib import Path
 
 import torch
 
-from p2pgan.gan.sites._parts import Parts
+from p2pgan.gan.sites._parts.layout import Parts
 from p2pgan.run.results.saved import Run
 from tests.daemon.forked import Forked
 from tests.docs.terminal import done, wait_until

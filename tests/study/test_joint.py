@@ -13,7 +13,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from
 from p2pgan.data.images.sources import Survey
 from p2pgan.errors import DataError
-from p2pgan.gan.sites._roll import Roll
+from p2pgan.gan.sites._joint.site_table import Roll
 from p2pgan.node.saving import NodePlace
 from p2pgan.overlay import files as overlay_files
 from p2pgan.run.defaults import with_settings

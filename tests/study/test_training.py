@@ -11,7 +11,7 @@ from p2pgan.compression.codec import Codec
 from p2pgan.config.toml import config_from
 from p2pgan.gan.exports import plain_generator
 from p2pgan.gan.models import model
-from p2pgan.gan.sites._parts import Parts
+from p2pgan.gan.sites._parts.layout import Parts
 from p2pgan.node.saving import NodePlace
 from p2pgan.run.prepare import prepare
 from p2pgan.study.replica import Replica

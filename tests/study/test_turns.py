@@ -13,8 +13,9 @@ import p2pgan
 from p2pgan.compression.codec import Codec
 from p2pgan.config.toml import config_from
 from p2pgan.gan.models import model
-from p2pgan.gan.sites._generator import PartsGenerator
-from p2pgan.gan.sites._parts import AGE_UNIT, Parts
+from p2pgan.gan.sites._parts.layout import Parts
+from p2pgan.gan.sites._parts.networks import PartsGenerator
+from p2pgan.gan.sites._shared.ages import AGE_UNIT
 from p2pgan.library.audit import audit
 from p2pgan.node.saving import NodePlace
 from p2pgan.run.prepare import prepare

@@ -24,12 +24,17 @@ from p2pgan.gan.cohort import calls_on
 from p2pgan.gan.hardware import has_bfloat16
 from p2pgan.gan.scoring import resnet
 from p2pgan.gan.sites._assembly import skip_warm_up
-from p2pgan.gan.sites._descriptions import standardized
-from p2pgan.gan.sites._discriminator import JointDiscriminator
-from p2pgan.gan.sites._features import augmented, whitening
-from p2pgan.gan.sites._joint import new_joint
-from p2pgan.gan.sites._prior import Flow, prior_loss
-from p2pgan.gan.sites._remaking import WEIGHTS, Look, distances, feature_distances, pixel_distance
+from p2pgan.gan.sites._joint.conditioning import standardized
+from p2pgan.gan.sites._joint.losses import (
+    WEIGHTS,
+    Look,
+    distances,
+    feature_distances,
+    pixel_distance,
+)
+from p2pgan.gan.sites._joint.networks import JointDiscriminator, new_joint
+from p2pgan.gan.sites._joint.prior import Flow, prior_loss
+from p2pgan.gan.sites._shared.features import augmented, whitening
 from p2pgan.run.defaults import best_settings, with_settings
 from p2pgan.run.prepare import prepare
 from tools.benches.worker import convolution_gflops

@@ -1,4 +1,4 @@
 """The site models: one generator that tells sites apart, and local discriminators.
 
-`_assembly.py` lists their training steps, and `_step.py` has the current one.
+`_assembly.py` lists their training steps, and `step.py` has the current one.
 """

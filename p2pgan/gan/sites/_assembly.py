@@ -9,8 +9,8 @@
 | `basic` | `projected-`, `pixel-` | up to 3 | half the warm-up, and only two losses after it |
 
 Each site whitens by its own images, so a `projected-` or `pixel-` model takes the basic step if
-discriminators are exchanged. A `parts-` model then runs the rotation (`_rotation.py`), in which
-only alike sites keep them. The steps are in `_joint_step.py`, `_step.py` and `task.py`.
+discriminators are exchanged. A `parts-` model then runs the rotation (`rotation.py`), in which
+only alike sites keep them. The steps are in `step.py`, `step.py` and `task.py`.
 """
 
 import math
@@ -30,20 +30,21 @@ from p2pgan.gan.losses import loss
 from p2pgan.gan.models import Model
 from p2pgan.gan.modules.network import ModuleNetwork
 from p2pgan.gan.scoring import resnet
-from p2pgan.gan.sites._clusters import narrow_clusters
-from p2pgan.gan.sites._descriptions import Describer, Stages
-from p2pgan.gan.sites._examples import Examples
-from p2pgan.gan.sites._features import Features
-from p2pgan.gan.sites._generator import PartsGenerator
-from p2pgan.gan.sites._joint import JointGenerator
-from p2pgan.gan.sites._joint_step import JointTask
-from p2pgan.gan.sites._parts import AGE_UNIT, Parts
-from p2pgan.gan.sites._pools import divided
-from p2pgan.gan.sites._roll import Roll
-from p2pgan.gan.sites._rotation import Handed
-from p2pgan.gan.sites._site import WARM_UP, Site, paired_iterations
-from p2pgan.gan.sites._sketches import sketches_of, used_rows
-from p2pgan.gan.sites._step import PartsTask
+from p2pgan.gan.sites._joint.conditioning import Describer, Stages
+from p2pgan.gan.sites._joint.examples import Examples
+from p2pgan.gan.sites._joint.networks import JointGenerator
+from p2pgan.gan.sites._joint.site_table import Roll
+from p2pgan.gan.sites._joint.step import JointTask
+from p2pgan.gan.sites._parts.layout import Parts
+from p2pgan.gan.sites._parts.networks import PartsGenerator
+from p2pgan.gan.sites._parts.pools import divided
+from p2pgan.gan.sites._parts.rotation import Handed
+from p2pgan.gan.sites._parts.site import Site, paired_iterations
+from p2pgan.gan.sites._parts.sketches import sketches_of, used_rows
+from p2pgan.gan.sites._parts.step import PartsTask
+from p2pgan.gan.sites._shared.ages import AGE_UNIT, WARM_UP
+from p2pgan.gan.sites._shared.clusters import narrow_clusters
+from p2pgan.gan.sites._shared.features import Features
 from p2pgan.gan.sites.groups import Groups, SizeTable
 from p2pgan.gan.sites.task import SiteTask
 from p2pgan.gan.tasks import Task

@@ -9,8 +9,8 @@ import math
 from torch import Tensor
 
 from p2pgan.gan.models import Model
-from p2pgan.gan.sites._parts import Parts
-from p2pgan.gan.sites._roll import Roll
+from p2pgan.gan.sites._joint.site_table import Roll
+from p2pgan.gan.sites._parts.layout import Parts
 
 
 def slots_with_images(model: Model, generator_V: Tensor) -> set[int]:

@@ -14,7 +14,7 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
-from p2pgan.gan.sites._clusters import AT_ONCE, CLUSTER_MIN, CLUSTER_USUAL
+from p2pgan.gan.sites._shared.clusters import AT_ONCE, CLUSTER_MIN, CLUSTER_USUAL
 from p2pgan.gan.sites.networks import SiteGenerator
 from p2pgan.pixels import to_float
 

@@ -15,7 +15,7 @@ import torch
 from torch import Tensor, nn
 from torch.nn import functional
 
-from p2pgan.gan.sites._heads import STAGE_HEADS, Head
+from p2pgan.gan.sites._shared.layers import STAGE_HEADS, Head
 
 
 class SiteGenerator(nn.Module):

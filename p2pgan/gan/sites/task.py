@@ -24,8 +24,13 @@ from p2pgan import optional
 from p2pgan.gan.hardware import arithmetic, has_bfloat16
 from p2pgan.gan.losses import Loss
 from p2pgan.gan.scoring import resnet
-from p2pgan.gan.sites._distances import energy_distance, relative_errors, roughness_distance, total
-from p2pgan.gan.sites._features import Features, augmented, fitted_whitening
+from p2pgan.gan.sites._shared.distances import (
+    energy_distance,
+    relative_errors,
+    roughness_distance,
+    total,
+)
+from p2pgan.gan.sites._shared.features import Features, augmented, fitted_whitening
 from p2pgan.gan.sites.groups import Groups, SizeTable
 from p2pgan.gan.sites.networks import SiteDiscriminator, SiteGenerator
 from p2pgan.gan.tasks import Losses

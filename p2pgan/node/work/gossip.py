@@ -19,7 +19,7 @@ from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import Checkpoint, Memory, to_bytes, to_tensor
 from p2pgan.gan.cohort import Losses, Trainees
 from p2pgan.gan.networks import Network
-from p2pgan.gan.sites._counts import counts_guarded
+from p2pgan.gan.sites._shared.merging import counts_guarded
 from p2pgan.mixing._newest import Versions
 from p2pgan.mixing.averaging import Incoming, shares
 from p2pgan.mixing.drift import movement

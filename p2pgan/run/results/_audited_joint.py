@@ -19,9 +19,9 @@ from p2pgan.gan.modules.network import ModuleNetwork
 from p2pgan.gan.sampler import Sampler
 from p2pgan.gan.scoring.leaks import Attack
 from p2pgan.gan.sites._assembly import Lessons, examples_of
-from p2pgan.gan.sites._examples import Described
-from p2pgan.gan.sites._joint import JointGenerator
-from p2pgan.gan.sites._roll import Roll
+from p2pgan.gan.sites._joint.examples import Described
+from p2pgan.gan.sites._joint.networks import JointGenerator
+from p2pgan.gan.sites._joint.site_table import Roll
 from p2pgan.gan.sites.groups import SIZE_UNIT
 from p2pgan.pixels import ImagesU8, to_float
 from p2pgan.run.results._site_images import one_of_each

@@ -12,8 +12,9 @@ from torch import Tensor
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.models import Model
 from p2pgan.gan.sampler import lacks_text, unknown_classes
-from p2pgan.gan.sites._parts import Parts, iterations_of
-from p2pgan.gan.sites._roll import Roll
+from p2pgan.gan.sites._joint.site_table import Roll
+from p2pgan.gan.sites._parts.layout import Parts
+from p2pgan.gan.sites._shared.ages import iterations_of
 from p2pgan.record._young import ITERATIONS_MIN
 from p2pgan.text.wording import count_text, names_text
 

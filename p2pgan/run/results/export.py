@@ -26,8 +26,8 @@ from p2pgan.gan.models import Model
 from p2pgan.gan.modules.task import has
 from p2pgan.gan.sampler import Sampler, Shares, even_shares, unknown_classes
 from p2pgan.gan.scoring.quality import Copies
-from p2pgan.gan.sites._parts import Parts
-from p2pgan.gan.sites._roll import Roll
+from p2pgan.gan.sites._joint.site_table import Roll
+from p2pgan.gan.sites._parts.layout import Parts
 from p2pgan.record.rundir import to_json
 from p2pgan.run import _guarantee
 from p2pgan.run._guarantee import Guarantee

@@ -17,7 +17,7 @@ from scipy.sparse import csr_array
 from torch import Tensor
 
 from p2pgan import optional
-from p2pgan.gan.sites._counts import counts_guarded
+from p2pgan.gan.sites._shared.merging import counts_guarded
 from p2pgan.mixing.averaging import Incoming, Rows
 from p2pgan.mixing.own import Arrival
 from p2pgan.mixing.peer_selection import Arrivals

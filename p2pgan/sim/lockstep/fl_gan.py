@@ -15,7 +15,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan.gan.sites._counts import counts_guarded
+from p2pgan.gan.sites._shared.merging import counts_guarded
 from p2pgan.mixing.fl_gan import Server, combined, mean_rows, select, shares, stretch
 from p2pgan.mixing.robust import rule_for
 from p2pgan.mixing.secure_keys import rounded

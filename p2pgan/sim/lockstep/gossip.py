@@ -24,8 +24,8 @@ from p2pgan.gan.cohort import Losses
 from p2pgan.gan.scoring.quality import FIGURES, Quality
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.gan.serialisation import packed, restored, unpacked
-from p2pgan.gan.sites._parts import take_newer
-from p2pgan.gan.sites._roll import Roll, keeping_newest_rows
+from p2pgan.gan.sites._joint.site_table import Roll, keeping_newest_rows
+from p2pgan.gan.sites._parts.layout import take_newer
 from p2pgan.mixing._moving_average import follow_round
 from p2pgan.mixing._newest import Versions
 from p2pgan.mixing.averaging import (

@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 import torch
 
-from p2pgan.gan.sites._clusters import narrow_clusters
+from p2pgan.gan.sites._shared.clusters import narrow_clusters
 from p2pgan.gan.sites.groups import Groups, SizeTable
 from p2pgan.pixels import to_float
 

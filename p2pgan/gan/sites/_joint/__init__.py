@@ -1,0 +1,1 @@
+"""The `joint-` models, which are the default: all sites train one generator, and average it."""

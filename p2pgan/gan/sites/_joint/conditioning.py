@@ -1,0 +1,112 @@
+"""Describes an image by about 60 numbers, on which the decoder of a `joint-` model is conditioned.
+
+A description holds, in this order:
+
+| values | what they give |
+| --- | --- |
+| 1 or 3 | the mean color, as brightness and two axes of color |
+| 1 | the logarithm of the contrast |
+| 28 | the shape: the lowest frequencies of the cosine transform |
+| 32 | the texture: a random projection of the frozen network's mean features |
+| 1 | the margin of a flat background, or 0 if there is none |
+
+Nothing in it is fitted to data, so sites need not agree on anything, and can join at any time.
+No real image's description leaves its site.
+
+Shape letters: B batch, C H W image, D description.
+"""
+
+import math
+from collections.abc import Callable, Sequence
+from typing import Final
+
+import numpy as np
+import torch
+from torch import Tensor
+from torch.nn import functional
+
+from p2pgan.gan.sites._joint.networks import JointGenerator
+from p2pgan.gan.sites._shared.backgrounds import background_of
+from p2pgan.gan.sites.networks import VIEW
+from p2pgan.pixels import to_float
+
+Stages = Callable[[Sequence[Tensor]], list[Tensor]]
+"""Returns the frozen network's feature maps of some views of a batch."""
+
+_CONTRAST_FLOOR: Final = 0.02
+
+_TEXTURE_GAIN: Final = 2.8
+"""The factor that gives the texture's values a spread of about 1 in photographs and scans."""
+
+_NEUTRAL_IMAGES: Final = 4
+
+
+def opponent(generator: JointGenerator, images: Tensor) -> Tensor:
+    """Converts images to brightness and two axes of color."""
+    matrix = generator.opponents(images) / generator.channels
+    return (images[:, None] * matrix[..., None, None]).sum(2)
+
+
+def standardized(images: Tensor, tone: tuple[Tensor, Tensor] | None = None) -> Tensor:
+    """Removes a mean color and a contrast from images, by default their own.
+
+    The frozen network then sees the faint texture of a pale image as well as that of a vivid one.
+    """
+    color, contrast = tone or _tone_of(images)
+    return (images - color) * (JointGenerator.CONTRAST / contrast)
+
+
+def _tone_of(images: Tensor) -> tuple[Tensor, Tensor]:
+    color = images.mean((2, 3), keepdim=True)
+    return color, (images - color).square().mean((1, 2, 3), keepdim=True).sqrt() + _CONTRAST_FLOOR
+
+
+class Describer:
+    """Computes the descriptions of images, the same at every site."""
+
+    def __init__(self, generator: JointGenerator, stages: Stages, device: torch.device) -> None:
+        self._generator, self._stages, self._device = generator, stages, device
+        self._neutral = self._features(_pink_noise(generator).to(device)).mean(0)
+        projection = _fixed_normal(generator, len(self._neutral), generator.TEXTURES)
+        self._projection = _TEXTURE_GAIN * projection.to(device)
+
+    @torch.no_grad()
+    def __call__(self, pixels: np.ndarray) -> Tensor:
+        """Returns the descriptions `(B, D)` of uint8 images."""
+        generator, images = self._generator, torch.from_numpy(to_float(pixels)).to(self._device)
+        color, contrast = tone = _tone_of(images)
+        plain = standardized(images, tone)
+        units = images.new_tensor(generator.COLOR_UNITS[: generator.channels])
+        channels, rows, columns, gains = generator.basis(images)
+        amplitudes = ((opponent(generator, plain) @ columns * rows).sum(2) * channels).sum(1)
+        pieces = [
+            opponent(generator, color).flatten(1) * units,
+            2 * (contrast.log().flatten(1) + generator.CONTRAST_SHIFT),
+            amplitudes * gains / generator.side**2,
+            (self._features(plain) - self._neutral) @ self._projection,
+            images.new_tensor(
+                [[background_of(one[None], generator.MARGIN_MAX)[1] / 2] for one in pixels]
+            ),
+        ]
+        return torch.cat(pieces, 1)
+
+    @torch.no_grad()
+    def _features(self, plain: Tensor) -> Tensor:
+        view = functional.interpolate(plain, VIEW, mode="bilinear", antialias=True)
+        means = [maps.float().mean((2, 3)) for maps in self._stages([view])]
+        return torch.cat([(one + 0.01).sqrt() / math.sqrt(one.shape[1]) for one in means], 1)
+
+
+def _fixed_normal(generator: JointGenerator, *shape: int) -> Tensor:
+    """Returns standard normal numbers that depend on no seed, and on no library's version."""
+    uniforms = generator.hashed(torch.arange(math.prod(shape))).clamp(min=1e-5)
+    normals: Tensor = torch.special.ndtri(uniforms)
+    return normals.view(shape)
+
+
+def _pink_noise(generator: JointGenerator) -> Tensor:
+    """Returns standardized images with the spectrum of photographs, but without any content."""
+    white = _fixed_normal(generator, _NEUTRAL_IMAGES, generator.channels, VIEW, VIEW)
+    frequencies = torch.hypot(torch.fft.fftfreq(VIEW)[:, None], torch.fft.rfftfreq(VIEW))
+    pink: Tensor = torch.fft.irfft2(torch.fft.rfft2(white) / (frequencies + 0.02))
+    return generator.CONTRAST * pink / pink.std()

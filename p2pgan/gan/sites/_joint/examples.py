@@ -1,0 +1,189 @@
+"""One site's images as the step of a `joint-` model sees them: described, balanced and clustered.
+
+Shape letters: B batch, D description, K classes.
+"""
+
+import itertools
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Final, NamedTuple
+
+import numpy as np
+import torch
+from torch import Tensor
+from torch.nn import functional
+
+from p2pgan.gan.sites._joint.conditioning import Describer, Stages, standardized
+from p2pgan.gan.sites._joint.losses import Look
+from p2pgan.gan.sites._joint.networks import JointGenerator
+from p2pgan.gan.sites._joint.prior import Clusters
+from p2pgan.gan.sites._shared.features import augmented, fitted_whitening
+from p2pgan.pixels import to_float
+
+_CLUSTERED_MAX, _CLUSTERED_OF_CLASS_MIN = 1024, 64
+"""About how many of a site's images are clustered, and how many of each class at least."""
+
+_AT_ONCE: Final = 32
+_SCALE_FLOOR: Final = 0.05
+"""The least spread, for each value of a layout, that a site's images are taken to have."""
+
+ORIENTATIONS: Final = (0, 0, *range(8))
+"""The frozen network sees each batch in one of these orientations, drawn at random.
+
+A pattern that fools that network in one orientation seldom does so in all. Upright is the most
+frequent, since the discriminator could otherwise not notice that samples are mirrored."""
+
+
+def oriented(images: Tensor, orientation: int) -> Tensor:
+    """Returns images in one of the eight symmetries of a square, of which 0 changes nothing."""
+    is_mirrored, quarter_turns = divmod(orientation, 4)
+    return (images.flip(3) if is_mirrored else images).rot90(quarter_turns, (2, 3))
+
+
+class Described(NamedTuple):
+    """Images in [-1, 1], with their descriptions and their classes."""
+
+    images: Tensor
+    descriptions_BD: Tensor
+    labels_B: Tensor
+
+
+@dataclass(kw_only=True)
+class Examples:
+    """The images that one site trains on. What follows from them is computed at its first use."""
+
+    images: np.ndarray
+    labels: np.ndarray
+    shard: np.ndarray
+    """The site's indices into the uint8 `images` and their `labels`."""
+    patients: np.ndarray
+    """The patient of each image in `shard`."""
+    least: int
+    """The fewest patients that a cluster may describe."""
+    generator: JointGenerator
+    describe: Describer
+    stages: Stages
+    device: torch.device
+
+    @cached_property
+    def sizes_K1(self) -> Tensor:
+        """The number of images in each class, rounded to a quarter octave."""
+        counts = np.bincount(self.labels[self.shard], minlength=len(self.generator.sizes))
+        return (4 * torch.tensor(counts).log2()).round().div(4).exp2()[:, None].to(self.device)
+
+    @cached_property
+    def _classes(self) -> tuple[list[np.ndarray], np.ndarray]:
+        """The places in `shard` of each class's images, and how often training draws the class.
+
+        That goes by the square root of its size, but is at least about half of an even share, so
+        that a rare class gets enough training.
+        """
+        labels = self.labels[self.shard]
+        members = [np.flatnonzero(labels == label) for label in np.unique(labels)]
+        roots = np.sqrt([len(one) for one in members])
+        chances = np.maximum(roots / roots.sum(), 0.5 / len(roots))
+        return members, chances / chances.sum()
+
+    @cached_property
+    def _clustered(self) -> list[np.ndarray]:
+        """The places in `shard` of each class's images that are clustered."""
+        members, _ = self._classes
+        most = max(_CLUSTERED_OF_CLASS_MIN, self.least, _CLUSTERED_MAX // len(members))
+        return [self._across_patients(places, most) for places in members]
+
+    @cached_property
+    def _descriptions(self) -> dict[int, Tensor]:
+        """The descriptions so far, by index into `images`. At first they are the clustered ones."""
+        indices = self.shard[np.concatenate(self._clustered)]
+        pieces = np.split(indices, range(_AT_ONCE, len(indices), _AT_ONCE))
+        values = torch.cat([self.describe(self.images[piece]) for piece in pieces])
+        return dict(zip(indices.tolist(), values, strict=True))
+
+    @cached_property
+    def clusters(self) -> Clusters:
+        places, counts = np.concatenate(self._clustered), [*map(len, self._clustered)]
+        indices, chances = self.shard[places], np.repeat(self._classes[1] / counts, counts)
+        values = torch.stack([self._descriptions[index] for index in indices.tolist()])
+        return Clusters.of(values, self.labels[indices], self.patients[places], chances, self.least)
+
+    def _across_patients(self, places: np.ndarray, most: int) -> np.ndarray:
+        """Returns up to `most` of the `places`, of as many patients as possible."""
+        places = np.random.default_rng(0).permutation(places)
+        order = np.argsort(self.patients[places], kind="stable")
+        patients = self.patients[places[order]]
+        ranks = np.arange(len(order)) - np.searchsorted(patients, patients)
+        chosen: np.ndarray = places[order[np.lexsort((order, ranks))[:most]]]
+        return chosen
+
+    def batch(self, rng: np.random.Generator, count: int) -> Described:
+        """Draws images at random."""
+        members, chances = self._classes
+        classes = rng.choice(len(members), count, p=chances)
+        return self._described(self.shard[[rng.choice(members[one]) for one in classes]])
+
+    def varied(
+        self, rng: np.random.Generator, real: Described, paired: int
+    ) -> tuple[Tensor, Tensor]:
+        """Returns the descriptions of a batch for the decoder, and those for the discriminator.
+
+        The first `paired` images keep their own. For the others, the decoder gets a new shape and
+        texture from the image's cluster, and the discriminator gets that cluster's mean.
+        """
+        asked_BD, shown_BD = real.descriptions_BD.clone(), real.descriptions_BD.clone()
+        if paired < len(real.images):
+            means, draws = self.clusters.nearby(rng, asked_BD[paired:], real.labels_B[paired:])
+            pattern = slice(self.generator.channels + 1, -1)
+            asked_BD[paired:, pattern], shown_BD[paired:] = draws[:, pattern], means
+        return asked_BD, shown_BD
+
+    def members(self, cluster: int) -> tuple[Described, np.ndarray]:
+        """Returns the images of one of the `clusters`, and their patients."""
+        places = np.concatenate(self._clustered)[self.clusters.members[cluster]]
+        return self._described(self.shard[places]), self.patients[places]
+
+    def _described(self, indices: np.ndarray) -> Described:
+        known = self._descriptions
+        for index in {*indices.tolist()} - known.keys():
+            # One at a time, so that the rounding is the same in a resumed run.
+            known[index] = self.describe(self.images[index : index + 1])[0]
+        return Described(
+            torch.from_numpy(to_float(self.images[indices])).to(self.device),
+            torch.stack([known[index] for index in indices.tolist()]),
+            torch.from_numpy(self.labels[indices]).long().to(self.device),
+        )
+
+    def seen(
+        self, batch: Described, uniforms: Iterator[Tensor], orientation: int = 0
+    ) -> list[Tensor]:
+        """Returns the whitened features of a batch, zoomed and shifted by the next `uniforms`."""
+        plain = standardized(batch.images, self.generator.tone(batch.descriptions_BD))
+        views = augmented(plain[None], uniforms)
+        maps = self.stages([oriented(view[0], orientation) for view in views])
+        pairs = zip(maps, self._whitening, strict=True)
+        return [functional.conv2d(one, weight, bias) for one, (weight, bias) in pairs]
+
+    def look(self, batch: Described, whitened: Sequence[Tensor]) -> Look:
+        return Look.of(self.generator, batch.images, batch.descriptions_BD, whitened)
+
+    @cached_property
+    def _whitening(self) -> list[tuple[Tensor, Tensor]]:
+        orientations = itertools.cycle(ORIENTATIONS)
+
+        def features(views: Sequence[Tensor]) -> list[Tensor]:
+            orientation = next(orientations)
+            return self.stages([oriented(standardized(view), orientation) for view in views])
+
+        # A shard may be sorted by class, and no class should be seen in one orientation only.
+        shuffled = np.random.default_rng(0).permutation(self.shard)
+        return fitted_whitening(features, self.images, shuffled, self.device)
+
+    @cached_property
+    def scales(self) -> list[float]:
+        """How far each layout of a `Look` usually lies from its mean among the site's images."""
+        batch = self._described(
+            self.shard[np.linspace(0, len(self.shard) - 1, _AT_ONCE, dtype=int)]
+        )
+        centered = itertools.cycle(torch.tensor([0.0, 0.5, 0.5]).view(3, 1, 1))
+        layouts = self.look(batch, self.seen(batch, centered)).layouts
+        return [float((one.var(0) + _SCALE_FLOOR**2).sum().sqrt()) for one in layouts]

@@ -1,0 +1,163 @@
+"""The losses by which a `joint-` model's decoder learns to remake an image from its description.
+
+A description leaves most pixels open, so the losses mainly compare statistics, which a sharp image
+can match as well as a blurred one. The discriminator's heads judge the rest.
+
+Shape letters: B batch, C H W image.
+"""
+
+import math
+from collections.abc import Sequence
+from functools import cache
+from typing import Final, NamedTuple
+
+import torch
+from torch import Tensor
+from torch.nn import functional
+
+from p2pgan.gan.sites._joint.conditioning import opponent, standardized
+from p2pgan.gan.sites._joint.networks import JointGenerator
+from p2pgan.gan.sites._shared.distances import pooled, relative_errors, roughness_of
+
+WEIGHTS: Final = {
+    "fooling": 3.0,  # the discriminator's heads take the remake for real
+    "pixels": 20.0,  # it has roughly the pixels of the real image
+    "layout": 10.0,  # and its thumbnail, and its features in each quarter
+    "features": 10.0,  # its feature maps point the same way as the real image's
+    "content": 5.0,  # and so do their means over the image
+    "variety": 20.0,  # two remakes resemble each other as much as their real images do
+    "spread": 10.0,  # each feature varies as much over the image
+    "roughness": 5.0,  # neighboring pixels differ as much
+    "spectrum": 5.0,  # and each band of frequencies is as strong
+    "rehearsal": 20.0,  # other sites' images stay as they are
+    "prior": 1.0,  # the prior's flow leads to the site's descriptions
+}
+"""The weight of each of the generator's losses."""
+
+_BAND_EDGES: Final = (0.04, 0.08, 0.14, 0.21, 0.29, 0.37, 0.45)
+"""The frequencies, in cycles per pixel, that divide each axis of the spectrum into bands."""
+
+_STAGES: Final = 3
+"""The number of the frozen network's stages. Losses sum over them, and average over the views."""
+
+_THUMBNAIL: Final = 16
+_POWER_FLOOR, _SPREAD_FLOOR = 2e-6, 0.05
+
+
+class Look(NamedTuple):
+    """The statistics of each image in a batch that its remake should have too."""
+
+    layouts: list[Tensor]
+    """The standardized thumbnail, and then the quarters of each whitened feature map."""
+    spreads: list[Tensor]
+    roughness: Tensor
+    spectrum: Tensor
+
+    @classmethod
+    def of(
+        cls,
+        generator: JointGenerator,
+        images: Tensor,
+        descriptions: Tensor,
+        whitened: Sequence[Tensor],
+    ) -> "Look":
+        """Takes the statistics of images, which have these descriptions and whitened features."""
+        plain = standardized(images, generator.tone(descriptions))
+        maps = [one.float() for one in whitened]
+        layouts = [
+            pooled(plain, min(_THUMBNAIL, generator.side)),
+            *(pooled(one, 2) for one in maps),
+        ]
+        return cls(
+            [one.flatten(1) for one in layouts],
+            [(_deviations(one) + _SPREAD_FLOOR).log() for one in maps],
+            roughness_of(images),
+            _spectrum(opponent(generator, images)),
+        )
+
+    def paired(self, count: int) -> "Look":
+        """Returns a copy that has the layouts and spreads of only the first `count` images."""
+        return self._replace(
+            layouts=[one[:count] for one in self.layouts],
+            spreads=[one[:count] for one in self.spreads],
+        )
+
+
+def distances(wanted: Look, made: Look, scales: Sequence[float]) -> dict[str, Tensor]:
+    """Returns the losses that compare statistics, by their names in `WEIGHTS`.
+
+    `scales` says how far each of the layouts usually lies from its mean among the site's images.
+    """
+    stages = _STAGES / len(wanted.spreads)
+    triples = zip(wanted.layouts, made.layouts, scales, strict=True)
+    thumbnail, *quarters = ((a - b).norm(dim=1).mean() / scale for a, b, scale in triples)
+    spreads = map(functional.l1_loss, made.spreads, wanted.spreads)
+    return {
+        "layout": thumbnail + stages * torch.stack(quarters).sum(),
+        "spread": stages * torch.stack([*spreads]).sum(),
+        "roughness": functional.l1_loss(made.roughness, wanted.roughness),
+        "spectrum": functional.l1_loss(made.spectrum, wanted.spectrum),
+    }
+
+
+def feature_distances(
+    real: Sequence[Tensor], fake: Sequence[Tensor], paired: int
+) -> dict[str, Tensor]:
+    """Returns the losses that compare whole feature maps, by their names in `WEIGHTS`.
+
+    Only the first `paired` images are remakes. The losses compare directions, because a distance
+    would be smallest for faint features. Their gradients reveal single images, so MD-GAN, whose
+    workers send gradients, goes without them.
+    """
+    count, rows = len(real[0]), []
+    for of_real, of_fake in zip(real, fake, strict=True):
+        wanted, made = (one.float().flatten(2).mT for one in (of_real, of_fake))
+        features = 1 - functional.cosine_similarity(wanted.flatten(1), made.flatten(1))
+        content = 1 - functional.cosine_similarity(wanted.mean(1), made.mean(1))
+        variety = (_correlations(made) - _correlations(wanted)).abs().sum() / max(1, count - 1)
+        rows.append(torch.stack([features[:paired].sum(), content[:paired].sum(), variety]))
+    sums = _STAGES * torch.stack(rows).mean(0) / count
+    return dict(zip(("features", "content", "variety"), sums, strict=True))
+
+
+def _correlations(features: Tensor) -> Tensor:
+    """Returns the correlation of any two images, from their features `(B, places, maps)`."""
+    centered = (features - features.mean(1, keepdim=True)).flatten(1)
+    products = centered @ centered.T
+    scales = (products.diagonal() + 1e-6).rsqrt()
+    return products * scales * scales[:, None]
+
+
+def pixel_distance(real: Tensor, fake: Tensor) -> Tensor:
+    """Returns the mean of each image's root mean square error."""
+    lengths: Tensor = relative_errors(real, fake).flatten(1).norm(dim=1)
+    return lengths.mean() / math.sqrt(real[0].numel())
+
+
+def _deviations(maps: Tensor) -> Tensor:
+    """Returns the standard deviation of each map. `Tensor.std` takes ten times as long on a CPU."""
+    squares = (maps - maps.mean((2, 3), keepdim=True)).square().sum((2, 3))
+    return (squares / (maps[0, 0].numel() - 1) + 1e-12).sqrt()
+
+
+def _spectrum(images: Tensor) -> Tensor:
+    """Returns the logarithm of the amplitude in each band of frequencies, `(B, C, bands)`."""
+    window, rows, columns = _bands(images.shape[-1], images.device)
+    waves = torch.fft.rfft2((images - images.mean((2, 3), keepdim=True)) * window, norm="ortho")
+    powers: Tensor = rows.T @ (waves.real.square() + waves.imag.square()) @ columns
+    return (powers.flatten(2) + _POWER_FLOOR).log() / 2
+
+
+@cache
+def _bands(side: int, device: torch.device) -> tuple[Tensor, Tensor, Tensor]:
+    """Returns a window for an image, and matrices that average its spectrum's rows and columns."""
+
+    def averaging(frequencies: Tensor) -> Tensor:
+        bands = functional.one_hot(torch.bucketize(frequencies.abs(), torch.tensor(_BAND_EDGES)))
+        bands = bands[:, bands.any(0)]
+        return (bands / bands.sum(0)).to(device)
+
+    with torch.inference_mode(False):
+        line = torch.hann_window(side + 2, periodic=False)[1:-1].sqrt().to(device)
+        rows, columns = averaging(torch.fft.fftfreq(side)), averaging(torch.fft.rfftfreq(side))
+        return torch.outer(line, line), rows, columns

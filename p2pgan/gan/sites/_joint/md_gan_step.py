@@ -1,0 +1,249 @@
+"""The step of a `joint-` model in MD-GAN, split between the coordinator and its workers.
+
+A worker *wishes* for descriptions, which it draws from its clusters. The coordinator decodes them,
+so every worker gets a batch of its own. The worker trains its heads on that batch, and answers with
+the gradient of the decoder's losses, points of the prior's flow, its image counts, the sketches of
+its classes and its next wishes. Its losses compare with blends (`blends.py`), and never with a
+single image.
+
+Shape letters: B batch, D description, K classes, P trained values.
+"""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from enum import IntEnum
+from functools import cached_property
+from typing import Final, NamedTuple, cast
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from p2pgan.gan.hardware import arithmetic
+from p2pgan.gan.losses import Loss
+from p2pgan.gan.modules.game import Bound
+from p2pgan.gan.modules.layer import ModuleLayer, recordable
+from p2pgan.gan.players import Player
+from p2pgan.gan.sites._joint import replay
+from p2pgan.gan.sites._joint.blends import Blends
+from p2pgan.gan.sites._joint.examples import Described, Examples
+from p2pgan.gan.sites._joint.losses import WEIGHTS, distances, pixel_distance
+from p2pgan.gan.sites._joint.networks import JointGenerator
+from p2pgan.gan.sites._joint.prior import Flow, normal, prior_loss
+from p2pgan.gan.sites._joint.replay import Attendance, Teacher
+from p2pgan.gan.sites._joint.site_table import Roll, Sketches, are_alike, sketches_of
+from p2pgan.gan.sites._joint.step import Descent, descended, judged
+from p2pgan.gan.sites._shared.ages import AGE_UNIT, WARM_UP
+from p2pgan.gan.sites._shared.distances import relative_errors
+from p2pgan.gan.sites._shared.lanes import Lanes
+from p2pgan.gan.sites.groups import SizeTable
+
+FLOW_POINTS: Final = 32
+"""The points of the prior's flow in one answer."""
+
+_PATIENCE: Final = 16
+"""The iterations without an answer after which a worker's images are rehearsed."""
+
+
+class Stage(IntEnum):
+    """What a worker is to do with a batch."""
+
+    BLANK = 0
+    """Nothing, because the coordinator did not know the worker's wishes yet."""
+    WARM_UP = 1
+    """Compare its pixels."""
+    FULL = 2
+    """Train the heads on it, and apply all losses."""
+
+
+class Answer(NamedTuple):
+    """A worker's feedback on one batch."""
+
+    gradient: Tensor
+    """The gradient of the decoder's losses with respect to the images."""
+    sizes_K1: Tensor
+    """The worker's rounded image counts."""
+    wishes: Sequence[Tensor]
+    """The descriptions `(B, D)` and the labels `(B,)` of the worker's next batch."""
+    flow: Sequence[Tensor]
+    """A result of `Clusters.flow`."""
+    sketches_KD: Tensor
+    """The worker's `Sketches`, with zeros for the classes that it lacks."""
+
+
+@contextmanager
+def recording() -> Iterator[None]:
+    """Turns autograd on. Both sides run in this context, and so must what makes their inputs."""
+    with torch.inference_mode(False), torch.enable_grad():
+        yield
+
+
+@dataclass(kw_only=True)
+class JointCritic:
+    """A worker's side. It stays with the worker's images, while the heads may move."""
+
+    STATE = ("rng",)
+
+    examples: Examples
+    loss: Loss
+    precision: str
+    rng: np.random.Generator
+
+    def __post_init__(self) -> None:
+        self._blends = Blends(self.examples)
+
+    def answer(self, judge: Bound, stage: Stage, fake: Described) -> tuple[Answer, float, float]:
+        """Trains the heads on a batch. Returns the answer, the heads' loss and the decoder's."""
+        images = fake.images.requires_grad_()
+        loss_d = loss_g = images.new_zeros(())
+        gradient = torch.zeros_like(images)
+        if stage is Stage.WARM_UP:
+            errors = relative_errors(self._blends.images(fake), images)
+            loss_g, (gradient,) = descended({"pixels": errors.abs().mean()}, [images])
+        elif stage is Stage.FULL:
+            loss_d, losses = self._losses(judge, fake)
+            loss_g, (gradient,) = descended(losses, [images])
+            judge.descend(loss_d)
+        wishes = self._blends.wishes(self.rng, len(images))
+        flow = self.examples.clusters.flow(self.rng, FLOW_POINTS)
+        answer = Answer(gradient, self.examples.sizes_K1, wishes, flow, self._sketches_KD)
+        return answer, loss_d.item(), loss_g.item()
+
+    @cached_property
+    def _sketches_KD(self) -> Tensor:
+        examples = self.examples
+        sketches_KD = torch.zeros(len(examples.sizes_K1), examples.generator.described)
+        for label, sketch in sketches_of(examples.clusters).items():
+            sketches_KD[label] = torch.tensor(sketch)
+        return sketches_KD
+
+    def _losses(self, judge: Bound, fake: Described) -> tuple[Tensor, dict[str, Tensor]]:
+        examples, (view, uniforms) = self.examples, self._blends.view(self.rng)
+        real = examples.batch(self.rng, len(fake.images))
+        of_real, of_fake = (examples.seen(one, iter(uniforms)) for one in (real, fake))
+        looks = self._blends.look(fake, view), examples.look(fake, of_fake)
+        losses = distances(*looks, examples.scales)
+        losses["pixels"] = pixel_distance(self._blends.images(fake), fake.images)
+        seen = (real, of_real), (fake, of_fake)
+        with arithmetic(self.precision, examples.device):
+            loss_d, losses["fooling"] = judged(examples.generator, judge, self.loss, *seen)
+        return loss_d, losses
+
+
+@dataclass(kw_only=True)
+class JointSource:
+    """The coordinator's side. It needs neither images nor the frozen network."""
+
+    STATE = ("rng", "_descent", "_attendance", "_kept_P", "_wishes", "_sent", "_sent_at", "_images")
+
+    player: Player
+    """The loaded generator with its moving average. Its step count is kept, but not its Adam."""
+    table: SizeTable
+    rate: float
+    batch: int
+    precision: str
+    rng: np.random.Generator
+    merge: Callable[[Tensor], Tensor] | None
+    """A robust rule for the workers' flat gradients, one in each row; `None` for their mean."""
+    steps_per_iteration: int
+    slows_stale: bool
+    """Whether a step is divided by the number of steps since its batch was made."""
+
+    def __post_init__(self) -> None:
+        layer = cast(ModuleLayer, self.player.network.layers[0])
+        self._generator = cast(JointGenerator, layer.module)
+        own = [recordable(one[0]) for one in self.player.tensors]
+        self._tensors = [one.requires_grad_() for one in own[: layer.trained]]
+        self._roll = Roll(*own[layer.trained :])
+        self._descent = Descent(layer.entries[: layer.trained], own[0].device)
+        self._attendance = Attendance(_PATIENCE * self.steps_per_iteration)
+        self._kept_P = own[0].new_zeros(0)
+        """The generator at the time when a worker last fell silent."""
+        self._wishes: dict[str, Sequence[Tensor]] = {}
+        self._sent: dict[str, Sequence[Tensor]] = {}
+        """The noise, descriptions and labels of each worker's last batch, unless it was blank."""
+        self._sent_at: dict[str, int] = {}
+        self._images: dict[str, Sketches] = {}
+        """The sketches of each worker's images when the edition of its row began."""
+        self._recorded: dict[str, Tensor] = {}
+        """The batches that were made since the last step, with autograd's record."""
+
+    def generate(self, worker: str) -> tuple[Stage, Described]:
+        """Makes the batch that a worker has last wished for."""
+        generator, like = self._generator, self._roll.age
+        self._sent_at[worker] = self._descent.steps
+        if worker not in self._wishes:
+            images = like.new_zeros(self.batch, generator.channels, generator.side, generator.side)
+            descriptions_BD = like.new_zeros(self.batch, generator.described)
+            return Stage.BLANK, Described(images, descriptions_BD, like.new_zeros(self.batch))
+        noise = normal(self.rng, self.batch, generator.NOISE, like=like)
+        self._sent[worker] = noise, *self._wishes[worker]
+        self._recorded[worker] = images = self._decoded(*self._sent[worker])
+        stage = Stage.WARM_UP if self._roll.iterations() < WARM_UP else Stage.FULL
+        return stage, Described(images.detach(), *self._wishes[worker])
+
+    def learn(self, answers: Mapping[str, Answer]) -> None:
+        """Takes one step with these workers' answers to their last batches."""
+        descent, roll, age = self._descent, self._roll, self._roll.iterations()
+        gradients_NP = torch.stack([self._gradient(*one) for one in answers.items()])
+        gradient_P = gradients_NP.mean(0) if self.merge is None else self.merge(gradients_NP)
+        if self._attendance.silent:
+            gradient_P = gradient_P + self._rehearsed()
+        delay = max(1, descent.steps - min(self._sent_at.get(one, 0) for one in answers))
+        rate = self.rate / delay if self.slows_stale else self.rate
+        descent.step(self._tensors, descent.views(gradient_P), rate, Lanes(1, None))
+        self._recorded.clear()
+        for worker, answer in answers.items():
+            self._wishes[worker] = answer.wishes
+            self.table.write(roll.sizes_KS1, worker, answer.sizes_K1)
+            slot = self.table.slot(worker)
+            self._note_images(worker, answer)
+            roll.sign(slot, round(float(roll.clocks_S[slot]) * AGE_UNIT) + 1)  # its own answers
+        roll.age.fill_((age + 1) / AGE_UNIT)  # all workers together have made one step
+        with torch.inference_mode():
+            self.player.steps = descent.steps
+            self.player.follow()
+        if self._attendance.note(roll.clocks(), descent.steps):
+            self._kept_P = _flat([*map(recordable, self.player.means[: len(self._tensors)])])
+
+    def _note_images(self, worker: str, answer: Answer) -> None:
+        """Begins a new edition of a worker's row if it has restarted with other images."""
+        labels = answer.sizes_K1[:, 0].nonzero().flatten()
+        sketches = dict(zip(labels.tolist(), answer.sketches_KD[labels].tolist(), strict=True))
+        if not are_alike(sketches, self._images.setdefault(worker, sketches)):
+            self._images[worker] = sketches
+            self._roll.renew(self.table.slot(worker))
+
+    def _decoded(self, noise: Tensor, descriptions_BD: Tensor, labels_B: Tensor) -> Tensor:
+        weights = self._descent.named(self._tensors)
+        with arithmetic(self.precision, noise.device):
+            return self._generator.decode(weights, noise, descriptions_BD, labels_B)
+
+    def _gradient(self, worker: str, answer: Answer) -> Tensor:
+        """Returns the flat gradient of the generator that follows from one answer."""
+        labels, points, times, velocities = answer.flow
+        codes = self._generator.codes(labels, torch.full_like(labels, self.table.slot(worker)))
+        loss = WEIGHTS["prior"] * self._prior_loss(Flow(points, times, codes, velocities))
+        if worker in self._sent:
+            # A late answer is backpropagated through the current weights.
+            if (images := self._recorded.pop(worker, None)) is None:
+                images = self._decoded(*self._sent[worker])
+            loss = loss + (images * answer.gradient).sum()
+        return _flat(torch.autograd.grad(loss, self._tensors, materialize_grads=True))
+
+    def _rehearsed(self) -> Tensor:
+        """Returns the flat gradient that keeps what the silent workers have taught."""
+        descent, sizes_KS = self._descent, self._roll.sizes_KS1[..., 0]
+        teacher = Teacher(descent.named(descent.views(self._kept_P)), self._attendance.silent, None)
+        (lesson,) = replay.lessons(self._generator, teacher, sizes_KS, 1, self.rng)
+        made = self._decoded(lesson.noise_BZ, lesson.descriptions_BD, lesson.labels_B)
+        losses = {"rehearsal": lesson.loss(self._generator, made)}
+        return _flat(descended(losses | {"prior": self._prior_loss(lesson.flow)}, self._tensors)[1])
+
+    def _prior_loss(self, flow: Flow) -> Tensor:
+        return prior_loss(self._generator, self._descent.named(self._tensors), flow)
+
+
+def _flat(tensors: Sequence[Tensor]) -> Tensor:
+    return torch.cat([one.flatten() for one in tensors])

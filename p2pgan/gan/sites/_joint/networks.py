@@ -1,0 +1,384 @@
+"""The networks of the `joint-` models, which all sites train together and average.
+
+The generator has two halves. The *prior* turns noise into the description of an image
+(`conditioning.py`), and the *decoder* turns a description into an image. A description means the
+same at every site, so all sites teach the decoder the same task, and the mean of their weights is
+better than each.
+
+Shape letters: B batch, Z latent, D description, C H W image, K classes, S slots.
+"""
+
+import math
+from collections.abc import Sequence
+from typing import Final
+
+import torch
+from torch import Tensor, nn
+from torch.nn import functional
+
+from p2pgan.gan.sites._shared.layers import Head, start_smoothly
+
+Weights = dict[str, Tensor]
+"""The generator's trained tensors by name."""
+
+_NARROW_HEADS: Final = {64: (32, 32, 32), 128: (64, 64), 256: (256,)}
+"""The widths of the head on each stage of the frozen network, by that stage's width."""
+
+_CODE_GAIN: Final = 4.0
+"""The factor on an image's code. It makes the heads learn their conditioning faster."""
+
+
+class JointGenerator(nn.Module):
+    """A generator that first draws the description of an image, and then decodes it.
+
+    It picks each image's class and data owner (site) in proportion to their training images.
+    """
+
+    # An export holds the source of this class, so it may use nothing but `math` and PyTorch.
+    CHOOSERS, NOISE, SLOTS = 4, 64, 256
+    """The latent values that choose the class and the site, those that vary what a description
+    leaves open, and the number of rows for sites in the table of image counts."""
+    WAVES, TEXTURES = 28, 32
+    """The values of a description that give the image's shape, and those that give its texture."""
+    CODE, STYLE, GRAINS = 16, 128, 4
+    """The size of a class's or site's code, that of the hidden layer which all stages of the
+    decoder read, and the number of noise maps for each stage."""
+    BENDS = (0.2, 0.075)
+    """The factors on the local shifts that the decoder's first stages add to its warp."""
+    PRIOR_WIDTH, PRIOR_STYLE, PRIOR_BLOCKS, PRIOR_STEPS = 160, 64, 2, 8
+    TEMPERATURE = 1.1
+    """The spread of the prior's noise. A small flow underestimates the variety of its data."""
+    CONTRAST = 0.45
+    """The contrast of a standardized image."""
+    COLOR_UNITS, CONTRAST_SHIFT = (4.0, 10.0, 10.0), 1.6
+    """What gives the color and the logarithm of the contrast a spread of about 1 around 0."""
+    MARGIN_MAX = 4
+    """The most gray levels from which a pixel is drawn onto a flat background."""
+
+    def __init__(self, channels: int, side: int, classes: int) -> None:
+        super().__init__()
+        self.channels, self.side, self.classes = channels, side, classes
+        doublings = max(2, round(math.log2(side / 4)))
+        self.start = math.ceil(side / 2**doublings)
+        self.widths = [96, 96, 48, 24, 16, 8][:doublings]
+        self.described = channels + 1 + self.WAVES + self.TEXTURES + 1
+        """The size of a description: mean color, contrast, shape, texture and background margin."""
+        self.waves = self.lowest_waves()
+        shapes = self.decoder_shapes() | self.prior_shapes()
+        self.weights = nn.ParameterDict({name: torch.zeros(one) for name, one in shapes.items()})
+        self.age = nn.Buffer(torch.zeros(1))
+        """How long the generator has trained, in units of 65,536 iterations."""
+        self.clocks = nn.Buffer(torch.zeros(self.SLOTS))
+        """How long each site has trained it, in the same units."""
+        self.editions = nn.Buffer(torch.zeros(self.SLOTS))
+        """How often each site has begun anew, which restarts its clock, in the same units."""
+        self.presence = nn.Buffer(torch.zeros(self.SLOTS))
+        """The factor by which averaging has shrunk each site's clock and image counts."""
+        self.sizes = nn.Buffer(torch.zeros(max(1, classes), self.SLOTS, 1))
+        """How many images each class has at each site, `(K, S, 1)`."""
+
+    def lowest_waves(self) -> list[tuple[int, int, int]]:
+        """Returns the channel and the two frequencies of each cosine wave in a description.
+
+        Color gets half the resolution of brightness. The mean color is described separately.
+        """
+        waves = [
+            (c, u, v) for c in range(self.channels) for u in range(9) for v in range(9) if u + v
+        ]
+        waves.sort(key=lambda one: 2 * math.hypot(*one[1:]) + 1 if one[0] else math.hypot(*one[1:]))
+        return waves[: self.WAVES]
+
+    def decoder_shapes(self) -> dict[str, tuple[int, ...]]:
+        """Returns the shapes of the decoder's tensors. Channels are their last dimension."""
+        widths, pixels = self.widths, 4 * self.channels
+        shapes: dict[str, tuple[int, ...]] = {
+            "style": (self.STYLE, self.NOISE + self.described - 1 + self.CODE),
+            "style_bias": (self.STYLE,),
+            "first": (self.start**2, widths[0], self.STYLE),
+            "first_bias": (self.start**2 * widths[0],),
+            "film": (2 * sum(widths), self.STYLE),
+            "film_bias": (2 * sum(widths),),
+            "sketch": (1,),  # the gain of the blurred image
+            "pose": (6, self.STYLE),
+            "pose_bias": (6,),
+        }
+        for stage, width in enumerate(widths):
+            shapes[f"place{stage}_bias"] = (self.start * 2**stage, self.start * 2**stage, width)
+            shapes[f"grain{stage}"] = (width, self.GRAINS)
+            if stage < len(self.BENDS):
+                shapes[f"bend{stage}"], shapes[f"bend{stage}_bias"] = (2, width), (2,)
+            if stage + 1 < len(widths):
+                shapes[f"up{stage}"] = (width, 4, 4, widths[stage + 1])
+                shapes[f"up{stage}_bias"] = (widths[stage + 1],)
+            kernel = 1 if stage + 1 < len(widths) else 3
+            shapes[f"out{stage}"] = (pixels, kernel, kernel, width)
+            shapes[f"out{stage}_bias"] = (pixels,)
+        return shapes
+
+    def prior_shapes(self) -> dict[str, tuple[int, ...]]:
+        """Returns the shapes of the prior's tensors, which are all those of dense layers."""
+        width, style, size = self.PRIOR_WIDTH, self.PRIOR_STYLE, self.described
+        layers: dict[str, tuple[int, ...]] = {
+            "prior_style": (style, 3 * self.CODE),
+            "prior_mean": (size, style),
+            "prior_skip": (size, style),
+            "prior_in": (width, size),
+            "prior_out": (size, width),
+        }
+        for block in range(self.PRIOR_BLOCKS):
+            layers[f"prior_film{block}"] = (2, width, style)
+            layers[f"prior_mix{block}"] = (width, width)
+        biases = {f"{name}_bias": (math.prod(one[:-1]),) for name, one in layers.items()}
+        return layers | biases | {"prior_center": (size, 2 * self.CODE)}
+
+    def forward(self, latents: Tensor) -> Tensor:
+        """Generates images from Gaussian latents `(B, Z)`. With classes, the last K values of a
+        latent are a one-hot class, or zeros for any class."""
+        weights, end = dict(self.weights.items()), self.CHOOSERS + self.NOISE
+        labels, slots = self.choices(latents)
+        descriptions = self.draw(weights, latents[:, end : end + self.described], labels, slots)
+        images = self.decode(weights, latents[:, self.CHOOSERS : end], descriptions, labels)
+        return self.flattened(images, descriptions)
+
+    def choices(self, latents: Tensor) -> tuple[Tensor, Tensor]:
+        """Picks a class and a site for each latent, whose first values serve as random numbers."""
+        # An angle is uniform, and stays the same when latents are scaled.
+        turns = torch.atan2(latents[:, 0:2], latents[:, 2:4]) / (2 * math.pi) + 0.5
+        sizes = self.sizes.flatten(1).clamp(min=0)
+        labels = self.pick(sizes.sum(1)[None], turns[:, 0])
+        if self.classes:
+            asked = latents[:, -self.classes :]
+            labels = torch.where(asked.sum(1) > 0, asked.argmax(1), labels)
+        return labels, self.pick(sizes[labels], turns[:, 1])
+
+    def pick(self, weights: Tensor, turns: Tensor) -> Tensor:
+        """Samples an index in proportion to `weights` for each uniform number in `turns`."""
+        sums = weights.cumsum(1)
+        return (sums < turns.clamp(1e-6, 1 - 1e-6)[:, None] * sums[:, -1:]).sum(1)
+
+    def hashed(self, numbers: Tensor) -> Tensor:
+        """Returns a fixed pseudo-random number in [0, 1) for each integer."""
+        for factor in (7919, 40503):
+            numbers = (numbers % 65521 * factor + 12345) % 65521
+            numbers = numbers * numbers % 65521 * numbers % 65521 + numbers // 256
+        return (numbers % 65521).float() / 65521
+
+    def code(self, numbers: Tensor) -> Tensor:
+        """Returns a fixed embedding for each number of a class or a site."""
+        places = numbers[:, None] * self.CODE + torch.arange(self.CODE, device=numbers.device)
+        return math.sqrt(2) * torch.sin(2 * math.pi * self.hashed(places))
+
+    def dense(self, weights: dict[str, Tensor], name: str, inputs: Tensor) -> Tensor:
+        return functional.linear(inputs, weights[name].flatten(0, -2), weights[f"{name}_bias"])
+
+    def draw(
+        self, weights: dict[str, Tensor], noise: Tensor, labels: Tensor, slots: Tensor
+    ) -> Tensor:
+        """Turns noise `(B, D)` into descriptions of images of these classes and sites.
+
+        It follows the prior's flow by the midpoint method.
+        """
+        points, step = self.TEMPERATURE * noise, 1 / self.PRIOR_STEPS
+        codes = self.codes(labels, slots)
+        for number in range(self.PRIOR_STEPS):
+            times = torch.full_like(noise[:, :1], number * step)
+            halfway = points + step / 2 * self.velocity(weights, points, times, codes)
+            points = points + step * self.velocity(weights, halfway, times + step / 2, codes)
+        return points
+
+    def codes(self, labels: Tensor, slots: Tensor) -> Tensor:
+        """Returns what tells the prior the class and the site of each image."""
+        return torch.cat([self.code(labels), self.code(slots)], 1)
+
+    def centers(self, weights: dict[str, Tensor], codes: Tensor) -> Tensor:
+        """Returns a first guess of the mean description of each class at each site."""
+        return functional.linear(codes, weights["prior_center"])
+
+    def velocity(
+        self, weights: dict[str, Tensor], points: Tensor, times: Tensor, codes: Tensor
+    ) -> Tensor:
+        """Returns the flow from noise at time 0 to descriptions at time 1 (Lipman et al. 2023)."""
+        angles = times * torch.arange(2, self.CODE + 2, 2, device=times.device)
+        given = torch.cat([angles.sin(), angles.cos(), codes], 1)
+        style = functional.silu(self.dense(weights, "prior_style", given))
+        # The centers are fitted by a regression of their own.
+        mean = self.centers(weights, codes).detach() + 3 * self.dense(weights, "prior_mean", style)
+        points = points - times * mean
+        hidden = self.dense(weights, "prior_in", points)
+        for block in range(self.PRIOR_BLOCKS):
+            scale, shift = self.dense(weights, f"prior_film{block}", style).chunk(2, 1)
+            inner = functional.silu(torch.addcmul(shift, hidden, 1 + scale))
+            hidden = hidden + self.dense(weights, f"prior_mix{block}", inner)
+        skipped = self.dense(weights, "prior_skip", style) * points
+        return mean + skipped + self.dense(weights, "prior_out", hidden)
+
+    def decode(
+        self, weights: dict[str, Tensor], noise: Tensor, descriptions: Tensor, labels: Tensor
+    ) -> Tensor:
+        """Generates images `(B, C, H, W)` in [-1, 1] that fit the descriptions."""
+        given = torch.cat([noise, descriptions[:, :-1], self.code(labels)], 1)
+        style = functional.leaky_relu(self.dense(weights, "style", given), 0.2)
+        pattern = self.pattern(weights, noise, style)[..., : self.side, : self.side]
+        shape = descriptions[:, self.channels + 1 :][:, : self.WAVES]
+        pattern = self.rgb(pattern + self.blurred(shape * weights["sketch"]))
+        color, contrast = self.tone(descriptions)
+        shift = color.clamp(-0.95, 0.95) / 1.01
+        shift = ((1 + shift) / (1 - shift)).log() / 2  # the inverse of tanh
+        images = 1.01 * torch.tanh(shift + pattern * (contrast / self.CONTRAST))
+        # Black and white are reached exactly, and gradients still pass.
+        return images + (images.clamp(-1, 1) - images).detach()
+
+    def basis(self, like: Tensor) -> tuple[Tensor, Tensor, Tensor, Tensor]:
+        """Returns each wave's channel (one-hot), its values down and across the image, and a gain.
+
+        The gain takes its amplitude to its value in a description. Waves are the last dimension.
+        """
+        channels, down, across = like.new_tensor(self.waves).unbind(1)
+        places = (torch.arange(self.side, device=like.device)[:, None] + 0.5) * (
+            math.pi / self.side
+        )
+        rows, columns = (
+            torch.cos(places * one) * (1 + one.clamp(max=1)).sqrt() for one in (down, across)
+        )
+        is_of_channel = torch.arange(self.channels, device=like.device)[:, None] == channels
+        # Fine waves are weak, and are amplified so that all values have a spread of about 1.
+        gains = 10 * (1 + (down * down + across * across).sqrt()).sqrt()
+        return is_of_channel.to(like.dtype), rows, columns, gains
+
+    def blurred(self, shape: Tensor) -> Tensor:
+        """Returns the blurred, standardized images that the shapes in descriptions stand for.
+
+        A new decoder starts from them, so that the rough look of any image needs no training. They
+        fade out, because a drawn shape is often one that no real image has.
+        """
+        channels, rows, columns, gains = self.basis(shape)
+        return ((shape / gains)[:, None, None] * channels[:, None] * rows) @ columns.T
+
+    def pattern(self, weights: dict[str, Tensor], noise: Tensor, style: Tensor) -> Tensor:
+        """Returns standardized images in opponent colors.
+
+        Each stage adds its own details to the enlarged image of the stage before it. The last stage
+        first warps what the others have painted. A shape is thus learned once for all its sizes and
+        positions, and a shape between two known ones is not a double exposure of both.
+        """
+        maps = self.dense(weights, "first", style)
+        maps = torch.unflatten(maps, 1, (self.start, self.start, -1))
+        films = self.dense(weights, "film", style)[:, None, None]
+        pose = torch.unflatten(self.dense(weights, "pose", style).float(), 1, (2, 3))
+        images, bends = noise.new_zeros(()), []
+        gains = noise.new_tensor([1.0, 0.5, 0.5][: self.channels])[:, None, None]
+        for stage, film in enumerate(torch.split(films, [2 * width for width in self.widths], 3)):
+            scale, shift = film.chunk(2, 3)
+            maps = functional.layer_norm(maps, maps.shape[3:])
+            maps = maps.add(weights[f"place{stage}_bias"], alpha=3)
+            maps = maps + functional.linear(self.grain(noise, stage), weights[f"grain{stage}"])
+            maps = functional.silu(torch.addcmul(shift, maps, 1 + scale))
+            if stage < len(self.BENDS):
+                bend = self.dense(weights, f"bend{stage}", maps).float()
+                bends.append(self.BENDS[stage] * bend.permute(0, 3, 1, 2))
+            maps = maps.permute(0, 3, 1, 2)
+            if stage + 1 == len(self.widths):
+                maps, images = self.warped(maps, pose, bends), self.warped(images, pose, bends)
+            out, bias = weights[f"out{stage}"].permute(0, 3, 1, 2), weights[f"out{stage}_bias"]
+            details = functional.conv2d(maps, out, bias, 1, out.shape[2] // 2).float()
+            details = functional.pixel_shuffle(details, 2) * gains
+            if stage + 1 == len(self.widths):
+                images = images + details * gains  # the finest details have little color
+                break
+            images = functional.interpolate(images + details, scale_factor=2.0, mode="bilinear")
+            up, bias = weights[f"up{stage}"].permute(0, 3, 1, 2), weights[f"up{stage}_bias"]
+            maps = functional.conv_transpose2d(maps, up, bias, 2, 1).permute(0, 2, 3, 1)
+        return images
+
+    def warped(self, maps: Tensor, pose: Tensor, bends: list[Tensor]) -> Tensor:
+        """Resamples square maps `(B, C, H, W)` at shifted places, as a spatial transformer does.
+
+        A shift is the sum of the affine function `pose`, `(B, 2, 3)`, and of the coarse fields in
+        `bends`, each `(B, 2, h, w)`. Places run from -1 to 1, across and then down.
+        """
+        side = maps.shape[3]
+        line = (2 * torch.arange(side, device=maps.device) + 1) / side - 1
+        pose = (pose + torch.eye(2, 3, device=maps.device))[..., None, None]
+        places = pose[:, :, 0] * line + (pose[:, :, 1] * line[:, None] + pose[:, :, 2])
+        for bend in bends:
+            places = places + functional.interpolate(bend, (side, side), mode="bilinear")
+        # Places become indices, so they must stay in range even if the weights have diverged.
+        places = places.nan_to_num().clamp(-3.0, 3.0).permute(0, 2, 3, 1)
+        return functional.grid_sample(
+            maps.float(), places, padding_mode="reflection", align_corners=False
+        )
+
+    def grain(self, noise: Tensor, stage: int) -> Tensor:
+        """Spreads the noise of each image over maps `(B, H, W, GRAINS)` of white noise."""
+        side = self.start * 2**stage
+        count = side * side * self.GRAINS
+        numbers = self.hashed(torch.arange(count, 4 * count, device=noise.device))
+        phases, rates, places = numbers.view(3, -1).unbind()
+        angles = 2 * math.pi * phases + (2 + 2 * rates) * noise[:, (places * self.NOISE).long()]
+        return torch.unflatten(math.sqrt(2) * angles.sin(), 1, (side, side, self.GRAINS))
+
+    def opponents(self, like: Tensor) -> Tensor:
+        """Returns a row of red, green and blue for brightness and for two axes of color."""
+        rows = [[1.0, 1.0, 1.0], [1.2247, 0.0, -1.2247], [-0.7071, 1.4142, -0.7071]]
+        return like.new_tensor(rows if self.channels == 3 else [[1.0]])
+
+    def rgb(self, images: Tensor) -> Tensor:
+        """Converts images from opponent colors."""
+        return (images[:, :, None] * self.opponents(images)[..., None, None]).sum(1)
+
+    def tone(self, descriptions: Tensor) -> tuple[Tensor, Tensor]:
+        """Returns the mean color `(B, C, 1, 1)` and the contrast `(B, 1, 1, 1)` of each image."""
+        units = descriptions.new_tensor(self.COLOR_UNITS[: self.channels])
+        color = self.rgb((descriptions[:, : self.channels] / units)[..., None, None])
+        contrast = (descriptions[:, self.channels] / 2 - self.CONTRAST_SHIFT).clamp(-5, 1).exp()
+        return color.clamp(-1, 1), contrast[:, None, None, None]
+
+    def flattened(self, images: Tensor, descriptions: Tensor) -> Tensor:
+        """Makes the background exactly flat in the images whose description has a margin.
+
+        The background is an image's most frequent color. Pixels within the margin get that color,
+        and those within twice the margin move toward it, so that no gray levels are left out.
+        """
+        step = math.ceil(self.side / 16)
+        pixels = images[..., ::step, ::step].flatten(2)
+        gaps = (pixels[..., None] - pixels[:, :, None]).abs().amax(1)
+        best = torch.exp(-127.5 * gaps).sum(2).argmax(1)
+        colors = pixels.gather(2, best[:, None, None].expand(-1, self.channels, 1))[..., None]
+        margins = (2 * descriptions[:, -1]).round().clamp(1e-4, float(self.MARGIN_MAX)) / 127.5
+        offsets = images - colors
+        pulls = (2 - offsets.abs().amax(1, keepdim=True) / margins[:, None, None, None]).clamp(0, 1)
+        return images - pulls * offsets
+
+
+@torch.no_grad()
+def new_joint(channels: int, side: int, classes: int) -> JointGenerator:
+    """Builds a generator with random weights."""
+    generator = JointGenerator(channels, side, classes)
+    weights = dict(generator.weights.items())
+    for name in ("style", "first", "first_bias"):
+        weights[name].normal_(std=0.051)
+    weights["sketch"].fill_(1)
+    for stage in range(len(generator.widths)):
+        weights[f"grain{stage}"].normal_(std=0.35 / 2**stage)
+    start_smoothly(weights, len(generator.widths), channels)
+    gains = {f"prior_mix{block}": 0.5 for block in range(generator.PRIOR_BLOCKS)}
+    for name, gain in {"prior_style": 1.0, "prior_in": 1.0, **gains}.items():
+        weights[name].normal_(std=gain / math.sqrt(weights[name].shape[1]))
+    return generator
+
+
+class JointDiscriminator(nn.Module):
+    """The discriminator of the `joint-` models: narrow heads, which are cheap to send.
+
+    Its heads are conditioned on `code` values: an image's description and its class.
+    """
+
+    def __init__(self, views: int, code: int) -> None:
+        super().__init__()
+        of_view = [*_NARROW_HEADS.items()]
+        self.heads = nn.ModuleList(Head(widths, code, inputs) for inputs, widths in of_view * views)
+
+    def forward(self, features: Sequence[Tensor], code: Tensor) -> list[Tensor]:
+        """Returns the logits `(B, patches)` of each head."""
+        code = _CODE_GAIN * code
+        return [head(maps, code) for head, maps in zip(self.heads, features, strict=True)]

@@ -1,0 +1,194 @@
+"""Teaches the prior of a `joint-` model a site's descriptions, without showing it any of them.
+
+A site fits a Gaussian to each cluster of about 25 descriptions of one class, and the prior learns
+the flow from noise to these Gaussians. Every cluster spans a least number of patients. A Gaussian
+has fewer free axes than its cluster has patients and varies in all directions, so even a perfect
+prior would allow no exact test of whether an image belongs to it.
+
+Shape letters: M images, G clusters, B batch, D description.
+"""
+
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+import numpy as np
+import torch
+from torch import Tensor
+from torch.nn import functional
+
+from p2pgan.gan.sites._joint.networks import JointGenerator, Weights
+
+_CLUSTER_MAX: Final = 35
+"""A cluster with more descriptions is halved, if both halves have enough patients."""
+
+_PATIENTS_PER_AXIS: Final = 2
+_VARIANCE_FLOOR: Final = 0.003
+
+
+class Flow(NamedTuple):
+    """Points on their way from noise to descriptions, and the prior's right velocity at each."""
+
+    points_BD: Tensor
+    times_B1: Tensor
+    codes: Tensor
+    """The class and the site of each point, from `JointGenerator.codes`."""
+    velocities_BD: Tensor
+
+
+def prior_loss(generator: JointGenerator, weights: Weights, flow: Flow) -> Tensor:
+    """Returns the squared error of the prior's velocities, plus that of its centers."""
+    *inputs, wanted_BD = flow
+    ends_BD = flow.points_BD + (1 - flow.times_B1) * wanted_BD
+    misses_B = (generator.centers(weights, flow.codes) - ends_BD).square().sum(1)
+    error = functional.mse_loss(generator.velocity(weights, *inputs), wanted_BD)
+    return error + misses_B.mean() / (2 * flow.codes.shape[1])
+
+
+class Regression:
+    """Updates the prior's centers by plain gradient descent.
+
+    Whitening would slow down just the direction in which a site's code differs from the others',
+    because it is the same in all of that site's batches. A plain step changes the site's own
+    centers and hardly any other, so a few exchanges tell all sites apart.
+    """
+
+    STATE = ()
+    _SHARE: Final = 0.1
+    """The share of its error that a center loses in a step."""
+
+    def __init__(self, weight: Tensor) -> None:
+        self._weight = weight
+
+    def step(self, gradient: Tensor, rate: float, number: int) -> None:
+        """Takes a step, whose length depends on neither the learning rate nor its number."""
+        self._weight.add_(gradient, alpha=-self._SHARE)
+
+
+def normal(rng: np.random.Generator, *shape: int, like: Tensor) -> Tensor:
+    """Returns standard normal numbers on the device of `like`."""
+    return torch.from_numpy(rng.standard_normal(shape, np.float32)).to(like.device)
+
+
+def times_of(rng: np.random.Generator, count: int, like: Tensor) -> Tensor:
+    """Returns times `(B, 1)` of the flow, mostly near its middle, where it is hardest to learn."""
+    return normal(rng, count, 1, like=like).sigmoid()
+
+
+@dataclass(frozen=True)
+class Clusters:
+    """The Gaussians of a site's descriptions. Only MD-GAN sends draws from them."""
+
+    labels_G: Tensor
+    means_GD: Tensor
+    variances_GD: Tensor
+    axes_GDD: Tensor
+    """The eigenvectors of each covariance, as columns."""
+    chances_G: np.ndarray
+    """How often training draws each cluster."""
+    reach: float
+    """The greatest distance of one of the site's descriptions from the nearest mean."""
+    members: list[np.ndarray]
+    """The rows of each cluster among the descriptions that were clustered."""
+
+    @classmethod
+    def of(
+        cls,
+        values_MD: Tensor,
+        labels: np.ndarray,
+        patients: np.ndarray,
+        chances: np.ndarray,
+        least: int,
+    ) -> "Clusters":
+        """Clusters descriptions by class, with at least `least` patients in each cluster.
+
+        `chances` says how often training draws each of the descriptions.
+        """
+        own_MD = values_MD.cpu()
+        members = [
+            cluster
+            for label in np.unique(labels)
+            for cluster in _divided(own_MD, np.flatnonzero(labels == label), patients, least)
+        ]
+        gaussians = [_gaussian(own_MD[places], patients[places]) for places in members]
+        means_GD, variances_GD, axes_GDD = (
+            torch.stack(part).to(values_MD) for part in zip(*gaussians, strict=True)
+        )
+        labels_G = torch.tensor([labels[places[0]] for places in members], device=values_MD.device)
+        chances_G = np.array([chances[places].sum() for places in members])
+        reach = float(torch.cdist(values_MD, means_GD).amin(1).max())
+        chances_G /= chances_G.sum()
+        return cls(labels_G.long(), means_GD, variances_GD, axes_GDD, chances_G, reach, members)
+
+    def flow(self, rng: np.random.Generator, count: int) -> tuple[Tensor, Tensor, Tensor, Tensor]:
+        """Returns points of the flow to the Gaussians: their labels, places, times and velocities.
+
+        A velocity is the exact mean over all paths through its point to its Gaussian, which is far
+        less noisy than that of a single path.
+        """
+        chosen = torch.from_numpy(rng.choice(len(self.chances_G), count, p=self.chances_G))
+        means_BD, variances_BD = self.means_GD[chosen], self.variances_GD[chosen]
+        times_B1 = times_of(rng, count, means_BD)
+        spread_BD = times_B1**2 * variances_BD + (1 - times_B1) ** 2
+        offsets_BD = normal(rng, *means_BD.shape, like=means_BD) * spread_BD.sqrt()
+        rates_BD = (times_B1 * variances_BD - (1 - times_B1)) / spread_BD
+        both_BD2 = self.axes_GDD[chosen] @ torch.stack([offsets_BD, rates_BD * offsets_BD], 2)
+        points_BD, velocities_BD = both_BD2.unbind(2)
+        return (
+            self.labels_G[chosen],
+            points_BD + times_B1 * means_BD,
+            times_B1,
+            velocities_BD + means_BD,
+        )
+
+    def nearby(
+        self, rng: np.random.Generator, descriptions_BD: Tensor, labels_B: Tensor
+    ) -> tuple[Tensor, Tensor]:
+        """Returns the mean of each description's nearest cluster of its class, and a draw."""
+        distances_BG = torch.cdist(descriptions_BD, self.means_GD)
+        chosen = distances_BG.masked_fill(labels_B[:, None] != self.labels_G, torch.inf).argmin(1)
+        means_BD, spreads_BD = self.means_GD[chosen], self.variances_GD[chosen].sqrt()
+        offsets_BD = spreads_BD * normal(rng, *means_BD.shape, like=means_BD)
+        return means_BD, means_BD + (self.axes_GDD[chosen] @ offsets_BD[..., None])[..., 0]
+
+    def are_foreign(self, descriptions_BD: Tensor, labels_B: Tensor) -> Tensor:
+        """Returns which descriptions are of another class or kind than all of the site's images."""
+        is_far_B = torch.cdist(descriptions_BD, self.means_GD).amin(1) > self.reach
+        return is_far_B | ~torch.isin(labels_B, self.labels_G)
+
+
+def _divided(
+    values_MD: Tensor, places: np.ndarray, patients: np.ndarray, least: int
+) -> list[np.ndarray]:
+    """Halves the rows `places` again and again, and returns the rows of each cluster."""
+    if len(places) <= _CLUSTER_MAX:
+        return [places]
+    offsets_MD = values_MD[places] - values_MD[places].mean(0)
+    direction_D = torch.linalg.eigh(offsets_MD.T @ offsets_MD).eigenvectors[:, -1]
+    smallest = max(least, _CLUSTER_MAX // 2 - 1)
+    cuts = torch.arange(smallest, max(smallest, len(places) - smallest + 1))
+    if not len(cuts):
+        return [places]
+    along_M, order_M = (offsets_MD @ direction_D).sort(stable=True)
+    gains = along_M.cumsum(0)[cuts - 1] ** 2 / (cuts * (len(places) - cuts))
+    halves = np.split(places[order_M.numpy()], [int(cuts[gains.argmax()])])
+    if min(len(np.unique(patients[half])) for half in halves) < least:
+        return [places]
+    return [cluster for half in halves for cluster in _divided(values_MD, half, patients, least)]
+
+
+def _gaussian(values_MD: Tensor, patients: np.ndarray) -> tuple[Tensor, Tensor, Tensor]:
+    """Returns the mean, the variances and the axes of a Gaussian in which all patients count alike.
+
+    It keeps the largest principal axes, and only the diagonal of the remaining covariance.
+    """
+    _, places, counts = np.unique(patients, return_inverse=True, return_counts=True)
+    shares_M = torch.from_numpy(1 / (counts[places] * len(counts))).float()
+    mean_D = shares_M @ values_MD
+    offsets_MD = values_MD - mean_D
+    covariance_DD = offsets_MD.T * shares_M @ offsets_MD
+    variances_D, axes_DD = torch.linalg.eigh(covariance_DD)
+    variances_D[: max(0, len(mean_D) - len(counts) // _PATIENTS_PER_AXIS)] = 0
+    kept_DD = axes_DD * variances_D @ axes_DD.T
+    rest_D = (covariance_DD - kept_DD).diagonal().clamp(min=0) + _VARIANCE_FLOOR
+    variances_D, axes_DD = torch.linalg.eigh(kept_DD + rest_D.diag())
+    return mean_D, variances_D, axes_DD

@@ -1,0 +1,229 @@
+"""Reads and writes the roll of a `joint-` generator: who has trained it, and on how many images.
+
+The roll is the generator's buffers, so every exchange averages it like the weights. Each site
+writes its own row with a presence of 1. Averaging with a copy that lacks the row shrinks the row
+and its presence alike, so the next site can restore it, and the row spreads without a message of
+its own.
+
+A peer can be started afresh, or on other images, while the others hold its old row. It then begins
+a new *edition* of the row, with its clock at 0. Between peers, the newer copy of a row therefore
+replaces the older one (`keeping_newest_rows`). The roll holds nothing that identifies images.
+
+Shape letters: V values of the generator, K classes, S slots, D description.
+"""
+
+import math
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from typing import Final, NamedTuple
+
+import torch
+from torch import Tensor
+
+from p2pgan.gan.sites._joint.prior import Clusters
+from p2pgan.gan.sites._shared.ages import AGE_UNIT, iterations_of
+from p2pgan.gan.sites.groups import SIZE_UNIT
+
+_PRESENCE_MIN: Final = 1e-6
+
+VALUE_MAX: Final = 1e3
+"""The largest value in a restored roll: 10 million images in a class, or 65 million iterations."""
+
+_EDITIONS_AHEAD: Final = 64
+"""The most editions by which one merge advances a row. A copy that lags catches up in steps."""
+
+_CLOCK_MIN, _CLOCK_AMPLE = 150, 2000
+"""The iterations that a site needs at least until its images are made, and those that always do."""
+
+_SHARE_MIN, _SHARE_RENEWED = 1 / 6, 1 / 3
+"""The share of the longest clock that a site needs, because the published weights are a running
+mean. It is larger after a new edition, whose images must displace the earlier ones."""
+
+_SKETCH_STEP, _SKETCH_MOVED = 0.25, 2.0
+"""The rounding of a class's mean description, and the distance at which its images are others."""
+
+Sketches = dict[int, list[float]]
+"""The rounded mean description of each class at a site, by label."""
+
+
+class Roll(NamedTuple):
+    """Views of a generator's buffers. `JointGenerator` describes them."""
+
+    age: Tensor
+    clocks_S: Tensor
+    editions_S: Tensor
+    presence_S: Tensor
+    sizes_KS1: Tensor
+
+    @classmethod
+    def of(cls, vector_V: Tensor, shape: tuple[int, ...]) -> "Roll":
+        """Finds the roll in the flat weights of a generator whose table of sizes has this shape."""
+        counts = [1, *[shape[1]] * 3, math.prod(shape)]
+        age, clocks_S, editions_S, presence_S, sizes = vector_V[-sum(counts) :].split_with_sizes(
+            counts
+        )
+        return cls(age, clocks_S, editions_S, presence_S, sizes.view(shape))
+
+    def iterations(self) -> int:
+        """Returns for how many iterations the generator has trained."""
+        return iterations_of(self.age)[0]
+
+    def clocks(self) -> dict[int, float]:
+        """Returns the iterations of each site that has images in the roll, by its slot."""
+        slots = self.sizes_KS1.sum((0, 2)).gt(0).nonzero().flatten()
+        clocks = (self.clocks_S / self.presence_S.clamp(min=_PRESENCE_MIN))[slots] * AGE_UNIT
+        return dict(zip(slots.tolist(), clocks.nan_to_num(0, 0, 0).tolist(), strict=True))
+
+    def restore(self) -> None:
+        """Gives their full values back to the rows that averaging has shrunk.
+
+        A class that a site has dropped fades with each mean, and ends at half an image.
+        """
+        is_present_S = self.presence_S > _PRESENCE_MIN
+        factors_S = is_present_S / self.presence_S.clamp(min=_PRESENCE_MIN)
+        self.sizes_KS1.mul_(factors_S[:, None]).clamp_(0, VALUE_MAX)
+        self.sizes_KS1.mul_(self.sizes_KS1 > 0.5 / SIZE_UNIT)
+        self.presence_S.copy_(self.sizes_KS1.sum((0, 2)) > 0)
+        self.clocks_S.mul_(factors_S * self.presence_S).clamp_(0, VALUE_MAX)
+        self.age.clamp_(max=VALUE_MAX)
+
+    def restored(self) -> "Roll":
+        """Returns a restored copy."""
+        copy = Roll(*(tensor.nan_to_num(0, 0, 0) for tensor in self))
+        copy.restore()
+        return copy
+
+    def credible(self, known: "Roll") -> "Roll":
+        """Returns a copy of a peer's roll, cut to what a site that holds `known` can believe.
+
+        A peer mends its rows after every merge, so they are whole or empty. Any other row is
+        dropped, because restoring it would magnify values that the norm gate has seen as small.
+        """
+        copy = Roll(*(tensor.to(known.age).nan_to_num(0, 0, 0) for tensor in self))
+        is_sound_S = (copy.presence_S == 0) | ((copy.presence_S - 1).abs() < 0.5)
+        copy.presence_S.mul_(is_sound_S)
+        most_S = known.editions_S + _EDITIONS_AHEAD / AGE_UNIT
+        copy.editions_S.copy_(copy.editions_S.minimum(most_S) * is_sound_S)
+        return copy
+
+    def behind(self, *, is_young: bool) -> list[int]:
+        """Returns the slots of the sites that have trained too little for their images to be made.
+
+        In a generator that `is_young` as a whole, they are only those far behind the others.
+        """
+        clocks = self.clocks()
+        longest, least = max(clocks.values(), default=0), 0 if is_young else _CLOCK_MIN
+
+        def needed(slot: int) -> float:
+            share = _SHARE_RENEWED if self.editions_S[slot] else _SHARE_MIN
+            return max(least, min(share * longest, _CLOCK_AMPLE))
+
+        return [slot for slot, clock in clocks.items() if round(clock) < needed(slot)]
+
+    def take_newer(
+        self, other: "Roll", own: int | None = None, *, is_resumed: bool = False
+    ) -> None:
+        """Copies the rows of which the restored roll `other` has a later edition or clock.
+
+        The row in the slot `own` is this site's and stays. A newer copy of it is left from before a
+        restart, and is outdone by a new edition. But if the site `is_resumed` from a checkpoint and
+        has never had another edition, the copy only counts the iterations since that checkpoint.
+        """
+        is_same_S = other.editions_S == self.editions_S
+        is_newer_S = other.editions_S > self.editions_S
+        is_newer_S |= is_same_S & (other.clocks_S > self.clocks_S)
+        if own is not None and is_newer_S[own] and (other.editions_S[own] or not is_resumed):
+            self.editions_S[own] = other.editions_S[own] + 1 / AGE_UNIT
+            is_newer_S[own] = False
+        for mine_S, others_S in zip(self[1:-1], other[1:-1], strict=True):
+            mine_S[is_newer_S] = others_S[is_newer_S]
+        self.sizes_KS1[:, is_newer_S] = other.sizes_KS1[:, is_newer_S]
+
+    def put_rows(self, other: "Roll", is_wanted_S: Tensor) -> None:
+        """Replaces the wanted rows by those of `other`, and empties the rest. The age stays."""
+        for mine_S, others_S in zip(self[1:-1], other[1:-1], strict=True):
+            mine_S.copy_(others_S * is_wanted_S)
+        self.sizes_KS1.copy_(other.sizes_KS1 * is_wanted_S[:, None])
+
+    def clear_rows(self) -> None:
+        """Removes all sites. The age stays."""
+        for tensor in self[1:]:
+            tensor.zero_()
+
+    def renew(self, slot: int) -> None:
+        """Begins a new edition of a site's row, whose clock starts at 0."""
+        self.editions_S[slot] += 1 / AGE_UNIT
+        self.clocks_S[slot] = 0
+
+    def sign(self, slot: int, own: int, began: int = 0) -> None:
+        """Notes that the site in `slot` has just finished its iteration number `own`.
+
+        It has had its present images since the iteration `began`.
+        """
+        self.age.fill_(max(own, self.iterations() + 1) / AGE_UNIT)
+        self.clocks_S[slot], self.presence_S[slot] = (own - began) / AGE_UNIT, 1
+
+
+@contextmanager
+def keeping_newest_rows(
+    rolls: Sequence[Roll],
+    others: Iterable[Roll],
+    own: int | None = None,
+    *,
+    is_resumed: bool = False,
+) -> Iterator[None]:
+    """Lets its body average `rolls` with the `others`, and then gives them the newest of each row.
+
+    A roll gains no site of which the averaging has brought it nothing. `Roll.take_newer` explains
+    the other arguments, which apply to the first roll.
+    """
+    newest, were_present = rolls[0].restored(), [roll.presence_S > 0 for roll in rolls]
+    for other in (*rolls[1:], *others):
+        copy = Roll(*(tensor.to(newest.age) for tensor in other.restored()))
+        newest.take_newer(copy, own, is_resumed=is_resumed)
+    yield
+    for roll, was_present_S in zip(rolls, were_present, strict=True):
+        roll.put_rows(newest, was_present_S | (roll.presence_S > 0) | (newest.presence_S == 0))
+
+
+class Tenure:
+    """Notices that a site has restarted with other images. What it keeps never leaves the site."""
+
+    STATE = ("began", "_sketches")
+
+    def __init__(self) -> None:
+        self.began = 0
+        """The site's iterations before it got its present images."""
+        self._sketches: Sketches = {}
+        """The sketches of the images that it had then."""
+
+    def note(self, roll: Roll, slot: int, sketches: Sketches, now: int) -> None:
+        """Begins a new edition of the site's row, unless the row is known to be of these images.
+
+        The clock of a first edition goes on from the roll's, which may be ahead of a checkpoint.
+        """
+        clock = round(roll.restored().clocks().get(slot, 0))
+        if not are_alike(sketches, self._sketches):
+            if self._sketches or clock:
+                self.began = now
+                roll.renew(slot)
+            self._sketches = sketches
+        elif not roll.editions_S[slot]:
+            self.began = min(self.began, now - clock)
+
+
+def are_alike(one: Sketches, other: Sketches) -> bool:
+    """Returns whether two sets of images have the same classes, and none that is much changed."""
+    return one.keys() == other.keys() and all(
+        math.dist(one[label], other[label]) < _SKETCH_MOVED for label in one
+    )
+
+
+def sketches_of(clusters: Clusters) -> Sketches:
+    labels_G, means_GD = clusters.labels_G.cpu(), clusters.means_GD.cpu()
+    chances_G, sketches = torch.from_numpy(clusters.chances_G).float(), {}
+    for label in sorted({*labels_G.tolist()}):
+        shares_G = chances_G * (labels_G == label)
+        mean_D = shares_G @ means_GD / shares_G.sum()
+        sketches[label] = ((mean_D / _SKETCH_STEP).round() * _SKETCH_STEP).tolist()
+    return sketches

@@ -1,0 +1,424 @@
+"""The training step of the `joint-` models, whose generator and discriminator all sites average.
+
+In each iteration the decoder remakes a batch of the site's images from their descriptions, and the
+prior takes a step toward the site's clusters. The losses are those in `losses.WEIGHTS`, except
+in a short warm-up, which is a regression on pixels.
+
+A decoder that only ever remakes a few hundred images turns the new descriptions of the prior into
+blends of them. As a site trains on, more of its batch is therefore unpaired: such an image is made
+from a drawn description, and need not have the layout of any real one.
+
+Shape letters: B batch, P trained values of the generator, Z noise.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Final, NamedTuple
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from p2pgan.gan.hardware import arithmetic
+from p2pgan.gan.losses import Loss
+from p2pgan.gan.modules.game import Bound
+from p2pgan.gan.modules.layer import recordable
+from p2pgan.gan.modules.state import Entry
+from p2pgan.gan.players import Player
+from p2pgan.gan.serialisation import packed, restored, unpacked
+from p2pgan.gan.sites._joint import replay
+from p2pgan.gan.sites._joint.examples import ORIENTATIONS, Described, Examples
+from p2pgan.gan.sites._joint.losses import WEIGHTS, distances, feature_distances, pixel_distance
+from p2pgan.gan.sites._joint.momentum import Momentum
+from p2pgan.gan.sites._joint.networks import JointGenerator, Weights
+from p2pgan.gan.sites._joint.prior import Flow, Regression, normal, prior_loss
+from p2pgan.gan.sites._joint.replay import Attendance, Lesson, Teacher
+from p2pgan.gan.sites._joint.site_table import Roll, Tenure, sketches_of
+from p2pgan.gan.sites._shared.ages import WARM_UP
+from p2pgan.gan.sites._shared.distances import relative_errors, total
+from p2pgan.gan.sites._shared.lanes import Lanes, lanes_on
+from p2pgan.gan.sites._shared.shampoo import RmsProp, Shampoo
+from p2pgan.gan.sites.groups import SizeTable
+from p2pgan.gan.tasks import Losses
+from p2pgan.gan.training_step import Block, Feed
+
+_PATIENCE_MIN, _PATIENCE_ROUNDS = 64, 8
+"""The iterations, and the rounds, without news after which another site counts as silent."""
+
+_PRIOR_HASTE, _HASTY_STEPS = 4.0, 128
+"""The factor on the prior's learning rate at a site's start, and the steps within which it falls to
+1. The prior's gradients are nearly exact, so it can learn a new site quickly."""
+
+_SKETCH_DECAY: Final = 0.1
+"""The weight decay by which the sketch fades out in some hundred iterations. No loss trains it."""
+
+_UNPAIRED_MAX, _UNPAIRED_FROM, _UNPAIRED_BY = 2 / 3, 3072, 9216
+"""The greatest share of unpaired images in a batch, and the numbers of images that a site has
+trained on between which it rises."""
+
+_WIDE_BATCH: Final = 16
+"""From this size, the operations of one batch keep several cores busy, and need no lanes."""
+
+_FLOW_POINTS: Final = 64
+
+
+class _Drawn(NamedTuple):
+    """The random inputs of one iteration."""
+
+    real: Described
+    paired: int
+    """How many images, from the first, are remade from their own descriptions."""
+    asked_BD: Tensor
+    shown_BD: Tensor
+    """The descriptions that the decoder gets, and those that the discriminator gets."""
+    noise_BZ: Tensor
+    uniforms: Tensor
+    """The zoom and the shifts of up to two views."""
+    orientation: int
+    flow: Flow
+    lesson: Lesson | None
+    is_warming_up: bool
+
+
+class _Gradients(NamedTuple):
+    """The losses of one iteration and their gradients. In the warm-up, the heads have none."""
+
+    loss_d: Tensor
+    of_judge: Sequence[Tensor]
+    loss_g: Tensor
+    of_generator: Sequence[Tensor]
+
+
+def _paired(batch: int, steps: int) -> int:
+    """Returns how many images of a batch are paired, at a site that has made so many steps."""
+    progress = (batch * steps - _UNPAIRED_FROM) / (_UNPAIRED_BY - _UNPAIRED_FROM)
+    return max(1, batch - round(batch * _UNPAIRED_MAX * min(1, max(0, progress))))
+
+
+def _optimizer(name: str) -> type[Regression | RmsProp | Shampoo]:
+    if name in ("prior_center", "sketch"):
+        return Regression
+    return RmsProp if name.endswith("_bias") else Shampoo
+
+
+class Descent:
+    """Shampoo and RMSprop for a `joint-` generator, whose weights others may change at any time."""
+
+    STATE = ("steps", "_optimizers")
+
+    def __init__(self, entries: Sequence[Entry], device: torch.device) -> None:
+        """Takes the entries of the generator's trained tensors."""
+        self._entries, self.steps = entries, 0
+        self.change_P = torch.zeros(sum(entry.slot.size for entry in entries), device=device)
+        """The last step."""
+        self._names = [entry.names[0].rpartition(".")[2] for entry in entries]
+        self._optimizers = [
+            _optimizer(name)(change)
+            for name, change in zip(self._names, self.views(self.change_P), strict=True)
+        ]
+
+    def views(self, values_P: Tensor) -> list[Tensor]:
+        """Splits flat values into the tensors as they are stored."""
+        slots = [entry.slot for entry in self._entries]
+        pieces = torch.split(values_P, [slot.size for slot in slots])
+        return [piece.view(slot.shape) for piece, slot in zip(pieces, slots, strict=True)]
+
+    def named(self, tensors: Sequence[Tensor]) -> Weights:
+        """Returns stored tensors in the form that the generator's methods take."""
+        triples = zip(self._names, self._entries, tensors, strict=True)
+        return {name: entry.for_module(one) for name, entry, one in triples}
+
+    def step(
+        self, tensors: Sequence[Tensor], gradients: Sequence[Tensor], rate: float, lanes: Lanes
+    ) -> None:
+        """Moves the `tensors` against their gradients."""
+
+        @torch.no_grad()
+        def of_lane(lane: int) -> None:
+            for place in range(lane, len(gradients), lanes.width):
+                name = self._names[place]
+                own = rate * haste if name.startswith("prior") else rate
+                gradient = _SKETCH_DECAY * tensors[place] if name == "sketch" else gradients[place]
+                self._optimizers[place].step(gradient, own, self.steps)
+
+        self.steps += 1
+        haste = max(1.0, _PRIOR_HASTE * (1 - self.steps / _HASTY_STEPS))
+        self.change_P.zero_()
+        lanes.run([partial(of_lane, lane) for lane in range(lanes.width)])
+        self.add(tensors, self.change_P)
+
+    @torch.no_grad()
+    def add(self, tensors: Sequence[Tensor], change_P: Tensor) -> None:
+        torch._foreach_add_([*tensors], self.views(change_P))
+
+
+class _Learner:
+    """What one site keeps between the iterations, apart from the networks."""
+
+    STATE = ("descent", "drift_P", "momentum", "kept", "attendance", "tenure")
+
+    def __init__(self, examples: Examples, slot: int, descent: Descent, period: int) -> None:
+        self.examples, self.slot, self.descent = examples, slot, descent
+        self.tenure = Tenure()
+        self.drift_P = torch.zeros_like(descent.change_P)
+        """The sum of the site's steps in this round."""
+        self.momentum = Momentum()
+        self.kept: list[Tensor] = []
+        """The generator at the time when a site last fell silent."""
+        self.attendance = Attendance(max(_PATIENCE_MIN, _PATIENCE_ROUNDS * period))
+        self.lessons: list[Lesson] = []
+        self.began = 0
+        """A step at which a round has begun."""
+
+
+@dataclass(kw_only=True)
+class JointTask:
+    """Trains the `joint-` models with autograd, one node at a time."""
+
+    nodes: Sequence[str]
+    examples: Sequence[Examples]
+    generator: JointGenerator
+    """The generator's layout and arithmetic. Its own weights are not used."""
+    entries: Sequence[Entry]
+    """How its trained tensors are stored."""
+    table: SizeTable
+    loss: Loss
+    rate: float
+    batch: int
+    period: int
+    """The iterations between two exchanges of the generator."""
+    precision: str
+
+    def __post_init__(self) -> None:
+        self._learners = [
+            _Learner(own, self.table.slot(node), Descent(self.entries, own.device), self.period)
+            for node, own in zip(self.nodes, self.examples, strict=True)
+        ]
+
+    def remember(self, node: int) -> bytes:
+        """Returns the state of a node's optimizers and of its rehearsal."""
+        return packed(self._learners[node])
+
+    def recall(self, node: int, state: bytes) -> None:
+        """Restores a node from the result of `remember`."""
+        if state:
+            learner = self._learners[node]
+            saved = unpacked(state, learner.drift_P.device)
+            learner.momentum = Momentum()  # it stays at rest if the state has none
+            restored(learner, {"momentum": vars(learner.momentum)} | saved)
+
+    def begin_round(self, iterations: int) -> None:
+        """Begins a round of this length, in a run whose rounds vary."""
+        self.period = iterations
+        for learner in self._learners:
+            learner.began = learner.descent.steps
+            learner.attendance.patience = max(_PATIENCE_MIN, _PATIENCE_ROUNDS * iterations)
+
+    def align(self, node: int, played: int) -> None:
+        """Makes a node's rounds end at its exchanges, of which the last was `played` steps ago."""
+        learner = self._learners[node]
+        if self._played(learner) != played:
+            learner.began = learner.descent.steps - played
+            learner.drift_P.zero_()
+            learner.momentum = Momentum()
+
+    def train(self, block: Block, feed: Feed, nodes: Sequence[int], iterations: int) -> Losses:
+        (index,) = nodes
+        learner, player = self._learners[index], block.generator
+        roll = Roll(*(tensor[0] for tensor in player.tensors[len(self.entries) :]))
+        if self.table.is_trusting:  # a robust rule keeps the rows whole (`SizeTable.guarded`)
+            roll.restore()
+        self.table.write(roll.sizes_KS1, self.nodes[index], learner.examples.sizes_K1)
+        with (
+            torch.inference_mode(False),
+            torch.enable_grad(),
+            lanes_on(roll.age.device, iterations if self.batch < _WIDE_BATCH else 1) as lanes,
+        ):
+            sketches = sketches_of(learner.examples.clusters)
+            with torch.inference_mode():
+                learner.tenure.note(roll, learner.slot, sketches, learner.descent.steps)
+            judge, losses = Bound(block.critics.player), list[tuple[Tensor, Tensor]]()
+            while left := iterations - len(losses):
+                played = self._played(learner)
+                ends = (one - played % one for one in (self.period, replay.PLANNED))
+                count = min(left, lanes.width, *ends)
+                losses += self._iterate(learner, (player, judge), roll, feed, lanes, count)
+                with torch.inference_mode():
+                    block.critics.player.correct()
+        return Losses.mean_of(losses)
+
+    def _played(self, learner: _Learner) -> int:
+        """Returns the iterations of this round so far. No lesson outlasts it, so none is saved."""
+        return (learner.descent.steps - learner.began) % self.period
+
+    def _iterate(
+        self,
+        learner: _Learner,
+        networks: tuple[Player, Bound],
+        roll: Roll,
+        feed: Feed,
+        lanes: Lanes,
+        count: int,
+    ) -> list[tuple[Tensor, Tensor]]:
+        """Runs `count` iterations at once, and returns both networks' losses in each.
+
+        All their gradients are computed at the same weights, and then applied in turn.
+        """
+        (player, judge), descent = networks, learner.descent
+        tensors = [
+            recordable(one[0]).requires_grad_() for one in player.tensors[: len(self.entries)]
+        ]
+        rngs = [_rng_from(feed) for _ in range(count)]
+        is_warming_up = roll.iterations() < WARM_UP
+        if self._played(learner) % replay.PLANNED == 0 or not learner.lessons:
+            self._attend(learner, player, roll)
+            if not self._played(learner):
+                self._leap(learner, tensors, roll)
+            learner.lessons = self._lessons(learner, tensors, roll, rngs[0])
+        draws = [self._drawn(learner, rng, is_warming_up=is_warming_up) for rng in rngs]
+        found = lanes.run([partial(self._gradients, learner, tensors, judge, one) for one in draws])
+        for gradients in found:
+            if gradients.of_judge:
+                judge._step(gradients.of_judge)
+            descent.step(tensors, gradients.of_generator, self.rate, lanes)
+            learner.drift_P += descent.change_P
+            with torch.inference_mode():
+                roll.sign(learner.slot, descent.steps, learner.tenure.began)
+                player.correct()
+                player.follow()
+        return [(gradients.loss_d, gradients.loss_g) for gradients in found]
+
+    def _attend(self, learner: _Learner, player: Player, roll: Roll) -> None:
+        """Notes which other sites are training, and keeps the generator when one falls silent."""
+        clocks = {slot: clock for slot, clock in roll.clocks().items() if slot != learner.slot}
+        # A robust rule lets no single site's clock through.
+        if self.table.is_trusting and learner.attendance.note(clocks, learner.descent.steps):
+            means = player.means[: len(self.entries)]
+            learner.kept = [recordable(one[0]).clone() for one in means]
+
+    def _training(self, learner: _Learner, roll: Roll) -> list[int]:
+        """Returns the slots of the other sites that are training."""
+        return sorted(roll.clocks().keys() - {learner.slot, *learner.attendance.silent})
+
+    def _leap(self, learner: _Learner, tensors: Sequence[Tensor], roll: Roll) -> None:
+        """Begins a round, with a leap if other sites are training too."""
+        if others := self._training(learner, roll):
+            weights_P = torch.cat([one.detach().flatten() for one in tensors])
+            leap_P = learner.momentum.leap(weights_P, learner.drift_P, 1 + len(others), self.period)
+            learner.descent.add(tensors, leap_P)
+        else:
+            learner.momentum = Momentum()
+        learner.drift_P.zero_()
+
+    def _lessons(
+        self, learner: _Learner, tensors: Sequence[Tensor], roll: Roll, rng: np.random.Generator
+    ) -> list[Lesson]:
+        """Prepares the rehearsal of the next iterations, which all other sites share evenly."""
+        descent, training = learner.descent, self._training(learner, roll)
+        silent, planned = learner.attendance.silent, min(self.period, replay.PLANNED)
+        of_silent = int(rng.binomial(planned, len(silent) / max(1, len(silent) + len(training))))
+        sizes_KS, lessons = recordable(roll.sizes_KS1)[..., 0], []
+        if of_silent:
+            teacher = Teacher(descent.named(learner.kept), silent, None)
+            lessons += replay.lessons(self.generator, teacher, sizes_KS, of_silent, rng)
+        if training and of_silent < planned:
+            drifts = descent.views(learner.drift_P)
+            agreed = [one.detach() - drift for one, drift in zip(tensors, drifts, strict=True)]
+            teacher = Teacher(descent.named(agreed), training, learner.examples.clusters)
+            lessons += replay.lessons(self.generator, teacher, sizes_KS, planned - of_silent, rng)
+        return lessons
+
+    def _drawn(self, learner: _Learner, rng: np.random.Generator, *, is_warming_up: bool) -> _Drawn:
+        examples = learner.examples
+        real = examples.batch(rng, self.batch)
+        noise_BZ = normal(rng, self.batch, self.generator.NOISE, like=real.images)
+        uniforms = torch.from_numpy(rng.random((6, 1, 1), np.float32))
+        uniforms[0] = (2 * uniforms[0] - 1).clamp(min=0)  # zooming blurs, so half go without
+        labels, points, times, velocities = examples.clusters.flow(rng, _FLOW_POINTS)
+        codes = self.generator.codes(labels, torch.full_like(labels, learner.slot))
+        lesson = learner.lessons.pop() if learner.lessons else None
+        if not is_warming_up:
+            assert examples.scales  # computed here, before the lanes need them
+        flow = Flow(points, times, codes, velocities)
+        paired = _paired(self.batch, learner.descent.steps)
+        asked_BD, shown_BD = examples.varied(rng, real, paired)
+        view = uniforms, int(rng.choice(ORIENTATIONS))
+        return _Drawn(
+            real, paired, asked_BD, shown_BD, noise_BZ, *view, flow, lesson, is_warming_up
+        )
+
+    def _gradients(
+        self, learner: _Learner, tensors: Sequence[Tensor], judge: Bound, drawn: _Drawn
+    ) -> _Gradients:
+        examples, weights, real = learner.examples, learner.descent.named(tensors), drawn.real
+        images, losses = self._made(weights, drawn)
+        losses["prior"] = self._prior_loss(weights, drawn)
+        if drawn.is_warming_up:
+            losses["pixels"] = relative_errors(real.images, images).abs().mean()
+            return _Gradients(images.new_zeros(()), (), *descended(losses, tensors))
+        fake = real._replace(images=images)
+        of_real, of_fake = (
+            examples.seen(one, iter(drawn.uniforms), drawn.orientation) for one in (real, fake)
+        )
+        paired = drawn.paired
+        wanted, made = examples.look(real, of_real), examples.look(fake, of_fake)
+        misses = distances(wanted.paired(paired), made.paired(paired), examples.scales)
+        misses["pixels"] = pixel_distance(real.images[:paired], images[:paired])
+        losses |= {name: miss * (paired / self.batch) for name, miss in misses.items()}
+        losses |= feature_distances(of_real, of_fake, paired)
+        real, fake = (one._replace(descriptions_BD=drawn.shown_BD) for one in (real, fake))
+        seen = (real, of_real), (fake, of_fake)
+        with arithmetic(self.precision, images.device):
+            loss_d, losses["fooling"] = judged(self.generator, judge, self.loss, *seen)
+        of_judge = torch.autograd.grad(loss_d, judge.trained)
+        return _Gradients(loss_d.detach(), of_judge, *descended(losses, tensors))
+
+    def _made(self, weights: Weights, drawn: _Drawn) -> tuple[Tensor, dict[str, Tensor]]:
+        """Returns the generated images of the batch, and the loss on any rehearsed images."""
+        inputs: Sequence[Tensor] = drawn.noise_BZ, drawn.asked_BD, drawn.real.labels_B
+        lesson = drawn.lesson if drawn.lesson and len(drawn.lesson.images) else None
+        if lesson is not None:
+            inputs = [torch.cat(pair) for pair in zip(inputs, lesson[:3], strict=True)]
+        with arithmetic(self.precision, drawn.noise_BZ.device):
+            images = self.generator.decode(weights, *inputs)
+        if lesson is None:
+            return images, {}
+        images, rehearsed = images.tensor_split([self.batch])
+        return images, {"rehearsal": lesson.loss(self.generator, rehearsed)}
+
+    def _prior_loss(self, weights: Weights, drawn: _Drawn) -> Tensor:
+        flows = [drawn.flow] if drawn.lesson is None else [drawn.flow, drawn.lesson.flow]
+        joined = Flow._make(map(torch.cat, zip(*flows, strict=True)))
+        return prior_loss(self.generator, weights, joined)
+
+
+def judged(
+    generator: JointGenerator,
+    judge: Bound,
+    loss: Loss,
+    real: tuple[Described, Sequence[Tensor]],
+    fake: tuple[Described, Sequence[Tensor]],
+) -> tuple[Tensor, Tensor]:
+    """Returns the heads' loss and the generator's, for two batches with their features."""
+    batches, (of_real, of_fake) = (real[0], fake[0]), (real[1], fake[1])
+    codes = [torch.cat([one.descriptions_BD, generator.code(one.labels_B)], 1) for one in batches]
+    fooling = total(loss.fooling, judge.module(of_fake, codes[1]))
+    features = [torch.cat([a, b.detach()]) for a, b in zip(of_real, of_fake, strict=True)]
+    logits, count = judge.module(features, torch.cat(codes)), len(codes[0])
+    loss_d = total(loss.real, [each[:count] for each in logits])
+    return loss_d + total(loss.fake, [each[count:] for each in logits]), fooling
+
+
+def descended(
+    losses: dict[str, Tensor], tensors: Sequence[Tensor]
+) -> tuple[Tensor, Sequence[Tensor]]:
+    """Returns the weighted sum of the generator's losses, and its gradients."""
+    loss = torch.stack([WEIGHTS[name] * value for name, value in losses.items()]).sum()
+    return loss.detach(), torch.autograd.grad(loss, tensors, materialize_grads=True)
+
+
+def _rng_from(feed: Feed) -> np.random.Generator:
+    """Returns a random generator that is seeded by the feed's next numbers."""
+    uniforms = next(feed.host_proportions or feed.proportions)[0]
+    return np.random.default_rng((uniforms * 2**24).long().tolist())

@@ -1,0 +1,1 @@
+"""The `parts-` models, whose generator has a part for each site, and is never averaged."""

@@ -1,0 +1,1 @@
+"""What several families of site models use. Nothing here imports a family."""

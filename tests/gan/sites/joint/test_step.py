@@ -1,0 +1,438 @@
+"""All sites train one `joint-` generator, and average it."""
+
+import runpy
+from contextlib import nullcontext
+
+import numpy as np
+import pytest
+import torch
+from torch.overrides import TorchFunctionMode
+
+import p2pgan
+from p2pgan.errors import ConfigError
+from p2pgan.gan.cohort import calls_on
+from p2pgan.gan.serialisation import packed, unpacked
+from p2pgan.gan.sites._joint import losses as joint_losses
+from p2pgan.gan.sites._joint import step as joint_step
+from p2pgan.gan.sites._joint.momentum import leap_share
+from p2pgan.gan.sites._joint.site_table import Roll
+from p2pgan.gan.sites._shared.lanes import Lanes
+from p2pgan.mixing.norms import UsualNorms
+from p2pgan.node import vectors
+from p2pgan.run.results.saved import Run
+from tests.gan.sites.plans import SMALL, defaults_of, plan_of
+from tests.sites import write_shaded
+
+pytestmark = pytest.mark.usefixtures("pretrained")
+
+
+@pytest.fixture(scope="module")
+def sites(tmp_path_factory):
+    root = tmp_path_factory.mktemp("sites")
+    write_shaded(root / "a", "dark", 42, side=17)
+    write_shaded(root / "b", "light", 14, side=17)
+    return f"sites:{root}"
+
+
+@pytest.fixture(scope="module")
+def plan(sites):
+    return plan_of(sites, exchange_every=2, train__precision="float32")
+
+
+@pytest.fixture(scope="module")
+def warm(sites):
+    return simulate(sites, iterations=64)
+
+
+@pytest.fixture
+def no_warm_up(monkeypatch):
+    monkeypatch.setattr(joint_step, "WARM_UP", 0)
+
+
+@pytest.fixture
+def unpaired(no_warm_up, monkeypatch):
+    """Makes a site train from its first step as it does late in a long run."""
+    monkeypatch.setattr(joint_step, "_UNPAIRED_FROM", -2)
+    monkeypatch.setattr(joint_step, "_UNPAIRED_BY", -1)
+
+
+def simulate(sites, **settings):
+    return p2pgan.simulate(dataset=sites, **(SMALL | settings))
+
+
+def trained(plan, iterations, threads=1):
+    cohort = plan.cohort(plan.nodes[:1], threads=threads)
+    cohort.train(iterations)
+    return cohort.vectors["G"][0]
+
+
+def average(cohort):
+    for rows in cohort.vectors.values():
+        rows[:] = rows.mean(0)
+
+
+@pytest.mark.slow
+def test_one_generator_makes_both_sites_in_their_shares(warm):
+    assert (warm.settings["model"], warm.settings["algorithm"]) == ("joint-17-gray", "gossip")
+    for node in ("0", "1"):
+        brightness = warm.sample(400, node=node).mean((1, 2, 3))
+        assert float((brightness < -0.3).float().mean()) == pytest.approx(0.75, abs=0.08)
+        assert float((brightness > 0.3).float().mean()) == pytest.approx(0.25, abs=0.08)
+    assert warm.sample(20, label="light").mean((1, 2, 3)).min() > 0.2
+
+
+@pytest.mark.always
+@pytest.mark.usefixtures("no_warm_up")
+def test_every_loss_moves_the_generator(plan, monkeypatch):
+    cohort, moved = plan.cohort(plan.nodes, threads=1), []
+    cohort.train(2)
+    average(cohort)
+    start = cohort.state(0)
+    for name in (None, None, *joint_losses.WEIGHTS):
+        cohort.restore(0, start)
+        with monkeypatch.context() as patch:
+            if name:
+                patch.setitem(joint_losses.WEIGHTS, name, 0.0)
+            cohort.train(2, [0])
+        moved.append(cohort.vectors["G"][0].clone())
+    assert torch.equal(moved[0], moved[1])
+    for without in moved[2:]:
+        assert (moved[0] - without).abs().max() > 1e-5
+
+
+@pytest.mark.parametrize(("batch", "last"), [(1, 1), (2, 1), (6, 2), (24, 8)])
+def test_ever_fewer_images_are_paired_but_never_none(batch, last):
+    counts = [joint_step._paired(batch, steps) for steps in range(0, 10_000, 50)]
+    assert counts == sorted(counts, reverse=True)
+    assert (counts[0], counts[-1]) == (batch, last)
+
+
+def test_the_unpaired_share_follows_the_images_that_a_site_has_trained_on():
+    for steps in np.random.default_rng(0).integers(500, size=50).tolist():
+        small, large = joint_step._paired(6, 4 * steps), joint_step._paired(24, steps)
+        assert large / 4 == pytest.approx(small, abs=0.5)
+
+
+@pytest.mark.always
+@pytest.mark.usefixtures("unpaired")
+def test_an_unpaired_image_has_a_drawn_pattern_and_no_real_one_to_match(plan, monkeypatch):
+    batches, compared = [], []
+    drawn, pixel_distance = joint_step.JointTask._drawn, joint_step.pixel_distance
+
+    def noting(*given, **named):
+        batches.append(drawn(*given, **named))
+        return batches[-1]
+
+    def comparing(real, fake):
+        compared.append(real)
+        return pixel_distance(real, fake)
+
+    monkeypatch.setattr(joint_step.JointTask, "_drawn", noting)
+    monkeypatch.setattr(joint_step, "pixel_distance", comparing)
+    trained(plan, 1)
+    (batch,) = batches
+    is_own = batch.asked_BD == batch.real.descriptions_BD
+    assert is_own[0].all()
+    assert is_own[:, [0, 1, -1]].all()  # the color, the contrast and the margin
+    assert not is_own[1:, 2:-1].any()
+    assert torch.equal(batch.shown_BD[0], batch.asked_BD[0])
+    assert (batch.shown_BD != batch.real.descriptions_BD)[1:, 2:-1].all()
+    assert torch.equal(compared[0], batch.real.images[:1])
+
+
+@pytest.mark.always
+@pytest.mark.usefixtures("no_warm_up")
+def test_an_image_and_its_remake_are_seen_in_the_same_drawn_orientation(plan, monkeypatch):
+    cohort, orientations = plan.cohort(plan.nodes[:1], threads=1), []
+    cohort.train(1)
+
+    def noting(images, orientation):
+        orientations.append(orientation)
+        return images
+
+    monkeypatch.setattr("p2pgan.gan.sites._joint.examples.oriented", noting)
+    cohort.train(5)
+    assert orientations[::2] == orientations[1::2]
+    assert len({*orientations}) > 1
+
+
+@pytest.mark.always
+def test_every_trained_tensor_moves(plan):
+    generator = plan.model.generator
+    before, after = (
+        generator.views(one[None]) for one in (plan.first_vectors["G"], trained(plan, 4))
+    )
+    assert not any(map(torch.equal, before[: generator.trained], after))
+
+
+@pytest.mark.always
+@pytest.mark.usefixtures("no_warm_up")
+def test_the_discriminator_trains_too(plan):
+    cohort = plan.cohort(plan.nodes[:1], threads=1)
+    cohort.train(2)
+    judge = plan.model.discriminator
+    before, after = (
+        judge.views(one[None]) for one in (plan.first_vectors["D"], cohort.vectors["D"][0])
+    )
+    moved = [not torch.equal(a, b) for a, b in zip(before, after, strict=True)]
+    assert sum(moved) > 0.8 * len(moved)
+
+
+@pytest.mark.always
+def test_a_site_leaps_only_in_the_two_rounds_after_a_merge(plan, monkeypatch):
+    cohort, leaps = plan.cohort(plan.nodes, threads=1), []
+    for _ in range(2):
+        cohort.train(2)
+        average(cohort)
+    for _ in range(3):
+        start, ends = cohort.state(0), []
+        for share in (lambda *_: 0.0, leap_share):
+            monkeypatch.setattr("p2pgan.gan.sites._joint.momentum.leap_share", share)
+            cohort.restore(0, start)
+            cohort.train(2, [0])
+            ends.append(cohort.vectors["G"][0].clone())
+        leaps.append(not torch.equal(*ends))
+    assert leaps == [True, True, False]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("clock", ["lockstep", "virtual"])
+def test_a_long_ring_elects_one_generator(tmp_path, clock):
+    for site in range(10):
+        write_shaded(tmp_path / f"site{site}", "dark", 20, side=8)
+    given = {"overlay": "ring", "model": "joint-8-gray", "iterations": 2, "exchange_every": 2}
+    run = simulate(f"sites:{tmp_path}", clock=clock, **given)
+    assert (run.summary["final"]["step"], run.summary["final"]["agreed"]) == ("agree", 10)
+    saved = Run.open(run.path)
+    first, *others = (saved.checkpoint(node).generator for node in run.nodes)
+    trained_values = slice(saved.model.generator.parameters)
+    for other in others:  # the winner's weights travel in 8 bits
+        torch.testing.assert_close(other[trained_values], first[trained_values], atol=0.02, rtol=0)
+
+
+def test_a_state_without_momentum_resumes_at_rest(plan):
+    cohort = plan.cohort(plan.nodes, threads=1)
+    for _ in range(2):
+        cohort.train(2)
+        average(cohort)
+    saved = unpacked(cohort.task.remember(0), "cpu")
+    assert saved.pop("momentum")["_start_P"] is not None
+    cohort.task.recall(0, packed(saved))
+    recalled = unpacked(cohort.task.remember(0), "cpu")
+    assert recalled.pop("momentum")["_start_P"] is None
+    assert packed(recalled) == packed(saved)
+
+
+def test_the_norm_gate_admits_any_restored_roll(plan):
+    start = plan.first_vectors["G"]
+    usual = UsualNorms(vectors._parts_of(plan, "G", start, len(start)), 10)
+    assert all(usual.admit("1", start.numpy(), round, 0) for round in range(40))
+    largest = start.clone()
+    roll = Roll.of(largest, plan.model.sites)
+    for counts in (roll.age, roll.clocks_S, roll.sizes_KS1):
+        counts.fill_(1e30)
+    roll.presence_S.fill_(1)
+    assert not usual.admit("1", largest.numpy(), 40, 0)
+    roll.restore()
+    assert usual.admit("1", largest.numpy(), 41, 0)
+
+
+@pytest.mark.always
+def test_the_blurred_image_fades_out_whatever_the_images_are(plan):
+    layer = plan.model.generator.with_weights(trained(plan, 10))
+    assert float(layer.weights["sketch"]) == pytest.approx(0.99**10)
+
+
+@pytest.mark.parametrize(
+    ("overlay", "sits_out"), [("complete", False), ("ring", False), ("star", True)]
+)
+def test_a_node_sits_a_round_out_only_where_the_overlay_demands_it(tmp_path, overlay, sits_out):
+    for site in "abcd":
+        write_shaded(tmp_path / site, "dark", 14, side=17)
+    assert defaults_of(f"sites:{tmp_path}", overlay=overlay).exchange.fixed_points == sits_out
+
+
+@pytest.mark.always
+def test_a_round_in_pieces_equals_a_whole_one(plan):
+    cohort = plan.cohort(plan.nodes[:1], threads=1)
+    for _ in range(4):
+        cohort.train(1)
+    assert torch.equal(cohort.vectors["G"][0], trained(plan, 4))
+
+
+@pytest.mark.always
+@pytest.mark.parametrize("period", [3, 10])
+def test_a_site_that_is_restored_after_a_round_trains_the_same(sites, period):
+    plan = plan_of(sites, exchange_every=period, train__precision="float32")
+    cohort, resumed = (plan.cohort(plan.nodes[:1], threads=1) for _ in range(2))
+    roll = Roll.of(cohort.vectors["G"][0], plan.model.sites)
+    other = plan.size_table.slot("1")
+    roll.sizes_KS1[1, other], roll.presence_S[other] = 0.01, 1
+    cohort.train(period)
+    resumed.restore(0, cohort.state(0))
+    for one in (cohort, resumed):
+        one.train(2)
+    assert torch.equal(cohort.vectors["G"], resumed.vectors["G"])
+
+
+@pytest.mark.slow
+def test_a_site_that_has_left_is_rehearsed_and_so_not_forgotten(plan, monkeypatch):
+    monkeypatch.setattr(joint_step, "WARM_UP", 1000)  # its step is cheaper
+    monkeypatch.setattr(joint_step, "_PATIENCE_MIN", 2)
+    monkeypatch.setattr(joint_step, "_PATIENCE_ROUNDS", 1)
+    cohort = plan.cohort(plan.nodes, threads=1)
+    for _ in range(32):
+        cohort.train(2)
+        average(cohort)
+    start, latents = cohort.state(0), torch.randn(1, 64, plan.model.latent)
+    latents[..., -2:] = torch.tensor([0.0, 1.0])
+
+    def light():
+        views = plan.model.generator.views(cohort.scored[:1])
+        return plan.model.generator.apply(views, latents, training=False)
+
+    before, changes = light(), []
+    for has_rehearsal in (True, False):
+        cohort.restore(0, start)
+        if not has_rehearsal:
+            monkeypatch.setattr(joint_step.JointTask, "_lessons", lambda *_: [])
+        cohort.train(60, [0])
+        changes.append(float((light() - before).abs().mean()))
+    assert changes[0] < 0.6 * changes[1]
+
+
+@pytest.mark.slow
+def test_two_cores_take_two_steps_from_the_same_weights(plan, monkeypatch):
+    with calls_on(1):
+        side_by_side = trained(plan, 5, threads=2)
+        assert torch.get_num_threads() == 1
+    assert not torch.equal(side_by_side, trained(plan, 5))
+    monkeypatch.setattr(joint_step, "lanes_on", lambda *_: nullcontext(Lanes(2, None)))
+    assert torch.equal(side_by_side, trained(plan, 5))
+
+
+@pytest.mark.slow
+def test_two_cores_share_each_step_of_a_large_batch(sites):
+    plan = plan_of(sites, exchange_every=2, batch_size=24, train__precision="float32")
+    widths, lanes_on = [], joint_step.lanes_on
+
+    def noting(device, jobs):
+        widths.append(jobs)
+        return lanes_on(device, jobs)
+
+    with calls_on(1), pytest.MonkeyPatch.context() as patch:
+        patch.setattr(joint_step, "lanes_on", noting)
+        trained(plan, 2, threads=2)
+    assert set(widths) == {1}
+
+
+@pytest.mark.slow
+def test_a_resumed_run_equals_an_uninterrupted_one(sites, tmp_path, monkeypatch):
+    monkeypatch.setattr(joint_step, "WARM_UP", 3)
+    monkeypatch.setattr(joint_step, "_UNPAIRED_FROM", 18)
+    monkeypatch.setattr(joint_step, "_UNPAIRED_BY", 36)
+    settings = {"exchange_every": 2, "final": "none"}
+    whole = simulate(sites, iterations=8, **settings)
+    simulate(sites, iterations=6, out=tmp_path / "run", **settings)
+    resumed = p2pgan.simulate(resume=tmp_path / "run", iterations=8, progress=False)
+    for node in ("0", "1"):
+        one, other = (Run.open(run.path).checkpoint(node) for run in (whole, resumed))
+        assert torch.equal(one.generator, other.generator)
+        assert torch.equal(one.vectors["D"], other.vectors["D"])
+
+
+@pytest.mark.always
+@pytest.mark.usefixtures("unpaired")
+def test_the_step_needs_no_float64(plan):
+    cohort = plan.cohort(plan.nodes[:1], threads=1)
+    cohort.train(1)  # the whitening is fitted once, on the CPU
+    types = set()
+
+    class Noting(TorchFunctionMode):
+        def __torch_function__(self, function, _, arguments=(), keywords=None):
+            result = function(*arguments, **keywords or {})
+            types.add(getattr(result, "dtype", None))
+            return result
+
+    with Noting():
+        cohort.train(1)
+    assert torch.float32 in types
+    assert torch.float64 not in types
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("no_warm_up")
+def test_large_color_images_train_in_bfloat16(tmp_path, monkeypatch):
+    for module in ("sites._assembly", "hardware"):
+        monkeypatch.setattr(f"p2pgan.gan.{module}.has_bfloat16", lambda device: True)
+    write_shaded(tmp_path / "a", "dark", 12, side=100, mode="RGB")
+    plan = plan_of(f"sites:{tmp_path}")
+    assert (plan.config.model, plan.config.train.precision) == ("joint-100", "bfloat16")
+    assert trained(plan, 2, threads=2).isfinite().all()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("ending", [".pt2", ".safetensors", ".onnx"])
+def test_an_export_makes_the_images_of_both_sites(warm, tmp_path, ending):
+    path = tmp_path / f"generator{ending}"
+    warm.export(path)
+    latents = torch.randn(5, Run.open(warm.path).model.latent - 2)
+    labels = torch.tensor([0, 1, 1, 0, 1])
+    if ending == ".onnx":
+        session = pytest.importorskip("onnxruntime").InferenceSession(path)
+        inputs = {"latents": latents.numpy(), "labels": labels.numpy()}
+        made = torch.from_numpy(session.run(None, inputs)[0])
+    elif ending == ".pt2":
+        made = torch.export.load(path).module()(latents, labels)
+    else:
+        made = runpy.run_path(path.with_suffix(".py"))["generator"](latents, labels)
+    torch.testing.assert_close(made, warm.generator()(latents, labels), atol=1e-3, rtol=0)
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize(
+    "given",
+    [
+        {},
+        *({"algorithm": name} for name in ("gossip-ind", "fl-gan", "centralised", "standalone")),
+        {"robust__generator": "clipped-gossip"},
+        {"membership__joins": True},
+        {"codec__sparse": "top:0.25"},
+        {"batch_size": 1},
+        {"shell": "one node"},
+    ],
+    ids=str,
+)
+def test_one_model_serves_every_way_to_train(sites, given):
+    config = defaults_of(sites, **given)
+    assert (config.model, config.train.ema) == ("joint-17-gray", 0.997)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "settings",
+    [
+        {"algorithm": "gossip-ind"},
+        {"robust": {"generator": "clipped-gossip"}},
+        {"codec": {"sparse": "rank:4"}},
+        {"clock": "virtual", "virtual": {"speeds": "lognormal:1"}, "overlay": "ring"},
+    ],
+    ids=str,
+)
+def test_every_node_learns_of_every_site(tmp_path, settings):
+    for site in "abc":
+        write_shaded(tmp_path / site, "dark", 14, side=8)
+    run = Run.open(
+        simulate(f"sites:{tmp_path}", size=8, iterations=16, exchange_every=2, **settings).path
+    )
+    for node in run.saved_nodes:
+        sizes = Roll.of(run.checkpoint(node).generator, run.model.sites).sizes_KS1
+        found = sizes[sizes > 0]
+        assert len(found) == 3
+        assert float(found.max() / found.min()) == pytest.approx(1, abs=0.01)
+
+
+@pytest.mark.parametrize("train", [{"augment": True}, {"optimizer": "sgd"}], ids=str)
+def test_settings_that_the_step_would_ignore_are_refused(sites, train):
+    with pytest.raises(ConfigError, match="its own augmentation and optimizer"):
+        simulate(sites, model="joint-17-gray", train=train)

@@ -1,0 +1,55 @@
+"""The warp of a `joint-` model's decoder."""
+
+import numpy as np
+import pytest
+import torch
+from scipy import ndimage
+
+from p2pgan.gan.sites._joint.networks import JointGenerator, new_joint
+
+warped = JointGenerator(1, 8, 0).warped
+
+
+@pytest.mark.parametrize("side", [4, 7, 32])
+def test_no_shift_changes_nothing(side):
+    maps = torch.randn(2, 3, side, side)
+    same = warped(maps, torch.zeros(2, 2, 3), [torch.zeros(2, 2, 4, 4)])
+    torch.testing.assert_close(same, maps, atol=1e-4, rtol=0)
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_the_warp_equals_resampling_in_float64(seed):
+    rng = np.random.default_rng(seed)
+    side = 4 * int(rng.integers(2, 9))
+    image, pose = rng.normal(size=(side, side)), rng.normal(0, 0.2, (2, 3))
+    bends = [rng.normal(0, 0.1, (2, coarse, coarse)) for coarse in (2, 4)]
+    down, across = (np.indices((side, side)) + 0.5) * 2 / side - 1
+    places = np.tensordot(pose + np.eye(2, 3), [across, down, np.ones_like(down)], 1)
+    for bend in bends:
+        zoom = side / bend.shape[1]
+        places += ndimage.zoom(bend, (1, zoom, zoom), order=1, mode="nearest", grid_mode=True)
+    indices = (places[::-1] + 1) * side / 2 - 0.5
+    wanted = ndimage.map_coordinates(image, indices, order=1, mode="reflect")
+    maps, pose, *bends = (torch.tensor(one[None]).float() for one in (image[None], pose, *bends))
+    np.testing.assert_allclose(warped(maps, pose, bends)[0, 0], wanted, atol=1e-4)
+
+
+@pytest.mark.parametrize("value", [torch.nan, torch.inf, -torch.inf, 1e30])
+def test_diverged_shifts_read_only_inside_the_maps(value):
+    maps = torch.ones(1, 1, 8, 8, requires_grad=True)
+    made = warped(maps, torch.full((1, 2, 3), value), [])
+    made.sum().backward()
+    torch.testing.assert_close(made, maps)
+    assert float(maps.grad.sum()) == pytest.approx(64)
+
+
+@pytest.mark.parametrize("side", [16, 64, 128])
+def test_the_pose_moves_all_stages_of_an_image_alike(side):
+    generator = new_joint(1, side, 0).requires_grad_(False)
+    weights = dict(generator.weights.items())
+    weights["out0"].normal_()
+    given = torch.randn(2, generator.NOISE), torch.randn(2, generator.STYLE)
+    before = generator.pattern(weights, *given)
+    weights["pose_bias"][2] = 2 * 4 / side
+    after = generator.pattern(weights, *given)
+    torch.testing.assert_close(after[..., 2:-6], before[..., 6:-2], atol=1e-3, rtol=0)

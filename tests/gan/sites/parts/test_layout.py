@@ -1,0 +1,77 @@
+"""Of the copies of a site's part, the newest reaches every node."""
+
+import numpy as np
+import pytest
+import torch
+
+from p2pgan.config.run import RunConfig
+from p2pgan.gan.models import model
+from p2pgan.gan.sites._parts.layout import Parts, keeping_newest
+from p2pgan.gan.sites._parts.networks import PartsGenerator
+from p2pgan.gan.sites._shared.ages import AGE_UNIT
+from p2pgan.run.results._gaps import gaps_of, shortness
+
+SHAPE, VALUES = (2, 5, 3), 7
+
+
+def vector_of(ages, editions=None):
+    """Each part's weights tell its slot and its age, and each site's rows their edition."""
+    vector = torch.zeros(5 * (VALUES + 2) + 30 * (PartsGenerator.ROW + 2))
+    parts = Parts.of(vector, SHAPE)
+    for slot, (age, edition) in enumerate(zip(ages, editions or ages, strict=True)):
+        parts.weights_SP[slot] = 1000.0 * slot + age
+        parts.codes_KSC[:, slot] = parts.sizes_KSJ[:, slot] = 1000.0 * slot + edition
+        parts.routes_KSJ[:, slot] = edition % 5
+        parts.ages_S[slot], parts.editions_S[slot] = age / AGE_UNIT, edition / AGE_UNIT
+    return vector
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_the_newest_copies_win_in_any_order_and_grouping(seed):
+    rng = np.random.default_rng(seed)
+    ages, editions = rng.integers(0, 900, (2, 6, 5))
+    own, *others = map(vector_of, ages.tolist(), editions.tolist())
+    for group in np.split(rng.permutation([*range(5), 0, 3]), np.sort(rng.integers(0, 7, 2))):
+        with keeping_newest(own, [others[place] for place in group], SHAPE):
+            own.mul_(0.5)
+    assert torch.equal(own, vector_of(ages.max(0).tolist(), editions.max(0).tolist()))
+
+
+def test_a_copy_of_the_same_age_does_not_replace_the_exact_one():
+    own, rounded = vector_of([5] * 5), vector_of([5] * 5)
+    Parts.of(rounded, SHAPE).weights_SP.add_(0.25)
+    with keeping_newest(own, [rounded], SHAPE):
+        pass
+    assert torch.equal(own, vector_of([5] * 5))
+
+
+def test_only_parts_that_make_images_can_be_too_young():
+    pair = model("parts-8-gray-x3")
+    vector = torch.ones(pair.generator.size)
+    parts = Parts.of(vector, pair.sites)
+    parts.routes_KSJ.zero_()
+    parts.ages_S[2] = 40 / AGE_UNIT
+    assert "only 40 iterations" in shortness(pair, vector)
+    parts.sizes_KSJ[:, 2] = 0
+    assert not shortness(pair, vector)
+    slots = {"a": 0, "b": 1, "c": 2}
+    assert "only 2 of the 3 sites" in gaps_of(RunConfig(), pair, vector, slots, ()).warnings[0]
+
+
+def test_one_part_moves_between_generators_whole():
+    source, target = (Parts.of(vector_of([age] * 5), SHAPE) for age in (7, 0))
+    target.put(1, source.one(3))
+    assert target.iterations() == [0, 7, 0, 0, 0]
+    assert (target.weights_SP[1] == 3007).all()
+    assert (target.sizes_KSJ[:, 1] == 3007).all()
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_reordering_the_slots_leaves_each_group_with_its_part(seed):
+    rng = np.random.default_rng(seed)
+    parts = Parts.of(vector_of([1, 2, 3, 4, 5]), SHAPE)
+    parts.routes_KSJ.copy_(torch.from_numpy(rng.integers(0, 5, SHAPE)))
+    order, before = rng.permutation(5).tolist(), parts.weights_SP[parts.makers()]
+    parts.reorder(order)
+    assert parts.iterations() == [1 + slot for slot in order]
+    assert torch.equal(parts.weights_SP[parts.makers()], before[:, order])

@@ -1,0 +1,44 @@
+"""The fast path through the frozen network equals the plain one, and whitening whitens."""
+
+import numpy as np
+import pytest
+import torch
+from torch.nn import functional
+
+from p2pgan.gan.scoring import resnet
+from p2pgan.gan.sites._shared import features as shared_features
+
+
+def normal(*shape):
+    return torch.from_numpy(np.random.default_rng(0).standard_normal(shape))
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("pretrained")
+@pytest.mark.parametrize("channels", [1, 3])
+def test_features_and_gradients_are_those_of_the_plain_network(channels):
+    weights = resnet.read_weights(resnet.fetched(resnet.WEIGHTS, "test"))
+    network = resnet.ResNetFeatures(weights, np.random.default_rng(0))
+    network.double().requires_grad_(False)
+    images = normal(2, channels, 64, 64).tanh().requires_grad_()
+    plain = [
+        m * scale for m, scale in zip(network.stages(images), shared_features._SCALES, strict=True)
+    ]
+    fast = shared_features.Features(network)(images)
+    torch.testing.assert_close(fast, plain)
+    torch.testing.assert_close(
+        *(torch.autograd.grad(sum(m.square().sum() for m in one), images) for one in (fast, plain))
+    )
+
+
+def test_whitened_maps_have_no_mean_and_unit_covariance(monkeypatch):
+    monkeypatch.setattr(shared_features, "_SHRINKAGE", 0.0)
+    maps = normal(50, 4, 6, 6).cumsum(1) + 3
+    rows = functional.conv2d(maps, *shared_features.whitening(maps)).movedim(1, 0).flatten(1)
+    assert rows.mean(1).abs().max() < 1e-9
+    assert (rows.cov() - torch.eye(4)).abs().max() < 1e-3
+
+
+def test_constant_maps_are_whitened_to_zero():
+    maps = torch.ones(2, 4, 3, 3)
+    assert functional.conv2d(maps, *shared_features.whitening(maps)).abs().max() < 1e-3
