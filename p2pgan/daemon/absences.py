@@ -1,7 +1,7 @@
 """Counts the rounds that a node trains without each of its neighbors.
 
 While a neighbor is absent, the node's generator learns nothing of that neighbor's images, and one
-that does not rehearse them gradually forgets them.
+that does not replay them gradually forgets them.
 """
 
 from collections import Counter

@@ -219,7 +219,7 @@ def _gaps(plan: NodePlan, experiment: Experiment) -> Gaps:
     gaps = gaps_of(experiment.config, model, vector_V, slots, classes)
     if model.kind.has_parts and plan.node in experiment.shards:
         data = experiment.lessons
-        own = optional.site_steps.Lessons(
+        own = optional.site_steps.SiteImages(
             data.images, data.labels, {plan.node: experiment.shards[plan.node]}
         )
         if optional.site_steps.has_other_groups(experiment.config, model, own, vector_V, table):

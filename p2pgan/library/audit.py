@@ -264,7 +264,7 @@ def _findings(auditor: Auditor, data: Dataset, classes: tuple[str, ...]) -> Row:
 
 
 def _with_statistics(findings: Row, auditor: JointAuditor) -> Row:
-    """Adds the checks of a `joint-` generator's roll and prior to a site's findings."""
+    """Adds the checks of a `joint-` generator's site table and prior to a site's findings."""
     statistics, attack = auditor.statistics(), _row(_PRIOR, *auditor.attack_on_prior())
     findings = findings | {"statistics": statistics, "attacks": [*findings["attacks"], attack]}
     if attack["outcome"] == "leak":
@@ -373,7 +373,7 @@ def _what_left(run: Run, node: str, names: Mapping[str, str]) -> list[dict[str, 
         sent[peer, what] += size
     keys = _keys(run, node, {peer for peer, _ in sent})
     if run.model.kind.has_parts or run.model.kind.is_joint:
-        worded = _with_roll if run.model.kind.is_joint else _with_parcels
+        worded = _with_site_table if run.model.kind.is_joint else _with_parcels
         sent = Counter({(peer, worded(what)): size for (peer, what), size in sent.items()})
     return [
         {
@@ -386,7 +386,7 @@ def _what_left(run: Run, node: str, names: Mapping[str, str]) -> list[dict[str, 
     ]
 
 
-def _with_roll(what: str) -> str:
+def _with_site_table(what: str) -> str:
     """Adds what a `joint-` model's generator or feedback carries to a description of a message."""
     if _IN_WORDS["feedback"] in what:
         return (

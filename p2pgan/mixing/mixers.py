@@ -86,7 +86,8 @@ class ClippedGossip:
     2022, algorithm 1. Their τ follows from the distances of honest neighbors, which a node cannot
     know. Ours is K times the distance that the node's own training has moved it since it last
     mixed. The optimizer bounds that distance whatever others send, whereas attackers could inflate
-    a statistic of past distances. The leap of a `joint-` generator adds at most one round's steps.
+    a statistic of past distances. The outer step of a `joint-` generator adds at most one round's
+    steps.
     """
 
     STATE = ("_from_P", "radius")

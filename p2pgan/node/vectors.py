@@ -13,7 +13,7 @@ from p2pgan import optional
 from p2pgan.compression.codec import Codec
 from p2pgan.gan.cohort import adam_of
 from p2pgan.gan.networks import Network
-from p2pgan.gan.sites._joint.site_table import VALUE_MAX, Roll
+from p2pgan.gan.sites._joint.site_table import VALUE_MAX, SiteTable
 from p2pgan.mixing.norms import Segment, UsualNorms
 from p2pgan.node.saving import NodePlace
 from p2pgan.protocol import instructions as do
@@ -170,13 +170,13 @@ def _stride(plan: RunPlan, net: Net) -> float:
 def _parts_of(plan: RunPlan, net: Net, vector_P: Tensor, values: int) -> list[Segment]:
     """Returns the `network_parts` of one of a run's networks.
 
-    The counts in a `joint-` generator's roll jump when a large or old site is first heard of, so
-    their reference is the most that a roll can hold.
+    The counts in a `joint-` generator's site table jump when a large or old site is first heard of,
+    so their reference is the most that a site table can hold.
     """
     network = plan.model.networks[net]
     parts = network_parts(network, vector_P, values, _stride(plan, net))
     if net == "G" and plan.model.kind.is_joint:
-        for place, name in enumerate(Roll._fields, network.trained):
+        for place, name in enumerate(SiteTable._fields, network.trained):
             if name != "presence_S":
                 size = parts[place].values
                 parts[place] = Segment(size, VALUE_MAX * math.sqrt(size))

@@ -5,7 +5,7 @@ A payload begins with float32 numbers:
 | payload | numbers |
 | --- | --- |
 | batch | the stage, B labels, B D descriptions |
-| feedback | K counts; B labels, B D wishes; the flow; K D sketches |
+| feedback | K counts; B labels, B D wishes; the flow; K D class means |
 | the flow | F labels, F D points, F times, F D velocities |
 
 The images or their gradient follow as for other models, except that `md.images=bytes` also gives a
@@ -114,12 +114,12 @@ class JointPayloads:
             answer.flow,
         )
         # The Gaussians have no bounds, and the receiver's must never refuse an honest draw.
-        unbounded = descriptions, points, velocities, answer.sketches_KD
-        descriptions, points, velocities, sketches = (
+        unbounded = descriptions, points, velocities, answer.class_means_KD
+        descriptions, points, velocities, class_means = (
             one.clamp(-VALUE_MAX, VALUE_MAX) for one in unbounded
         )
         flow = flow_labels, points, times, velocities
-        parts = answer.sizes_K1, labels, descriptions, *flow, sketches
+        parts = answer.sizes_K1, labels, descriptions, *flow, class_means
         if self._is_rounded:
             gradient = Linear().encode(answer.gradient.reshape(1, -1).cpu()).numpy().tobytes()
         else:
@@ -129,7 +129,7 @@ class JointPayloads:
     def read_feedback(self, data: bytes, device: torch.device) -> Answer:
         """Decodes feedback, and raises `RemoteProtocolError` if a number is out of its range."""
         parts, rest = _split(data, self._answer_sizes, device)
-        sizes, labels, descriptions, flow_labels, points, times, velocities, sketches = parts
+        sizes, labels, descriptions, flow_labels, points, times, velocities, class_means = parts
         if self._is_rounded:
             coded = torch.frombuffer(bytearray(rest), dtype=torch.uint8)[None]
             gradient = Linear().decode(coded, self.images.values).view(self.images.shape).to(device)
@@ -145,7 +145,7 @@ class JointPayloads:
         )
         wishes = self._rows(descriptions), _indices(labels, self.classes)
         sizes_K1 = _within(sizes, 0, _COUNT_MAX)[:, None]
-        return Answer(gradient, sizes_K1, wishes, flow, self._rows(sketches))
+        return Answer(gradient, sizes_K1, wishes, flow, self._rows(class_means))
 
     def _rows(self, values: Tensor) -> Tensor:
         return _within(values, -VALUE_MAX, VALUE_MAX).view(-1, self.described)
@@ -243,7 +243,7 @@ def joint_workers(parties: Parties, nodes: Sequence[str]) -> dict[str, JointWork
     experiment, config, steps = parties.experiment, parties.config, optional.site_steps
     keep_freed_memory(experiment.model)
     own, shards = experiment.lessons, {node: experiment.shards[node] for node in nodes}
-    data = steps.Lessons(own.images, own.labels, shards, patients=own.patients)
+    data = steps.SiteImages(own.images, own.labels, shards, patients=own.patients)
     examples = steps.examples_of(config, experiment.model, data, experiment.device)
     critic = partial(JointCritic, loss=loss(config.train.loss), precision=config.train.precision)
     return {

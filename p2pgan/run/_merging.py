@@ -11,7 +11,7 @@ from typing import Any
 
 from torch import Tensor
 
-from p2pgan.gan.sites._joint.site_table import Roll, keeping_newest_rows
+from p2pgan.gan.sites._joint.site_table import SiteTable, keeping_newest_rows
 from p2pgan.gan.sites._parts.layout import Parts, take_newer
 from p2pgan.gan.sites._shared.ages import iterations_of
 from p2pgan.mixing._newest import NewestWins, Versions
@@ -31,7 +31,7 @@ def mixer_of(plan: RunPlan, net: Net, start_V: Tensor, merit: MeritFunction) -> 
 
 
 def has_clocks(plan: RunPlan) -> bool:
-    """Returns whether the generator has a roll with clocks. A robust rule lets none through."""
+    """Returns whether the generator has a clock for each site. A robust rule lets none through."""
     return plan.model.kind.is_joint and plan.config.robust.is_trusting
 
 
@@ -42,7 +42,7 @@ class RowKeeper:
         """Takes the generator with which the node starts or resumes."""
         self._plan, self._node = plan, node
         # Until a node has met another, peers may hold its row from before it was started afresh.
-        self._is_resumed = has_clocks(plan) and len(self._roll(generator_V).clocks()) > 1
+        self._is_resumed = has_clocks(plan) and len(self._site_table(generator_V).clocks()) > 1
 
     def __call__(
         self, net: Net, own_E: Tensor, arrivals: Iterable[Tensor], *, is_adopted: bool = False
@@ -50,19 +50,19 @@ class RowKeeper:
         """Returns the context in which to merge the `arrivals` into `own_E`.
 
         An arrival that `is_adopted` replaces the node's generator. It may be a coordinator's mean,
-        whose rows have shrunk, so its roll is trusted as its weights are.
+        whose rows have shrunk, so its site table is trusted as its weights are.
         """
         if net != "G" or not has_clocks(self._plan):
             return nullcontext()
         assert self._plan.size_table is not None
-        own, *others = map(self._roll, (own_E, *arrivals))
+        own, *others = map(self._site_table, (own_E, *arrivals))
         others = others if is_adopted else [one.credible(own) for one in others]
         slot = self._plan.size_table.slot(self._node)
         return keeping_newest_rows([own], others, slot, is_resumed=self._is_resumed)
 
-    def _roll(self, vector_E: Tensor) -> Roll:
+    def _site_table(self, vector_E: Tensor) -> SiteTable:
         model = self._plan.model
-        return Roll.of(vector_E[: model.generator.size], model.sites)
+        return SiteTable.of(vector_E[: model.generator.size], model.sites)
 
 
 def versions_of(plan: RunPlan, generator_V: Tensor) -> Versions:

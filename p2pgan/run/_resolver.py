@@ -241,7 +241,7 @@ def _gains_from_rotation(resolved: Resolved) -> bool:
         plan = prepare_all(config, run.data_dir)
         if 1 < len(plan.shards) == plan.model.kind.slots:  # a rotation waits for every slot
             steps, data = optional.site_steps, plan.lessons
-            lessons = steps.Lessons(data.images, data.labels, plan.shards)
+            lessons = steps.SiteImages(data.images, data.labels, plan.shards)
             return bool(steps.has_alike_sites(plan.config, plan.model, lessons))
     return False
 

@@ -345,7 +345,7 @@ _WRITTEN: Final = (
             "`{default}` because every worker judges its own batch with this model's heads",
             "use a `res-` model", "model={config.model}"),
     Refusal({"split"}, "judges.reminding & model=joint",
-            "0 because this model rehearses what lost workers have taught",
+            "0 because this model replays what lost workers have taught",
             beside="model={config.model}"),
     Refusal({"split"}, "md.staleness=parameter & model=joint",
             "`none` or `delay` because every step changes all weights of this model",

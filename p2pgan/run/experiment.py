@@ -30,7 +30,7 @@ from p2pgan.gan.hardware import Hardware
 from p2pgan.gan.latents import LatentSource, LatentStreams
 from p2pgan.gan.models import CLASSIFIERS, Model, model
 from p2pgan.gan.scoring.scores import Reference, Scores
-from p2pgan.gan.sites._joint.site_table import Roll
+from p2pgan.gan.sites._joint.site_table import SiteTable
 from p2pgan.gan.sites._parts.layout import Parts
 from p2pgan.gan.stores import Store, Stores, StoreSettings, origin_of
 from p2pgan.gan.tasks import Task
@@ -209,7 +209,7 @@ class Experiment(RunPlan):
             vectors["G"] = for_unit_range(self.model, vectors["G"])
         # The sites of the earlier run are not those of this one.
         if self.model.kind.is_joint:
-            Roll.of(vectors["G"], self.model.sites).clear_rows()
+            SiteTable.of(vectors["G"], self.model.sites).clear_rows()
         elif self.size_table is not None and not self.model.kind.has_parts:
             self.size_table.view(vectors["G"]).zero_()
         if not all(vector_P.isfinite().all() for vector_P in vectors.values()):
@@ -301,7 +301,7 @@ class Experiment(RunPlan):
             return optional.mixture_task.MixtureTask(slots, [*map(self._release, nodes)])
         shards = {node: self.shards[node] for node in nodes}
         own = self.lessons
-        data = optional.site_steps.Lessons(own.images, own.labels, shards, patients=own.patients)
+        data = optional.site_steps.SiteImages(own.images, own.labels, shards, patients=own.patients)
         if self.model.kind.has_parts and self.given_vectors:
             data = data._replace(given=Parts.of(self.given_vectors["G"], self._given_model.sites))
         sent = (*self.algorithm.mixed, *self.algorithm.swapped)

@@ -1,8 +1,8 @@
 """What a site contributes to a study of a `joint-` model, and the networks that all sites share.
 
-The weights and the age are sums over all contributions. The rest of the generator's roll is put
-together from the member list, with one row from each member. So a removed site has no row, and a
-contribution keeps its size while the sites settle the study's classes.
+The weights and the age are sums over all contributions. The rest of the generator's site table is
+put together from the member list, with one row from each member. So a removed site has no row, and
+a contribution keeps its size while the sites settle the study's classes.
 
 Shape letters: P trained values of the generator, D values of the discriminator, K classes.
 """
@@ -16,7 +16,7 @@ from torch import Tensor
 from p2pgan.compression.codec import Part
 from p2pgan.compression.formats import Exact
 from p2pgan.data.images._plan import CLASSES_MAX
-from p2pgan.gan.sites._joint.site_table import Roll
+from p2pgan.gan.sites._joint.site_table import SiteTable
 from p2pgan.gan.sites._shared.ages import AGE_UNIT
 from p2pgan.run.experiment import Experiment
 from p2pgan.study.replica import Replica
@@ -61,33 +61,38 @@ def as_contribution(vectors: Mapping[Net, Tensor], plan: Experiment, node: str) 
     assert plan.size_table is not None
     contribution, generator_V = torch.zeros(sum(_sizes(plan))), vectors["G"].cpu()
     own, slot = Portion.of(contribution, plan), plan.size_table.slot(node)
-    roll = Roll.of(generator_V, plan.model.sites)
+    site_table = SiteTable.of(generator_V, plan.model.sites)
     own.generator_P.copy_(generator_V[: len(own.generator_P)])
     if len(own.judge_D):
         own.judge_D.copy_(vectors["D"])
-    own.age.copy_(roll.age)
-    own.clock.copy_(-roll.clocks_S[slot] if roll.editions_S[slot] else roll.clocks_S[slot])
-    own.sizes_K[: len(roll.sizes_KS1)] = roll.sizes_KS1[:, slot, 0]
+    own.age.copy_(site_table.age)
+    own.clock.copy_(
+        -site_table.clocks_S[slot] if site_table.editions_S[slot] else site_table.clocks_S[slot]
+    )
+    own.sizes_K[: len(site_table.sizes_KS1)] = site_table.sizes_KS1[:, slot, 0]
     return contribution
 
 
 def shared_networks(replica: Replica, plan: Experiment) -> Tensor:
     """Returns the flat generator, followed by the discriminator if the sites share it."""
     total = Portion.of(replica.networks(), plan)
-    return torch.cat([with_roll(total.generator_P, replica, plan), total.judge_D])
+    return torch.cat([with_site_table(total.generator_P, replica, plan), total.judge_D])
 
 
-def with_roll(weights_P: Tensor, replica: Replica, plan: Experiment) -> Tensor:
-    """Returns the flat generator that has these trained weights, and the roll of the members."""
+def with_site_table(weights_P: Tensor, replica: Replica, plan: Experiment) -> Tensor:
+    """Returns the flat generator that has these trained weights, and the members' site table."""
     model = plan.model
     generator_V = torch.cat([weights_P, torch.zeros(model.generator.size - len(weights_P))])
-    roll, table = Roll.of(generator_V, model.sites), replica.members.size_table(model.sites)
+    site_table, table = (
+        SiteTable.of(generator_V, model.sites),
+        replica.members.size_table(model.sites),
+    )
     for site, contribution in sorted(replica.contributions.items()):
         own, slot = Portion.of(contribution.sum_P, plan), table.slot(site)
-        roll.age.add_(own.age)
+        site_table.age.add_(own.age)
         if site in replica.members.current and own.sizes_K.gt(0).any():
-            roll.sizes_KS1[:, slot, 0] = own.sizes_K[: len(roll.sizes_KS1)]
-            roll.clocks_S[slot], roll.presence_S[slot] = own.clock[0].abs(), 1
+            site_table.sizes_KS1[:, slot, 0] = own.sizes_K[: len(site_table.sizes_KS1)]
+            site_table.clocks_S[slot], site_table.presence_S[slot] = own.clock[0].abs(), 1
             if own.clock < 0:
-                roll.editions_S[slot] = 1 / AGE_UNIT
+                site_table.editions_S[slot] = 1 / AGE_UNIT
     return generator_V

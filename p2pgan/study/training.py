@@ -20,7 +20,13 @@ from p2pgan.node.saving import NodePlace
 from p2pgan.node.work.gossip import CohortWork, own_cohort
 from p2pgan.run.experiment import Experiment
 from p2pgan.seeds import stream
-from p2pgan.study._joint import Portion, as_contribution, joint_formats, shared_networks, with_roll
+from p2pgan.study._joint import (
+    Portion,
+    as_contribution,
+    joint_formats,
+    shared_networks,
+    with_site_table,
+)
 from p2pgan.study._turns import Offer, Turn, Turns
 from p2pgan.study.replica import Replica
 
@@ -95,7 +101,7 @@ class Means:
         """
         mean_P, table = self.at_last[""][1].clone(), self.table(replica)
         if self._plan.model.kind.is_joint:
-            return with_roll(mean_P, replica, self._plan)
+            return with_site_table(mean_P, replica, self._plan)
         if table is not None and self._plan.model.kind.has_parts:
             mean_P = torch.zeros(self._plan.model.generator.size)
             parts, values = Parts.of(mean_P, table.shape), len(mean_P) // table.shape[1]

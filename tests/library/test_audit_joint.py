@@ -1,4 +1,4 @@
-"""The audit of a `joint-` model checks its roll, its prior and its discriminator."""
+"""The audit of a `joint-` model checks its site table, its prior and its discriminator."""
 
 import json
 

@@ -9,7 +9,7 @@ import pytest
 from safetensors.torch import load_file
 
 from p2pgan import simulate, train
-from p2pgan.gan.sites._joint.site_table import Roll
+from p2pgan.gan.sites._joint.site_table import SiteTable
 from p2pgan.library.paths import data_dir
 from p2pgan.run.results._audited_joint import has_restarted
 from p2pgan.run.results._audited_sites import audited_sites
@@ -83,14 +83,14 @@ def test_the_audit_samples_a_site_that_has_withdrawn_and_notices_a_restart(tmp_p
         run = Run.open(path)
         sites = audited_sites(run, "0", run.sampler(["0"], 0), None, data_dir()).sites
         (vector,) = sites[1].sampler.generators.values()
-        return sites[1].sampler, Roll.of(vector, run.model.sites)
+        return sites[1].sampler, SiteTable.of(vector, run.model.sites)
 
     is_made = audited()[1].sizes_KS1 > 0
     done(f"withdraw {path} 1 --yes")
-    sampler, roll = audited()
-    assert (roll.sizes_KS1 > 0).equal(is_made)
+    sampler, site_table = audited()
+    assert (site_table.sizes_KS1 > 0).equal(is_made)
     assert not has_restarted(sampler)
-    roll.renew(*roll.clocks())
+    site_table.renew(*site_table.clocks())
     assert has_restarted(sampler)
 
 

@@ -11,7 +11,7 @@ from safetensors.torch import load_file
 import p2pgan
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.exports import PlainGenerator, encode
-from p2pgan.gan.sites._joint.site_table import Roll
+from p2pgan.gan.sites._joint.site_table import SiteTable
 from p2pgan.library.sources import Sources
 from p2pgan.library.starting import new_config, run_lockstep
 from p2pgan.run.results import saved
@@ -43,7 +43,9 @@ def trained(sites, out, *more, watch=lambda simulation: None):
 
 
 def clocks(run, node):
-    return [*Roll.of(run.checkpoint(node).generator, run.model.sites).restored().clocks().values()]
+    return [
+        *SiteTable.of(run.checkpoint(node).generator, run.model.sites).restored().clocks().values()
+    ]
 
 
 @pytest.fixture(scope="module")
@@ -126,7 +128,7 @@ def test_one_site_that_diverges_does_not_ruin_the_others(sites, tmp_path, monkey
 
 def test_a_run_from_a_checkpoint_keeps_the_age_and_offers_only_its_own_sites(run, sites, tmp_path):
     later = trained(sites[:1:-1], tmp_path / "later", f"start_from={run.file('0')}")
-    roll = Roll.of(later.checkpoint("0").generator, later.model.sites)
-    assert roll.iterations() == 8
+    site_table = SiteTable.of(later.checkpoint("0").generator, later.model.sites)
+    assert site_table.iterations() == 8
     assert clocks(later, "0") == pytest.approx([4, 4], abs=0.01)
-    assert (roll.sizes_KS1.sum((1, 2)) > 0).tolist() == [False, False, False, True, True]
+    assert (site_table.sizes_KS1.sum((1, 2)) > 0).tolist() == [False, False, False, True, True]

@@ -6,7 +6,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from p2pgan.gan.sites._joint.site_table import Roll
+from p2pgan.gan.sites._joint.site_table import SiteTable
 from p2pgan.library import study
 from p2pgan.run.results.saved import Run
 from tests.docs.terminal import done
@@ -22,8 +22,8 @@ def _stored(tmp_path, monkeypatch):
 
 def clocks_in(folder, node):
     run = Run.open(Path(folder))
-    roll = Roll.of(run.checkpoint(node).generator, run.model.sites)
-    return [round(clock) for clock in roll.clocks().values()]
+    site_table = SiteTable.of(run.checkpoint(node).generator, run.model.sites)
+    return [round(clock) for clock in site_table.clocks().values()]
 
 
 @pytest.mark.parametrize("folder", ["run", "study"])

@@ -9,7 +9,7 @@ from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.sites._joint import md_gan_step
 from p2pgan.gan.sites._joint.examples import Described
 from p2pgan.gan.sites._joint.md_gan_step import FLOW_POINTS, Answer, Stage
-from p2pgan.gan.sites._joint.site_table import Roll
+from p2pgan.gan.sites._joint.site_table import SiteTable
 from p2pgan.node.work._md_joint import coordinator_gate, worker_gate
 from p2pgan.protocol.frames import Arrival
 from p2pgan.run._md_joint import JointCoordinator, JointPayloads
@@ -156,9 +156,9 @@ def test_a_late_worker_is_credited_only_with_its_own_answers(sites):
     coordinator = JointCoordinator(parties, parties.source(row).player)
     for workers in ("0", "0", "01"):
         coordinator.learn({one: payloads.feedback(answer_of(payloads, rng)) for one in workers})
-    roll = Roll.of(row[0, : plan.model.generator.size], plan.model.sites)
-    assert roll.iterations() == 3
-    assert roll.clocks() == {plan.size_table.slot("0"): 3, plan.size_table.slot("1"): 1}
+    site_table = SiteTable.of(row[0, : plan.model.generator.size], plan.model.sites)
+    assert site_table.iterations() == 3
+    assert site_table.clocks() == {plan.size_table.slot("0"): 3, plan.size_table.slot("1"): 1}
 
 
 @pytest.mark.sampled
@@ -169,19 +169,19 @@ def test_a_worker_with_other_images_begins_a_new_edition(sites, change):
     coordinator = JointCoordinator(parties, parties.source(row).player)
     before, after = answer_of(payloads, rng), answer_of(payloads, rng, label=int(change == "class"))
     after.sizes_K1.mul_(2 if change == "count" else 1)
-    after.sketches_KD.add_(1 if change == "look" else 0.1)
+    after.class_means_KD.add_(1 if change == "look" else 0.1)
     for answer in (before, before, after, after):
         coordinator.learn({"0": payloads.feedback(answer)})
         restored(coordinator, unpacked(packed(coordinator), CPU))
-    roll, is_new = (
-        Roll.of(row[0, : plan.model.generator.size], plan.model.sites),
+    site_table, is_new = (
+        SiteTable.of(row[0, : plan.model.generator.size], plan.model.sites),
         change in ("class", "look"),
     )
-    assert roll.clocks() == {plan.size_table.slot("0"): 2 if is_new else 4}
-    assert bool(roll.editions_S.any()) == is_new
+    assert site_table.clocks() == {plan.size_table.slot("0"): 2 if is_new else 4}
+    assert bool(site_table.editions_S.any()) == is_new
 
 
-def test_a_coordinator_resumes_from_a_state_without_the_workers_sketches(sites):
+def test_a_coordinator_resumes_from_a_state_without_the_workers_class_means(sites):
     parties = parties_of(sites)
     coordinator = JointCoordinator(parties, parties.source(parties.generator_row()).player)
     state = unpacked(before := packed(coordinator), CPU)

@@ -7,7 +7,7 @@ import torch
 import p2pgan
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.sites._joint import blends, md_gan_step
-from p2pgan.gan.sites._joint.site_table import Roll
+from p2pgan.gan.sites._joint.site_table import SiteTable
 from p2pgan.gan.sites.groups import SIZE_UNIT
 from p2pgan.library.resuming import resumed
 from p2pgan.mixing.md_gan import first_places, moved
@@ -116,7 +116,7 @@ def test_md_gan_daemons_do_what_lockstep_does(sites, tmp_path):
     together = in_lockstep(config, tmp_path / "run", COORDINATOR, stop=1)
     assert apart.iterations == together.iterations == 4
     torch.testing.assert_close((apart.vectors, apart.ema), (together.vectors, together.ema))
-    assert Roll.of(apart.ema, plan.model.sites).iterations() == 4
+    assert SiteTable.of(apart.ema, plan.model.sites).iterations() == 4
     torch.testing.assert_close(counts_of(plan, apart.ema), CLASSES)
 
 
@@ -183,7 +183,7 @@ def test_in_virtual_time_nothing_is_refused_and_all_sites_are_counted(sites, tmp
     assert b"refused" not in (run.path / "events.jsonl").read_bytes()
     plan = prepare(defaults_of(sites, algorithm=given["algorithm"], **QUICK), None)
     saved = load(run.path / "nodes" / COORDINATOR / "checkpoint.safetensors", plan.model)
-    assert saved.iterations == Roll.of(saved.ema, plan.model.sites).iterations() == 4
+    assert saved.iterations == SiteTable.of(saved.ema, plan.model.sites).iterations() == 4
     sizes = torch.tensor([len(plan.shards[node]) / SIZE_UNIT for node in plan.nodes])
     torch.testing.assert_close(counts_of(plan, saved.ema), CLASSES * sizes, atol=0, rtol=0.1)
     assert np.isfinite(np.asarray(run.sample(2))).all()

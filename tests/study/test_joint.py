@@ -13,7 +13,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from
 from p2pgan.data.images.sources import Survey
 from p2pgan.errors import DataError
-from p2pgan.gan.sites._joint.site_table import Roll
+from p2pgan.gan.sites._joint.site_table import SiteTable
 from p2pgan.node.saving import NodePlace
 from p2pgan.overlay import files as overlay_files
 from p2pgan.run.defaults import with_settings
@@ -65,27 +65,30 @@ def test_a_site_adds_its_share_of_the_weights_and_only_its_own_row(tmp_path):
         means.follow(a)
         shared = means._start(a, {"a"})[0][:size]
         assert torch.allclose(shared[:trained], torch.stack(ends).mean(0)[:trained], atol=1e-5)
-        return Roll.of(shared, plan.model.sites), ends
+        return SiteTable.of(shared, plan.model.sites), ends
 
     for _ in range(2):
-        roll, ends = round_of("abc")
-    assert (roll.iterations(), roll.clocks()) == (6, {table.slot(name): 6 for name in "abc"})
+        site_table, ends = round_of("abc")
+    assert (site_table.iterations(), site_table.clocks()) == (
+        6,
+        {table.slot(name): 6 for name in "abc"},
+    )
     for name, end in zip("abc", ends, strict=True):
         own = table.view(end)[:, table.slot(name)]
-        assert torch.equal(roll.sizes_KS1[:, table.slot(name)], own)
+        assert torch.equal(site_table.sizes_KS1[:, table.slot(name)], own)
 
-    assert not roll.editions_S.any()
+    assert not site_table.editions_S.any()
     restarted = trainers["c"]  # it has lost its checkpoint, so its images may be others
     trainers["c"] = SiteTrainer(restarted._plan, place)
     for clock in (3, 6):
-        roll, _ = round_of("abc")
-        assert roll.clocks()[table.slot("c")] == clock
-        assert roll.editions_S.nonzero().flatten().tolist() == [table.slot("c")]
+        site_table, _ = round_of("abc")
+        assert site_table.clocks()[table.slot("c")] == clock
+        assert site_table.editions_S.nonzero().flatten().tolist() == [table.slot("c")]
 
     members.change(signer("a"), "b", None)
     _, ends = round_of("ac")
     for generator in (*ends, means.generator(a)):
-        assert Roll.of(generator, plan.model.sites).clocks().keys() == {*map(table.slot, "ac")}
+        assert SiteTable.of(generator, plan.model.sites).clocks().keys() == {*map(table.slot, "ac")}
 
 
 @pytest.mark.parametrize("sites", [2, 3, 5, 16, 64])
@@ -239,7 +242,7 @@ def test_a_default_study_makes_all_sites_classes_until_a_site_is_removed(tmp_pat
     assert "room" not in terms
     ticket = done("study invite a b").strip()
     generator, model = run_both("run a", f"join b {ticket} --data images/b --address none --yes")
-    assert [*Roll.of(generator, model.sites).clocks().values()] == [16, 16]
+    assert [*SiteTable.of(generator, model.sites).clocks().values()] == [16, 16]
     assert p2pgan.open("a").classes == p2pgan.open("b").classes == ("dark", "light")
 
     assert "cannot erase" in done("study remove a b")

@@ -33,7 +33,7 @@ from p2pgan.gan.scoring import resnet
 from p2pgan.gan.sites._joint.conditioning import Describer, Stages
 from p2pgan.gan.sites._joint.examples import Examples
 from p2pgan.gan.sites._joint.networks import JointGenerator
-from p2pgan.gan.sites._joint.site_table import Roll
+from p2pgan.gan.sites._joint.site_table import SiteTable
 from p2pgan.gan.sites._joint.step import JointTask
 from p2pgan.gan.sites._parts.layout import Parts
 from p2pgan.gan.sites._parts.networks import PartsGenerator
@@ -52,7 +52,7 @@ from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import Net
 
 
-class Lessons(NamedTuple):
+class SiteImages(NamedTuple):
     """The uint8 images and their labels, and each node's indices into them."""
 
     images: np.ndarray
@@ -74,7 +74,7 @@ def _step_name(config: RunConfig, sent: Collection[Net]) -> Literal["parts", "wh
 def site_task(
     config: RunConfig,
     model: Model,
-    data: Lessons,
+    data: SiteImages,
     sent: Collection[Net],
     table: SizeTable,
     device: torch.device,
@@ -119,7 +119,7 @@ def site_task(
 
 
 def _joint_task(
-    config: RunConfig, model: Model, data: Lessons, table: SizeTable, device: torch.device
+    config: RunConfig, model: Model, data: SiteImages, table: SizeTable, device: torch.device
 ) -> JointTask:
     assert config.batch_size is not None
     assert config.exchange_every is not None
@@ -154,7 +154,7 @@ def describer_of(config: RunConfig, model: Model, device: torch.device) -> tuple
 
 
 def examples_of(
-    config: RunConfig, model: Model, data: Lessons, device: torch.device
+    config: RunConfig, model: Model, data: SiteImages, device: torch.device
 ) -> list[Examples]:
     """Returns each node's images as the step of a `joint-` model sees them."""
     generator = cast(JointGenerator, cast(ModuleNetwork, model.generator).layers[0].module)
@@ -176,7 +176,7 @@ def examples_of(
     ]
 
 
-def has_alike_sites(config: RunConfig, model: Model, data: Lessons) -> bool:
+def has_alike_sites(config: RunConfig, model: Model, data: SiteImages) -> bool:
     """Returns whether some sites would form a pool, and so gain from passing their parts round."""
     sketches = [sketches_of(groups) for groups in _groups(config, model, data)]
     plan = divided({slot: used_rows(own_GE) for slot, own_GE in enumerate(sketches)})
@@ -184,7 +184,7 @@ def has_alike_sites(config: RunConfig, model: Model, data: Lessons) -> bool:
 
 
 def has_other_groups(
-    config: RunConfig, model: Model, data: Lessons, vector_V: Tensor, table: SizeTable
+    config: RunConfig, model: Model, data: SiteImages, vector_V: Tensor, table: SizeTable
 ) -> bool:
     """Returns whether a `parts-` generator has other groups in the slot of the site in `data`."""
     ((node, shard),), (groups,) = data.shards.items(), _groups(config, model, data)
@@ -195,7 +195,7 @@ def has_other_groups(
     return site.is_displaced(Parts.of(vector_V, model.sites))
 
 
-def _groups(config: RunConfig, model: Model, data: Lessons) -> list[Groups]:
+def _groups(config: RunConfig, model: Model, data: SiteImages) -> list[Groups]:
     labels, shape = data.labels * bool(model.classes), (model.sites[0], model.sites[2])
     clustering = narrow_clusters if model_kind(config.model).has_parts else None
     return [
@@ -243,7 +243,7 @@ def skip_warm_up(model: Model, cohort: Cohort) -> None:
     """Marks the warm-up of a new cohort as done, for trials that measure the step after it."""
     if model.kind.is_joint:
         for vector_V in cohort.vectors["G"]:
-            Roll.of(vector_V, model.sites).age.clamp_(min=WARM_UP / AGE_UNIT)
+            SiteTable.of(vector_V, model.sites).age.clamp_(min=WARM_UP / AGE_UNIT)
     elif model.kind.has_parts:
         for vector_V in cohort.vectors["G"]:
             Parts.of(vector_V, model.sites).ages_S.clamp_(min=WARM_UP / AGE_UNIT)

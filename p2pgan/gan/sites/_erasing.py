@@ -9,7 +9,7 @@ import math
 from torch import Tensor
 
 from p2pgan.gan.models import Model
-from p2pgan.gan.sites._joint.site_table import Roll
+from p2pgan.gan.sites._joint.site_table import SiteTable
 from p2pgan.gan.sites._parts.layout import Parts
 
 
@@ -25,8 +25,8 @@ def erase_site(model: Model, generator_V: Tensor, slot: int) -> None:
     """
     _table(model, generator_V)[:, slot] = 0
     if model.kind.is_joint:
-        roll = Roll.of(generator_V, model.sites)
-        roll.clocks_S[slot] = roll.editions_S[slot] = roll.presence_S[slot] = 0
+        site_table = SiteTable.of(generator_V, model.sites)
+        site_table.clocks_S[slot] = site_table.editions_S[slot] = site_table.presence_S[slot] = 0
     elif model.kind.has_parts:
         parts = Parts.of(generator_V, model.sites)
         parts.editions_S[slot] = parts.routes_KSJ[:, slot] = parts.codes_KSC[:, slot] = 0

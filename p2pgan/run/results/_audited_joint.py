@@ -1,4 +1,4 @@
-"""Audits what a `joint-` model holds besides its samples: its roll, its prior and its heads.
+"""Audits what a `joint-` model holds besides its samples: its site table, its prior and its heads.
 
 Shape letters: K classes, S slots, M real images, D description.
 """
@@ -18,10 +18,10 @@ from p2pgan.data.datasets import Dataset
 from p2pgan.gan.modules.network import ModuleNetwork
 from p2pgan.gan.sampler import Sampler
 from p2pgan.gan.scoring.leaks import Attack
-from p2pgan.gan.sites._assembly import Lessons, examples_of
+from p2pgan.gan.sites._assembly import SiteImages, examples_of
 from p2pgan.gan.sites._joint.examples import Described
 from p2pgan.gan.sites._joint.networks import JointGenerator
-from p2pgan.gan.sites._joint.site_table import Roll
+from p2pgan.gan.sites._joint.site_table import SiteTable
 from p2pgan.gan.sites.groups import SIZE_UNIT
 from p2pgan.pixels import ImagesU8, to_float
 from p2pgan.run.results._site_images import one_of_each
@@ -63,16 +63,18 @@ def learned_part(data: Dataset, sampler: Sampler) -> Dataset:
 
 def _sizes(sampler: Sampler) -> Tensor:
     """Returns the image counts `(K, S)` of the sites that `sampler` makes."""
-    rolls = (Roll.of(one, sampler.model.sites) for one in sampler.generators.values())
+    site_tables = (SiteTable.of(one, sampler.model.sites) for one in sampler.generators.values())
     # Averaging may have shrunk a row, and a robust rule lets no presence through.
-    tables = [one.sizes_KS1[..., 0] / one.presence_S.where(one.presence_S > 0, 1) for one in rolls]
+    tables = [
+        one.sizes_KS1[..., 0] / one.presence_S.where(one.presence_S > 0, 1) for one in site_tables
+    ]
     return SIZE_UNIT * torch.stack(tables).amax(0)
 
 
 def has_restarted(sampler: Sampler) -> bool:
     """Returns whether a site that `sampler` makes has started afresh, or with other images."""
-    rolls = (Roll.of(one, sampler.model.sites) for one in sampler.generators.values())
-    return any(roll.editions_S[[*roll.clocks()]].any() for roll in rolls)
+    site_tables = (SiteTable.of(one, sampler.model.sites) for one in sampler.generators.values())
+    return any(site_table.editions_S[[*site_table.clocks()]].any() for site_table in site_tables)
 
 
 class JointAuditor:
@@ -83,8 +85,8 @@ class JointAuditor:
         self._config, self._sampler, self._data, self._sites = config, sampler, data, sites
         self._model, self._rng = sampler.model, stream(sampler.seed, EVERYONE, "audit")
         everything = np.arange(len(data.images))
-        lessons = Lessons(data.images, data.labels, {"": everything})
-        (self._examples,) = examples_of(config, self._model, lessons, torch.device("cpu"))
+        images = SiteImages(data.images, data.labels, {"": everything})
+        (self._examples,) = examples_of(config, self._model, images, torch.device("cpu"))
         self._members = one_of_each(data.patients_of(everything), self._rng)[:_LOOKED_UP]
         tests = one_of_each(held_out_patients(data), self._rng)
         if data.patients is not None and data.test_patients is not None:
@@ -92,7 +94,7 @@ class JointAuditor:
         self._tests = tests[:_LOOKED_UP]
 
     def statistics(self) -> dict[str, Any]:
-        """Returns the roll's smallest count of images, and the fewest patients behind a count."""
+        """Returns the site table's smallest image count, and the fewest patients behind a count."""
         sizes_KS, data = _sizes(self._sampler), self._data
         if not self._model.classes:
             data = replace(data, labels=np.zeros_like(data.labels))

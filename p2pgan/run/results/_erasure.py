@@ -32,7 +32,7 @@ class Erasure:
     """The nodes whose checkpoints are deleted, since only the erased sites need them."""
     keeps_state: bool = False
     """Whether the state for resuming stays. In a study, it holds no other site's part or row of
-    the roll. In other runs, it holds copies of the whole generator."""
+    the site table. In other runs, it holds copies of the whole generator."""
 
     def checkpoints(self) -> list[Path]:
         return sorted(self.directory.path.glob("nodes/*/[!.]*.safetensors"))

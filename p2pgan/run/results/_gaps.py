@@ -12,7 +12,7 @@ from torch import Tensor
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.models import Model
 from p2pgan.gan.sampler import lacks_text, unknown_classes
-from p2pgan.gan.sites._joint.site_table import Roll
+from p2pgan.gan.sites._joint.site_table import SiteTable
 from p2pgan.gan.sites._parts.layout import Parts
 from p2pgan.gan.sites._shared.ages import iterations_of
 from p2pgan.record._young import ITERATIONS_MIN
@@ -51,10 +51,10 @@ def gaps_of(
         )
     is_outdated = False
     if model.kind.is_joint and config.robust.is_trusting:  # a robust rule lets no clock through
-        roll = Roll.of(vector_V, model.sites).restored()
-        if behind := roll.behind(is_young=bool(short)):
-            is_outdated = bool(roll.editions_S[behind].any())
-            lines.append(_behind_text(roll, behind, slots, classes))
+        site_table = SiteTable.of(vector_V, model.sites).restored()
+        if behind := site_table.behind(is_young=bool(short)):
+            is_outdated = bool(site_table.editions_S[behind].any())
+            lines.append(_behind_text(site_table, behind, slots, classes))
     warnings = [f"warning: {line}" for line in lines]
     if classes and (unknown := unknown_classes(model, vector_V)):
         elsewhere = ", unless it is one that is missing" if missing else ""
@@ -65,7 +65,7 @@ def gaps_of(
 def shortness(model: Model, vector_V: Tensor) -> str:
     """Returns a sentence if a generator, or one of its parts, is too young, and else ""."""
     if model.kind.is_joint:
-        what, age = "the generator", Roll.of(vector_V, model.sites).iterations()
+        what, age = "the generator", SiteTable.of(vector_V, model.sites).iterations()
     elif model.kind.has_parts:
         parts = Parts.of(vector_V, model.sites)
         ages = iterations_of(parts.ages_S[parts.makers()[parts.sizes_KSJ > 0]])
@@ -81,7 +81,7 @@ def shortness(model: Model, vector_V: Tensor) -> str:
 
 
 def _behind_text(
-    roll: Roll, behind: list[int], slots: Mapping[str, int], classes: Sequence[str]
+    site_table: SiteTable, behind: list[int], slots: Mapping[str, int], classes: Sequence[str]
 ) -> str:
     """Words which sites have hardly trained, and the classes that no other site has."""
 
@@ -92,15 +92,15 @@ def _behind_text(
             return names_text(names[slot] for slot in some)
         return count_text(len(some), "site")
 
-    most = max(round(roll.clocks()[slot]) for slot in behind)
+    most = max(round(site_table.clocks()[slot]) for slot in behind)
     text = (
         f"the images of {sites_text(behind)} have had at most {count_text(most, 'iteration')}, "
         "too few for the generator to make them"
     )
-    has_KS = roll.sizes_KS1[..., 0] > 0
+    has_KS = site_table.sizes_KS1[..., 0] > 0
     are_theirs_K = has_KS.any(1) & (has_KS.sum(1) == has_KS[:, behind].sum(1))
     if classes and (labels := are_theirs_K.nonzero().flatten().tolist()):
         text += f", and no other site has {names_text((classes[k] for k in labels), len(labels))}"
-    if renewed := [slot for slot in behind if roll.editions_S[slot]]:
+    if renewed := [slot for slot in behind if site_table.editions_S[slot]]:
         text += f"; it may still make the images that {sites_text(renewed)} had before a restart"
     return f"{text}; train for longer"

@@ -26,7 +26,7 @@ from p2pgan.gan.models import Model
 from p2pgan.gan.modules.task import has
 from p2pgan.gan.sampler import Sampler, Shares, even_shares, unknown_classes
 from p2pgan.gan.scoring.quality import Copies
-from p2pgan.gan.sites._joint.site_table import Roll
+from p2pgan.gan.sites._joint.site_table import SiteTable
 from p2pgan.gan.sites._parts.layout import Parts
 from p2pgan.record.rundir import to_json
 from p2pgan.run import _guarantee
@@ -206,7 +206,7 @@ def digest_of(generator_P: Tensor) -> str:
 def _without_clocks(model: Model, vector_P: Tensor) -> Tensor:
     """Returns the same `joint-` generator, without when and for how long each site has trained."""
     plain_P = vector_P.clone()
-    for tensor in Roll.of(plain_P, model.sites)[:-1]:
+    for tensor in SiteTable.of(plain_P, model.sites)[:-1]:
         tensor.zero_()
     return plain_P
 

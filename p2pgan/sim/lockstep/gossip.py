@@ -24,7 +24,7 @@ from p2pgan.gan.cohort import Losses
 from p2pgan.gan.scoring.quality import FIGURES, Quality
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.gan.serialisation import packed, restored, unpacked
-from p2pgan.gan.sites._joint.site_table import Roll, keeping_newest_rows
+from p2pgan.gan.sites._joint.site_table import SiteTable, keeping_newest_rows
 from p2pgan.gan.sites._parts.layout import take_newer
 from p2pgan.mixing._moving_average import follow_round
 from p2pgan.mixing._newest import Versions
@@ -204,11 +204,13 @@ class Lockstep(Simulation):
         if not has_clocks(self.experiment):
             return nullcontext()
         shape = self.experiment.model.sites
-        rolls = [Roll.of(generator_V, shape) for generator_V in generators_OV]
-        flat = [torch.cat([part.flatten() for part in roll]) for roll in rolls]
+        site_tables = [SiteTable.of(generator_V, shape) for generator_V in generators_OV]
+        flat = [torch.cat([part.flatten() for part in site_table]) for site_table in site_tables]
         of_all = self.rank.gather(torch.stack(flat).cpu().double().numpy())
-        others = [Roll.of(torch.from_numpy(of_all[index]).float(), shape) for index in self._sound]
-        own = [rolls[place] for place in self._places(self._sound)]
+        others = [
+            SiteTable.of(torch.from_numpy(of_all[index]).float(), shape) for index in self._sound
+        ]
+        own = [site_tables[place] for place in self._places(self._sound)]
         return keeping_newest_rows(own, others) if own else nullcontext()
 
     def _among_sound(self, arrivals: Arrivals) -> Arrivals:

@@ -1,10 +1,10 @@
 """Tells an MD-GAN worker how the image of a description should look, without using a single image.
 
 A worker returns the gradient of its losses, and that of a distance from a real image would hold the
-image. So a remake is compared with a *blend*: a weighted mean of the patients in the nearest
-cluster. The weights follow the description along some principal axes of the cluster. These are
-chosen so that no patient has more than half of the squared weights in any blend, nor in any linear
-combination of blends that a coordinator might form.
+image. So a reconstruction is compared with a *blend*: a weighted mean of the patients in the
+nearest cluster. The weights follow the description along some principal axes of the cluster. These
+are chosen so that no patient has more than half of the squared weights in any blend, nor in any
+linear combination of blends that a coordinator might form.
 
 Shape letters: B batch, D description, M images of a cluster, P its patients, A blends.
 """
@@ -113,20 +113,21 @@ class Blends:
 
     @torch.no_grad()
     def images(self, batch: Described) -> Tensor:
-        """Returns the pixels that the remakes in `batch` should roughly have."""
+        """Returns the pixels that the reconstructions in `batch` should roughly have."""
         blends = [blend(self._cluster(number).images) for number, blend in self._nearest(batch)]
         return torch.stack(blends).clamp(-1, 1)
 
     @torch.no_grad()
     def look(self, batch: Described, view: int) -> Look:
-        """Returns the statistics that the remakes in `batch` should have at a view."""
+        """Returns the statistics that the reconstructions in `batch` should have at a view."""
         looks = [_each(blend, self._look(number, view)) for number, blend in self._nearest(batch)]
         return _each(lambda *parts: torch.stack(parts), *looks)
 
     def _nearest(self, batch: Described) -> list[tuple[int, Callable[[Tensor], Tensor]]]:
-        """Returns for each remake its cluster, and the function that sums that cluster's blends.
+        """Returns each reconstruction's cluster, and the function that sums its blends.
 
-        It is the nearest cluster of the remake's class, or of any class if the site lacks that one.
+        It is the nearest cluster of the reconstruction's class, or of any class if the site lacks
+        that one.
         """
         clusters = self._examples.clusters
         is_other_BG = batch.labels_B[:, None] != clusters.labels_G

@@ -1,4 +1,4 @@
-"""The losses by which a `joint-` model's decoder learns to remake an image from its description.
+"""The losses by which the decoder learns to reconstruct an image from its description.
 
 A description leaves most pixels open, so the losses mainly compare statistics, which a sharp image
 can match as well as a blurred one. The discriminator's heads judge the rest.
@@ -20,16 +20,16 @@ from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._shared.distances import pooled, relative_errors, roughness_of
 
 WEIGHTS: Final = {
-    "fooling": 3.0,  # the discriminator's heads take the remake for real
+    "fooling": 3.0,  # the discriminator's heads take the reconstruction for real
     "pixels": 20.0,  # it has roughly the pixels of the real image
     "layout": 10.0,  # and its thumbnail, and its features in each quarter
     "features": 10.0,  # its feature maps point the same way as the real image's
     "content": 5.0,  # and so do their means over the image
-    "variety": 20.0,  # two remakes resemble each other as much as their real images do
+    "variety": 20.0,  # two reconstructions resemble each other as much as their real images do
     "spread": 10.0,  # each feature varies as much over the image
     "roughness": 5.0,  # neighboring pixels differ as much
     "spectrum": 5.0,  # and each band of frequencies is as strong
-    "rehearsal": 20.0,  # other sites' images stay as they are
+    "replay": 20.0,  # other sites' images stay as they are
     "prior": 1.0,  # the prior's flow leads to the site's descriptions
 }
 """The weight of each of the generator's losses."""
@@ -45,7 +45,7 @@ _POWER_FLOOR, _SPREAD_FLOOR = 2e-6, 0.05
 
 
 class Look(NamedTuple):
-    """The statistics of each image in a batch that its remake should have too."""
+    """The statistics of each image in a batch that its reconstruction should have too."""
 
     layouts: list[Tensor]
     """The standardized thumbnail, and then the quarters of each whitened feature map."""
@@ -105,9 +105,9 @@ def feature_distances(
 ) -> dict[str, Tensor]:
     """Returns the losses that compare whole feature maps, by their names in `WEIGHTS`.
 
-    Only the first `paired` images are remakes. The losses compare directions, because a distance
-    would be smallest for faint features. Their gradients reveal single images, so MD-GAN, whose
-    workers send gradients, goes without them.
+    Only the first `paired` images are reconstructions. The losses compare directions, because a
+    distance would be smallest for faint features. Their gradients reveal single images, so MD-GAN,
+    whose workers send gradients, goes without them.
     """
     count, rows = len(real[0]), []
     for of_real, of_fake in zip(real, fake, strict=True):

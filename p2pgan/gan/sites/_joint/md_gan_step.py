@@ -2,9 +2,9 @@
 
 A worker *wishes* for descriptions, which it draws from its clusters. The coordinator decodes them,
 so every worker gets a batch of its own. The worker trains its heads on that batch, and answers with
-the gradient of the decoder's losses, points of the prior's flow, its image counts, the sketches of
-its classes and its next wishes. Its losses compare with blends (`blends.py`), and never with a
-single image.
+the gradient of the decoder's losses, points of the prior's flow, its image counts, the mean
+descriptions of its classes and its next wishes. Its losses compare with blends (`blends.py`), and
+never with a single image.
 
 Shape letters: B batch, D description, K classes, P trained values.
 """
@@ -32,7 +32,7 @@ from p2pgan.gan.sites._joint.losses import WEIGHTS, distances, pixel_distance
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._joint.prior import Flow, normal, prior_loss
 from p2pgan.gan.sites._joint.replay import Attendance, Teacher
-from p2pgan.gan.sites._joint.site_table import Roll, Sketches, are_alike, sketches_of
+from p2pgan.gan.sites._joint.site_table import ClassMeans, SiteTable, are_alike, class_means_of
 from p2pgan.gan.sites._joint.step import Descent, descended, judged
 from p2pgan.gan.sites._shared.ages import AGE_UNIT, WARM_UP
 from p2pgan.gan.sites._shared.distances import relative_errors
@@ -43,7 +43,7 @@ FLOW_POINTS: Final = 32
 """The points of the prior's flow in one answer."""
 
 _PATIENCE: Final = 16
-"""The iterations without an answer after which a worker's images are rehearsed."""
+"""The iterations without an answer after which a worker's images are replayed."""
 
 
 class Stage(IntEnum):
@@ -68,8 +68,8 @@ class Answer(NamedTuple):
     """The descriptions `(B, D)` and the labels `(B,)` of the worker's next batch."""
     flow: Sequence[Tensor]
     """A result of `Clusters.flow`."""
-    sketches_KD: Tensor
-    """The worker's `Sketches`, with zeros for the classes that it lacks."""
+    class_means_KD: Tensor
+    """The worker's `ClassMeans`, with zeros for the classes that it lacks."""
 
 
 @contextmanager
@@ -107,16 +107,16 @@ class JointCritic:
             judge.descend(loss_d)
         wishes = self._blends.wishes(self.rng, len(images))
         flow = self.examples.clusters.flow(self.rng, FLOW_POINTS)
-        answer = Answer(gradient, self.examples.sizes_K1, wishes, flow, self._sketches_KD)
+        answer = Answer(gradient, self.examples.sizes_K1, wishes, flow, self._class_means_KD)
         return answer, loss_d.item(), loss_g.item()
 
     @cached_property
-    def _sketches_KD(self) -> Tensor:
+    def _class_means_KD(self) -> Tensor:
         examples = self.examples
-        sketches_KD = torch.zeros(len(examples.sizes_K1), examples.generator.described)
-        for label, sketch in sketches_of(examples.clusters).items():
-            sketches_KD[label] = torch.tensor(sketch)
-        return sketches_KD
+        class_means_KD = torch.zeros(len(examples.sizes_K1), examples.generator.described)
+        for label, mean in class_means_of(examples.clusters).items():
+            class_means_KD[label] = torch.tensor(mean)
+        return class_means_KD
 
     def _losses(self, judge: Bound, fake: Described) -> tuple[Tensor, dict[str, Tensor]]:
         examples, (view, uniforms) = self.examples, self._blends.view(self.rng)
@@ -155,7 +155,7 @@ class JointSource:
         self._generator = cast(JointGenerator, layer.module)
         own = [recordable(one[0]) for one in self.player.tensors]
         self._tensors = [one.requires_grad_() for one in own[: layer.trained]]
-        self._roll = Roll(*own[layer.trained :])
+        self._site_table = SiteTable(*own[layer.trained :])
         self._descent = Descent(layer.entries[: layer.trained], own[0].device)
         self._attendance = Attendance(_PATIENCE * self.steps_per_iteration)
         self._kept_P = own[0].new_zeros(0)
@@ -164,14 +164,14 @@ class JointSource:
         self._sent: dict[str, Sequence[Tensor]] = {}
         """The noise, descriptions and labels of each worker's last batch, unless it was blank."""
         self._sent_at: dict[str, int] = {}
-        self._images: dict[str, Sketches] = {}
-        """The sketches of each worker's images when the edition of its row began."""
+        self._images: dict[str, ClassMeans] = {}
+        """The class means of each worker's images when the edition of its row began."""
         self._recorded: dict[str, Tensor] = {}
         """The batches that were made since the last step, with autograd's record."""
 
     def generate(self, worker: str) -> tuple[Stage, Described]:
         """Makes the batch that a worker has last wished for."""
-        generator, like = self._generator, self._roll.age
+        generator, like = self._generator, self._site_table.age
         self._sent_at[worker] = self._descent.steps
         if worker not in self._wishes:
             images = like.new_zeros(self.batch, generator.channels, generator.side, generator.side)
@@ -180,40 +180,44 @@ class JointSource:
         noise = normal(self.rng, self.batch, generator.NOISE, like=like)
         self._sent[worker] = noise, *self._wishes[worker]
         self._recorded[worker] = images = self._decoded(*self._sent[worker])
-        stage = Stage.WARM_UP if self._roll.iterations() < WARM_UP else Stage.FULL
+        stage = Stage.WARM_UP if self._site_table.iterations() < WARM_UP else Stage.FULL
         return stage, Described(images.detach(), *self._wishes[worker])
 
     def learn(self, answers: Mapping[str, Answer]) -> None:
         """Takes one step with these workers' answers to their last batches."""
-        descent, roll, age = self._descent, self._roll, self._roll.iterations()
+        descent, site_table, age = self._descent, self._site_table, self._site_table.iterations()
         gradients_NP = torch.stack([self._gradient(*one) for one in answers.items()])
         gradient_P = gradients_NP.mean(0) if self.merge is None else self.merge(gradients_NP)
         if self._attendance.silent:
-            gradient_P = gradient_P + self._rehearsed()
+            gradient_P = gradient_P + self._replayed()
         delay = max(1, descent.steps - min(self._sent_at.get(one, 0) for one in answers))
         rate = self.rate / delay if self.slows_stale else self.rate
         descent.step(self._tensors, descent.views(gradient_P), rate, Lanes(1, None))
         self._recorded.clear()
         for worker, answer in answers.items():
             self._wishes[worker] = answer.wishes
-            self.table.write(roll.sizes_KS1, worker, answer.sizes_K1)
+            self.table.write(site_table.sizes_KS1, worker, answer.sizes_K1)
             slot = self.table.slot(worker)
             self._note_images(worker, answer)
-            roll.sign(slot, round(float(roll.clocks_S[slot]) * AGE_UNIT) + 1)  # its own answers
-        roll.age.fill_((age + 1) / AGE_UNIT)  # all workers together have made one step
+            site_table.sign(
+                slot, round(float(site_table.clocks_S[slot]) * AGE_UNIT) + 1
+            )  # its own answers
+        site_table.age.fill_((age + 1) / AGE_UNIT)  # all workers together have made one step
         with torch.inference_mode():
             self.player.steps = descent.steps
             self.player.follow()
-        if self._attendance.note(roll.clocks(), descent.steps):
+        if self._attendance.note(site_table.clocks(), descent.steps):
             self._kept_P = _flat([*map(recordable, self.player.means[: len(self._tensors)])])
 
     def _note_images(self, worker: str, answer: Answer) -> None:
         """Begins a new edition of a worker's row if it has restarted with other images."""
         labels = answer.sizes_K1[:, 0].nonzero().flatten()
-        sketches = dict(zip(labels.tolist(), answer.sketches_KD[labels].tolist(), strict=True))
-        if not are_alike(sketches, self._images.setdefault(worker, sketches)):
-            self._images[worker] = sketches
-            self._roll.renew(self.table.slot(worker))
+        class_means = dict(
+            zip(labels.tolist(), answer.class_means_KD[labels].tolist(), strict=True)
+        )
+        if not are_alike(class_means, self._images.setdefault(worker, class_means)):
+            self._images[worker] = class_means
+            self._site_table.renew(self.table.slot(worker))
 
     def _decoded(self, noise: Tensor, descriptions_BD: Tensor, labels_B: Tensor) -> Tensor:
         weights = self._descent.named(self._tensors)
@@ -232,14 +236,16 @@ class JointSource:
             loss = loss + (images * answer.gradient).sum()
         return _flat(torch.autograd.grad(loss, self._tensors, materialize_grads=True))
 
-    def _rehearsed(self) -> Tensor:
+    def _replayed(self) -> Tensor:
         """Returns the flat gradient that keeps what the silent workers have taught."""
-        descent, sizes_KS = self._descent, self._roll.sizes_KS1[..., 0]
+        descent, sizes_KS = self._descent, self._site_table.sizes_KS1[..., 0]
         teacher = Teacher(descent.named(descent.views(self._kept_P)), self._attendance.silent, None)
-        (lesson,) = replay.lessons(self._generator, teacher, sizes_KS, 1, self.rng)
-        made = self._decoded(lesson.noise_BZ, lesson.descriptions_BD, lesson.labels_B)
-        losses = {"rehearsal": lesson.loss(self._generator, made)}
-        return _flat(descended(losses | {"prior": self._prior_loss(lesson.flow)}, self._tensors)[1])
+        (replayed,) = replay.batches(self._generator, teacher, sizes_KS, 1, self.rng)
+        made = self._decoded(replayed.noise_BZ, replayed.descriptions_BD, replayed.labels_B)
+        losses = {"replay": replayed.loss(self._generator, made)}
+        return _flat(
+            descended(losses | {"prior": self._prior_loss(replayed.flow)}, self._tensors)[1]
+        )
 
     def _prior_loss(self, flow: Flow) -> Tensor:
         return prior_loss(self._generator, self._descent.named(self._tensors), flow)

@@ -1,8 +1,8 @@
-"""Momentum from round to round, by which sites that average a `joint-` generator learn faster.
+"""Outer momentum, by which sites that average a `joint-` generator learn faster.
 
 The mean of several sites' steps is less noisy than each, so the generator may move further than one
-site would take it. A round therefore begins with a leap in the direction of the last rounds, as in
-Nesterov's method. The round's own steps then correct what the leap has overshot.
+site would take it. A round therefore begins with an outer step in the direction of the last rounds,
+as in Nesterov's method. The round's own steps then correct what the outer step has overshot.
 
 Shape letter: P trained values of the generator.
 """
@@ -13,49 +13,49 @@ import torch
 from torch import Tensor
 
 _SHARE_MAX: Final = 0.65
-"""The greatest share of the velocity that a leap repeats."""
+"""The greatest share of the velocity that an outer step repeats."""
 
 _ROUND_MAX: Final = 16
-"""The most iterations that a leap stands for. Over longer times, sites change the generator in the
-same way, and their mean is hardly less noisy than each."""
+"""The most iterations that an outer step stands for. Over longer times, sites change the
+generator in the same way, and their mean is hardly less noisy than each."""
 
 _SMOOTHING: Final = 0.5
 """The weight of the latest round in the velocity. At 1, late networks make two sites oscillate."""
 
 _MERGE_WEIGHT: Final = 0.5
-"""How much the change that a merge makes counts as movement. At 0, unlike sites leap apart. At 1,
+"""How much the change that a merge makes counts as movement. At 0, unlike sites move apart. At 1,
 the setback from each late network cancels most of the momentum."""
 
 _MERGE_MIN: Final = 0.01
 """The least change, relative to a round's own steps, that is a merge and not a rounding error."""
 
 _UNMERGED_ROUNDS: Final = 2
-"""A site stops leaping after so many rounds without a merge. Random pushes often skip one."""
+"""Outer steps end after so many rounds without a merge. Random pushes often skip one."""
 
 
-def leap_share(sites: int, period: int) -> float:
+def outer_share(sites: int, period: int) -> float:
     """Returns the share of the velocity to repeat, if `sites` average every `period` iterations."""
     return min(_SHARE_MAX, 1 - 1 / sites) * min(1, _ROUND_MAX / period)
 
 
-class Momentum:
+class OuterMomentum:
     """Follows how one site's generator moves from round to round."""
 
     STATE = ("_start_P", "_velocity_P", "_share", "_period", "_unmerged")
 
     def __init__(self) -> None:
         self._start_P: Tensor | None = None
-        """The weights after the last leap."""
+        """The weights after the last outer step."""
         self._velocity_P: Tensor | None = None
         self._share, self._period = 0.0, 1
         self._unmerged = 0
         """How many rounds in a row have ended without a merge."""
 
-    def leap(self, weights_P: Tensor, drift_P: Tensor, sites: int, period: int) -> Tensor:
+    def outer_step(self, weights_P: Tensor, drift_P: Tensor, sites: int, period: int) -> Tensor:
         """Returns the change with which a round of `period` iterations begins at these weights.
 
-        `drift_P` is the sum of the site's own steps in the last round. No leap is longer than that,
-        whatever a peer has sent or a newcomer has adopted.
+        `drift_P` is the sum of the site's own steps in the last round. No outer step is longer than
+        that, whatever a peer has sent or a newcomer has adopted.
         """
         velocity_P, reach = torch.zeros_like(weights_P), drift_P.norm()
         if self._start_P is not None and self._velocity_P is not None:
@@ -66,7 +66,7 @@ class Momentum:
             velocity_P *= (reach / (_SHARE_MAX * velocity_P.norm())).clamp(max=1)
             velocity_P *= min(1, period / self._period)  # fewer steps can correct less
             velocity_P.nan_to_num_(0, 0, 0)  # a diverged generator may get sound weights again
-        self._share = leap_share(sites, period) if self._unmerged < _UNMERGED_ROUNDS else 0.0
-        leap_P = self._share * velocity_P
-        self._start_P, self._velocity_P, self._period = weights_P + leap_P, velocity_P, period
-        return leap_P
+        self._share = outer_share(sites, period) if self._unmerged < _UNMERGED_ROUNDS else 0.0
+        outer_step_P = self._share * velocity_P
+        self._start_P, self._velocity_P, self._period = weights_P + outer_step_P, velocity_P, period
+        return outer_step_P

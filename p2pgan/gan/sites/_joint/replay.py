@@ -2,7 +2,7 @@
 
 The prior knows which descriptions the other sites have. A site draws some, and trains the generator
 to treat them as a *teacher* does. For sites that are training, the teacher is the generator at the
-start of the round, and only images unlike the site's own are rehearsed. For sites that have
+start of the round, and only images unlike the site's own are replayed. For sites that have
 fallen silent, it is a copy of the generator from the time when a site last fell silent.
 
 Shape letters: B batch, D description, K classes, S slots, Z noise.
@@ -19,16 +19,16 @@ from p2pgan.gan.sites._joint.networks import JointGenerator, Weights
 from p2pgan.gan.sites._joint.prior import Clusters, Flow, normal, times_of
 
 PLANNED: Final = 8
-"""The iterations whose lessons are prepared at once."""
+"""The iterations whose replay batches are prepared at once."""
 
 _PAUSE_MAX: Final = 256
 """The longest pause, in iterations, that a site is expected to repeat."""
 
 IMAGES, _POINTS = 2, 16
-"""The images, and the points of the prior's flow, that are rehearsed in an iteration."""
+"""The images, and the points of the prior's flow, that are replayed in an iteration."""
 
 
-class Lesson(NamedTuple):
+class ReplayBatch(NamedTuple):
     """What the generator should go on making in one iteration. It may hold no image."""
 
     noise_BZ: Tensor
@@ -38,7 +38,7 @@ class Lesson(NamedTuple):
     flow: Flow
 
     def loss(self, generator: JointGenerator, made: Tensor) -> Tensor:
-        """Returns how far the images that the generator has `made` are from the lesson's."""
+        """Returns how far the images that the generator has `made` are from the replay batch's."""
         _, contrast = generator.tone(self.descriptions_BD)
         errors = (made - self.images).abs() * (generator.CONTRAST / contrast)
         return errors.mean() * len(errors) / IMAGES
@@ -83,20 +83,20 @@ class Teacher(NamedTuple):
     weights: Weights
     slots: Collection[int]
     known: Clusters | None
-    """The images that need no rehearsal, because the site has such images itself."""
+    """The images that need no replay, because the site has such images itself."""
 
 
 @torch.no_grad()
-def lessons(
+def batches(
     generator: JointGenerator,
     teacher: Teacher,
     sizes_KS: Tensor,
     count: int,
     rng: np.random.Generator,
-) -> list[Lesson]:
-    """Prepares the lessons of `count` iterations, on the images of the teacher's sites."""
+) -> list[ReplayBatch]:
+    """Prepares the replay batches of `count` iterations, on the images of the teacher's sites."""
     slots = torch.tensor([*teacher.slots], device=sizes_KS.device)
-    # Every site gets as much rehearsal, and its rare classes get more than their share.
+    # Every site gets as much replay, and its rare classes get more than their share.
     chances_KS = sizes_KS[:, slots].clamp(min=0).sqrt().cpu().numpy().astype(float)
     chances = (chances_KS / chances_KS.sum(0)).ravel()
     drawn = torch.from_numpy(rng.choice(len(chances), count * _POINTS, p=chances / chances.sum()))
@@ -115,4 +115,4 @@ def lessons(
     counts = is_shown.view(count, -1).sum(1).tolist()
     flows = map(Flow._make, zip(*(torch.split(part, _POINTS) for part in flow), strict=True))
     parts = [torch.split(part, counts) for part in (*shown, images)]
-    return [*map(Lesson._make, zip(*parts, flows, strict=True))]
+    return [*map(ReplayBatch._make, zip(*parts, flows, strict=True))]

@@ -1,13 +1,13 @@
-"""Reads and writes the roll of a `joint-` generator: who has trained it, and on how many images.
+"""The site table of a `joint-` generator: who has trained it, and on how many images.
 
-The roll is the generator's buffers, so every exchange averages it like the weights. Each site
+The site table is the generator's buffers, so every exchange averages it like the weights. Each site
 writes its own row with a presence of 1. Averaging with a copy that lacks the row shrinks the row
 and its presence alike, so the next site can restore it, and the row spreads without a message of
 its own.
 
 A peer can be started afresh, or on other images, while the others hold its old row. It then begins
 a new *edition* of the row, with its clock at 0. Between peers, the newer copy of a row therefore
-replaces the older one (`keeping_newest_rows`). The roll holds nothing that identifies images.
+replaces the older one (`keeping_newest_rows`). The site table holds nothing that identifies images.
 
 Shape letters: V values of the generator, K classes, S slots, D description.
 """
@@ -27,7 +27,7 @@ from p2pgan.gan.sites.groups import SIZE_UNIT
 _PRESENCE_MIN: Final = 1e-6
 
 VALUE_MAX: Final = 1e3
-"""The largest value in a restored roll: 10 million images in a class, or 65 million iterations."""
+"""The largest value in a restored table: 10 million images in a class, or 65 million iterations."""
 
 _EDITIONS_AHEAD: Final = 64
 """The most editions by which one merge advances a row. A copy that lags catches up in steps."""
@@ -39,14 +39,14 @@ _SHARE_MIN, _SHARE_RENEWED = 1 / 6, 1 / 3
 """The share of the longest clock that a site needs, because the published weights are a running
 mean. It is larger after a new edition, whose images must displace the earlier ones."""
 
-_SKETCH_STEP, _SKETCH_MOVED = 0.25, 2.0
+_MEAN_STEP, _MEAN_MOVED = 0.25, 2.0
 """The rounding of a class's mean description, and the distance at which its images are others."""
 
-Sketches = dict[int, list[float]]
+ClassMeans = dict[int, list[float]]
 """The rounded mean description of each class at a site, by label."""
 
 
-class Roll(NamedTuple):
+class SiteTable(NamedTuple):
     """Views of a generator's buffers. `JointGenerator` describes them."""
 
     age: Tensor
@@ -56,8 +56,8 @@ class Roll(NamedTuple):
     sizes_KS1: Tensor
 
     @classmethod
-    def of(cls, vector_V: Tensor, shape: tuple[int, ...]) -> "Roll":
-        """Finds the roll in the flat weights of a generator whose table of sizes has this shape."""
+    def of(cls, vector_V: Tensor, shape: tuple[int, ...]) -> "SiteTable":
+        """Finds the table in the flat weights of a generator whose `sizes` have this shape."""
         counts = [1, *[shape[1]] * 3, math.prod(shape)]
         age, clocks_S, editions_S, presence_S, sizes = vector_V[-sum(counts) :].split_with_sizes(
             counts
@@ -69,7 +69,7 @@ class Roll(NamedTuple):
         return iterations_of(self.age)[0]
 
     def clocks(self) -> dict[int, float]:
-        """Returns the iterations of each site that has images in the roll, by its slot."""
+        """Returns the iterations of each site that has images in the site table, by its slot."""
         slots = self.sizes_KS1.sum((0, 2)).gt(0).nonzero().flatten()
         clocks = (self.clocks_S / self.presence_S.clamp(min=_PRESENCE_MIN))[slots] * AGE_UNIT
         return dict(zip(slots.tolist(), clocks.nan_to_num(0, 0, 0).tolist(), strict=True))
@@ -87,19 +87,19 @@ class Roll(NamedTuple):
         self.clocks_S.mul_(factors_S * self.presence_S).clamp_(0, VALUE_MAX)
         self.age.clamp_(max=VALUE_MAX)
 
-    def restored(self) -> "Roll":
+    def restored(self) -> "SiteTable":
         """Returns a restored copy."""
-        copy = Roll(*(tensor.nan_to_num(0, 0, 0) for tensor in self))
+        copy = SiteTable(*(tensor.nan_to_num(0, 0, 0) for tensor in self))
         copy.restore()
         return copy
 
-    def credible(self, known: "Roll") -> "Roll":
-        """Returns a copy of a peer's roll, cut to what a site that holds `known` can believe.
+    def credible(self, known: "SiteTable") -> "SiteTable":
+        """Returns a copy of a peer's site table, cut to what a site that holds `known` can believe.
 
         A peer mends its rows after every merge, so they are whole or empty. Any other row is
         dropped, because restoring it would magnify values that the norm gate has seen as small.
         """
-        copy = Roll(*(tensor.to(known.age).nan_to_num(0, 0, 0) for tensor in self))
+        copy = SiteTable(*(tensor.to(known.age).nan_to_num(0, 0, 0) for tensor in self))
         is_sound_S = (copy.presence_S == 0) | ((copy.presence_S - 1).abs() < 0.5)
         copy.presence_S.mul_(is_sound_S)
         most_S = known.editions_S + _EDITIONS_AHEAD / AGE_UNIT
@@ -121,9 +121,9 @@ class Roll(NamedTuple):
         return [slot for slot, clock in clocks.items() if round(clock) < needed(slot)]
 
     def take_newer(
-        self, other: "Roll", own: int | None = None, *, is_resumed: bool = False
+        self, other: "SiteTable", own: int | None = None, *, is_resumed: bool = False
     ) -> None:
-        """Copies the rows of which the restored roll `other` has a later edition or clock.
+        """Copies the rows of which the restored site table `other` has a later edition or clock.
 
         The row in the slot `own` is this site's and stays. A newer copy of it is left from before a
         restart, and is outdone by a new edition. But if the site `is_resumed` from a checkpoint and
@@ -139,7 +139,7 @@ class Roll(NamedTuple):
             mine_S[is_newer_S] = others_S[is_newer_S]
         self.sizes_KS1[:, is_newer_S] = other.sizes_KS1[:, is_newer_S]
 
-    def put_rows(self, other: "Roll", is_wanted_S: Tensor) -> None:
+    def put_rows(self, other: "SiteTable", is_wanted_S: Tensor) -> None:
         """Replaces the wanted rows by those of `other`, and empties the rest. The age stays."""
         for mine_S, others_S in zip(self[1:-1], other[1:-1], strict=True):
             mine_S.copy_(others_S * is_wanted_S)
@@ -166,24 +166,29 @@ class Roll(NamedTuple):
 
 @contextmanager
 def keeping_newest_rows(
-    rolls: Sequence[Roll],
-    others: Iterable[Roll],
+    site_tables: Sequence[SiteTable],
+    others: Iterable[SiteTable],
     own: int | None = None,
     *,
     is_resumed: bool = False,
 ) -> Iterator[None]:
-    """Lets its body average `rolls` with the `others`, and then gives them the newest of each row.
+    """Lets its body average `site_tables` with the `others`, and then keeps the newest rows.
 
-    A roll gains no site of which the averaging has brought it nothing. `Roll.take_newer` explains
-    the other arguments, which apply to the first roll.
+    A site table gains no site of which the averaging has brought it nothing. `SiteTable.take_newer`
+    explains the other arguments, which apply to the first site table.
     """
-    newest, were_present = rolls[0].restored(), [roll.presence_S > 0 for roll in rolls]
-    for other in (*rolls[1:], *others):
-        copy = Roll(*(tensor.to(newest.age) for tensor in other.restored()))
+    newest, were_present = (
+        site_tables[0].restored(),
+        [site_table.presence_S > 0 for site_table in site_tables],
+    )
+    for other in (*site_tables[1:], *others):
+        copy = SiteTable(*(tensor.to(newest.age) for tensor in other.restored()))
         newest.take_newer(copy, own, is_resumed=is_resumed)
     yield
-    for roll, was_present_S in zip(rolls, were_present, strict=True):
-        roll.put_rows(newest, was_present_S | (roll.presence_S > 0) | (newest.presence_S == 0))
+    for site_table, was_present_S in zip(site_tables, were_present, strict=True):
+        site_table.put_rows(
+            newest, was_present_S | (site_table.presence_S > 0) | (newest.presence_S == 0)
+        )
 
 
 class Tenure:
@@ -194,36 +199,37 @@ class Tenure:
     def __init__(self) -> None:
         self.began = 0
         """The site's iterations before it got its present images."""
-        self._sketches: Sketches = {}
-        """The sketches of the images that it had then."""
+        self._sketches: ClassMeans = {}
+        """The class means of the images that it had then. Stored states have this name."""
 
-    def note(self, roll: Roll, slot: int, sketches: Sketches, now: int) -> None:
+    def note(self, site_table: SiteTable, slot: int, class_means: ClassMeans, now: int) -> None:
         """Begins a new edition of the site's row, unless the row is known to be of these images.
 
-        The clock of a first edition goes on from the roll's, which may be ahead of a checkpoint.
+        The clock of a first edition goes on from the site table's, which may be ahead of a
+        checkpoint.
         """
-        clock = round(roll.restored().clocks().get(slot, 0))
-        if not are_alike(sketches, self._sketches):
+        clock = round(site_table.restored().clocks().get(slot, 0))
+        if not are_alike(class_means, self._sketches):
             if self._sketches or clock:
                 self.began = now
-                roll.renew(slot)
-            self._sketches = sketches
-        elif not roll.editions_S[slot]:
+                site_table.renew(slot)
+            self._sketches = class_means
+        elif not site_table.editions_S[slot]:
             self.began = min(self.began, now - clock)
 
 
-def are_alike(one: Sketches, other: Sketches) -> bool:
+def are_alike(one: ClassMeans, other: ClassMeans) -> bool:
     """Returns whether two sets of images have the same classes, and none that is much changed."""
     return one.keys() == other.keys() and all(
-        math.dist(one[label], other[label]) < _SKETCH_MOVED for label in one
+        math.dist(one[label], other[label]) < _MEAN_MOVED for label in one
     )
 
 
-def sketches_of(clusters: Clusters) -> Sketches:
+def class_means_of(clusters: Clusters) -> ClassMeans:
     labels_G, means_GD = clusters.labels_G.cpu(), clusters.means_GD.cpu()
-    chances_G, sketches = torch.from_numpy(clusters.chances_G).float(), {}
+    chances_G, class_means = torch.from_numpy(clusters.chances_G).float(), {}
     for label in sorted({*labels_G.tolist()}):
         shares_G = chances_G * (labels_G == label)
         mean_D = shares_G @ means_GD / shares_G.sum()
-        sketches[label] = ((mean_D / _SKETCH_STEP).round() * _SKETCH_STEP).tolist()
-    return sketches
+        class_means[label] = ((mean_D / _MEAN_STEP).round() * _MEAN_STEP).tolist()
+    return class_means

@@ -1,12 +1,12 @@
 """The training step of the `joint-` models, whose generator and discriminator all sites average.
 
-In each iteration the decoder remakes a batch of the site's images from their descriptions, and the
-prior takes a step toward the site's clusters. The losses are those in `losses.WEIGHTS`, except
+In each iteration the decoder reconstructs a batch of the site's images from their descriptions, and
+the prior takes a step toward the site's clusters. The losses are those in `losses.WEIGHTS`, except
 in a short warm-up, which is a regression on pixels.
 
-A decoder that only ever remakes a few hundred images turns the new descriptions of the prior into
-blends of them. As a site trains on, more of its batch is therefore unpaired: such an image is made
-from a drawn description, and need not have the layout of any real one.
+A decoder that only ever reconstructs a few hundred images turns the new descriptions of the prior
+into blends of them. As a site trains on, more of its batch is therefore unpaired: such an image is
+made from a drawn description, and need not have the layout of any real one.
 
 Shape letters: B batch, P trained values of the generator, Z noise.
 """
@@ -30,11 +30,11 @@ from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.sites._joint import replay
 from p2pgan.gan.sites._joint.examples import ORIENTATIONS, Described, Examples
 from p2pgan.gan.sites._joint.losses import WEIGHTS, distances, feature_distances, pixel_distance
-from p2pgan.gan.sites._joint.momentum import Momentum
+from p2pgan.gan.sites._joint.momentum import OuterMomentum
 from p2pgan.gan.sites._joint.networks import JointGenerator, Weights
 from p2pgan.gan.sites._joint.prior import Flow, Regression, normal, prior_loss
-from p2pgan.gan.sites._joint.replay import Attendance, Lesson, Teacher
-from p2pgan.gan.sites._joint.site_table import Roll, Tenure, sketches_of
+from p2pgan.gan.sites._joint.replay import Attendance, ReplayBatch, Teacher
+from p2pgan.gan.sites._joint.site_table import SiteTable, Tenure, class_means_of
 from p2pgan.gan.sites._shared.ages import WARM_UP
 from p2pgan.gan.sites._shared.distances import relative_errors, total
 from p2pgan.gan.sites._shared.lanes import Lanes, lanes_on
@@ -50,8 +50,8 @@ _PRIOR_HASTE, _HASTY_STEPS = 4.0, 128
 """The factor on the prior's learning rate at a site's start, and the steps within which it falls to
 1. The prior's gradients are nearly exact, so it can learn a new site quickly."""
 
-_SKETCH_DECAY: Final = 0.1
-"""The weight decay by which the sketch fades out in some hundred iterations. No loss trains it."""
+_BLURRED_DECAY: Final = 0.1
+"""The decay by which the blurred image fades in some hundred iterations. No loss trains it."""
 
 _UNPAIRED_MAX, _UNPAIRED_FROM, _UNPAIRED_BY = 2 / 3, 3072, 9216
 """The greatest share of unpaired images in a batch, and the numbers of images that a site has
@@ -68,7 +68,7 @@ class _Drawn(NamedTuple):
 
     real: Described
     paired: int
-    """How many images, from the first, are remade from their own descriptions."""
+    """How many images, from the first, are reconstructed from their own descriptions."""
     asked_BD: Tensor
     shown_BD: Tensor
     """The descriptions that the decoder gets, and those that the discriminator gets."""
@@ -77,7 +77,7 @@ class _Drawn(NamedTuple):
     """The zoom and the shifts of up to two views."""
     orientation: int
     flow: Flow
-    lesson: Lesson | None
+    replayed: ReplayBatch | None
     is_warming_up: bool
 
 
@@ -139,7 +139,7 @@ class Descent:
             for place in range(lane, len(gradients), lanes.width):
                 name = self._names[place]
                 own = rate * haste if name.startswith("prior") else rate
-                gradient = _SKETCH_DECAY * tensors[place] if name == "sketch" else gradients[place]
+                gradient = _BLURRED_DECAY * tensors[place] if name == "sketch" else gradients[place]
                 self._optimizers[place].step(gradient, own, self.steps)
 
         self.steps += 1
@@ -163,11 +163,11 @@ class _Learner:
         self.tenure = Tenure()
         self.drift_P = torch.zeros_like(descent.change_P)
         """The sum of the site's steps in this round."""
-        self.momentum = Momentum()
+        self.momentum = OuterMomentum()
         self.kept: list[Tensor] = []
         """The generator at the time when a site last fell silent."""
         self.attendance = Attendance(max(_PATIENCE_MIN, _PATIENCE_ROUNDS * period))
-        self.lessons: list[Lesson] = []
+        self.replays: list[ReplayBatch] = []
         self.began = 0
         """A step at which a round has begun."""
 
@@ -197,7 +197,7 @@ class JointTask:
         ]
 
     def remember(self, node: int) -> bytes:
-        """Returns the state of a node's optimizers and of its rehearsal."""
+        """Returns the state of a node's optimizers and of its replay."""
         return packed(self._learners[node])
 
     def recall(self, node: int, state: bytes) -> None:
@@ -205,7 +205,7 @@ class JointTask:
         if state:
             learner = self._learners[node]
             saved = unpacked(state, learner.drift_P.device)
-            learner.momentum = Momentum()  # it stays at rest if the state has none
+            learner.momentum = OuterMomentum()  # it stays at rest if the state has none
             restored(learner, {"momentum": vars(learner.momentum)} | saved)
 
     def begin_round(self, iterations: int) -> None:
@@ -221,42 +221,42 @@ class JointTask:
         if self._played(learner) != played:
             learner.began = learner.descent.steps - played
             learner.drift_P.zero_()
-            learner.momentum = Momentum()
+            learner.momentum = OuterMomentum()
 
     def train(self, block: Block, feed: Feed, nodes: Sequence[int], iterations: int) -> Losses:
         (index,) = nodes
         learner, player = self._learners[index], block.generator
-        roll = Roll(*(tensor[0] for tensor in player.tensors[len(self.entries) :]))
+        site_table = SiteTable(*(tensor[0] for tensor in player.tensors[len(self.entries) :]))
         if self.table.is_trusting:  # a robust rule keeps the rows whole (`SizeTable.guarded`)
-            roll.restore()
-        self.table.write(roll.sizes_KS1, self.nodes[index], learner.examples.sizes_K1)
+            site_table.restore()
+        self.table.write(site_table.sizes_KS1, self.nodes[index], learner.examples.sizes_K1)
         with (
             torch.inference_mode(False),
             torch.enable_grad(),
-            lanes_on(roll.age.device, iterations if self.batch < _WIDE_BATCH else 1) as lanes,
+            lanes_on(site_table.age.device, iterations if self.batch < _WIDE_BATCH else 1) as lanes,
         ):
-            sketches = sketches_of(learner.examples.clusters)
+            class_means = class_means_of(learner.examples.clusters)
             with torch.inference_mode():
-                learner.tenure.note(roll, learner.slot, sketches, learner.descent.steps)
+                learner.tenure.note(site_table, learner.slot, class_means, learner.descent.steps)
             judge, losses = Bound(block.critics.player), list[tuple[Tensor, Tensor]]()
             while left := iterations - len(losses):
                 played = self._played(learner)
                 ends = (one - played % one for one in (self.period, replay.PLANNED))
                 count = min(left, lanes.width, *ends)
-                losses += self._iterate(learner, (player, judge), roll, feed, lanes, count)
+                losses += self._iterate(learner, (player, judge), site_table, feed, lanes, count)
                 with torch.inference_mode():
                     block.critics.player.correct()
         return Losses.mean_of(losses)
 
     def _played(self, learner: _Learner) -> int:
-        """Returns the iterations of this round so far. No lesson outlasts it, so none is saved."""
+        """Returns the iterations of this round so far. No replay outlasts it, so none is saved."""
         return (learner.descent.steps - learner.began) % self.period
 
     def _iterate(
         self,
         learner: _Learner,
         networks: tuple[Player, Bound],
-        roll: Roll,
+        site_table: SiteTable,
         feed: Feed,
         lanes: Lanes,
         count: int,
@@ -270,12 +270,12 @@ class JointTask:
             recordable(one[0]).requires_grad_() for one in player.tensors[: len(self.entries)]
         ]
         rngs = [_rng_from(feed) for _ in range(count)]
-        is_warming_up = roll.iterations() < WARM_UP
-        if self._played(learner) % replay.PLANNED == 0 or not learner.lessons:
-            self._attend(learner, player, roll)
+        is_warming_up = site_table.iterations() < WARM_UP
+        if self._played(learner) % replay.PLANNED == 0 or not learner.replays:
+            self._attend(learner, player, site_table)
             if not self._played(learner):
-                self._leap(learner, tensors, roll)
-            learner.lessons = self._lessons(learner, tensors, roll, rngs[0])
+                self._outer_step(learner, tensors, site_table)
+            learner.replays = self._replays(learner, tensors, site_table, rngs[0])
         draws = [self._drawn(learner, rng, is_warming_up=is_warming_up) for rng in rngs]
         found = lanes.run([partial(self._gradients, learner, tensors, judge, one) for one in draws])
         for gradients in found:
@@ -284,50 +284,60 @@ class JointTask:
             descent.step(tensors, gradients.of_generator, self.rate, lanes)
             learner.drift_P += descent.change_P
             with torch.inference_mode():
-                roll.sign(learner.slot, descent.steps, learner.tenure.began)
+                site_table.sign(learner.slot, descent.steps, learner.tenure.began)
                 player.correct()
                 player.follow()
         return [(gradients.loss_d, gradients.loss_g) for gradients in found]
 
-    def _attend(self, learner: _Learner, player: Player, roll: Roll) -> None:
+    def _attend(self, learner: _Learner, player: Player, site_table: SiteTable) -> None:
         """Notes which other sites are training, and keeps the generator when one falls silent."""
-        clocks = {slot: clock for slot, clock in roll.clocks().items() if slot != learner.slot}
+        clocks = {
+            slot: clock for slot, clock in site_table.clocks().items() if slot != learner.slot
+        }
         # A robust rule lets no single site's clock through.
         if self.table.is_trusting and learner.attendance.note(clocks, learner.descent.steps):
             means = player.means[: len(self.entries)]
             learner.kept = [recordable(one[0]).clone() for one in means]
 
-    def _training(self, learner: _Learner, roll: Roll) -> list[int]:
+    def _training(self, learner: _Learner, site_table: SiteTable) -> list[int]:
         """Returns the slots of the other sites that are training."""
-        return sorted(roll.clocks().keys() - {learner.slot, *learner.attendance.silent})
+        return sorted(site_table.clocks().keys() - {learner.slot, *learner.attendance.silent})
 
-    def _leap(self, learner: _Learner, tensors: Sequence[Tensor], roll: Roll) -> None:
-        """Begins a round, with a leap if other sites are training too."""
-        if others := self._training(learner, roll):
+    def _outer_step(
+        self, learner: _Learner, tensors: Sequence[Tensor], site_table: SiteTable
+    ) -> None:
+        """Begins a round, with an outer step if other sites are training too."""
+        if others := self._training(learner, site_table):
             weights_P = torch.cat([one.detach().flatten() for one in tensors])
-            leap_P = learner.momentum.leap(weights_P, learner.drift_P, 1 + len(others), self.period)
-            learner.descent.add(tensors, leap_P)
+            outer_step_P = learner.momentum.outer_step(
+                weights_P, learner.drift_P, 1 + len(others), self.period
+            )
+            learner.descent.add(tensors, outer_step_P)
         else:
-            learner.momentum = Momentum()
+            learner.momentum = OuterMomentum()
         learner.drift_P.zero_()
 
-    def _lessons(
-        self, learner: _Learner, tensors: Sequence[Tensor], roll: Roll, rng: np.random.Generator
-    ) -> list[Lesson]:
-        """Prepares the rehearsal of the next iterations, which all other sites share evenly."""
-        descent, training = learner.descent, self._training(learner, roll)
+    def _replays(
+        self,
+        learner: _Learner,
+        tensors: Sequence[Tensor],
+        site_table: SiteTable,
+        rng: np.random.Generator,
+    ) -> list[ReplayBatch]:
+        """Prepares the replay of the next iterations, which all other sites share evenly."""
+        descent, training = learner.descent, self._training(learner, site_table)
         silent, planned = learner.attendance.silent, min(self.period, replay.PLANNED)
         of_silent = int(rng.binomial(planned, len(silent) / max(1, len(silent) + len(training))))
-        sizes_KS, lessons = recordable(roll.sizes_KS1)[..., 0], []
+        sizes_KS, replays = recordable(site_table.sizes_KS1)[..., 0], []
         if of_silent:
             teacher = Teacher(descent.named(learner.kept), silent, None)
-            lessons += replay.lessons(self.generator, teacher, sizes_KS, of_silent, rng)
+            replays += replay.batches(self.generator, teacher, sizes_KS, of_silent, rng)
         if training and of_silent < planned:
             drifts = descent.views(learner.drift_P)
             agreed = [one.detach() - drift for one, drift in zip(tensors, drifts, strict=True)]
             teacher = Teacher(descent.named(agreed), training, learner.examples.clusters)
-            lessons += replay.lessons(self.generator, teacher, sizes_KS, planned - of_silent, rng)
-        return lessons
+            replays += replay.batches(self.generator, teacher, sizes_KS, planned - of_silent, rng)
+        return replays
 
     def _drawn(self, learner: _Learner, rng: np.random.Generator, *, is_warming_up: bool) -> _Drawn:
         examples = learner.examples
@@ -337,7 +347,7 @@ class JointTask:
         uniforms[0] = (2 * uniforms[0] - 1).clamp(min=0)  # zooming blurs, so half go without
         labels, points, times, velocities = examples.clusters.flow(rng, _FLOW_POINTS)
         codes = self.generator.codes(labels, torch.full_like(labels, learner.slot))
-        lesson = learner.lessons.pop() if learner.lessons else None
+        replayed = learner.replays.pop() if learner.replays else None
         if not is_warming_up:
             assert examples.scales  # computed here, before the lanes need them
         flow = Flow(points, times, codes, velocities)
@@ -345,7 +355,7 @@ class JointTask:
         asked_BD, shown_BD = examples.varied(rng, real, paired)
         view = uniforms, int(rng.choice(ORIENTATIONS))
         return _Drawn(
-            real, paired, asked_BD, shown_BD, noise_BZ, *view, flow, lesson, is_warming_up
+            real, paired, asked_BD, shown_BD, noise_BZ, *view, flow, replayed, is_warming_up
         )
 
     def _gradients(
@@ -375,20 +385,20 @@ class JointTask:
         return _Gradients(loss_d.detach(), of_judge, *descended(losses, tensors))
 
     def _made(self, weights: Weights, drawn: _Drawn) -> tuple[Tensor, dict[str, Tensor]]:
-        """Returns the generated images of the batch, and the loss on any rehearsed images."""
+        """Returns the generated images of the batch, and the loss on any replayed images."""
         inputs: Sequence[Tensor] = drawn.noise_BZ, drawn.asked_BD, drawn.real.labels_B
-        lesson = drawn.lesson if drawn.lesson and len(drawn.lesson.images) else None
-        if lesson is not None:
-            inputs = [torch.cat(pair) for pair in zip(inputs, lesson[:3], strict=True)]
+        replayed = drawn.replayed if drawn.replayed and len(drawn.replayed.images) else None
+        if replayed is not None:
+            inputs = [torch.cat(pair) for pair in zip(inputs, replayed[:3], strict=True)]
         with arithmetic(self.precision, drawn.noise_BZ.device):
             images = self.generator.decode(weights, *inputs)
-        if lesson is None:
+        if replayed is None:
             return images, {}
-        images, rehearsed = images.tensor_split([self.batch])
-        return images, {"rehearsal": lesson.loss(self.generator, rehearsed)}
+        images, made = images.tensor_split([self.batch])
+        return images, {"replay": replayed.loss(self.generator, made)}
 
     def _prior_loss(self, weights: Weights, drawn: _Drawn) -> Tensor:
-        flows = [drawn.flow] if drawn.lesson is None else [drawn.flow, drawn.lesson.flow]
+        flows = [drawn.flow] if drawn.replayed is None else [drawn.flow, drawn.replayed.flow]
         joined = Flow._make(map(torch.cat, zip(*flows, strict=True)))
         return prior_loss(self.generator, weights, joined)
 

@@ -3,18 +3,20 @@
 import pytest
 import torch
 
-from p2pgan.gan.sites._joint.momentum import Momentum, leap_share
+from p2pgan.gan.sites._joint.momentum import OuterMomentum, outer_share
 
 SIZE = 200
 
 
 def gossip(sites, delay, step, rounds=80):
     """Returns the weights after each round, in which a site averages with the next on a ring."""
-    momenta, history = [Momentum() for _ in range(sites)], [torch.zeros(sites, SIZE)]
+    momenta, history = [OuterMomentum() for _ in range(sites)], [torch.zeros(sites, SIZE)]
     sent, drifts = history * delay, history[0]
     for _ in range(rounds):
         rows = zip(momenta, history[-1], drifts, strict=True)
-        starts = torch.stack([row + one.leap(row, drift, sites, 8) for one, row, drift in rows])
+        starts = torch.stack(
+            [row + one.outer_step(row, drift, sites, 8) for one, row, drift in rows]
+        )
         drifts = step(starts)
         sent.append(starts + drifts)
         history.append((sent[-1] + sent[-1 - delay].roll(1, 0)) / 2)
@@ -24,13 +26,13 @@ def gossip(sites, delay, step, rounds=80):
 @pytest.mark.parametrize(
     ("sites", "period", "share"), [(1, 8, 0), (2, 8, 0.5), (4, 16, 0.65), (64, 64, 0.65 / 4)]
 )
-def test_few_sites_and_long_rounds_leap_less(sites, period, share):
-    assert leap_share(sites, period) == pytest.approx(share)
+def test_few_sites_and_long_rounds_take_shorter_outer_steps(sites, period, share):
+    assert outer_share(sites, period) == pytest.approx(share)
 
 
 @pytest.mark.parametrize("sites", [2, 4])
 def test_a_common_slope_under_noise_is_descended_by_the_geometric_series(sites):
-    rng, share = torch.Generator().manual_seed(sites), leap_share(sites, 8)
+    rng, share = torch.Generator().manual_seed(sites), outer_share(sites, 8)
     history = gossip(sites, 0, lambda rows: 1 + 5 * torch.randn(rows.shape, generator=rng))
     assert float(history[30:].diff(dim=0).mean()) == pytest.approx(1 / (1 - share), rel=0.1)
 
@@ -44,30 +46,30 @@ def test_sites_settle_at_a_minimum_of_any_steepness(sites, delay):
 
 
 def test_half_of_a_merge_counts_as_movement():
-    momentum, zero = Momentum(), torch.zeros(2)
-    assert not momentum.leap(zero, zero, 2, 8).any()
-    leap = momentum.leap(torch.tensor([1.0, 1.0]), torch.tensor([1.0, 0.0]), 2, 8)
-    assert leap.tolist() == [0.25, 0.125]
+    momentum, zero = OuterMomentum(), torch.zeros(2)
+    assert not momentum.outer_step(zero, zero, 2, 8).any()
+    outer_step = momentum.outer_step(torch.tensor([1.0, 1.0]), torch.tensor([1.0, 0.0]), 2, 8)
+    assert outer_step.tolist() == [0.25, 0.125]
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_no_merge_makes_a_leap_longer_than_the_own_steps(seed):
-    rng, momentum = torch.Generator().manual_seed(seed), Momentum()
+def test_no_merge_makes_an_outer_step_longer_than_the_own_steps(seed):
+    rng, momentum = torch.Generator().manual_seed(seed), OuterMomentum()
     scales = torch.tensor([0, 1e-3, 1, 1e6, 1e30, torch.inf, torch.nan])
     for scale in [*scales[torch.randint(len(scales), (60,), generator=rng)], 1, 1]:
         weights, drift = torch.randn(2, SIZE, generator=rng)
-        leap = momentum.leap(scale * weights, drift, 64, 8)
-        assert leap.norm() <= 1.001 * drift.norm()
-    assert leap.any()
+        outer_step = momentum.outer_step(scale * weights, drift, 64, 8)
+        assert outer_step.norm() <= 1.001 * drift.norm()
+    assert outer_step.any()
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_no_leap_outruns_its_own_round_when_rounds_vary(seed):
-    rng, momentum = torch.Generator().manual_seed(seed), Momentum()
+def test_no_outer_step_outruns_its_own_round_when_rounds_vary(seed):
+    rng, momentum = torch.Generator().manual_seed(seed), OuterMomentum()
     weights, drift = torch.zeros(2, 1)
     for period in (2 ** torch.randint(8, (60,), generator=rng)).tolist():
-        leap = momentum.leap(weights, drift, 4, period)
-        assert leap <= 1.001 * min(period, 16)  # each step has a length of 1
+        outer_step = momentum.outer_step(weights, drift, 4, period)
+        assert outer_step <= 1.001 * min(period, 16)  # each step has a length of 1
         drift = torch.tensor([float(period)])
-        weights = weights + leap + 1.1 * drift
-    assert leap > 0
+        weights = weights + outer_step + 1.1 * drift
+    assert outer_step > 0

@@ -1,8 +1,8 @@
-"""The roll of a `joint-` generator tells the truth about its sites, whatever happens to them.
+"""The site table of a `joint-` generator tells the truth about its sites, whatever happens to them.
 
-The seeded lives run the real slots, roll, merging of rows and warnings. A table stands in for the
-networks: it says how well each site's classes have been learned from each set of images. So they
-show that the reports match what was trained, but not how fast the real networks learn.
+The seeded lives run the real slots, site table, merging of rows and warnings. A table stands in for
+the networks: it says how well each site's classes have been learned from each set of images. So
+they show that the reports match what was trained, but not how fast the real networks learn.
 """
 
 from copy import deepcopy
@@ -15,7 +15,7 @@ import torch
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.sites._joint.replay import Attendance
-from p2pgan.gan.sites._joint.site_table import Roll, Tenure, keeping_newest_rows
+from p2pgan.gan.sites._joint.site_table import SiteTable, Tenure, keeping_newest_rows
 from p2pgan.gan.sites._shared.ages import AGE_UNIT
 from p2pgan.overlay.files import from_node_link
 from p2pgan.run._merging import RowKeeper
@@ -51,7 +51,7 @@ class Peer:
 
     def start_afresh(self):
         self.vector = torch.zeros(MODEL.generator.size)
-        self.roll, self.tenure, self.steps = Roll.of(self.vector, SHAPE), Tenure(), 0
+        self.site_table, self.tenure, self.steps = SiteTable.of(self.vector, SHAPE), Tenure(), 0
         self.learned = self.vector[:LEARNED].view(*SHAPE[:2], SETS)
         self.trained_on, self.rows_kept = None, RowKeeper(self.plan, self.name, self.vector)
 
@@ -66,15 +66,15 @@ class Peer:
     def train(self):
         labels, sizes = torch.from_numpy(self.labels), torch.zeros(len(CLASSES), 1)
         sizes[labels] = 100
-        sketches = {label: [5.0 * self.images] for label in labels.tolist()}
-        self.roll.restore()
-        self.table.write(self.roll.sizes_KS1, self.name, sizes)
-        self.tenure.note(self.roll, self.slot, sketches, self.steps)
+        class_means = {label: [5.0 * self.images] for label in labels.tolist()}
+        self.site_table.restore()
+        self.table.write(self.site_table.sizes_KS1, self.name, sizes)
+        self.tenure.note(self.site_table, self.slot, class_means, self.steps)
         self.learned[:, self.slot] *= 0.1
         self.learned[labels, self.slot, self.images] += 0.9
         self.steps, self.trained_on = self.steps + PERIOD, (self.images, self.labels)
-        self.roll.age.add_((PERIOD - 1) / AGE_UNIT)
-        self.roll.sign(self.slot, self.steps, self.tenure.began)
+        self.site_table.age.add_((PERIOD - 1) / AGE_UNIT)
+        self.site_table.sign(self.slot, self.steps, self.tenure.began)
 
     def receive(self, other, share=0.5):
         with self.rows_kept("G", self.vector, [other.vector]):
@@ -118,7 +118,7 @@ def test_every_offered_class_is_made_or_reported(first):
         result, slots = peers[0], {peer.name: peer.slot for peer in peers}
         assert slots == result.table.slots, seed
         gaps = gaps_of(CONFIG, MODEL, result.vector, slots, CLASSES)
-        said, offered = " ".join(gaps.warnings), result.roll.sizes_KS1[..., 0] > 0
+        said, offered = " ".join(gaps.warnings), result.site_table.sizes_KS1[..., 0] > 0
         is_made = torch.zeros(len(CLASSES), dtype=torch.bool)
         for peer in peers:
             images, labels = peer.trained_on or (0, np.zeros(0, int))
@@ -181,7 +181,7 @@ def test_a_site_that_starts_afresh_and_never_trains_is_missing(pair):
     assert "no images of `y` and `z`" in classes
 
 
-def test_a_damaged_roll_leaves_the_rows_usable_and_the_own_one_whole(pair):
+def test_a_damaged_site_table_leaves_the_rows_usable_and_the_own_one_whole(pair):
     (own, other), rng = pair, np.random.default_rng(0)
     start, attendance = own.vector.clone(), Attendance(1)
     values = [np.nan, np.inf, -np.inf, -1, -1 / AGE_UNIT, 0, 1e-40, 2e-6, 1, 3e38]
@@ -191,23 +191,23 @@ def test_a_damaged_roll_leaves_the_rows_usable_and_the_own_one_whole(pair):
         other.vector[LEARNED:] = forged
         own.receive(other)
         gaps_at(own)
-        own.roll.restore()
-        attendance.note(own.roll.clocks(), now)
-        assert all(one.isfinite().all() and one.min() >= 0 for one in own.roll[1:])
-        sizes = Roll.of(start, SHAPE).sizes_KS1
-        assert own.roll.sizes_KS1[:, own.slot].equal(sizes[:, own.slot])
+        own.site_table.restore()
+        attendance.note(own.site_table.clocks(), now)
+        assert all(one.isfinite().all() and one.min() >= 0 for one in own.site_table[1:])
+        sizes = SiteTable.of(start, SHAPE).sizes_KS1
+        assert own.site_table.sizes_KS1[:, own.slot].equal(sizes[:, own.slot])
 
 
 def test_a_merge_magnifies_no_row_and_an_owner_outdoes_any_edition(pair):
     own, other = pair
     free, start = min({*range(SHAPE[1])} - {own.slot, other.slot}), other.vector.clone()
-    other.roll.sizes_KS1[0, free], other.roll.presence_S[free] = 0.01, 2e-6
-    other.roll.clocks_S[free], other.roll.editions_S[:] = 0.01, 900
+    other.site_table.sizes_KS1[0, free], other.site_table.presence_S[free] = 0.01, 2e-6
+    other.site_table.clocks_S[free], other.site_table.editions_S[:] = 0.01, 900
     own.receive(other)
-    assert own.roll.clocks().keys() == {own.slot, other.slot}
+    assert own.site_table.clocks().keys() == {own.slot, other.slot}
     other.vector.copy_(start)
     play(pair, 3)
-    assert own.roll.clocks() == other.roll.clocks() == {own.slot: 920, other.slot: 920}
+    assert own.site_table.clocks() == other.site_table.clocks() == {own.slot: 920, other.slot: 920}
 
 
 def test_a_worker_takes_the_shrunk_rows_of_a_coordinators_mean(pair):
@@ -215,7 +215,7 @@ def test_a_worker_takes_the_shrunk_rows_of_a_coordinators_mean(pair):
     own.start_afresh()
     with own.rows_kept("G", own.vector, [other.vector / 64], is_adopted=True):
         own.vector.copy_(other.vector / 64)
-    assert own.roll.clocks() == {other.slot: 800}
+    assert own.site_table.clocks() == {other.slot: 800}
 
 
 @pytest.mark.parametrize("seed", range(20))
@@ -223,15 +223,15 @@ def test_resuming_from_an_older_checkpoint_is_reported_only_with_other_images(pa
     rng, (own, other) = np.random.default_rng(seed), pair
     saved, has_changed = own.checkpoint(), bool(seed % 2)
     play(pair, int(rng.integers(2, 30)))
-    clock = other.roll.clocks()[own.slot]
+    clock = other.site_table.clocks()[own.slot]
     own.resume(saved)
     own.images += has_changed
     if rng.random() < 0.5:
         own.receive(other)
     play(pair, 3)
     for peer in pair:
-        assert gaps_at(peer).lacks_site == bool(peer.roll.editions_S.any()) == has_changed
-    assert has_changed or other.roll.clocks()[own.slot] > clock  # so it does not seem silent
+        assert gaps_at(peer).lacks_site == bool(peer.site_table.editions_S.any()) == has_changed
+    assert has_changed or other.site_table.clocks()[own.slot] > clock  # so it does not seem silent
 
 
 def test_a_site_that_starts_afresh_and_resumes_before_it_meets_a_peer_is_reported(pair):
@@ -251,7 +251,7 @@ def test_simulated_nodes_get_the_newest_rows_of_only_the_sites_that_they_are_ave
         for peer in peers:
             peer.train()
         a.vector.lerp_(b.vector, 0.25)
-    with keeping_newest_rows([peer.roll for peer in peers], []):
+    with keeping_newest_rows([peer.site_table for peer in peers], []):
         b.vector.copy_(a.vector.lerp_(b.vector, 0.5))
-    assert a.roll.clocks() == b.roll.clocks() == {a.slot: 120, b.slot: 120}
-    assert c.roll.clocks() == {c.slot: 120}
+    assert a.site_table.clocks() == b.site_table.clocks() == {a.slot: 120, b.slot: 120}
+    assert c.site_table.clocks() == {c.slot: 120}

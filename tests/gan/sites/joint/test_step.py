@@ -14,8 +14,8 @@ from p2pgan.gan.cohort import calls_on
 from p2pgan.gan.serialisation import packed, unpacked
 from p2pgan.gan.sites._joint import losses as joint_losses
 from p2pgan.gan.sites._joint import step as joint_step
-from p2pgan.gan.sites._joint.momentum import leap_share
-from p2pgan.gan.sites._joint.site_table import Roll
+from p2pgan.gan.sites._joint.momentum import outer_share
+from p2pgan.gan.sites._joint.site_table import SiteTable
 from p2pgan.gan.sites._shared.lanes import Lanes
 from p2pgan.mixing.norms import UsualNorms
 from p2pgan.node import vectors
@@ -142,7 +142,7 @@ def test_an_unpaired_image_has_a_drawn_pattern_and_no_real_one_to_match(plan, mo
 
 @pytest.mark.always
 @pytest.mark.usefixtures("no_warm_up")
-def test_an_image_and_its_remake_are_seen_in_the_same_drawn_orientation(plan, monkeypatch):
+def test_an_image_and_its_reconstruction_are_seen_in_the_same_drawn_orientation(plan, monkeypatch):
     cohort, orientations = plan.cohort(plan.nodes[:1], threads=1), []
     cohort.train(1)
 
@@ -179,20 +179,20 @@ def test_the_discriminator_trains_too(plan):
 
 
 @pytest.mark.always
-def test_a_site_leaps_only_in_the_two_rounds_after_a_merge(plan, monkeypatch):
-    cohort, leaps = plan.cohort(plan.nodes, threads=1), []
+def test_a_site_takes_outer_steps_only_in_the_two_rounds_after_a_merge(plan, monkeypatch):
+    cohort, outer_steps = plan.cohort(plan.nodes, threads=1), []
     for _ in range(2):
         cohort.train(2)
         average(cohort)
     for _ in range(3):
         start, ends = cohort.state(0), []
-        for share in (lambda *_: 0.0, leap_share):
-            monkeypatch.setattr("p2pgan.gan.sites._joint.momentum.leap_share", share)
+        for share in (lambda *_: 0.0, outer_share):
+            monkeypatch.setattr("p2pgan.gan.sites._joint.momentum.outer_share", share)
             cohort.restore(0, start)
             cohort.train(2, [0])
             ends.append(cohort.vectors["G"][0].clone())
-        leaps.append(not torch.equal(*ends))
-    assert leaps == [True, True, False]
+        outer_steps.append(not torch.equal(*ends))
+    assert outer_steps == [True, True, False]
 
 
 @pytest.mark.slow
@@ -223,17 +223,17 @@ def test_a_state_without_momentum_resumes_at_rest(plan):
     assert packed(recalled) == packed(saved)
 
 
-def test_the_norm_gate_admits_any_restored_roll(plan):
+def test_the_norm_gate_admits_any_restored_site_table(plan):
     start = plan.first_vectors["G"]
     usual = UsualNorms(vectors._parts_of(plan, "G", start, len(start)), 10)
     assert all(usual.admit("1", start.numpy(), round, 0) for round in range(40))
     largest = start.clone()
-    roll = Roll.of(largest, plan.model.sites)
-    for counts in (roll.age, roll.clocks_S, roll.sizes_KS1):
+    site_table = SiteTable.of(largest, plan.model.sites)
+    for counts in (site_table.age, site_table.clocks_S, site_table.sizes_KS1):
         counts.fill_(1e30)
-    roll.presence_S.fill_(1)
+    site_table.presence_S.fill_(1)
     assert not usual.admit("1", largest.numpy(), 40, 0)
-    roll.restore()
+    site_table.restore()
     assert usual.admit("1", largest.numpy(), 41, 0)
 
 
@@ -265,9 +265,9 @@ def test_a_round_in_pieces_equals_a_whole_one(plan):
 def test_a_site_that_is_restored_after_a_round_trains_the_same(sites, period):
     plan = plan_of(sites, exchange_every=period, train__precision="float32")
     cohort, resumed = (plan.cohort(plan.nodes[:1], threads=1) for _ in range(2))
-    roll = Roll.of(cohort.vectors["G"][0], plan.model.sites)
+    site_table = SiteTable.of(cohort.vectors["G"][0], plan.model.sites)
     other = plan.size_table.slot("1")
-    roll.sizes_KS1[1, other], roll.presence_S[other] = 0.01, 1
+    site_table.sizes_KS1[1, other], site_table.presence_S[other] = 0.01, 1
     cohort.train(period)
     resumed.restore(0, cohort.state(0))
     for one in (cohort, resumed):
@@ -276,7 +276,7 @@ def test_a_site_that_is_restored_after_a_round_trains_the_same(sites, period):
 
 
 @pytest.mark.slow
-def test_a_site_that_has_left_is_rehearsed_and_so_not_forgotten(plan, monkeypatch):
+def test_a_site_that_has_left_is_replayed_and_so_not_forgotten(plan, monkeypatch):
     monkeypatch.setattr(joint_step, "WARM_UP", 1000)  # its step is cheaper
     monkeypatch.setattr(joint_step, "_PATIENCE_MIN", 2)
     monkeypatch.setattr(joint_step, "_PATIENCE_ROUNDS", 1)
@@ -292,10 +292,10 @@ def test_a_site_that_has_left_is_rehearsed_and_so_not_forgotten(plan, monkeypatc
         return plan.model.generator.apply(views, latents, training=False)
 
     before, changes = light(), []
-    for has_rehearsal in (True, False):
+    for has_replay in (True, False):
         cohort.restore(0, start)
-        if not has_rehearsal:
-            monkeypatch.setattr(joint_step.JointTask, "_lessons", lambda *_: [])
+        if not has_replay:
+            monkeypatch.setattr(joint_step.JointTask, "_replays", lambda *_: [])
         cohort.train(60, [0])
         changes.append(float((light() - before).abs().mean()))
     assert changes[0] < 0.6 * changes[1]
@@ -426,7 +426,7 @@ def test_every_node_learns_of_every_site(tmp_path, settings):
         simulate(f"sites:{tmp_path}", size=8, iterations=16, exchange_every=2, **settings).path
     )
     for node in run.saved_nodes:
-        sizes = Roll.of(run.checkpoint(node).generator, run.model.sites).sizes_KS1
+        sizes = SiteTable.of(run.checkpoint(node).generator, run.model.sites).sizes_KS1
         found = sizes[sizes > 0]
         assert len(found) == 3
         assert float(found.max() / found.min()) == pytest.approx(1, abs=0.01)
