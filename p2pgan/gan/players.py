@@ -15,6 +15,7 @@ from typing import Literal
 import torch
 from torch import Tensor
 
+from p2pgan.gan._moving_average import decay_of
 from p2pgan.gan.layers import Layer, Pullback, widened
 from p2pgan.gan.networks import Network
 
@@ -327,21 +328,18 @@ class Player:
         """Updates the exponential moving average (EMA) of the weights, if it is enabled.
 
         Trained values follow `m <- e m + (1 - e) w` (Yazıcı et al. 2019, exponential moving
-        average). Running statistics are already means, and are copied. Step `t` uses the decay
-        `min(e, t / (t + 9))`, so that early on the mean covers only the last tenth of training and
-        soon forgets the initial weights.
+        average). Running statistics are already means, and are copied.
         """
         if self._ema:
             trained = self.network.trained
             for place, clock in enumerate(self._running):
                 clock.followed += 1
-                decay = min(self._ema, clock.followed / (clock.followed + 9))
                 rows = slice(place, place + 1) if len(self._running) > 1 else slice(None)
                 means, tensors = (
                     [tensor[rows] for tensor in part[:trained]]
                     for part in (self._mean, self.tensors)
                 )
-                torch._foreach_lerp_(means, tensors, 1 - decay)
+                torch._foreach_lerp_(means, tensors, 1 - decay_of(self._ema, clock.followed))
             for mean, buffer in zip(self._mean[trained:], self.tensors[trained:], strict=True):
                 mean.copy_(buffer)
 

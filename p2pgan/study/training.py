@@ -9,6 +9,7 @@ from torch import Tensor
 
 from p2pgan.compression.codec import Codec, Part
 from p2pgan.compression.formats import numbers, words
+from p2pgan.gan._moving_average import decay_of
 from p2pgan.gan.exports import plain_generator
 from p2pgan.gan.sites._erasing import erase_site
 from p2pgan.gan.sites._joint.step import JointTask
@@ -81,12 +82,9 @@ class Means:
         # With parts, each site publishes its own running mean.
         mean_P = torch.zeros(1) if kind.has_parts else replica.networks()[:size]
         if "" in self.at_last and not kind.has_parts:
-            # As in `Player.follow`, a site's first iterations are soon forgotten.
             sites, kept = max(1, sum(not one.is_done for one in replica.statuses.values())), 1.0
             for site, count in steps.items():
-                kept *= min(
-                    self._plan.config.train.ema, contributed[site] / (contributed[site] + 9)
-                ) ** (count / sites)
+                kept *= decay_of(self._plan.config.train.ema, contributed[site], count / sites)
             trained = generator.parameters
             mean_P[:trained].lerp_(self.at_last[""][1][:trained], kept)
         teacher_P = torch.zeros(1) if kind.is_joint else mean_P  # its step keeps its own teacher

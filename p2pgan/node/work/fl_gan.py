@@ -14,10 +14,10 @@ from msgspec.structs import replace
 
 from p2pgan.compression.formats import words
 from p2pgan.errors import RemoteProtocolError
+from p2pgan.gan._moving_average import follow_round
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.cohort import RowViews
 from p2pgan.gan.sites._shared.merging import counts_guarded
-from p2pgan.mixing._moving_average import follow_round
 from p2pgan.mixing.fl_gan import Server, combined, fair, shares, stretch
 from p2pgan.mixing.robust import rule_for
 from p2pgan.mixing.secure_keys import WORD, clipped, decode, encode

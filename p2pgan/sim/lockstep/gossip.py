@@ -19,6 +19,7 @@ from torch import Tensor
 
 from p2pgan import optional
 from p2pgan.errors import ConfigError
+from p2pgan.gan._moving_average import follow_round
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.cohort import Losses
 from p2pgan.gan.scoring.quality import FIGURES, Quality
@@ -26,7 +27,6 @@ from p2pgan.gan.scoring.scores import Scores
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.sites._joint.site_table import SiteTable, keeping_newest_rows
 from p2pgan.gan.sites._parts.layout import take_newer
-from p2pgan.mixing._moving_average import follow_round
 from p2pgan.mixing._newest import Versions
 from p2pgan.mixing.averaging import (
     Rows,

@@ -13,6 +13,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan.gan._moving_average import decay_of
 from p2pgan.gan.sites._parts.layout import Parts
 from p2pgan.gan.sites._parts.networks import SKETCH, PartsGenerator
 from p2pgan.gan.sites._parts.rotation import Handed, Rotation
@@ -272,5 +273,5 @@ class Site:
         for _ in gradients:
             self.iterations, self.steps = self.iterations + 1, self.steps + 1
             if self.iterations % _MEAN_EVERY == 0:
-                decay = min(_MEAN_DECAY, self.iterations / (self.iterations + 9))
-                self.mean_P.lerp_(self.weights_P, 1 - decay**_MEAN_EVERY)
+                decay = decay_of(_MEAN_DECAY, self.iterations, _MEAN_EVERY)
+                self.mean_P.lerp_(self.weights_P, 1 - decay)
