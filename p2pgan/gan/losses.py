@@ -7,6 +7,7 @@ the batch. `D` below is the sigmoid of the logit `a`, so `-log D = softplus(-a)`
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from typing import Literal
 
 import torch
 from torch import Tensor
@@ -59,6 +60,14 @@ class Loss:
     """Whether the loss is relativistic: each real image is paired with a generated one, and the
     partner's logit is subtracted. `real` and `fake` are then the same loss seen from either
     side."""
+    logits: Literal["log odds", "signed", "unsigned"] = "signed"
+    """What the discriminator's logits mean. Unless they are `unsigned`, a positive one calls an
+    image real."""
+
+    @property
+    def needs_autograd(self) -> bool:
+        """Whether it has a penalty, or a user's curves, whose slopes are not written out."""
+        return self.penalty is not None or self.name not in LOSSES
 
 
 def zero_centred_penalty(critic: Critic, real: Tensor, fake: Tensor, share_NB: Tensor) -> Tensor:
@@ -128,9 +137,16 @@ LOSSES = {
             real=_LOG_D,
             fake=_LOG_1_MINUS_D,
             fooling=Curve(lambda a: -softplus(a), lambda a: -torch.sigmoid(a)),
+            logits="log odds",
         ),
         # Goodfellow et al. 2014, section 3: maximise log D(G(z)) instead.
-        Loss(name="nonsaturating", real=_LOG_D, fake=_LOG_1_MINUS_D, fooling=_LOG_D),
+        Loss(
+            name="nonsaturating",
+            real=_LOG_D,
+            fake=_LOG_1_MINUS_D,
+            fooling=_LOG_D,
+            logits="log odds",
+        ),
         # Lim and Ye 2017; as a loss per image: Miyato et al. 2018, eq. 16 and 17.
         Loss(
             name="hinge",
@@ -144,6 +160,7 @@ LOSSES = {
             real=Curve(lambda a: (a - 1) ** 2 / 2, lambda a: a - 1),
             fake=Curve(lambda a: a**2 / 2, torch.clone),
             fooling=Curve(lambda a: (a - 1) ** 2 / 2, lambda a: a - 1),
+            logits="unsigned",
         ),
         # Arjovsky et al. 2017 with the penalty of Gulrajani et al. 2017.
         Loss(
@@ -152,6 +169,7 @@ LOSSES = {
             fake=Curve(torch.clone, torch.ones_like),
             fooling=_MINUS_LOGIT,
             penalty=gradient_penalty,
+            logits="unsigned",
         ),
         # Pairing of Jolicoeur-Martineau 2019 with both penalties, as Huang et al. 2024 (R3GAN).
         Loss(

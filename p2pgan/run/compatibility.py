@@ -17,6 +17,7 @@ from p2pgan.config.robust import DATA_KINDS, SAME, rule_text
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import value_of
 from p2pgan.errors import ConfigError
+from p2pgan.gan.losses import LOSSES
 from p2pgan.gan.models import task_of
 from p2pgan.mixing.algorithms import ALGORITHMS, OPTIONAL, TRAITS, Algorithm, algorithm
 from p2pgan.overlay.resolve import is_family
@@ -47,6 +48,8 @@ VOTERS_MAX: Final = 3000
 """Maximum number of simulated nodes with `final=agree`, where each node stores all votes."""
 
 _DEFAULT: Final = RunConfig()
+_UNSIGNED: Final = "|".join(name for name, one in LOSSES.items() if one.logits == "unsigned")
+_LOG_ODDS: Final = "|".join(name for name, one in LOSSES.items() if one.logits == "log odds")
 _PSEUDO_KEYS: Final = ("clock", "task")
 _IN_WORDS: Final = {
     "clock=torchrun": "`torchrun`",
@@ -321,11 +324,11 @@ _WRITTEN: Final = (
             "set `coordinator.lose_every`"),
     Refusal(ALL, "train.projection & train.conditional=false",
             "`false` because the run is not conditional", "set `train.conditional=true`"),
-    Refusal(ALL, "train.augment & train.loss=lsgan|wgan-gp",
+    Refusal(ALL, f"train.augment & train.loss={_UNSIGNED}",
             "`false` because it detects overfitting by the sign of the logits, which has no "
             "meaning with this loss",
             "use `hinge`, `nonsaturating` or `relativistic`"),
-    Refusal({"feedback", "split"}, "train.loss!=nonsaturating|minimax & judges.rule=odds|forgiving",
+    Refusal({"feedback", "split"}, f"train.loss!={_LOG_ODDS} & judges.rule=odds|forgiving",
             f"`nonsaturating` or `minimax` because {_JUDGED} needs logits that are log odds",
             "set `judges.rule=forgiver-first`, which works with any loss"),
     Refusal({"average", "feedback"}, _rule("centred-clipping*"),

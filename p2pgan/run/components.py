@@ -22,6 +22,7 @@ from collections.abc import Set
 from typing import Final, Literal, NamedTuple, get_args
 
 from p2pgan.config.robust import AIMED, DATA_KINDS
+from p2pgan.gan.losses import LOSSES
 from p2pgan.mixing.algorithms import TRAITS, Family
 
 Clock = Literal["lockstep", "torchrun", "virtual", "daemons", "study"]
@@ -44,6 +45,8 @@ ROUNDED: Final = "codec.format or codec.factored"
 TRAVEL: Final = "exchange.moments=travel"
 _POISONED: Final = "|".join(sorted(DATA_KINDS))
 _AIMED: Final = "|".join(sorted(AIMED))
+_EXPLICIT: Final = "|".join(name for name, one in LOSSES.items() if not one.needs_autograd)
+_PAIRED: Final = "|".join(name for name, one in LOSSES.items() if one.is_paired)
 FORGED: Final = f"attack.kind!=none|{_POISONED}"
 _PRIVATE: Final = "privacy.noise or privacy.epsilon"
 _OWN_PACE: Final = "clock=virtual|daemons"
@@ -157,9 +160,9 @@ COMPONENTS: Final = (
        hint="without a `model`, a private run chooses one that supports it"),
     _C("the budget of a fast worker", _PRIVATE, {"asynchronous"}, "common_clock"),
     _C("the budget of a fast worker", f"{_PRIVATE} & md.asynchronous", {"split"}, "common_clock"),
-    _C("the relativistic loss", "train.loss=relativistic", needs="local_discriminator"),
+    _C("the relativistic loss", f"train.loss={_PAIRED}", needs="local_discriminator"),
     _C("a gradient penalty (`wgan-gp`, `relativistic`)",
-       "train.loss!=hinge|nonsaturating|minimax|lsgan", needs="explicit_gradients",
+       f"train.loss!={_EXPLICIT}", needs="explicit_gradients",
        reads="train.gradient_penalty"),
     _C("augmentation", "train.augment", None, "local_discriminator discriminator",
        "private_outputs"),

@@ -30,6 +30,7 @@ from p2pgan.gan.checkpoint import Memory
 from p2pgan.gan.cohort import Cohort, Losses, RowViews
 from p2pgan.gan.hardware import even, workers
 from p2pgan.gan.layers import Layer
+from p2pgan.gan.losses import loss
 from p2pgan.run.experiment import Experiment
 from p2pgan.sim.interrupt import ENDING
 from p2pgan.text._memory import out_of_memory
@@ -55,9 +56,6 @@ An order's argument follows as a second message.
 """
 
 
-_EXPLICIT: Final = ("nonsaturating", "minimax", "hinge", "lsgan")
-
-
 def trainees(experiment: Experiment, nodes: Sequence[str]) -> "Cohort | WorkerPool":
     """Returns the object that trains the networks of `nodes`.
 
@@ -66,7 +64,7 @@ def trainees(experiment: Experiment, nodes: Sequence[str]) -> "Cohort | WorkerPo
     """
     count = workers(experiment.model, len(nodes), experiment.machine)
     layers = (layer for net in experiment.model.networks.values() for layer in net.layers)
-    needs_autograd = experiment.config.train.loss not in _EXPLICIT or any(
+    needs_autograd = loss(experiment.config.train.loss).needs_autograd or any(
         type(layer).vjp is Layer.vjp for layer in layers
     )
     # Autograd then refuses to run in a fork.
