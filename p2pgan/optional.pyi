@@ -46,6 +46,7 @@ from p2pgan.node.work import _md_joint as md_joint_work
 from p2pgan.gan import privacy as privacy
 from p2pgan.run import privacy_notice as privacy_notice
 from p2pgan.run import _min_patients as min_patients
+from p2pgan.gan.mixture import _family as mixture_family
 from p2pgan.gan.mixture import generator as mixture
 from p2pgan.gan.mixture import release as mixture_release
 from p2pgan.gan.mixture import task as mixture_task
@@ -54,7 +55,10 @@ from p2pgan.mixing import common_sum as common_sum
 from p2pgan.protocol.sharing import machines as sharing
 
 # Training on unlike sites
-from p2pgan.gan.sites import _assembly as site_steps
+from p2pgan.gan.sites import _family as family
+from p2pgan.gan.sites import _averaged as averaged_family
+from p2pgan.gan.sites._joint import family as joint_family
+from p2pgan.gan.sites._parts import family as parts_family
 from p2pgan.gan.sites import task as site_task
 from p2pgan.protocol.gossip import swaps as swaps
 
@@ -103,6 +107,7 @@ __all__ = [
     "MODULES",
     "archives",
     "attacks",
+    "averaged_family",
     "benchmarks",
     "bundles",
     "catalog",
@@ -119,6 +124,7 @@ __all__ = [
     "dot",
     "edgelist",
     "examples",
+    "family",
     "fl_lockstep",
     "fl_rules",
     "folders",
@@ -127,6 +133,7 @@ __all__ = [
     "image_cache",
     "image_plan",
     "image_rules",
+    "joint_family",
     "judges",
     "last_step",
     "last_step_lockstep",
@@ -141,6 +148,7 @@ __all__ = [
     "memory",
     "min_patients",
     "mixture",
+    "mixture_family",
     "mixture_release",
     "mixture_task",
     "module_game",
@@ -151,6 +159,7 @@ __all__ = [
     "own_step",
     "partial_links",
     "partial_views",
+    "parts_family",
     "privacy",
     "privacy_notice",
     "remote_logs",
@@ -161,7 +170,6 @@ __all__ = [
     "sentences",
     "sharing",
     "single",
-    "site_steps",
     "site_task",
     "sparse",
     "streams",

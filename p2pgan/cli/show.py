@@ -298,7 +298,7 @@ def _privacy_lines(summary: Mapping[str, Any]) -> list[str]:
     if privacy is None:
         return []
     how = f"noise {privacy['noise']:.3g}, clip {privacy['clip']:g}"
-    how = "statistics released once" if model_kind(summary.get("model")).is_fitted else how
+    how = "statistics released once" if model_kind(summary.get("model")).traits.is_private else how
     record = summary.get("guarantee") or {"unit": "image", **privacy}
     bound, spent = (fixed_text(one["epsilon"], "{:.3g}") for one in (record, privacy))
     if spent != bound:

@@ -18,6 +18,8 @@ Merging = Literal["average", "newest"]
 
 
 class _Traits(NamedTuple):
+    """The facts about a family. What it does with tensors is in `gan/sites/_family.py`."""
+
     side_min: int = 0
     """The smallest side in pixels that a name may give; 0 if the family's names give none."""
     slots_max: int = 0
@@ -26,16 +28,64 @@ class _Traits(NamedTuple):
     algorithms: tuple[str, ...] = ()
     """The only algorithms that train the model; empty if its training step alone decides."""
     is_pretrained: bool = False
+    is_fallback: bool = False
+    """Whether it is the default of a site that cannot get the pretrained network."""
+    is_private: bool = False
+    """Whether a site releases noisy statistics once, and so needs no DP-SGD and tells no count."""
+    small_classes: Literal["kept", "warned of", "left out"] = "kept"
+    """What becomes of a site's classes that have fewer patients than `site.min_patients`."""
+    gathers_classes: bool = False
+    """Whether a study can collect its classes from its sites, since no weight depends on them."""
+    admits_newcomers: bool = True
+    """Whether a daemon may join a run that has begun."""
+    starts_by_site: bool = False
+    """Whether each site takes its own piece of a checkpoint, which may have other slots."""
+    has_lanes: bool = False
+    """Whether one node trains several batches side by side, if it has the cores."""
+    has_own_optimizer: bool = False
+    """Whether `train.optimizer` does not apply to the generator."""
+    has_large_batch: bool = False
+    """Whether a long run takes a larger batch than the model's, which may repeat images."""
+    has_batch_per_worker: bool = False
+    """Whether MD-GAN makes a batch for each worker, and merges gradients of the weights."""
+    has_outer_momentum: bool = False
+    relays_rows: bool = False
+    """Whether nodes pass on every site's row of the table whole, with its clock if they trust."""
+    is_paced: bool = False
+    """Whether rounds and transfers adapt to the speed of the links."""
 
 
 _ALONE: Final = ("centralised", "standalone")
 
 TRAITS: Final[dict[Family, _Traits]] = {
-    "joint": _Traits(8, is_pretrained=True),
-    "parts": _Traits(8, 16, "newest", ("gossip-sites", "gossip-swap", *_ALONE), is_pretrained=True),
+    "joint": _Traits(
+        8,
+        is_pretrained=True,
+        small_classes="left out",
+        gathers_classes=True,
+        has_lanes=True,
+        has_own_optimizer=True,
+        has_large_batch=True,
+        has_batch_per_worker=True,
+        has_outer_momentum=True,
+        relays_rows=True,
+        is_paced=True,
+    ),
+    "parts": _Traits(
+        8,
+        16,
+        "newest",
+        ("gossip-sites", "gossip-swap", *_ALONE),
+        is_pretrained=True,
+        small_classes="warned of",
+        admits_newcomers=False,
+        starts_by_site=True,
+        has_lanes=True,
+        has_own_optimizer=True,
+    ),
     "projected": _Traits(8, is_pretrained=True),
-    "pixel": _Traits(8),
-    "mixture": _Traits(4, 32, algorithms=("gossip-sites", "gossip", *_ALONE)),
+    "pixel": _Traits(8, is_fallback=True),
+    "mixture": _Traits(4, 32, algorithms=("gossip-sites", "gossip", *_ALONE), is_private=True),
     "convolutional": _Traits(),
     "dense": _Traits(),
     "own": _Traits(),
@@ -69,32 +119,36 @@ class ModelKind:
         return f"{self.family}-{self.side}{''.join(marks)}{slots}"
 
     @property
+    def traits(self) -> _Traits:
+        return TRAITS[self.family]
+
+    @property
     def channels(self) -> int:
         return 1 if self.is_gray else 3
 
     @property
     def slots_max(self) -> int:
         """The most sites that any model of this family holds; 0 if there is no limit."""
-        return TRAITS[self.family].slots_max
+        return self.traits.slots_max
 
     @property
     def merging(self) -> Merging:
-        return TRAITS[self.family].merging
+        return self.traits.merging
 
     @property
     def is_pretrained(self) -> bool:
         """Whether training needs the pretrained network, which is downloaded once."""
-        return TRAITS[self.family].is_pretrained
+        return self.traits.is_pretrained
+
+    @property
+    def omits_classes(self) -> bool:
+        """Whether a site does not train on its classes that have too few patients."""
+        return self.traits.small_classes == "left out"
 
     @property
     def is_joint(self) -> bool:
         """Whether the generator decodes descriptions of images, which all sites teach it alike."""
         return self.family == "joint"
-
-    @property
-    def has_lanes(self) -> bool:
-        """Whether one node trains several batches side by side, if it has the cores."""
-        return self.is_joint or self.has_parts
 
     @property
     def has_parts(self) -> bool:

@@ -139,7 +139,7 @@ def settings_of(charter: Charter) -> dict[str, Any]:
         ConfigError: if the run's generator has no room for a node that was not in its overlay.
     """
     tables = as_continued(tables_of(charter.config, "the run's settings"))
-    if model_kind(str(tables.get("model"))).has_parts:
+    if not model_kind(str(tables.get("model"))).traits.admits_newcomers:
         raise ConfigError(
             message="this run's generator has a part for each of its first nodes, and none for a "
             "node that joins",

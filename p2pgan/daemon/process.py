@@ -17,7 +17,6 @@ from typing import Final, NoReturn, TypeVar
 import torch
 
 from p2pgan import optional
-from p2pgan.config._model_kind import model_kind
 from p2pgan.daemon.directory import node_lock
 from p2pgan.daemon.health import Health
 from p2pgan.daemon.log import Log, had_met
@@ -130,7 +129,7 @@ def _run_locked(
     parts = assemble(experiment, overlay, place, known, tape.settings)
     transport = open_transport(plan, overlay, parts.neighbors, keys, say)
     settings = plan.config.daemon
-    together = min(LANES_MAX, settings.threads) if model_kind(plan.config.model).has_lanes else 1
+    together = min(LANES_MAX, settings.threads) if experiment.model.kind.traits.has_lanes else 1
     trainer = Trainer(parts.make_work, transport.wake, settings.stalled_s, together)
     start_s = time.monotonic()
     ended: Ended | None = None
@@ -217,13 +216,9 @@ def _gaps(plan: NodePlan, experiment: Experiment) -> Gaps:
     slots = {node: table.slot(node) for node in experiment.nodes}
     classes = experiment.class_names if experiment.config.train.conditional else ()
     gaps = gaps_of(experiment.config, model, vector_V, slots, classes)
-    if model.kind.has_parts and plan.node in experiment.shards:
-        data = experiment.lessons
-        own = optional.site_steps.SiteImages(
-            data.images, data.labels, {plan.node: experiment.shards[plan.node]}
-        )
-        if optional.site_steps.has_other_groups(experiment.config, model, own, vector_V, table):
-            return Gaps([*gaps.warnings, _OTHER_IMAGES], lacks_site=True)
+    has_images = plan.node in experiment.shards
+    if has_images and model.family.has_other_images(experiment.setup([plan.node]), vector_V):
+        return Gaps([*gaps.warnings, _OTHER_IMAGES], lacks_site=True)
     return gaps
 
 

@@ -29,7 +29,6 @@ from p2pgan.gan.layers import (
     Reshape,
     Residual,
 )
-from p2pgan.gan.mixture.generator import MixtureGenerator
 from p2pgan.gan.models import Model
 from p2pgan.gan.modules.adapters import Adapter, GeneratorAdapter
 from p2pgan.gan.modules.network import ModuleNetwork
@@ -37,9 +36,6 @@ from p2pgan.gan.modules.state import seeded
 from p2pgan.gan.modules.task_network import Samples, TaskNetwork
 from p2pgan.gan.networks import Network
 from p2pgan.gan.sampler import unknown_classes
-from p2pgan.gan.sites._joint.networks import JointGenerator
-from p2pgan.gan.sites._parts.networks import PartsGenerator
-from p2pgan.gan.sites.networks import SiteGenerator
 from p2pgan.user_code import blamed
 
 # --------------------------------------------------------------------------------------------------
@@ -166,9 +162,7 @@ class PlainGenerator:
             if f"{kind.__name__}(" in self.code:
                 parts["names"] = "Tensor, nn"
                 parts["definition"] = f"{parts['definition'][:-1]}\n\n{inspect.getsource(kind)}\n"
-        if isinstance(
-            self.layers, JointGenerator | PartsGenerator | SiteGenerator | MixtureGenerator
-        ):
+        if self.code.startswith(f"{type(self.layers).__name__}("):  # a family's own class
             parts["torch"], parts["names"] = "import math\nimport torch\n", "Tensor, nn"
             source = inspect.getsource(type(self.layers))
             parts["definition"] = (

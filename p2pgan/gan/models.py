@@ -9,10 +9,7 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
-from typing import Any, Final, Literal, NamedTuple, cast
-
-import torch
-from torch import nn
+from typing import Any, Final, Literal, NamedTuple
 
 from p2pgan import optional
 from p2pgan.config._model_kind import TRAITS, Family, ModelKind, family_of, model_kind, pattern_of
@@ -33,10 +30,6 @@ from p2pgan.gan.layers import (
 )
 from p2pgan.gan.networks import Network
 from p2pgan.gan.objective import Objective
-from p2pgan.gan.scoring import resnet
-from p2pgan.gan.sites._joint.networks import JointDiscriminator, JointGenerator, new_joint
-from p2pgan.gan.sites._parts.networks import Parcel, PartsDiscriminator, PartsGenerator, new_parts
-from p2pgan.gan.sites.networks import SiteDiscriminator, SiteGenerator, new_generator, views_of
 from p2pgan.types import Net
 from p2pgan.user_code import Registry, identity, is_own
 
@@ -101,6 +94,12 @@ class Model:
         """What the model's name says about it."""
         return model_kind(self.name)
 
+    @property
+    def family(self) -> "optional.family.Family":
+        """What the model does in its family's own way, such as training, merging and erasing."""
+        load = _FAMILIES.get(self.kind.family)
+        return load()(self) if load else optional.family.Family(self)
+
     def digest(self) -> str:
         """Returns a hash of both architectures. Nodes can exchange weights if theirs match."""
         return f"{self.generator.digest()}-{self.discriminator.digest()}"
@@ -113,7 +112,7 @@ class Model:
                 built for another number of classes.
         """
         if self.sites:
-            return _OF_FAMILY[self.kind.family](self.kind, classes)
+            return _named_model(self.kind, classes)
         if self.outline:
             if classes == self.classes:
                 return self
@@ -453,85 +452,6 @@ def is_mixture(name: str | None) -> bool:
     return model_kind(name).is_fitted
 
 
-def _module_network(
-    build: Callable[[], nn.Module], *identity: str
-) -> "optional.module_network.ModuleNetwork":
-    def made(seed: int) -> nn.Module:
-        with torch.inference_mode(False), optional.module_state.seeded(seed):
-            return build()
-
-    traits = optional.module_layer.ModuleTraits(is_random=False, couples_samples=False)
-    layer = optional.module_layer.ModuleLayer(made(0), "--model", traits)
-    names = (*identity, *map(repr, layer.slots()))
-    return optional.module_network.ModuleNetwork((layer,), names, made)
-
-
-@cache
-def _mixture_model(kind: ModelKind, classes: int) -> Model:
-    """Builds the default model for differential privacy, a Gaussian mixture for each class.
-
-    It is fitted to noisy statistics instead of being trained; see `p2pgan.gan.mixture`.
-    """
-    name, channels, side = kind.name, kind.channels, kind.side
-    mixture = optional.mixture.MixtureGenerator
-    generator = _module_network(partial(mixture, channels, side, classes, kind.slots), name)
-    return Model(
-        name=name,
-        latent=mixture.CHOOSERS + mixture.NOISE + classes,
-        image_shape=(channels, side, side),
-        classes=classes,
-        generator=generator,
-        discriminator=_module_network(partial(nn.Linear, 1, 1), name),
-        batch_size=2,
-        learning_rate=1e-3,
-        sites=generator.slots[-1].shape,
-    )
-
-
-@cache
-def _joint_model(kind: ModelKind, classes: int) -> Model:
-    """Builds a `joint-*` model; see `p2pgan.gan.sites`."""
-    name, channels, side = kind.name, kind.channels, kind.side
-    generator = _module_network(partial(new_joint, channels, side, classes), name)
-    described = cast(JointGenerator, generator.layers[0].module).described
-    heads = partial(JointDiscriminator, views_of(side), described + JointGenerator.CODE)
-    return Model(
-        name=name,
-        latent=JointGenerator.CHOOSERS + JointGenerator.NOISE + described + classes,
-        image_shape=(channels, side, side),
-        classes=classes,
-        generator=generator,
-        discriminator=_module_network(heads, name, resnet.WEIGHTS.sha256),
-        batch_size=6,
-        learning_rate=2e-3,
-        sites=generator.slots[-1].shape,
-    )
-
-
-@cache
-def _parts_model(kind: ModelKind, classes: int) -> Model:
-    """Builds a `parts-*` model; see `p2pgan.gan.sites`."""
-    name, channels, side = kind.name, kind.channels, kind.side
-    shape = (channels, side, classes, kind.slots)
-    generator = _module_network(partial(new_parts, *shape), name)
-
-    def heads() -> nn.Module:
-        parcel = Parcel(PartsGenerator(*shape))
-        return PartsDiscriminator(views_of(side), parcel, is_deep=kind.is_deep)
-
-    return Model(
-        name=name,
-        latent=SiteGenerator.CHOOSERS + SiteGenerator.NOISE + classes,
-        image_shape=(channels, side, side),
-        classes=classes,
-        generator=generator,
-        discriminator=_module_network(heads, name, resnet.WEIGHTS.sha256),
-        batch_size=6,
-        learning_rate=2e-3,
-        sites=generator.slots[-1].shape,
-    )
-
-
 def is_site_model(name: str | None) -> bool:
     """Returns whether `name` is that of a `joint-`, `parts-`, `projected-` or `pixel-` model.
 
@@ -550,34 +470,20 @@ def fitting_site_model(shapes: Collection[tuple[int, ...]], side: int | None = N
     return ModelKind("projected", side, is_gray=all(shape[0] < 3 for shape in shapes)).name
 
 
-@cache
-def _site_model(kind: ModelKind, classes: int) -> Model:
-    """Builds a `projected-*` or `pixel-*` model; see `p2pgan.gan.sites`."""
-    name, channels, side, is_projected = kind.name, kind.channels, kind.side, kind.is_pretrained
-    generator = _module_network(partial(new_generator, channels, side, classes), name)
-    heads = partial(SiteDiscriminator, channels, views_of(side), is_projected=is_projected)
-    return Model(
-        name=name,
-        latent=SiteGenerator.CHOOSERS + SiteGenerator.NOISE + classes,
-        image_shape=(channels, side, side),
-        classes=classes,
-        generator=generator,
-        # The pretrained weights' hash goes into the digest, which sites compare in the handshake.
-        discriminator=_module_network(heads, name, resnet.WEIGHTS.sha256 if is_projected else ""),
-        batch_size=12,
-        learning_rate=1e-3,
-        sites=generator.slots[-1].shape,
-    )
-
-
-_OF_FAMILY: Final[dict[Family, Callable[[ModelKind, int], Model]]] = {
-    "joint": _joint_model,
-    "parts": _parts_model,
-    "projected": _site_model,
-    "pixel": _site_model,
-    "mixture": _mixture_model,
+_FAMILIES: Final[dict[Family, Callable[[], "type[optional.family.NamedFamily]"]]] = {
+    "joint": lambda: optional.joint_family.JointFamily,
+    "parts": lambda: optional.parts_family.PartsFamily,
+    "projected": lambda: optional.averaged_family.AveragedFamily,
+    "pixel": lambda: optional.averaged_family.AveragedFamily,
+    "mixture": lambda: optional.mixture_family.MixtureFamily,
 }
-"""How to build a model of each family that has a pattern of names, for a number of classes."""
+"""How to load the class of each family that has a pattern of names."""
+
+
+@cache
+def _named_model(kind: ModelKind, classes: int) -> Model:
+    return _FAMILIES[kind.family]().build(kind, classes)
+
 
 CLASSIFIERS: Final = {
     "classifier-digits": (8, (64, 64, 32, 10), 0),
@@ -656,8 +562,8 @@ def model(name: str) -> Model:
         return OWN_MODELS[name]
     if name in CLASSIFIERS:
         return _classifier(name, *CLASSIFIERS[name])
-    if (kind := model_kind(name)).family in _OF_FAMILY:
-        return _OF_FAMILY[kind.family](kind, 0)
+    if (kind := model_kind(name)).family in _FAMILIES:
+        return _named_model(kind, 0)
     if (family := family_of(name)) is not None:
         pattern, limits = pattern_of(family)
         expected = f"a model `{pattern}`"

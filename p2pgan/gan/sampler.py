@@ -11,7 +11,6 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan import optional
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import diverged, with_local
 from p2pgan.gan.latents import ask_for, generated, latent_parts, unasked
@@ -155,11 +154,8 @@ def unknown_classes(model: Model, vector_P: Tensor) -> list[int]:
     """
     if not (model.sites and model.classes):
         return []
-    sizes_KSJ, slots = vector_P[-math.prod(model.sites) :].view(model.sites), model.sites[1]
-    if model.kind.is_fitted:  # a row starts with its presence, then the sizes by class
-        rows = slots * optional.mixture.MixtureGenerator.rows_of(model.classes, slots)
-        sizes_KSJ = sizes_KSJ.view(rows, -1).T[1:]
-    return [label for label in range(model.classes) if sizes_KSJ[label].sum() <= 0]
+    sizes = model.family.class_sizes(vector_P)
+    return [label for label in range(model.classes) if sizes[label].sum() <= 0]
 
 
 def lacks_text(names: Sequence[str], labels: Iterable[int]) -> str:

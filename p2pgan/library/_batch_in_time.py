@@ -18,6 +18,7 @@ def smaller_batch(forecast: Forecast, seconds: float, given: Collection[str]) ->
     experiment = forecast.experiment
     usual = experiment.model.batch_size
     is_enlarged = "batch_size" not in given and experiment.config.batch_size != usual
-    if not (experiment.model.kind.is_joint and is_enlarged) or experiment.device.type != "cpu":
+    is_enlarged &= experiment.model.kind.traits.has_large_batch
+    if not is_enlarged or experiment.device.type != "cpu":
         return {}
     return {"batch_size": usual} if forecast._fitting(seconds) < LONG_ITERATIONS else {}

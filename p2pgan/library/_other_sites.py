@@ -131,7 +131,7 @@ def _classes_to_tell(config: RunConfig, given: Collection[str], own: Survey) -> 
 
 def _trained_classes(config: RunConfig, names: Collection[str]) -> tuple[str, ...]:
     """Returns those of a node's classes that a conditional run does not leave out."""
-    return _large_classes(config, names) if model_kind(config.model).is_joint else (*names,)
+    return _large_classes(config, names) if model_kind(config.model).omits_classes else (*names,)
 
 
 def _large_classes(config: RunConfig, names: Collection[str]) -> tuple[str, ...]:

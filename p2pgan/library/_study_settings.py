@@ -67,7 +67,7 @@ def own_classes(config: RunConfig, data: str | None) -> tuple[str, ...]:
                 check_images(alone, data_dir())
             except NoLargeClassError:
                 return ()
-            if model_kind(config.model).is_joint:
+            if model_kind(config.model).omits_classes:
                 images = own_images(alone, model(config.model or "").image_shape, unheard)
                 return large_classes(alone, images.dataset, classes)
     return classes
@@ -78,7 +78,8 @@ def founding_classes(
 ) -> tuple[str, ...]:
     """Returns the classes that the founder brings, if the new study gathers those of its sites."""
     is_open = given.keys().isdisjoint(("classes", "train.conditional", "start_from"))
-    return own_classes(config, data) if is_open and model_kind(config.model).is_joint else ()
+    is_gathered = is_open and model_kind(config.model).traits.gathers_classes
+    return own_classes(config, data) if is_gathered else ()
 
 
 def rounds_of(

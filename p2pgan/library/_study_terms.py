@@ -3,7 +3,6 @@
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from p2pgan.config._model_kind import model_kind
 from p2pgan.config.toml import CODE_KEYS, flat, to_tables
 from p2pgan.inspect.progress import left_text
 from p2pgan.run._reading import reading_terms
@@ -122,34 +121,12 @@ def _sent(plan: Experiment, site: SiteFile, *, rotates: bool) -> Iterator[str]:
         yield "changes to the task's shared parameters and buffers"
     elif plan.model.objective is not None:
         yield "changes to the network"
-    elif plan.config.privacy.is_on and plan.price.is_once:
-        yield "noisy statistics of the images, once"
-    elif plan.model.kind.has_parts:
-        trains = "trains at first" if rotates else "trains"
-        yield f"its own part of the generator, which the study {trains} on this site's images alone"
-        if rotates:
-            yield "in a rotation, its discriminator and the other parts that it has trained"
-        if plan.config.start_from:
-            yield "what that part has learned before `--from`, perhaps from other sites' images"
-        yield "a coarse sketch of the mean image of each group of similar images"
-        yield "the color of each group's background, and how flat it is"
-    elif plan.model.kind.is_joint:
-        nets = "generator and discriminator" if "D" in plan.algorithm.mixed else "generator"
-        yield f"changes to the weights of the {nets}, from training on this site's images"
-        yield (
-            "within the generator, a prior that tells this site's images from the others', trained "
-            f"on Gaussians of clusters of at least {plan.config.site.min_patients} patients (or "
-            "images, without patient ids; `site.min_patients`)"
-        )
-    elif len(plan.algorithm.mixed) == 1:
-        yield "changes to the generator"
     else:
-        yield "changes to the generator and discriminator"
+        nets = "generator" if len(plan.algorithm.mixed) == 1 else "generator and discriminator"
+        yield from plan.model.family.disclosures(plan.config, nets, rotates=rotates)
     yield "this site's name, network address and progress"
-    if plan.model.kind.is_joint:
-        yield "the number of images in each class, rounded to a quarter octave"
-    elif model_kind(plan.config.model).is_site_model:
-        yield "the rounded sizes of groups of similar images"
+    if plan.model.sites and plan.model.family.COUNTS:
+        yield plan.model.family.COUNTS
     if site.tells_scores(plan.config) and plan.model.objective is not None:
         yield "the loss on this site's held-out data"
     elif site.tells_scores(plan.config):

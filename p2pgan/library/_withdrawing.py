@@ -114,13 +114,8 @@ class Withdrawal:
 
     def erased(self) -> Iterator[str]:
         """Yields a line for each kind of thing that the withdrawal erases."""
-        kind, erasure = self.run.model.kind, self.erasure
-        own = "the site's image counts"
-        if kind.has_parts:
-            own = "the site's groups and its part"
-            own += ", unless that part makes other sites' images" * self.has_rotated
-        elif kind.is_fitted:
-            own = "the site's statistics"
+        erasure = self.erasure
+        own, _ = self.run.model.family.erasure(has_rotated=self.has_rotated)
         yield f"in every checkpoint, {own}, so that its images are not sampled any more"
         if self.run.class_names:
             yield "the image counts of any class that no other site has, which is then refused"
@@ -133,14 +128,10 @@ class Withdrawal:
 
     def remaining(self) -> Iterator[str]:
         """Yields a line for each kind of thing that the withdrawal cannot erase."""
-        kind, directory = self.run.model.kind, self.run.directory
-        if kind.has_parts and self.has_rotated:
-            yield "what other parts have learned from its images, in a rotation or an earlier run"
-        elif not (kind.has_parts or kind.is_fitted):
-            yield (
-                "what the averaged weights have learned from its images: whoever holds them can "
-                "still make such images, and only training again without the site prevents that"
-            )
+        directory = self.run.directory
+        _, learned = self.run.model.family.erasure(has_rotated=self.has_rotated)
+        if learned:
+            yield learned
         yield "earlier exports, samples and reports, and any other copy of the run"
         if self.erasure.keeps_state:
             yield (

@@ -372,8 +372,7 @@ def _what_left(run: Run, node: str, names: Mapping[str, str]) -> list[dict[str, 
             what = " and ".join([*(_IN_WORDS[net] for net in sorted(nets)), "progress"])
         sent[peer, what] += size
     keys = _keys(run, node, {peer for peer, _ in sent})
-    if run.model.kind.has_parts or run.model.kind.is_joint:
-        worded = _with_site_table if run.model.kind.is_joint else _with_parcels
+    if worded := {"joint": _with_site_table, "parts": _with_parcels}.get(run.model.kind.family):
         sent = Counter({(peer, worded(what)): size for (peer, what), size in sent.items()})
     return [
         {

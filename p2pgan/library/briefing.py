@@ -1,12 +1,10 @@
 """The briefing before a run on a user's own images: images, model, time and traffic."""
 
-import math
 import time
 from collections import Counter
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from p2pgan import optional
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.inspect.progress import left_text
@@ -43,8 +41,7 @@ class Forecast(NamedTuple):
         if experiment.model.kind.is_fitted:
             return cls(experiment, 0.1 * len(experiment.nodes))
         cohort = experiment.cohort([next(iter(experiment.shards))], threads=1)
-        if experiment.model.sites:  # the warm-up is cheaper than later iterations
-            optional.site_steps.skip_warm_up(experiment.model, cohort)
+        experiment.model.family.skip_warm_up(cohort)  # it is cheaper than later iterations
         cohort.train(1)
         count, start_s = 0, time.thread_time()
         while (spent_s := time.thread_time() - start_s) < _TRIAL_S:
@@ -68,10 +65,7 @@ class Forecast(NamedTuple):
     def _cheap(self, done: int) -> float:
         """Returns how many more iterations take `iteration_s`, before twins double the batch."""
         plan = self.experiment
-        if not plan.model.sites:
-            return math.inf
-        cheap: float = optional.site_steps.cheap_iterations(plan.config, plan.shards.values())
-        return max(0, cheap - done)
+        return max(0, plan.model.family.cheap_iterations(plan.config, plan.shards.values()) - done)
 
     def lines(self, iterations: int | None = None, *, _done: int = 0) -> list[str]:
         """Returns lines for the user on the model and the expected time and traffic.
@@ -88,27 +82,8 @@ class Forecast(NamedTuple):
             kind = f" for {size} {'gray' if shape[0] == 1 else 'color'} images"
         nodes = count_text(len(experiment.nodes), "node")
         lines = [f"model: {config.model}{kind}, trained by {config.algorithm} on {nodes}"]
-        if (
-            model_kind(config.model).has_parts
-            and experiment.algorithm.swapped
-            and experiment.nodes[1:]
-        ):
-            lines.append(
-                "rotation: all sites send their discriminators, and those with alike images "
-                "train each other's parts; `--set algorithm=gossip-sites` sends no discriminator"
-            )
-        if model_kind(config.model).has_parts and config.start_from:
-            lines.append(
-                "start: a site with the same images goes on with its part, and any other starts "
-                "anew from a copy of one; sites that have rotated also start anew, unless this "
-                "run rotates the same sites in the same order"
-            )
-        if model_kind(config.model).is_joint and config.start_from:
-            lines.append(
-                "start: the generator goes on without a new warm-up, and learns to make only the "
-                "images of this run's sites; its first samples may still resemble those of earlier "
-                "sites, and what it has learned from them stays in its weights"
-            )
+        swaps = bool(experiment.algorithm.swapped and experiment.nodes[1:])
+        lines += experiment.model.family.notes(config, swaps=swaps)
         if config.train.conditional and model_kind(config.model).is_site_model and not _done:
             lines.append(
                 f"classes: {len(experiment.class_names)} (exports will include their names); "
@@ -151,7 +126,7 @@ def _table_warnings(experiment: Experiment) -> Iterator[str]:
 
 def _final_traffic(experiment: Experiment) -> str:
     """Returns the words on what a node sends in the averaging after training."""
-    if model_kind(experiment.config.model).has_parts:
+    if experiment.model.kind.merging == "newest":
         whole = bytes_text(experiment.codecs["G"].bytes)
         return f", and at the end all parts ({whole}) until every node has them"
     groups = experiment.algorithm.last_step_groups

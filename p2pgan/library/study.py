@@ -124,14 +124,14 @@ def found(
     )
     site = _checked(site, {key: value for key, value in given.items() if is_local(key)})
     config = resolved_study(sources, site.data, sites, say).config
-    is_joint = model_kind(config.model).is_joint
+    kind = model_kind(config.model)
     classes = founding_classes(config, given, site.data)
     founding = with_classes(config, united([classes])) if classes else config
     plan = _prepared(founding, site, None, say)
     room = (plan.model.sites or (1, SITES_MAX))[1]
     check(sites <= room, "--sites", f"at most the {room} sites that the model has room for", sites)
     forecast = Forecast.of(plan, is_one_node=True)
-    has_limit = "iterations" not in given and not model_kind(config.model).is_fitted
+    has_limit = "iterations" not in given and not kind.is_fitted
     limit_s = 60 * (minutes or _MINUTES) if has_limit else 0.0
     if has_limit and (batch := smaller_batch(forecast, limit_s, given)):
         plan = _prepared(with_settings(founding, batch), site, None)
@@ -157,9 +157,9 @@ def found(
         training_s=forecast._seconds(iterations),
         limit_s=limit_s,
         guarantee=_guarantee.promised(plan, site.name),
-        continues=bool(config.start_from) and model_kind(config.model).has_parts,
+        continues=bool(config.start_from) and kind.traits.starts_by_site,
         rotates=rotates,
-        is_paced=is_joint and given.keys().isdisjoint(("exchange_every", "exchange_epochs")),
+        is_paced=kind.traits.is_paced and not given.keys() & {"exchange_every", "exchange_epochs"},
         classes=classes,
     )
     signer, folder = Signer(raw(pair.secret)), StudyFolder(path)
@@ -455,7 +455,7 @@ def _offer(
 
 def _check_earlier_part(plan: Experiment) -> None:
     """Raises a `P2PGanError` unless a joining site can take its part from `--from`."""
-    if not plan.model.kind.has_parts:
+    if not plan.model.kind.traits.starts_by_site:
         message = "all sites of this study train the same weights, which the founder has chosen"
         raise ConfigError(message=message, at="--from", hint="leave the option out")
     _ = plan.given_vectors  # it reads the checkpoint

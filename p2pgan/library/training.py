@@ -112,9 +112,7 @@ def train_sites(
     else:
         config = _new_config(sources, say if is_shown else warn)
         minutes = minutes or (None if "iterations" in given else _MINUTES)
-    if model_kind(
-        config.model
-    ).is_fitted:  # fitting a mixture takes seconds, so it needs no time budget
+    if model_kind(config.model).is_fitted:  # fitting takes seconds, so it needs no time budget
         minutes = None
     hint = "use `p2pgan simulate` to train a model that generates no images"
     if is_single(config.model):

@@ -4,7 +4,8 @@ Shape letters: P values of the generator.
 """
 
 import math
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from typing import NamedTuple
 
 from torch import Tensor
@@ -64,3 +65,15 @@ class NewestWins(Forgetful):
             taken.append(held.since(before))
         self.taken = [pieces.kept_in(held) for pieces in taken]
         return [math.nan] * len(incoming)
+
+
+@contextmanager
+def keeping_newest(
+    own_P: Tensor, arrivals: Iterable[Tensor], take_newer: Callable[[Tensor, Tensor], None]
+) -> Iterator[None]:
+    """Lets its body replace only those pieces of `own_P` of which `arrivals` has a newer copy."""
+    newest_P = own_P.clone()
+    for vector_P in arrivals:
+        take_newer(newest_P, vector_P)
+    yield
+    own_P.copy_(newest_P)

@@ -182,9 +182,8 @@ def sealed_with(streams: Sequence[np.random.Generator], state: bytes) -> bytes:
 
 def identity_of(plan: RunPlan, place: NodePlace) -> Identity:
     """Returns the identity that a node presents in a handshake."""
-    kind = plan.model.kind
     # Earlier revisions leave it out, so that their recordings replay.
-    is_fallback = kind.is_site_model and not kind.is_pretrained and plan.config.revision > 5
+    is_fallback = plan.model.kind.traits.is_fallback and plan.config.revision > 5
     return Identity(
         node=place.node,
         run=place.run,
@@ -288,7 +287,7 @@ def peer_settings(
         state=resumption.sealed.machine if resumption is not None else b"",
         is_again=resumption is not None,
         is_site=bool(design.images_told and design.algorithm.groups) and config.revision > 2,
-        is_paced=design.model.kind.is_joint,
+        is_paced=design.model.kind.traits.is_paced,
         last_step=_last_step(design, overlay, seat.node, draws.judges),
         common=sum_settings(design, seat, ways=2),
         wait_s=config.daemon.wait_s,

@@ -13,7 +13,6 @@ from p2pgan import optional
 from p2pgan.compression.codec import Codec
 from p2pgan.gan.cohort import adam_of
 from p2pgan.gan.networks import Network
-from p2pgan.gan.sites._joint.site_table import VALUE_MAX, SiteTable
 from p2pgan.mixing.norms import Segment, UsualNorms
 from p2pgan.node.saving import NodePlace
 from p2pgan.protocol import instructions as do
@@ -175,11 +174,11 @@ def _parts_of(plan: RunPlan, net: Net, vector_P: Tensor, values: int) -> list[Se
     """
     network = plan.model.networks[net]
     parts = network_parts(network, vector_P, values, _stride(plan, net))
-    if net == "G" and plan.model.kind.is_joint:
-        for place, name in enumerate(SiteTable._fields, network.trained):
-            if name != "presence_S":
+    if net == "G" and plan.model.sites:
+        for place, limit in enumerate(plan.model.family.BUFFER_LIMITS, network.trained):
+            if limit:
                 size = parts[place].values
-                parts[place] = Segment(size, VALUE_MAX * math.sqrt(size))
+                parts[place] = Segment(size, limit * math.sqrt(size))
     return parts
 
 

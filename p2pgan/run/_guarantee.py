@@ -99,7 +99,7 @@ def described(config: RunConfig, epsilon: float, unit: Unit) -> Guarantee:
         lines = [*_OLD_READING]
     if not is_public:
         lines.append("the layout of the folders, the columns of tables, and the headers of files")
-    if not model_kind(config.model).is_fitted:
+    if not model_kind(config.model).traits.is_private:
         lines.append("the number of images or patients at a site, on which DP-SGD depends")
         lines.append(_STARTING_WEIGHTS)
     elif config.revision < 5 and config.algorithm == "gossip":

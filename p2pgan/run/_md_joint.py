@@ -22,7 +22,6 @@ from typing import Final, cast
 import torch
 from torch import Tensor
 
-from p2pgan import optional
 from p2pgan.compression.formats import WORD_BYTES, Linear, numbers, words
 from p2pgan.errors import RemoteProtocolError
 from p2pgan.gan.cohort import adam_of
@@ -33,6 +32,7 @@ from p2pgan.gan.modules.game import Bound
 from p2pgan.gan.modules.layer import ModuleLayer
 from p2pgan.gan.players import Player
 from p2pgan.gan.sites._joint.examples import Described
+from p2pgan.gan.sites._joint.family import JointFamily
 from p2pgan.gan.sites._joint.md_gan_step import (
     FLOW_POINTS,
     Answer,
@@ -240,11 +240,10 @@ class JointWorker:
 
 def joint_workers(parties: Parties, nodes: Sequence[str]) -> dict[str, JointWorker]:
     """Builds the workers of these nodes, which share one frozen network."""
-    experiment, config, steps = parties.experiment, parties.config, optional.site_steps
+    experiment, config = parties.experiment, parties.config
     keep_freed_memory(experiment.model)
-    own, shards = experiment.lessons, {node: experiment.shards[node] for node in nodes}
-    data = steps.SiteImages(own.images, own.labels, shards, patients=own.patients)
-    examples = steps.examples_of(config, experiment.model, data, experiment.device)
+    data = experiment.setup(nodes).data
+    examples = JointFamily(experiment.model).examples(config, data, experiment.device)
     critic = partial(JointCritic, loss=loss(config.train.loss), precision=config.train.precision)
     return {
         node: JointWorker(parties, critic(examples=one, rng=stream(config.seed, node, "batches")))

@@ -11,9 +11,7 @@ from typing import Any
 
 from torch import Tensor
 
-from p2pgan.gan.sites._joint.site_table import SiteTable, keeping_newest_rows
-from p2pgan.gan.sites._parts.layout import Parts, take_newer
-from p2pgan.gan.sites._shared.ages import iterations_of
+from p2pgan.gan.sites._shared.merging import Merger
 from p2pgan.mixing._newest import NewestWins, Versions
 from p2pgan.mixing.mixers import MeritFunction, Mixer, mixer
 from p2pgan.run.plan import RunPlan
@@ -26,23 +24,25 @@ Details = dict[str, Any]
 def mixer_of(plan: RunPlan, net: Net, start_V: Tensor, merit: MeritFunction) -> Mixer:
     """Builds the mixer for one network of one node. `mixing.mixers.mixer` has the arguments."""
     if net == "G" and plan.model.kind.merging == "newest":
-        return NewestWins(partial(take_newer, shape=plan.model.sites), partial(versions_of, plan))
+        return NewestWins(plan.model.family.take_newer, partial(versions_of, plan))
     return mixer(plan.config.robust, net, start_V, merit)
 
 
 def has_clocks(plan: RunPlan) -> bool:
     """Returns whether the generator has a clock for each site. A robust rule lets none through."""
-    return plan.model.kind.is_joint and plan.config.robust.is_trusting
+    return plan.model.kind.traits.relays_rows and plan.config.robust.is_trusting
 
 
 class RowKeeper:
-    """Makes a peer's `joint-` generator keep the newest row of each site through a merge."""
+    """Makes a peer's generator keep the newest row of each site through a merge."""
 
     def __init__(self, plan: RunPlan, node: str, generator_V: Tensor) -> None:
         """Takes the generator with which the node starts or resumes."""
         self._plan, self._node = plan, node
         # Until a node has met another, peers may hold its row from before it was started afresh.
-        self._is_resumed = has_clocks(plan) and len(self._site_table(generator_V).clocks()) > 1
+        generator_V = generator_V[: plan.model.generator.size]
+        known = plan.model.family.slots_with_images(generator_V) if has_clocks(plan) else ()
+        self._is_resumed = len(known) > 1
 
     def __call__(
         self, net: Net, own_E: Tensor, arrivals: Iterable[Tensor], *, is_adopted: bool = False
@@ -55,14 +55,9 @@ class RowKeeper:
         if net != "G" or not has_clocks(self._plan):
             return nullcontext()
         assert self._plan.size_table is not None
-        own, *others = map(self._site_table, (own_E, *arrivals))
-        others = others if is_adopted else [one.credible(own) for one in others]
-        slot = self._plan.size_table.slot(self._node)
-        return keeping_newest_rows([own], others, slot, is_resumed=self._is_resumed)
-
-    def _site_table(self, vector_E: Tensor) -> SiteTable:
-        model = self._plan.model
-        return SiteTable.of(vector_E[: model.generator.size], model.sites)
+        model, slot = self._plan.model, self._plan.size_table.slot(self._node)
+        own, *others = (one[: model.generator.size] for one in (own_E, *arrivals))
+        return model.family.keeping_rows([own], others, Merger(slot, self._is_resumed, is_adopted))
 
 
 def versions_of(plan: RunPlan, generator_V: Tensor) -> Versions:
@@ -70,13 +65,10 @@ def versions_of(plan: RunPlan, generator_V: Tensor) -> Versions:
     if plan.model.kind.merging != "newest":
         return Versions()
     assert plan.size_table is not None
-    parts = Parts.of(generator_V, plan.model.sites)
     owners = {slot: node for node, slot in plan.size_table.slots.items()}
-    names = [owners.get(slot, f"slot {slot}") for slot in range(len(parts.ages_S))]
-    return Versions(
-        parts=dict(zip(names, parts.iterations(), strict=True)),
-        groups=dict(zip(names, iterations_of(parts.editions_S), strict=True)),
-    )
+    names = [owners.get(slot, f"slot {slot}") for slot in range(plan.model.sites[1])]
+    versions = plan.model.family.versions(generator_V)
+    return Versions(*(dict(zip(names, by_slot, strict=True)) for by_slot in versions))
 
 
 def details_of(taken: Versions) -> Details:

@@ -48,7 +48,7 @@ def protected(
         DataError: if a site would be left without images.
     """
     kind, least = model_kind(config.model), config.site.min_patients
-    if not (kind.is_joint or kind.has_parts):
+    if kind.traits.small_classes == "kept":
         return dict(shards)
     small = {
         site: small_classes(data, least, shard) if config.train.conditional else []
@@ -56,7 +56,7 @@ def protected(
     }
     named = {site: [names[k] if names else str(k) for k in own] for site, own in small.items()}
     listed, fewer = classes_text(named), f"fewer than {patients_text(data, least)}"
-    if kind.has_parts:
+    if not kind.omits_classes:
         narrow = [site for site, own in shards.items() if _may_isolate(config, data, own)]
         if listed or narrow:
             where = f" at {names_text(narrow)}" if any(narrow) else ""
@@ -91,7 +91,7 @@ def large_classes(config: RunConfig, data: Dataset, names: Sequence[str]) -> tup
 
 def unlisted_classes(config: RunConfig) -> list[str]:
     """Returns the classes of a site's images that a conditional `joint-` model does not have."""
-    is_site = config.data is not None and model_kind(config.model).is_joint
+    is_site = config.data is not None and model_kind(config.model).omits_classes
     if not (is_site and config.train.conditional and config.classes):
         return []
     found = {name for survey in surveys_of(config, Path()) for name in survey.labels}

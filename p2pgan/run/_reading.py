@@ -127,7 +127,7 @@ def read_sites(
             config.site.color,
         )
         uses_classes = config.uses_labels or wanted.is_exact
-        least = config.site.min_patients if model_kind(config.model).is_joint else 1
+        least = config.site.min_patients if model_kind(config.model).omits_classes else 1
         for line in optional.image_briefing.plan_lines(
             reading, sites, wanted.shape, uses_classes=uses_classes, least=least
         ):

@@ -133,7 +133,7 @@ def _by_table(run: Situation, fetch: Fetch | None = None) -> Resolved:
         return resolved
     if not run.sites and run.config.virtual.train == "networks":
         resolved.run = replace(resolved.run, sites=surveys_of(run.config, run.data_dir))
-    if (kind := model_kind(resolved.values.get("model"))).has_parts:
+    if (kind := model_kind(resolved.values.get("model"))).traits.starts_by_site:
         # The run of `start_from` may have had other sites.
         name = kind.with_slots(min(resolved.run.slots(kind), kind.slots_max) or kind.slots).name
         del resolved.values["model"]
@@ -167,7 +167,7 @@ def _why_no_large_class(resolved: Resolved) -> str:
     if is_unasked and run.sites and not (run.has_met or run.config.start_from):
         with suppress(P2PGanError):  # starting the run reports it
             try:
-                if run.model.kind.is_joint:
+                if run.model.kind.omits_classes:
                     check_images(run.config, run.data_dir)
             except NoLargeClassError as error:
                 return error.message
@@ -240,9 +240,8 @@ def _gains_from_rotation(resolved: Resolved) -> bool:
     with suppress(P2PGanError):  # starting the run reports it, with the notes that lead up to it
         plan = prepare_all(config, run.data_dir)
         if 1 < len(plan.shards) == plan.model.kind.slots:  # a rotation waits for every slot
-            steps, data = optional.site_steps, plan.lessons
-            lessons = steps.SiteImages(data.images, data.labels, plan.shards)
-            return bool(steps.has_alike_sites(plan.config, plan.model, lessons))
+            family = optional.parts_family.PartsFamily(plan.model)
+            return family.has_alike_sites(plan.setup(plan.shards))
     return False
 
 

@@ -10,12 +10,13 @@ from p2pgan.overlay.graph import Overlay
 
 def size_table_of(config: RunConfig, model: Model, overlay: Overlay) -> SizeTable:
     """Returns the table of image counts, with the slots of the overlay's nodes."""
-    nodes = _in_order(overlay) if model.kind.is_joint or config.revision > 5 else overlay.nodes
+    is_relayed = model.kind.traits.relays_rows
+    nodes = _in_order(overlay) if is_relayed or config.revision > 5 else overlay.nodes
     table = SizeTable.of(model.sites, nodes, is_trusting=config.robust.is_trusting)
     # In a study the overlay lists only this site, so the slot comes from its attribute.
     named = overlay.graph.nodes(data="slot")
     own = {node: slot % model.sites[1] for node, slot in named if type(slot) is int}
-    return replace(table, slots={**table.slots, **own}, is_relayed=model.kind.is_joint)
+    return replace(table, slots={**table.slots, **own}, is_relayed=is_relayed)
 
 
 def _in_order(overlay: Overlay) -> list[str]:

@@ -3,19 +3,16 @@
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Final, NamedTuple, cast
+from typing import Final, NamedTuple
 
 import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan import optional
 from p2pgan.config.run import RunConfig
 from p2pgan.data.images.arrays import ArrayPart
 from p2pgan.data.memory import hold
-from p2pgan.gan.models import Model, model
-from p2pgan.gan.modules.network import ModuleNetwork
-from p2pgan.gan.sites._joint.networks import JointGenerator
+from p2pgan.gan.models import model
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.prepare import prepare
 
@@ -27,7 +24,7 @@ _TRIALS: Final = (
     ("joint-64", "float32"),
     ("joint-64", "bfloat16"),
 )
-_STEPS, _IMAGES = 3, 16
+_STEPS: Final = 3
 
 
 class Trial(NamedTuple):
@@ -60,35 +57,21 @@ def trials(device: str, *, has_pretrained: bool = True) -> Iterator[Trial]:
 def _trained(name: str, device: str, more: dict[str, str]) -> tuple[Tensor, float]:
     """Trains the model `name` for a few steps on random images, with the extra settings `more`.
 
-    Returns the change in the generator (`_state`), and the speed in iterations per second.
+    Returns the change in the generator (`Family.probe`), and the speed in iterations per second.
     """
     pair = model(name)
     images = np.random.default_rng(0).integers(256, size=(200, *pair.image_shape), dtype=np.uint8)
     held = hold({"": [ArrayPart(images, ())]})
     settings = {"model": name, "dataset": held.name, "algorithm": "centralised", "device": device}
     settings |= {"score.scorer": "random", **more}
-    if not pair.kind.is_joint:  # Adam would turn the rounding of a tiny gradient into a whole step
+    # Adam would turn the rounding of a tiny gradient into a whole step.
+    if not pair.kind.traits.has_own_optimizer:
         settings["train.optimizer"] = "sgd"
     plan = prepare(with_settings(RunConfig(), settings), Path())
     cohort = plan.cohort(plan.nodes)
-    if pair.sites:  # its warm-up would leave the discriminator out
-        optional.site_steps.skip_warm_up(pair, cohort)
-    before = _state(pair, cohort.vectors["G"][0])
+    pair.family.skip_warm_up(cohort)  # it would leave the discriminator out
+    before = pair.family.probe(cohort.vectors["G"][0])
     cohort.train(_STEPS)
-    change, start_s = _state(pair, cohort.vectors["G"][0]) - before, time.perf_counter()
+    change, start_s = pair.family.probe(cohort.vectors["G"][0]) - before, time.perf_counter()
     cohort.train(_STEPS)  # it returns losses, and so waits for the device
     return change, _STEPS / (time.perf_counter() - start_s)
-
-
-def _state(pair: Model, vector_V: Tensor) -> Tensor:
-    """Returns a generator's flat weights on the CPU, or for a `joint-` model some of its images.
-
-    That model's optimizer magnifies the rounding in just those directions that no image depends on.
-    """
-    if not pair.kind.is_joint:
-        return vector_V[: pair.generator.parameters].cpu().clone()
-    generator = cast(JointGenerator, cast(ModuleNetwork, pair.generator).with_weights(vector_V))
-    rng, sizes = np.random.default_rng(0), (generator.NOISE, generator.described)
-    noise, descriptions = (torch.from_numpy(rng.normal(size=(_IMAGES, n))).float() for n in sizes)
-    labels = torch.zeros(_IMAGES, dtype=torch.long)
-    return generator.decode(dict(generator.weights), noise, descriptions, labels).flatten()

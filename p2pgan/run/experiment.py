@@ -30,14 +30,12 @@ from p2pgan.gan.hardware import Hardware
 from p2pgan.gan.latents import LatentSource, LatentStreams
 from p2pgan.gan.models import CLASSIFIERS, Model, model
 from p2pgan.gan.scoring.scores import Reference, Scores
-from p2pgan.gan.sites._joint.site_table import SiteTable
-from p2pgan.gan.sites._parts.layout import Parts
 from p2pgan.gan.stores import Store, Stores, StoreSettings, origin_of
 from p2pgan.gan.tasks import Task
 from p2pgan.run.batches import PrivacyCost, PrivateBatches, RealBatches, ShardBatches
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.scoring import Scoring
-from p2pgan.seeds import EVERYONE, SecretStream, stream
+from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import NETS, Net
 from p2pgan.user_code import identity, is_own
 
@@ -115,7 +113,7 @@ class Experiment(RunPlan):
         if not self.counts_samples:
             return None
         # A mixture holds noisy counts of its own, and the exact one would reveal single images.
-        return 1 if self.model.kind.is_fitted else len(self.shards[node])
+        return 1 if self.model.kind.traits.is_private else len(self.shards[node])
 
     @property
     def class_names(self) -> tuple[str, ...]:
@@ -156,13 +154,9 @@ class Experiment(RunPlan):
 
     @cached_property
     def first_vectors(self) -> Mapping[Net, Tensor]:
-        if not (self.model.kind.has_parts and self.given_vectors):
-            return {**self.random_vectors, **self.given_vectors}
-        # Each site takes over its own part when it begins to train. The discriminator's buffers
-        # describe the sites of the earlier run.
-        judge_P, trained = self.random_vectors["D"].clone(), self.model.discriminator.parameters
-        judge_P[:trained] = self.given_vectors["D"][:trained]
-        return {**self.random_vectors, "D": judge_P}
+        if not self.given_vectors:
+            return {**self.random_vectors}
+        return self.model.family.start_from(self.given_vectors, self.random_vectors)
 
     @cached_property
     def _given_model(self) -> Model:
@@ -177,11 +171,10 @@ class Experiment(RunPlan):
         if about is not None and older is not None and about.layout == older.digest():
             return older
         kind = self.model.kind
-        if not (
-            about and kind.has_parts and model_kind(about.model).with_slots(kind.slots) == kind
-        ):
-            return self.model
-        return model(about.model).with_classes(self.model.classes)
+        is_alike = about and model_kind(about.model).with_slots(kind.slots) == kind
+        if about and is_alike and kind.traits.starts_by_site:
+            return model(about.model).with_classes(self.model.classes)
+        return self.model
 
     @cached_property
     def given_vectors(self) -> Mapping[Net, Tensor]:
@@ -207,11 +200,8 @@ class Experiment(RunPlan):
         vectors: dict[Net, Tensor] = {**saved.vectors, "G": saved.generator}
         if self.model.name in CLASSIFIERS and self._given_model.digest() != self.model.digest():
             vectors["G"] = for_unit_range(self.model, vectors["G"])
-        # The sites of the earlier run are not those of this one.
-        if self.model.kind.is_joint:
-            SiteTable.of(vectors["G"], self.model.sites).clear_rows()
-        elif self.size_table is not None and not self.model.kind.has_parts:
-            self.size_table.view(vectors["G"]).zero_()
+        if self.model.sites:
+            self.model.family.forget_sites(vectors["G"])
         if not all(vector_P.isfinite().all() for vector_P in vectors.values()):
             raise CheckpointError(
                 message="the checkpoint has diverged: its weights are not finite",
@@ -294,38 +284,21 @@ class Experiment(RunPlan):
             return optional.own_step.step_of(self, nodes)
         if self.model.step:
             return optional.module_game.ModuleGame(game_of(self.config.train))
-        if (table := self.size_table) is None:
-            return None
-        if self.model.kind.is_fitted:
-            slots = [table.slot(node) for node in nodes]
-            return optional.mixture_task.MixtureTask(slots, [*map(self._release, nodes)])
-        shards = {node: self.shards[node] for node in nodes}
-        own = self.lessons
-        data = optional.site_steps.SiteImages(own.images, own.labels, shards, patients=own.patients)
-        if self.model.kind.has_parts and self.given_vectors:
-            data = data._replace(given=Parts.of(self.given_vectors["G"], self._given_model.sites))
-        sent = (*self.algorithm.mixed, *self.algorithm.swapped)
-        return optional.site_steps.site_task(
-            self.config, self.model, data, sent, table, self.device
-        )
+        return self.model.family.task(self.setup(nodes)) if self.model.sites else None
 
-    def _release(self, node: str) -> Tensor:
-        """Fits a mixture model to a node's images with DP noise, and returns its values."""
-        data, shard, model = self.lessons, self.shards[node], self.model
-        shape = optional.mixture.MixtureGenerator(
-            *model.image_shape[:2], model.classes, model.sites[1]
-        )
-        _, patients, counts = np.unique(
-            data.patients_of(shard), return_inverse=True, return_counts=True
-        )
-        seeded = stream(self.config.seed, node, "privacy-noise")
-        return optional.mixture_release.released(
-            shape,
-            data.images[shard],
-            data.labels[shard] * bool(model.classes),
-            1 / counts[patients],
-            self.config.privacy.noise,
-            seeded if self.secret is None else SecretStream(),
+    def setup(self, nodes: Iterable[str]) -> "optional.family.Setup":
+        """Returns what the family of a model that tells sites apart needs to train these nodes."""
+        assert self.size_table is not None
+        own, shards = self.lessons, {node: self.shards[node] for node in nodes}
+        given_V = self.given_vectors.get("G")
+        return optional.family.Setup(
+            config=self.config,
+            data=optional.family.SiteImages(own.images, own.labels, shards, own.patients),
+            table=self.size_table,
+            device=self.device,
+            sent=(*self.algorithm.mixed, *self.algorithm.swapped),
+            given=None if given_V is None else (given_V, self._given_model.sites),
+            is_secret=self.secret is not None,
         )
 
     def _stores(self, nodes: Sequence[str]) -> Stores | None:
@@ -379,7 +352,7 @@ class Experiment(RunPlan):
                 self.shards[node],
                 config.batch_size,
                 stream(seed, node, "batches"),
-                repeats=bool(self.tests) or self.model.kind.is_joint,
+                repeats=bool(self.tests) or self.model.kind.traits.has_large_batch,
             )
             for node in nodes
         ]

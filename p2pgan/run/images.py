@@ -204,7 +204,7 @@ def own_images(config: RunConfig, shape: tuple[int, int, int], say: Say) -> RunI
     try:
         sites, plan = read_sites(config, wanted_shape(config, shape), say)
     except DataError:
-        is_site = config.data is not None and model_kind(config.model).is_joint
+        is_site = config.data is not None and model_kind(config.model).omits_classes
         read = is_site and optional.min_patients.without_unlisted(config, shape, say)
         if not read:
             raise
@@ -387,7 +387,8 @@ def check_small(config: RunConfig, shards: Mapping[str, Indices], say: Say) -> N
                 at="--batch-size",
                 hint="use a smaller batch size",
             )
-        size = "" if model_kind(config.model).is_joint else f" of {batch}"  # it may yet change
+        # A large batch may yet give way to the small one.
+        size = "" if model_kind(config.model).traits.has_large_batch else f" of {batch}"
         say(
             f"warning: {len(shard)} images{whose} to train on, fewer than a batch{size}: "
             "batches will repeat images, so a smaller `--batch-size` is cheaper"

@@ -24,10 +24,10 @@ from p2pgan.gan._old_classifiers import before_revision_5
 from p2pgan.gan.hardware import cores
 from p2pgan.gan.models import Model, model
 from p2pgan.gan.scoring.scores import Reference, Scores
-from p2pgan.gan.sites._parts.layout import keeping_newest
 from p2pgan.gan.sites._shared.merging import counts_guarded
 from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.gan.stores import packet_bytes
+from p2pgan.mixing._newest import keeping_newest
 from p2pgan.mixing.algorithms import Algorithm
 from p2pgan.mixing.own_calls import OwnExchange
 from p2pgan.overlay.graph import Overlay
@@ -219,7 +219,7 @@ class RunPlan(ABC):
         that has a part for each site, and under robust aggregation other sites' image counts.
         """
         if net == "G" and self.model.kind.merging == "newest":
-            return keeping_newest(own_P, arrivals.values(), self.model.sites)
+            return keeping_newest(own_P, arrivals.values(), self.model.family.take_newer)
         return counts_guarded(self.size_table, net, own_P, arrivals)
 
     @cached_property
@@ -357,7 +357,7 @@ class RunPlan(ABC):
         """
         pushes = self.algorithm.traits.trade == "push" and not self.algorithm.has_coordinator
         is_rounded = self.config.codec.format != "float32" and bool(self.algorithm.mixed)
-        if not self.sparse and self.model.kind.is_joint and pushes and is_rounded:
+        if not self.sparse and self.model.kind.traits.is_paced and pushes and is_rounded:
             return self._sparse_codecs(_SLOW_LINK_BITS, share=1.0, rank=0)
         return self.sparse
 

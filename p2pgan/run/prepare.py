@@ -370,7 +370,7 @@ def _fewest_images(config: RunConfig, pair: Model) -> int:
     A `joint-` model may repeat images in a batch, so its large batch needs no larger share.
     """
     batch_size = config.batch_size or pair.batch_size
-    return min(batch_size, pair.batch_size) if pair.kind.is_joint else batch_size
+    return min(batch_size, pair.batch_size) if pair.kind.traits.has_large_batch else batch_size
 
 
 def _from_own(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say) -> Gathered:
@@ -458,7 +458,7 @@ def with_worker(experiment: Experiment, node: str, since: int) -> Experiment:
         rng = stream(config.seed, EVERYONE, "partition")
         count = len(experiment.nodes) + since
         last = partition(config.partition, experiment.dataset.labels, count, rng)[-1]
-        if experiment.model.kind.is_joint:
+        if experiment.model.kind.omits_classes:
             kept = optional.min_patients.protected(
                 config, experiment.dataset, {node: last}, (), unheard
             )

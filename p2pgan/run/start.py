@@ -166,7 +166,7 @@ def first_record(
 def _shard(experiment: Experiment, node: str) -> Shard:
     config, data, shard = experiment.config, experiment.dataset, experiment.shards[node]
     if (config.dataset == OWN or config.privacy.is_on) and not config.site.share_classes:
-        counted = None if model_kind(config.model).is_fitted else experiment.counted(node)
+        counted = None if model_kind(config.model).traits.is_private else experiment.counted(node)
         return Shard(images=power_of_two(counted) if counted else None, is_private=True)
     counts = np.bincount(data.labels[shard], minlength=data.classes).tolist()
     has_classes = data.classes > 1 or any(experiment.own_classes)

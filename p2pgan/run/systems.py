@@ -264,7 +264,7 @@ class MdGan(Star):
 
     def quorum(self, nodes: int) -> Quorum:
         md, discriminators = self.config.md, self.round_nodes(nodes)
-        if model_kind(self.config.model).is_joint:  # the rule sees gradients of the weights
+        if model_kind(self.config.model).traits.has_batch_per_worker:
             return Quorum(discriminators, "discriminators")
         batches = optional.md_rules.batch_count(md.batches, discriminators, md.logarithm)
         return Quorum(discriminators // batches, "discriminators that judge the same batch")

@@ -252,7 +252,7 @@ def check_rules(config: RunConfig, chosen: Algorithm, nodes: int) -> None:
     """Rejects a robust aggregation rule if the coordinator gets too few updates for it to work."""
     check(config, None, chosen)
     quorum = system_of(config, chosen).quorum(nodes)
-    shares_batches = chosen.is_split and not model_kind(config.model).is_joint
+    shares_batches = chosen.is_split and not model_kind(config.model).traits.has_batch_per_worker
     if quorum:
         for key, text in _robust_rules(config).items():
             optional.robust.check_rows(text, key, *quorum)
@@ -351,7 +351,7 @@ def check_privacy(config: RunConfig, pair: Model) -> None:
     It also checks that Opacus is installed.
     """
     check(config, None)
-    if pair.kind.is_fitted:
+    if pair.kind.traits.is_private:
         return
     optional.privacy.check_library()
     for own in (pair, *_other_models(config)):

@@ -19,7 +19,6 @@ from p2pgan.daemon.process import with_secret
 from p2pgan.data.images._plan import CLASSES_MAX
 from p2pgan.errors import ConfigError, RecordError, RemoteProtocolError
 from p2pgan.gan.checkpoint import Checkpoint
-from p2pgan.gan.sites._erasing import erase_site
 from p2pgan.gan.sites._parts.layout import Parts
 from p2pgan.gan.sites._shared.ages import WARM_UP
 from p2pgan.node.results import sum_up
@@ -242,7 +241,7 @@ class _Site:
         with self._lock:
             slots = members._slots_of(members.removed | self._withdrawn, model.sites)
         for slot in slots:
-            erase_site(model, generator_P, slot)
+            model.family.erase_site(generator_P, slot)
         return generator_P
 
     @property

@@ -11,7 +11,6 @@ from p2pgan.compression.codec import Codec, Part
 from p2pgan.compression.formats import numbers, words
 from p2pgan.gan._moving_average import decay_of
 from p2pgan.gan.exports import plain_generator
-from p2pgan.gan.sites._erasing import erase_site
 from p2pgan.gan.sites._joint.step import JointTask
 from p2pgan.gan.sites._parts.layout import Parts
 from p2pgan.gan.sites._parts.step import PartsTask
@@ -116,7 +115,7 @@ class Means:
                 (rows_SV,) = table.view(replica.contributions[site].sum_P)
                 table.view(mean_P)[0, table.slot(site)] = rows_SV[rows_SV[:, 0].argmax()]
         for slot in replica.members._slots_of(replica.members.removed, self._plan.model.sites):
-            erase_site(self._plan.model, mean_P, slot)
+            self._plan.model.family.erase_site(mean_P, slot)
         return mean_P
 
     def _start(self, replica: Replica, active: Collection[str]) -> tuple[Tensor, list[Tensor]]:

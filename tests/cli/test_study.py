@@ -12,7 +12,6 @@ import msgspec
 import pytest
 
 from p2pgan.errors import P2PGanError
-from p2pgan.gan.sites._erasing import slots_with_images
 from p2pgan.library import study
 from p2pgan.library.sources import Sources
 from p2pgan.overlay import files as overlay_files
@@ -158,17 +157,17 @@ def test_a_removal_after_the_end_reaches_the_result_of_every_site_that_hears_of_
     table = StudyFolder(Path("a")).members().size_table(pair.sites)
     done("study remove a c")
     assert status("a")["unaware"] == ["b"]
-    assert len(slots_with_images(pair, generator("b"))) == 3
+    assert len(pair.family.slots_with_images(generator("b"))) == 3
     with start("run a") as a:
         wait_until(lambda: "to tell `b` of a removal" in a.output, a)
         with start("run b") as b:
             finish(a, b)
-    assert slots_with_images(pair, generator("b")) == {table.slot("a"), table.slot("b")}
+    assert pair.family.slots_with_images(generator("b")) == {table.slot("a"), table.slot("b")}
     assert generator("a").equal(generator("b"))
     assert (status("a")["unaware"], list(Path("b").rglob("samples/*.png"))) == ([], [])
 
     done("withdraw b a --yes")  # nobody can remove the founder
-    assert slots_with_images(pair, generator("b")) == {table.slot("b")}
+    assert pair.family.slots_with_images(generator("b")) == {table.slot("b")}
 
 
 def test_a_private_study_needs_only_an_epsilon_and_its_audit_names_the_receiver(found):

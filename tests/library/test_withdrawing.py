@@ -12,7 +12,6 @@ from p2pgan.daemon.directory import node_lock
 from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
-from p2pgan.gan.sites._erasing import erase_site, slots_with_images
 from p2pgan.gan.sites._parts.layout import Parts
 from p2pgan.run._slots import size_table_of
 from p2pgan.run.results import _erasure
@@ -51,7 +50,7 @@ def slots_in(path):
     for file in path.rglob("*.safetensors"):
         saved = load(file, run.model)
         for generator in (saved.vectors["G"], saved.generator):
-            slots |= slots_with_images(run.model, generator)
+            slots |= run.model.family.slots_with_images(generator)
     return slots, {size_table_of(run.config, run.model, run.overlay).slot("0")}
 
 
@@ -61,8 +60,8 @@ def test_erasing_a_site_only_zeroes_values_and_leaves_every_other_site(name, see
     pair, rng = model(name), np.random.default_rng(seed)
     before = torch.from_numpy(rng.uniform(0.1, 0.9, pair.generator.size)).float()
     after, slot = before.clone(), int(rng.integers(pair.sites[1]))
-    erase_site(pair, after, slot)
-    assert slots_with_images(pair, after) == {*range(pair.sites[1])} - {slot}
+    pair.family.erase_site(after, slot)
+    assert pair.family.slots_with_images(after) == {*range(pair.sites[1])} - {slot}
     assert after[after != before].eq(0).all()
     if pair.kind.has_parts:
         was, now = Parts.of(before, pair.sites), Parts.of(after, pair.sites)
@@ -75,7 +74,7 @@ def test_a_part_stays_if_it_makes_the_images_of_another_site():
     generator = torch.full((pair.generator.size,), 0.5)
     parts = Parts.of(generator, pair.sites)
     parts.routes_KSJ[0, 0, 0] = 1
-    erase_site(pair, generator, 1)
+    pair.family.erase_site(generator, 1)
     assert parts.weights_SP[1].all()
     assert not parts.codes_KSC[:, 1].any()
 

@@ -23,7 +23,6 @@ from p2pgan.data.memory import hold
 from p2pgan.gan.cohort import calls_on
 from p2pgan.gan.hardware import has_bfloat16
 from p2pgan.gan.scoring import resnet
-from p2pgan.gan.sites._assembly import skip_warm_up
 from p2pgan.gan.sites._joint.conditioning import standardized
 from p2pgan.gan.sites._joint.losses import (
     WEIGHTS,
@@ -54,7 +53,7 @@ def ours(threads: int) -> Callable[[int], object]:
     config = with_settings(RunConfig(), given)
     plan = prepare(with_settings(config, best_settings(config, given, "all nodes", Path())), Path())
     cohort = plan.cohort(plan.nodes, threads=threads)
-    skip_warm_up(plan.model, cohort)
+    plan.model.family.skip_warm_up(cohort)
     return cohort.train
 
 

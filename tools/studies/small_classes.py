@@ -21,7 +21,7 @@ from torch import Tensor
 import p2pgan
 from p2pgan.data.datasets import load
 from p2pgan.gan.scoring.leaks import thumbnails
-from p2pgan.gan.sites._assembly import describer_of
+from p2pgan.gan.sites._joint.family import JointFamily
 from p2pgan.library.paths import data_dir
 from p2pgan.pixels import to_uint8
 from p2pgan.run.results.saved import Run
@@ -70,7 +70,7 @@ def identified(folder: Path, file: Path, iterations: int) -> None:
     run = _trained(folder, iterations, 1, **arrays, y_test=np.full(len(tests), large))
     generator = runpy.run_path(str(run.export(folder / "g.safetensors").with_suffix(".py")))
     layers, stored = generator["layers"], Run.open(run.path)
-    describe = describer_of(stored.config, stored.model, torch.device("cpu"))[0]
+    describe = JointFamily(stored.model).describer(stored.config, torch.device("cpu"))[0]
     weights, slot = dict(layers.weights.items()), layers.sizes.sum((0, 2)).argmax()
 
     def seen(some: np.ndarray) -> tuple[Tensor, Tensor]:

@@ -1,4 +1,10 @@
-"""The site models: one generator that tells sites apart, and local discriminators.
+"""The site models, whose generator tells the sites' images apart.
 
-`_assembly.py` lists their training steps, and `step.py` has the current one.
+| models | family |
+| --- | --- |
+| `joint-`, the default | `_joint/` |
+| `parts-` | `_parts/` |
+| `projected-`, `pixel-` | `_averaged.py`, with `task.py` and `networks.py` |
+
+Other code asks the interface in `_family.py`. The families share `_shared/` and `groups.py`.
 """

@@ -433,9 +433,9 @@ class MixingAnalysis:
             yield "the coordinator's momentum is left out"
         if self._course.is_federated and config.get("fl", {}).get("elastic"):
             yield "what workers keep of their own networks (`fl.elastic`) is left out"
-        if is_joint := model_kind(config.get("model")).is_joint:
+        if (traits := model_kind(config.get("model")).traits).has_outer_momentum:
             yield "the generators' momentum between rounds is left out"
-        had_slow_link = len(self._sizes) > 1 and is_joint
+        had_slow_link = len(self._sizes) > 1 and traits.is_paced
         if had_slow_link or ":" in config.get("codec", {}).get("sparse", ""):
             yield "weights hold for the values that were sent (`codec.sparse`); others mix less"
         if unknown := self.lineage.remix.unknown:

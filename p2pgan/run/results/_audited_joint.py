@@ -18,8 +18,9 @@ from p2pgan.data.datasets import Dataset
 from p2pgan.gan.modules.network import ModuleNetwork
 from p2pgan.gan.sampler import Sampler
 from p2pgan.gan.scoring.leaks import Attack
-from p2pgan.gan.sites._assembly import SiteImages, examples_of
+from p2pgan.gan.sites._family import SiteImages
 from p2pgan.gan.sites._joint.examples import Described
+from p2pgan.gan.sites._joint.family import JointFamily
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._joint.site_table import SiteTable
 from p2pgan.gan.sites.groups import SIZE_UNIT
@@ -44,7 +45,7 @@ def learned_part(data: Dataset, sampler: Sampler) -> Dataset:
     Otherwise an attack would tell training images from held-out ones by their classes.
     """
     model = sampler.model
-    if not (model.kind.is_joint and model.classes):
+    if not (model.kind.omits_classes and model.classes):
         return data
     learned = _sizes(sampler).sum(1).gt(0).nonzero().flatten().numpy()
     own, tests = np.isin(data.labels, learned), np.isin(data.test_labels, learned)
@@ -86,7 +87,7 @@ class JointAuditor:
         self._model, self._rng = sampler.model, stream(sampler.seed, EVERYONE, "audit")
         everything = np.arange(len(data.images))
         images = SiteImages(data.images, data.labels, {"": everything})
-        (self._examples,) = examples_of(config, self._model, images, torch.device("cpu"))
+        (self._examples,) = JointFamily(self._model).examples(config, images, torch.device("cpu"))
         self._members = one_of_each(data.patients_of(everything), self._rng)[:_LOOKED_UP]
         tests = one_of_each(held_out_patients(data), self._rng)
         if data.patients is not None and data.test_patients is not None:

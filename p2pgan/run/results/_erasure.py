@@ -9,7 +9,6 @@ from p2pgan.errors import CheckpointError, RecordError
 from p2pgan.files import remove_parts
 from p2pgan.gan.checkpoint import Checkpoint, load, save
 from p2pgan.gan.models import Model
-from p2pgan.gan.sites._erasing import erase_parcel, erase_site, slots_with_images
 from p2pgan.record.rundir import RunDirectory
 
 _PICTURES: Final = (
@@ -43,7 +42,7 @@ class Erasure:
     def held_slots(self, path: Path) -> set[int]:
         """Returns the slots whose images a checkpoint makes; none if it cannot be read."""
         try:
-            return slots_with_images(self.model, load(path, self.model).generator)
+            return self.model.family.slots_with_images(load(path, self.model).generator)
         except CheckpointError:
             return set()
 
@@ -87,10 +86,10 @@ class Erasure:
         if not self.keeps_state:
             erased = replace(erased, kept={}, state=b"")
             if "D" in vectors:
-                erase_parcel(self.model, vectors["D"])
+                self.model.family.erase_copies(vectors["D"])
         if "G" not in vectors:
             return erased
         for slot in self.slots:
             for generator_V in (vectors["G"], erased.generator):
-                erase_site(self.model, generator_V, slot)
-        return erased if slots_with_images(self.model, erased.generator) else None
+                self.model.family.erase_site(generator_V, slot)
+        return erased if self.model.family.slots_with_images(erased.generator) else None

@@ -80,7 +80,7 @@ def images_of(
             privacy=config.privacy,
             revision=config.revision,
         )
-        if run.model.kind.is_joint:  # the site may have small classes that the run lacks
+        if run.model.kind.omits_classes:  # the site may have small classes that the run lacks
             own = replace_settings(own, model=config.model, train=config.train)
         return own_images(own, shape, say)
     if has_own(config):

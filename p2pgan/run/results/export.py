@@ -14,7 +14,7 @@ import msgspec
 import numpy as np
 from torch import Tensor
 
-from p2pgan import __version__, optional
+from p2pgan import __version__
 from p2pgan.compression.formats import words
 from p2pgan.config.scorers import worded
 from p2pgan.data.datasets import OWN
@@ -22,12 +22,9 @@ from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.files import made_whole
 from p2pgan.gan.exports import encode, plain_generator, usage
-from p2pgan.gan.models import Model
 from p2pgan.gan.modules.task import has
 from p2pgan.gan.sampler import Sampler, Shares, even_shares, unknown_classes
 from p2pgan.gan.scoring.quality import Copies
-from p2pgan.gan.sites._joint.site_table import SiteTable
-from p2pgan.gan.sites._parts.layout import Parts
 from p2pgan.record.rundir import to_json
 from p2pgan.run import _guarantee
 from p2pgan.run._guarantee import Guarantee
@@ -145,11 +142,8 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
     if task is not None and out.suffix != ".safetensors" and not has(task, "sample"):
         message = "a `Task` without a `sample` method cannot be exported in this format"
         raise ConfigError(message=message, at=str(out), hint="export it as a `.safetensors` file")
-    vector_P = checkpoint.generator
-    if run.model.kind.slots:
-        vector_P = _without_order(run.model, vector_P)
-    elif run.model.kind.is_joint:
-        vector_P = _without_clocks(run.model, vector_P)
+    vector_P = checkpoint.generator.clone()
+    run.model.family.anonymize(vector_P, digest_of)
     generator = plain_generator(run.model, vector_P, conditional=config.train.conditional)
     names, label = run.class_names, generator.first_label
     note = f"all of class {names[label]!r}" if names else ""
@@ -201,35 +195,6 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
 def digest_of(generator_P: Tensor) -> str:
     """Returns the SHA-256 of a generator's flat weights, which identifies it in reports."""
     return hashlib.sha256(words(generator_P)).hexdigest()
-
-
-def _without_clocks(model: Model, vector_P: Tensor) -> Tensor:
-    """Returns the same `joint-` generator, without when and for how long each site has trained."""
-    plain_P = vector_P.clone()
-    for tensor in SiteTable.of(plain_P, model.sites)[:-1]:
-        tensor.zero_()
-    return plain_P
-
-
-def _without_order(model: Model, vector_P: Tensor) -> Tensor:
-    """Returns weights with the same parts or components, in a neutral form.
-
-    The sites' slots are sorted by their content. A part's age is dropped, and a mixture's averaging
-    weights are divided out.
-    """
-    slots, sorted_P = model.sites[1], vector_P.clone()
-    if model.kind.has_parts:
-        parts = Parts.of(sorted_P, model.sites)
-        parts.reorder(sorted(range(slots), key=lambda slot: digest_of(parts.weights_SP[slot])))
-        parts.ages_S.zero_()
-        parts.editions_S.zero_()
-        return sorted_P
-    rows = optional.mixture.MixtureGenerator.rows_of(model.classes, slots)
-    table = sorted_P[model.generator.parameters :].view(slots, rows, -1)
-    table /= table[..., :1].where(table[..., :1] > 0, 1)
-    order = sorted(range(slots), key=lambda slot: digest_of(table[slot].flatten()))
-    table.copy_(table[order])
-    return sorted_P
 
 
 def _has_named_nodes(run: Run) -> bool:

@@ -10,7 +10,6 @@ from typing import Any
 import msgspec
 import numpy as np
 
-from p2pgan import optional
 from p2pgan.config.scorers import worded
 from p2pgan.config.training import ReplayConfig
 from p2pgan.config.values import check
@@ -62,10 +61,7 @@ def personalise(
         )
         tuning = replace(whole, config=config, local_states={})
         cohort = tuning.cohort([node])
-        if run.model.kind.has_parts:
-            optional.site_steps.tune_parts(cohort, iterations)
-        else:
-            cohort.train(iterations)
+        run.model.family.tune(cohort, iterations)
         for rows_1P in (cohort.vectors["G"], cohort.scored):
             rows_1P[0] = whole.for_site(rows_1P[0], node)
         personal[node] = Checkpoint(

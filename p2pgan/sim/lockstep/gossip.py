@@ -25,8 +25,7 @@ from p2pgan.gan.cohort import Losses
 from p2pgan.gan.scoring.quality import FIGURES, Quality
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.gan.serialisation import packed, restored, unpacked
-from p2pgan.gan.sites._joint.site_table import SiteTable, keeping_newest_rows
-from p2pgan.gan.sites._parts.layout import take_newer
+from p2pgan.gan.sites._shared.merging import Merger
 from p2pgan.mixing._newest import Versions
 from p2pgan.mixing.averaging import (
     Rows,
@@ -159,7 +158,7 @@ class Lockstep(Simulation):
         # The first node may not have heard of the other parts yet.
         newest_V = first_V.clone()
         for own_V in others:
-            take_newer(newest_V, own_V, model.sites)
+            model.family.take_newer(newest_V, own_V)
         return newest_V
 
     @property
@@ -200,18 +199,14 @@ class Lockstep(Simulation):
         return united_OV
 
     def _rows_kept(self, generators_OV: Tensor) -> AbstractContextManager[None]:
-        """Returns a context after which `joint-` generators have the newest row of each site."""
+        """Returns a context after which the generators have the newest row of each site."""
         if not has_clocks(self.experiment):
             return nullcontext()
-        shape = self.experiment.model.sites
-        site_tables = [SiteTable.of(generator_V, shape) for generator_V in generators_OV]
-        flat = [torch.cat([part.flatten() for part in site_table]) for site_table in site_tables]
-        of_all = self.rank.gather(torch.stack(flat).cpu().double().numpy())
-        others = [
-            SiteTable.of(torch.from_numpy(of_all[index]).float(), shape) for index in self._sound
-        ]
-        own = [site_tables[place] for place in self._places(self._sound)]
-        return keeping_newest_rows(own, others) if own else nullcontext()
+        model = self.experiment.model
+        buffers = generators_OV[:, model.generator.parameters :].cpu().double().numpy()
+        others = torch.from_numpy(self.rank.gather(buffers)[self._sound]).float()
+        own = [generators_OV[place] for place in self._places(self._sound)]
+        return model.family.keeping_rows(own, others, Merger()) if own else nullcontext()
 
     def _among_sound(self, arrivals: Arrivals) -> Arrivals:
         """Returns each node's senders, without the messages from or to a node that has diverged."""

@@ -10,8 +10,11 @@ from scipy import fft, stats
 
 from p2pgan.data.datasets import Dataset
 from p2pgan.gan.mixture import release
+from p2pgan.gan.mixture._family import MixtureFamily
 from p2pgan.gan.mixture.generator import MixtureGenerator
 from p2pgan.gan.mixture.release import SIZE_UNIT, _denoised, _filtered, _Sums, released
+from p2pgan.gan.sites.groups import SizeTable
+from p2pgan.mixing.algorithms import algorithm
 from p2pgan.pixels import to_float, to_uint8
 from p2pgan.run.experiment import Experiment
 
@@ -216,9 +219,14 @@ def test_a_node_releases_its_own_images_with_its_noise_and_each_patient_counts_o
         model=SimpleNamespace(image_shape=(1, 4, 4), classes=2, sites=(1, 10, 1)),
         config=SimpleNamespace(seed=0, privacy=SimpleNamespace(noise=2.5)),
         secret=None,
+        size_table=SizeTable.of((1, 10, 1), "a", is_trusting=True),
+        algorithm=algorithm("gossip-sites"),
+        given_vectors={},
+        device=None,
     )
     monkeypatch.setattr(release, "released", lambda *arguments: arguments)
-    _, images, labels, weights, sigma, _ = Experiment._release(plan, "a")
+    task = MixtureFamily(plan.model).task(Experiment.setup(plan, ["a"]))
+    ((_, images, labels, weights, sigma, _),) = task.releases
     np.testing.assert_array_equal(images, IMAGES[2:6])
     assert (labels.tolist(), weights.tolist(), sigma) == ([0, 1, 0, 1], [1, *[1 / 3] * 3], 2.5)
 

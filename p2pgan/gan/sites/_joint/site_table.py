@@ -22,6 +22,7 @@ from torch import Tensor
 
 from p2pgan.gan.sites._joint.prior import Clusters
 from p2pgan.gan.sites._shared.ages import AGE_UNIT, iterations_of
+from p2pgan.gan.sites._shared.merging import copy_slots, newer
 from p2pgan.gan.sites.groups import SIZE_UNIT
 
 _PRESENCE_MIN: Final = 1e-6
@@ -63,6 +64,10 @@ class SiteTable(NamedTuple):
             counts
         )
         return cls(age, clocks_S, editions_S, presence_S, sizes.view(shape))
+
+    def by_slot(self) -> tuple[Tensor, ...]:
+        """Returns views of the rows with the slot as their first dimension, the versions first."""
+        return self.editions_S, self.clocks_S, self.presence_S, self.sizes_KS1.transpose(0, 1)
 
     def iterations(self) -> int:
         """Returns for how many iterations the generator has trained."""
@@ -129,15 +134,11 @@ class SiteTable(NamedTuple):
         restart, and is outdone by a new edition. But if the site `is_resumed` from a checkpoint and
         has never had another edition, the copy only counts the iterations since that checkpoint.
         """
-        is_same_S = other.editions_S == self.editions_S
-        is_newer_S = other.editions_S > self.editions_S
-        is_newer_S |= is_same_S & (other.clocks_S > self.clocks_S)
+        is_newer_S = newer(self.by_slot()[:2], other.by_slot()[:2])
         if own is not None and is_newer_S[own] and (other.editions_S[own] or not is_resumed):
             self.editions_S[own] = other.editions_S[own] + 1 / AGE_UNIT
             is_newer_S[own] = False
-        for mine_S, others_S in zip(self[1:-1], other[1:-1], strict=True):
-            mine_S[is_newer_S] = others_S[is_newer_S]
-        self.sizes_KS1[:, is_newer_S] = other.sizes_KS1[:, is_newer_S]
+        copy_slots(self.by_slot(), other.by_slot(), is_newer_S)
 
     def put_rows(self, other: "SiteTable", is_wanted_S: Tensor) -> None:
         """Replaces the wanted rows by those of `other`, and empties the rest. The age stays."""

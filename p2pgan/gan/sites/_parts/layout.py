@@ -9,8 +9,6 @@ C values of the codes and backgrounds of J clusters.
 """
 
 import math
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
 from typing import NamedTuple
 
 import torch
@@ -18,6 +16,7 @@ from torch import Tensor
 
 from p2pgan.gan.sites._parts.networks import PartsGenerator
 from p2pgan.gan.sites._shared.ages import iterations_of
+from p2pgan.gan.sites._shared.merging import copy_slots, newer
 
 
 class Parts(NamedTuple):
@@ -62,13 +61,8 @@ class Parts(NamedTuple):
 
     def take_newer(self, other: "Parts") -> None:
         """Copies the parts and the sites' rows of which `other` has a newer copy."""
-        is_newer_S = other.ages_S > self.ages_S
-        self.weights_SP[is_newer_S] = other.weights_SP[is_newer_S]
-        self.ages_S[is_newer_S] = other.ages_S[is_newer_S]
-        is_newer_S = other.editions_S > self.editions_S
-        self.editions_S[is_newer_S] = other.editions_S[is_newer_S]
-        for own, others in zip(self._tables, other._tables, strict=True):
-            own[:, is_newer_S] = others[:, is_newer_S]
+        copy_slots(self[:2], other[:2], newer([self.ages_S], [other.ages_S]))
+        copy_slots(self.by_site(), other.by_site(), newer([self.editions_S], [other.editions_S]))
 
     def reorder(self, order: list[int]) -> None:
         """Moves what is in the slot `order[n]` to the slot `n`.
@@ -80,27 +74,9 @@ class Parts(NamedTuple):
         for slot, one in enumerate([self.one(slot) for slot in order]):
             self.put(slot, one)
 
-    @property
-    def _tables(self) -> tuple[Tensor, ...]:
-        return self.routes_KSJ, self.codes_KSC, self.sizes_KSJ
+    def by_site(self) -> list[Tensor]:
+        """Returns views of what only a site itself writes, with the slot as first dimension."""
+        return [self.editions_S, *(table.transpose(0, 1) for table in self[3:])]
 
     def _views(self, slot: int) -> list[Tensor]:
-        rows = [table[:, slot] for table in self._tables]
-        return [self.weights_SP[slot], self.ages_S[slot], self.editions_S[slot], *rows]
-
-
-def take_newer(own_V: Tensor, other_V: Tensor, shape: tuple[int, ...]) -> None:
-    """Copies into one generator's flat weights whatever is newer in another's."""
-    Parts.of(own_V, shape).take_newer(Parts.of(other_V.to(own_V), shape))
-
-
-@contextmanager
-def keeping_newest(
-    own_V: Tensor, arrivals: Iterable[Tensor], shape: tuple[int, ...]
-) -> Iterator[None]:
-    """Lets its body replace only those parts of `own_V` of which `arrivals` has a newer copy."""
-    newest_V = own_V.clone()
-    for vector_V in arrivals:
-        take_newer(newest_V, vector_V, shape)
-    yield
-    own_V.copy_(newest_V)
+        return [rows[slot] for rows in (self.weights_SP, self.ages_S, *self.by_site())]

@@ -12,9 +12,11 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
+from p2pgan.gan.hardware import has_bfloat16
 from p2pgan.gan.scoring import resnet
 from p2pgan.gan.sites.networks import VIEW, views_of
 from p2pgan.pixels import to_float
+from p2pgan.seeds import EVERYONE, stream
 
 _SCALES: Final = (0.29, 0.39, 0.4)
 """The factors that scale the pretrained network's three stages to a mean square of about 1."""
@@ -24,6 +26,14 @@ _SHRINKAGE: Final = 0.05
 
 _WHITENING_BATCHES, _WHITENING_BATCH = 12, 8
 _ZOOM, _SHIFT = 0.4, 6
+
+
+def frozen_network(model: str, device: torch.device, precision: str = "") -> resnet.ResNetFeatures:
+    """Loads the pretrained network for the named model, in bfloat16 if that is its `precision`."""
+    weights = resnet.read_weights(resnet.fetched(resnet.WEIGHTS, model))
+    network = resnet.ResNetFeatures(weights, stream(0, EVERYONE, "scorer"))
+    network.requires_grad_(False).to(device)
+    return network.bfloat16() if precision == "bfloat16" and has_bfloat16(device) else network
 
 
 class _FirstConvolution(torch.autograd.Function):

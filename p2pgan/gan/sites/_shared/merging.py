@@ -1,12 +1,45 @@
-"""Protects the image counts that a site model stores among its generator's weights."""
+"""Protects what a merge must not average: each site's own rows and parts of a generator.
 
-from collections.abc import Mapping
+Such a piece has one writer at a time, so of two copies the newer one wins.
+
+Shape letters: P values of the generator, S slots.
+"""
+
+from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
+from typing import NamedTuple
 
 from torch import Tensor
 
 from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.types import Net
+
+
+class Merger(NamedTuple):
+    """Who merges generators. By default it is a simulator, which has no row and sees them all."""
+
+    slot: int | None = None
+    is_resumed: bool = False
+    """Whether the site goes on from a checkpoint in which it had met others."""
+    is_trusting: bool = True
+    """Whether it believes rows that no honest peer would send."""
+
+
+def newer(own: Sequence[Tensor], other: Sequence[Tensor]) -> Tensor:
+    """Returns the mask of the slots in which the versions `other` are later than the `own` ones.
+
+    Each further version `(S,)` breaks the ties of those before it. In a full tie, `own` stays.
+    """
+    is_newer_S = other[0] > own[0]
+    if own[1:]:
+        is_newer_S |= (other[0] == own[0]) & newer(own[1:], other[1:])
+    return is_newer_S
+
+
+def copy_slots(own: Sequence[Tensor], other: Sequence[Tensor], is_wanted_S: Tensor) -> None:
+    """Copies the wanted slots of `other` into `own`. The slot is each tensor's first dimension."""
+    for mine, theirs in zip(own, other, strict=True):
+        mine[is_wanted_S] = theirs[is_wanted_S]
 
 
 def counts_guarded(

@@ -14,6 +14,7 @@ import torch
 
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
+from p2pgan.gan.sites._joint.family import JointFamily
 from p2pgan.gan.sites._joint.replay import Attendance
 from p2pgan.gan.sites._joint.site_table import SiteTable, Tenure, keeping_newest_rows
 from p2pgan.gan.sites._shared.ages import AGE_UNIT
@@ -27,6 +28,7 @@ SHAPE = (len(CLASSES), 6, 1)  # few slots, so that the sites' ids collide
 MODEL = SimpleNamespace(sites=SHAPE, classes=len(CLASSES), kind=model_kind("joint-8"))
 LEARNED = SHAPE[0] * SHAPE[1] * SETS
 MODEL.generator = SimpleNamespace(size=LEARNED + 1 + 3 * SHAPE[1] + SHAPE[0] * SHAPE[1])
+MODEL.family = JointFamily(MODEL)
 CONFIG = RunConfig()
 
 

@@ -5,7 +5,6 @@ import pytest
 import p2pgan
 from p2pgan.errors import ConfigError
 from p2pgan.gan import models
-from p2pgan.gan.sites._assembly import cheap_iterations
 from p2pgan.gan.sites._parts import site as parts_site
 from p2pgan.run.results.saved import Run
 from tests.docs.terminal import done
@@ -57,7 +56,9 @@ def test_only_the_deep_model_ends_its_pairs_after_400_iterations(alike, model, e
     assert site.paired(3)
     site.iterations = 400
     assert bool(site.paired(3)) == (end is None)
-    assert (cheap_iterations(plan.config, plan.shards.values()) == 400) == (end == 400)
+    assert (plan.model.family.cheap_iterations(plan.config, plan.shards.values()) == 400) == (
+        end == 400
+    )
 
 
 @pytest.mark.usefixtures("pretrained")

@@ -1,17 +1,22 @@
 """Of the copies of a site's part, the newest reaches every node."""
 
+from types import SimpleNamespace
+
 import numpy as np
 import pytest
 import torch
 
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.models import model
-from p2pgan.gan.sites._parts.layout import Parts, keeping_newest
+from p2pgan.gan.sites._parts.family import PartsFamily
+from p2pgan.gan.sites._parts.layout import Parts
 from p2pgan.gan.sites._parts.networks import PartsGenerator
 from p2pgan.gan.sites._shared.ages import AGE_UNIT
+from p2pgan.mixing._newest import keeping_newest
 from p2pgan.run.results._gaps import gaps_of, shortness
 
 SHAPE, VALUES = (2, 5, 3), 7
+FAMILY = PartsFamily(SimpleNamespace(sites=SHAPE))
 
 
 def vector_of(ages, editions=None):
@@ -32,7 +37,7 @@ def test_the_newest_copies_win_in_any_order_and_grouping(seed):
     ages, editions = rng.integers(0, 900, (2, 6, 5))
     own, *others = map(vector_of, ages.tolist(), editions.tolist())
     for group in np.split(rng.permutation([*range(5), 0, 3]), np.sort(rng.integers(0, 7, 2))):
-        with keeping_newest(own, [others[place] for place in group], SHAPE):
+        with keeping_newest(own, [others[place] for place in group], FAMILY.take_newer):
             own.mul_(0.5)
     assert torch.equal(own, vector_of(ages.max(0).tolist(), editions.max(0).tolist()))
 
@@ -40,7 +45,7 @@ def test_the_newest_copies_win_in_any_order_and_grouping(seed):
 def test_a_copy_of_the_same_age_does_not_replace_the_exact_one():
     own, rounded = vector_of([5] * 5), vector_of([5] * 5)
     Parts.of(rounded, SHAPE).weights_SP.add_(0.25)
-    with keeping_newest(own, [rounded], SHAPE):
+    with keeping_newest(own, [rounded], FAMILY.take_newer):
         pass
     assert torch.equal(own, vector_of([5] * 5))
 

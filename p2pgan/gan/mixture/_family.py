@@ -1,0 +1,71 @@
+"""The family of the `mixture-` models, which are the default under differential privacy.
+
+Shape letter: V values of the generator.
+"""
+
+from collections.abc import Callable, Iterator
+from functools import partial
+
+import numpy as np
+import torch
+from torch import Tensor, nn
+
+from p2pgan.config._model_kind import ModelKind
+from p2pgan.config.run import RunConfig
+from p2pgan.gan.mixture import release
+from p2pgan.gan.mixture.generator import MixtureGenerator
+from p2pgan.gan.mixture.task import MixtureTask
+from p2pgan.gan.models import Model
+from p2pgan.gan.sites._family import NamedFamily, Setup, model_from
+from p2pgan.seeds import SecretStream, stream
+
+
+class MixtureFamily(NamedFamily):
+    """A Gaussian mixture for each class, which is fitted once to noisy statistics."""
+
+    COUNTS = ""
+
+    @staticmethod
+    def build(kind: ModelKind, classes: int) -> Model:
+        unused = partial(nn.Linear, 1, 1)
+        latent = MixtureGenerator.CHOOSERS + MixtureGenerator.NOISE + classes
+        return model_from(
+            kind, classes, MixtureGenerator, unused, latent=latent, batch_size=2, learning_rate=1e-3
+        )
+
+    def task(self, setup: Setup) -> MixtureTask:
+        releases = [self._release(setup, node) for node in setup.data.shards]
+        return MixtureTask([*map(setup.table.slot, setup.data.shards)], releases)
+
+    def _release(self, setup: Setup, node: str) -> Tensor:
+        """Fits the model to a node's images with noise, and returns its values."""
+        model, data, shard = self.model, setup.data, setup.data.shards[node]
+        units = shard if data.patients is None else data.patients[shard]
+        _, patients, counts = np.unique(units, return_inverse=True, return_counts=True)
+        return release.released(
+            MixtureGenerator(*model.image_shape[:2], model.classes, model.sites[1]),
+            data.images[shard],
+            data.labels[shard] * bool(model.classes),
+            1 / counts[patients],
+            setup.config.privacy.noise,
+            SecretStream() if setup.is_secret else stream(setup.config.seed, node, "privacy-noise"),
+        )
+
+    def _components(self, generator_V: Tensor) -> Tensor:
+        """Returns each slot's rows. A row starts with its presence, and then the sizes by class."""
+        classes, slots = self.model.classes, self.model.sites[1]
+        return self.sizes(generator_V).view(slots, MixtureGenerator.rows_of(classes, slots), -1)
+
+    def class_sizes(self, generator_V: Tensor) -> Tensor:
+        return self._components(generator_V).flatten(0, 1).T[1:]
+
+    def erasure(self, *, has_rotated: bool) -> tuple[str, str]:
+        return "the site's statistics", ""
+
+    def anonymize(self, generator_V: Tensor, digest: Callable[[Tensor], str]) -> None:
+        table = self._components(generator_V)
+        table /= table[..., :1].where(table[..., :1] > 0, 1)  # the weights from averaging
+        table.copy_(torch.stack(sorted(table, key=lambda rows: digest(rows.flatten()))))
+
+    def disclosures(self, config: RunConfig, nets: str, *, rotates: bool) -> Iterator[str]:
+        yield "noisy statistics of the images, once"

@@ -1,0 +1,237 @@
+"""The interface through which all other code reaches a family of models: `Model.family`.
+
+What needs no tensors is not here but among the family's traits, in `config/_model_kind.py`.
+
+Shape letters: V values of the generator, D values of the discriminator, K classes, S slots,
+J clusters.
+"""
+
+import math
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
+from functools import partial
+from typing import Any, NamedTuple, cast
+
+import numpy as np
+import torch
+from torch import Tensor, nn
+
+from p2pgan.config._model_kind import ModelKind
+from p2pgan.config.run import RunConfig
+from p2pgan.gan.cohort import Cohort
+from p2pgan.gan.models import Model
+from p2pgan.gan.modules.layer import ModuleLayer, ModuleTraits
+from p2pgan.gan.modules.network import ModuleNetwork
+from p2pgan.gan.modules.state import seeded
+from p2pgan.gan.scoring import resnet
+from p2pgan.gan.sites._shared.merging import Merger
+from p2pgan.gan.sites.groups import Groups, SizeTable
+from p2pgan.gan.tasks import Task
+from p2pgan.seeds import stream
+from p2pgan.types import Net
+
+
+class SiteImages(NamedTuple):
+    """The uint8 images and their labels, and each node's indices into them."""
+
+    images: np.ndarray
+    labels: np.ndarray
+    shards: Mapping[str, np.ndarray]
+    patients: np.ndarray | None = None
+    """The patient of each image, if the data says so."""
+
+
+class Setup(NamedTuple):
+    """What a family needs to know of a run in order to train some of its nodes."""
+
+    config: RunConfig
+    data: SiteImages
+    table: SizeTable
+    device: torch.device
+    sent: Collection[Net]
+    """The networks that the nodes exchange."""
+    given: tuple[Tensor, tuple[int, ...]] | None
+    """The generator of the checkpoint that the run starts from, and the shape of its table."""
+    is_secret: bool
+    """Whether privacy noise must not follow from the run's seed."""
+
+
+class Family:
+    """What a model does in its family's own way. The defaults suit a generator that is averaged.
+
+    The methods that concern sites are only for a generator that ends in a table (`Model.sites`).
+    """
+
+    BUFFER_LIMITS: tuple[float, ...] = ()
+    """The largest value of each of the generator's buffers that may jump in a merge, or else 0."""
+    COUNTS = "the rounded sizes of groups of similar images"
+    """What the table tells other sites, in words; empty if `disclosures` covers it."""
+
+    def __init__(self, model: Model) -> None:
+        self.model = model
+
+    @property
+    def layer(self) -> ModuleLayer:
+        """The generator's layout and module. The module's own weights are not used."""
+        return cast(ModuleNetwork, self.model.generator).layers[0]
+
+    def sizes(self, generator_V: Tensor) -> Tensor:
+        """Returns a view `(K, S, J)` of the table at the end of a generator's flat weights."""
+        return generator_V[-math.prod(self.model.sites) :].view(self.model.sites)
+
+    def groups(
+        self, setup: Setup, clustering: Callable[[Tensor, int], list[Tensor]] | None = None
+    ) -> Iterator[Groups]:
+        """Yields each node's groups of similar images, as many as the table has room for."""
+        data, (classes, _, clusters) = setup.data, self.model.sites
+        labels, shape = data.labels * bool(self.model.classes), (classes, clusters)
+        for node, shard in data.shards.items():
+            rng = stream(setup.config.seed, node, "clusters")
+            yield Groups.of(data.images, labels, shard, shape, rng, _clustering=clustering)
+
+    # Training
+
+    def task(self, setup: Setup) -> Task | None:
+        """Returns the task that trains the nodes of `setup`; `None` for the standard GAN step."""
+
+    def skip_warm_up(self, cohort: Cohort) -> None:
+        """Marks the warm-up of a new cohort as done, for trials that measure the step after it."""
+
+    def cheap_iterations(self, config: RunConfig, shards: Collection[np.ndarray]) -> float:
+        """Returns for how long the step of a new run stays as cheap as after its warm-up."""
+        return math.inf
+
+    def probe(self, generator_V: Tensor) -> Tensor:
+        """Returns values on the CPU that a few steps change alike on every device."""
+        return generator_V[: self.model.generator.parameters].cpu().clone()
+
+    def notes(self, config: RunConfig, *, swaps: bool) -> Iterable[str]:
+        """Returns what to tell the user before a run, which perhaps `swaps` discriminators."""
+        return ()
+
+    # Starting from a checkpoint
+
+    def forget_sites(self, generator_V: Tensor) -> None:
+        """Removes the sites of an earlier run from the table, in place."""
+        self.sizes(generator_V).zero_()
+
+    def start_from(
+        self, given: Mapping[Net, Tensor], new: Mapping[Net, Tensor]
+    ) -> dict[Net, Tensor]:
+        """Returns all nodes' first networks, from those of a checkpoint and `new` random ones."""
+        return {**new, **given}
+
+    def tune(self, cohort: Cohort, iterations: int) -> None:
+        """Trains the only node of a cohort that starts from a checkpoint, without any exchange."""
+        cohort.train(iterations)
+
+    # Merging
+
+    def versions(self, generator_V: Tensor) -> Sequence[list[int]]:
+        """Returns by slot how new the parts are, and then the groups, if the newest copy wins."""
+        return ()
+
+    def take_newer(self, own_V: Tensor, other_V: Tensor) -> None:
+        """Copies into one generator the pieces of another that have later `versions`."""
+
+    def keeping_rows(
+        self, generators: Sequence[Tensor], others: Iterable[Tensor], merger: Merger
+    ) -> AbstractContextManager[None]:
+        """Returns a context in which to average, after which each site's newest row is whole.
+
+        Only the generators' buffers are read, so the `others` may lack the trained values.
+        """
+        return nullcontext()
+
+    # What a generator has learned
+
+    def slots_with_images(self, generator_V: Tensor) -> set[int]:
+        """Returns the slots of the sites whose images a generator makes."""
+        return {*self.sizes(generator_V).ne(0).any(2).any(0).nonzero().flatten().tolist()}
+
+    def class_sizes(self, generator_V: Tensor) -> Tensor:
+        """Returns the image counts, with the class as their first dimension."""
+        return self.sizes(generator_V)
+
+    def youngest(self, generator_V: Tensor) -> tuple[str, float]:
+        """Returns the name of what has trained least, and its iterations; infinite if unknown."""
+        return "the generator", math.inf
+
+    def lagging(
+        self, generator_V: Tensor, slots: Mapping[str, int], classes: Sequence[str], is_young: bool
+    ) -> tuple[str, bool]:
+        """Words which sites have hardly trained, and tells if their earlier images are made."""
+        return "", False
+
+    def has_other_images(self, setup: Setup, generator_V: Tensor) -> bool:
+        """Returns whether the slot of the only node in `setup` is known to hold other images."""
+        return False
+
+    # Erasing, exporting and disclosing
+
+    def erase_site(self, generator_V: Tensor, slot: int) -> None:
+        """Makes a generator stop sampling a site, and zeroes all that is only that site's."""
+        self.sizes(generator_V)[:, slot] = 0
+
+    def erase_copies(self, judge_D: Tensor) -> None:
+        """Zeroes whatever a discriminator carries of the generator."""
+
+    def erasure(self, *, has_rotated: bool) -> tuple[str, str]:
+        """Words what `erase_site` erases, and what stays in the weights; empty if nothing does."""
+        return "the site's image counts", (
+            "what the averaged weights have learned from its images: whoever holds them can "
+            "still make such images, and only training again without the site prevents that"
+        )
+
+    def anonymize(self, generator_V: Tensor, digest: Callable[[Tensor], str]) -> None:
+        """Removes the sites' order and training times from a generator for an export, in place."""
+
+    def disclosures(self, config: RunConfig, nets: str, *, rotates: bool) -> Iterator[str]:
+        """Yields in words what leaves a site of a study, which shares the networks `nets`."""
+        yield f"changes to the {nets}"
+
+
+class NamedFamily(Family, ABC):
+    """A family whose models are built from their names, such as `joint-64-gray`."""
+
+    @staticmethod
+    @abstractmethod
+    def build(kind: ModelKind, classes: int) -> Model:
+        """Builds the model for so many classes, or without classes for 0."""
+
+
+def model_from(
+    kind: ModelKind,
+    classes: int,
+    generator: Callable[..., nn.Module],
+    discriminator: Callable[[], nn.Module],
+    **fields: Any,
+) -> Model:
+    """Returns the model of two modules, with further `fields`.
+
+    `generator` takes the channels, the side, the classes and any slots. The last buffer of its
+    module is the table.
+    """
+    slots = [kind.slots] if kind.slots else []
+    network = _network(partial(generator, kind.channels, kind.side, classes, *slots), kind.name)
+    # The pretrained weights' hash goes into the digest, which sites compare in the handshake.
+    frozen = [resnet.WEIGHTS.sha256 if kind.is_pretrained else ""] if kind.is_site_model else []
+    return Model(
+        name=kind.name,
+        image_shape=(kind.channels, kind.side, kind.side),
+        classes=classes,
+        generator=network,
+        discriminator=_network(discriminator, kind.name, *frozen),
+        sites=network.slots[-1].shape,
+        **fields,
+    )
+
+
+def _network(build: Callable[[], nn.Module], *identity: str) -> ModuleNetwork:
+    def made(seed: int) -> nn.Module:
+        with torch.inference_mode(False), seeded(seed):
+            return build()
+
+    layer = ModuleLayer(made(0), "--model", ModuleTraits(is_random=False, couples_samples=False))
+    return ModuleNetwork((layer,), (*identity, *map(repr, layer.slots())), made)

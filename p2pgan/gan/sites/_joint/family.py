@@ -1,0 +1,184 @@
+"""The family of the `joint-` models. Its step is in `step.py`, and MD-GAN's in `md_gan_step.py`.
+
+Shape letters: V values of the generator, K classes, S slots.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager
+from functools import partial
+from typing import Final, cast
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from p2pgan.config._model_kind import ModelKind
+from p2pgan.config.run import RunConfig
+from p2pgan.gan.cohort import Cohort, adam_of
+from p2pgan.gan.hardware import arithmetic
+from p2pgan.gan.losses import loss
+from p2pgan.gan.models import Model
+from p2pgan.gan.modules.network import ModuleNetwork
+from p2pgan.gan.sites._family import NamedFamily, Setup, SiteImages, model_from
+from p2pgan.gan.sites._joint.conditioning import Describer, Stages
+from p2pgan.gan.sites._joint.examples import Examples
+from p2pgan.gan.sites._joint.networks import JointDiscriminator, JointGenerator, new_joint
+from p2pgan.gan.sites._joint.site_table import VALUE_MAX, SiteTable, keeping_newest_rows
+from p2pgan.gan.sites._joint.step import JointTask
+from p2pgan.gan.sites._shared.ages import AGE_UNIT, WARM_UP
+from p2pgan.gan.sites._shared.features import Features, frozen_network
+from p2pgan.gan.sites._shared.merging import Merger
+from p2pgan.gan.sites.networks import views_of
+from p2pgan.text.wording import count_text, names_text
+
+_PROBED: Final = 16
+"""The number of images in a probe."""
+
+
+class JointFamily(NamedFamily):
+    """One averaged generator that reconstructs images from their descriptions."""
+
+    BUFFER_LIMITS = tuple(0 if name == "presence_S" else VALUE_MAX for name in SiteTable._fields)
+    COUNTS = "the number of images in each class, rounded to a quarter octave"
+
+    @staticmethod
+    def build(kind: ModelKind, classes: int) -> Model:
+        described = JointGenerator(kind.channels, kind.side, classes).described
+        heads = partial(JointDiscriminator, views_of(kind.side), described + JointGenerator.CODE)
+        latent = JointGenerator.CHOOSERS + JointGenerator.NOISE + described + classes
+        return model_from(
+            kind, classes, new_joint, heads, latent=latent, batch_size=6, learning_rate=2e-3
+        )
+
+    def site_table(self, generator_V: Tensor) -> SiteTable:
+        return SiteTable.of(generator_V, self.model.sites)
+
+    def task(self, setup: Setup) -> JointTask:
+        config = setup.config
+        assert config.batch_size is not None
+        assert config.exchange_every is not None
+        return JointTask(
+            nodes=[*setup.data.shards],
+            examples=self.examples(config, setup.data, setup.device),
+            generator=cast(JointGenerator, self.layer.module),
+            entries=self.layer.entries[: self.layer.trained],
+            table=setup.table,
+            loss=loss(config.train.loss),
+            rate=adam_of(config.train, self.model, "G").learning_rate,
+            batch=config.batch_size,
+            period=config.exchange_every,
+            precision=config.train.precision,
+        )
+
+    def describer(self, config: RunConfig, device: torch.device) -> tuple[Describer, Stages]:
+        """Returns what describes images, and the frozen network that it uses."""
+        frozen = Features(frozen_network(self.model.name, device, config.train.precision))
+
+        def stages(views: Sequence[Tensor]) -> list[Tensor]:
+            with arithmetic(config.train.precision, device):
+                return [maps for view in views for maps in frozen(view)]
+
+        return Describer(cast(JointGenerator, self.layer.module), stages, device), stages
+
+    def examples(self, config: RunConfig, data: SiteImages, device: torch.device) -> list[Examples]:
+        """Returns each node's images as the step sees them."""
+        describe, stages = self.describer(config, device)
+        labels = data.labels * bool(self.model.classes)
+        return [
+            Examples(
+                images=data.images,
+                labels=labels,
+                shard=shard,
+                patients=shard if data.patients is None else data.patients[shard],
+                least=config.site.min_patients,
+                generator=cast(JointGenerator, self.layer.module),
+                describe=describe,
+                stages=stages,
+                device=device,
+            )
+            for shard in data.shards.values()
+        ]
+
+    def skip_warm_up(self, cohort: Cohort) -> None:
+        for generator_V in cohort.vectors["G"]:
+            self.site_table(generator_V).age.clamp_(min=WARM_UP / AGE_UNIT)
+
+    def probe(self, generator_V: Tensor) -> Tensor:
+        """Returns images, since Shampoo magnifies rounding in directions that no image shows."""
+        network = cast(ModuleNetwork, self.model.generator)
+        generator = cast(JointGenerator, network.with_weights(generator_V))
+        rng, sizes = np.random.default_rng(0), (generator.NOISE, generator.described)
+        noise, asked = (torch.from_numpy(rng.normal(size=(_PROBED, n))).float() for n in sizes)
+        labels = torch.zeros(_PROBED, dtype=torch.long)
+        return generator.decode(dict(generator.weights), noise, asked, labels).flatten()
+
+    def notes(self, config: RunConfig, *, swaps: bool) -> Iterator[str]:
+        if config.start_from:
+            yield (
+                "start: the generator goes on without a new warm-up, and learns to make only the "
+                "images of this run's sites; its first samples may still resemble those of earlier "
+                "sites, and what it has learned from them stays in its weights"
+            )
+
+    def forget_sites(self, generator_V: Tensor) -> None:
+        self.site_table(generator_V).clear_rows()
+
+    def keeping_rows(
+        self, generators: Sequence[Tensor], others: Iterable[Tensor], merger: Merger
+    ) -> AbstractContextManager[None]:
+        own, theirs = [*map(self.site_table, generators)], [*map(self.site_table, others)]
+        theirs = theirs if merger.is_trusting else [one.credible(own[0]) for one in theirs]
+        return keeping_newest_rows(own, theirs, merger.slot, is_resumed=merger.is_resumed)
+
+    def youngest(self, generator_V: Tensor) -> tuple[str, float]:
+        return "the generator", self.site_table(generator_V).iterations()
+
+    def lagging(
+        self, generator_V: Tensor, slots: Mapping[str, int], classes: Sequence[str], is_young: bool
+    ) -> tuple[str, bool]:
+        table = self.site_table(generator_V).restored()
+        if not (behind := table.behind(is_young=is_young)):
+            return "", False
+        return _behind_text(table, behind, slots, classes), bool(table.editions_S[behind].any())
+
+    def erase_site(self, generator_V: Tensor, slot: int) -> None:
+        for rows in self.site_table(generator_V).by_slot():
+            rows[slot] = 0
+
+    def anonymize(self, generator_V: Tensor, digest: Callable[[Tensor], str]) -> None:
+        for tensor in self.site_table(generator_V)[:-1]:
+            tensor.zero_()
+
+    def disclosures(self, config: RunConfig, nets: str, *, rotates: bool) -> Iterator[str]:
+        yield f"changes to the weights of the {nets}, from training on this site's images"
+        yield (
+            "within the generator, a prior that tells this site's images from the others', trained "
+            f"on Gaussians of clusters of at least {config.site.min_patients} patients (or "
+            "images, without patient ids; `site.min_patients`)"
+        )
+
+
+def _behind_text(
+    site_table: SiteTable, behind: list[int], slots: Mapping[str, int], classes: Sequence[str]
+) -> str:
+    """Words which sites have hardly trained, and the classes that no other site has."""
+
+    def sites_text(some: Iterable[int]) -> str:
+        names = {slot: name for name, slot in slots.items()}
+        some = [*some]
+        if names.keys() >= {*some}:
+            return names_text(names[slot] for slot in some)
+        return count_text(len(some), "site")
+
+    most = max(round(site_table.clocks()[slot]) for slot in behind)
+    text = (
+        f"the images of {sites_text(behind)} have had at most {count_text(most, 'iteration')}, "
+        "too few for the generator to make them"
+    )
+    has_KS = site_table.sizes_KS1[..., 0] > 0
+    are_theirs_K = has_KS.any(1) & (has_KS.sum(1) == has_KS[:, behind].sum(1))
+    if classes and (labels := are_theirs_K.nonzero().flatten().tolist()):
+        text += f", and no other site has {names_text((classes[k] for k in labels), len(labels))}"
+    if renewed := [slot for slot in behind if site_table.editions_S[slot]]:
+        text += f"; it may still make the images that {sites_text(renewed)} had before a restart"
+    return f"{text}; train for longer"
