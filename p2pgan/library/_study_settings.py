@@ -23,7 +23,7 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import Say, own_images, unheard
 from p2pgan.run.prepare import check_images
 from p2pgan.study._classes import offered_classes, with_classes
-from p2pgan.study._turns import is_long_enough, turn_iterations
+from p2pgan.study._families.turns import is_long_enough, turn_iterations
 
 OF_MACHINES: Final = ("data", "device", "daemon", "engine", "log", "site", "start_from")
 """Keys and tables that every site decides for itself."""

@@ -8,7 +8,7 @@ from p2pgan.inspect.progress import left_text
 from p2pgan.run._reading import reading_terms
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.privacy_notice import notice
-from p2pgan.study._contributions import codec_under
+from p2pgan.study._families import codec_under
 from p2pgan.study._pace import iterations_in, usual_round_s
 from p2pgan.study.folder import SiteFile
 from p2pgan.study.members import SITES_MAX, Members

@@ -79,7 +79,7 @@ from p2pgan.run.prepare import prepare
 from p2pgan.run.results.saved import Run
 from p2pgan.run.start import versions
 from p2pgan.study._classes import check_classes, classes_of, united, with_classes
-from p2pgan.study._contributions import first_contribution
+from p2pgan.study._families import first_contribution
 from p2pgan.study.folder import Invitation, SiteFile, StudyFolder
 from p2pgan.study.links import OTHER_VERSION, WORDS_BYTES, Application, Welcome
 from p2pgan.study.members import PROTOCOL, SITES_MAX, Members, Terms

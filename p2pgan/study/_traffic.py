@@ -7,7 +7,7 @@ import msgspec
 from msgspec.structs import replace
 
 from p2pgan.record import schema
-from p2pgan.study._turns import has_heads
+from p2pgan.study._families.turns import has_heads
 from p2pgan.study.replica import Letter, Replica
 from p2pgan.types import Net
 

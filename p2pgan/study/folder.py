@@ -34,8 +34,8 @@ from p2pgan.errors import RecordError
 from p2pgan.files import write_atomic
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.experiment import Experiment
-from p2pgan.study._contributions import codec_under
 from p2pgan.study._decisions import Proof
+from p2pgan.study._families import codec_under
 from p2pgan.study.contributions import Parcel
 from p2pgan.study.members import Members
 from p2pgan.study.replica import Replica, Status

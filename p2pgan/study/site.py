@@ -38,9 +38,11 @@ from p2pgan.run.start import first_record
 from p2pgan.sim.output import with_relative_path
 from p2pgan.study._advice import Adviser, done_state
 from p2pgan.study._classes import classes_of
+from p2pgan.study._families import study_family
+from p2pgan.study._families.parts import PartsStudy
+from p2pgan.study._families.turns import Turn
 from p2pgan.study._pace import Pace, iterations_in
 from p2pgan.study._traffic import TrafficLog
-from p2pgan.study._turns import Turn
 from p2pgan.study._warnings import result_warnings
 from p2pgan.study.folder import Others, StudyFolder
 from p2pgan.study.links import Links
@@ -582,8 +584,8 @@ class _Site:
                 networks_P, iterations, teachers, len(active), round_
             )
         else:
-            change_P, losses, iterations = self._trainer._take_turn(
-                networks_P, turn, iterations, partial(self._is_turn_over, turn)
+            change_P, losses, iterations = PartsStudy(self._plan).take_turn(
+                self._trainer.work, networks_P, turn, iterations, partial(self._is_turn_over, turn)
             )
         # The wait for a part counts as training, so that a study keeps to its minutes.
         waited_s = min(_PART_WAIT_S, start_s - (self._idle_since_s or start_s))
@@ -727,9 +729,9 @@ class _Site:
         ]
 
     def _gaps(self, generator_P: Tensor) -> list[str]:
-        """Returns the warnings about what a `joint-` result has not learned."""
+        """Returns the warnings about what the result has not learned."""
         plan, members = self._plan, self._replica.members
-        if not plan.model.kind.is_joint:
+        if not study_family(plan).REPORTS_GAPS:
             return []
         table = members.size_table(plan.model.sites)
         slots = {site: table.slot(site) for site in members.current if site not in self._withdrawn}

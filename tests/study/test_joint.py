@@ -21,7 +21,7 @@ from p2pgan.run.images import own_images
 from p2pgan.run.prepare import prepare
 from p2pgan.run.results.saved import Run
 from p2pgan.study import _classes, _pace
-from p2pgan.study._contributions import first_contribution
+from p2pgan.study._families import first_contribution
 from p2pgan.study.replica import Replica
 from p2pgan.study.training import Means, SiteTrainer, codec_of
 from tests.docs.terminal import done

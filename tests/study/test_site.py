@@ -12,6 +12,7 @@ from p2pgan.compression.formats import words
 from p2pgan.config._model_kind import model_kind
 from p2pgan.errors import ConfigError, RemoteProtocolError
 from p2pgan.gan.models import model
+from p2pgan.gan.sites._family import Family
 from p2pgan.run._guarantee import Guarantee
 from p2pgan.study import site as site_module
 from p2pgan.study._warnings import status_warnings
@@ -47,6 +48,7 @@ def plan_of(*, sites=(), is_private=False):
         score=SimpleNamespace(every=None, times=3),
     )
     pair = SimpleNamespace(name="plain", kind=model_kind("plain"), generator=generator, sites=sites)
+    pair.family = Family(pair)
     return SimpleNamespace(model=pair, config=config, size_table=None, exchange_every=4)
 
 

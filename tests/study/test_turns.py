@@ -19,8 +19,9 @@ from p2pgan.gan.sites._shared.ages import AGE_UNIT
 from p2pgan.library.audit import audit
 from p2pgan.node.saving import NodePlace
 from p2pgan.run.prepare import prepare
-from p2pgan.study._contributions import codec_under
-from p2pgan.study._turns import Offer, Turn, is_long_enough, turn_iterations
+from p2pgan.study._families import codec_under
+from p2pgan.study._families.parts import PartsStudy
+from p2pgan.study._families.turns import Offer, Turn, is_long_enough, turn_iterations
 from p2pgan.study.contributions import WEIGHT_MAX
 from p2pgan.study.members import Members
 from p2pgan.study.replica import Replica
@@ -301,7 +302,7 @@ def test_a_turn_goes_on_from_the_offered_part_and_heads_until_another_site_ends_
     shared = torch.zeros(codec_under(rotating("ab").terms, plan).values)
 
     alone = Turn(1, own, None, torch.full((32,), own), is_shared=False, is_late=False)
-    change, _, made = trainer._take_turn(shared, alone, 2, lambda: False)
+    change, _, made = PartsStudy(plan).take_turn(trainer.work, shared, alone, 2, lambda: False)
     first = Offer.of(change, plan.model)
     assert (made, first.age, first.offset, first.turn) == (2, 2, 0, 1)
     assert not any([first.heads_D.any(), first.weights_P.any(), first.is_shared])
@@ -312,7 +313,9 @@ def test_a_turn_goes_on_from_the_offered_part_and_heads_until_another_site_ends_
     offered.slot.ages_S.fill_(40 / AGE_UNIT)
     offered.weights_P.fill_(0.5)
     offered.heads_D.fill_(0.25)
-    more, _, made = trainer._take_turn(change, turn._replace(newest=offered), 30, lambda: True)
+    more, _, made = PartsStudy(plan).take_turn(
+        trainer.work, change, turn._replace(newest=offered), 30, lambda: True
+    )
     second = Offer.of(change + more, plan.model)
     assert (made, second.age, second.offset, second.turn) == (8, 48, 1, 2)
     assert second.slot.routes_KSJ.eq(1).all()
