@@ -47,8 +47,6 @@ from p2pgan.gan import privacy as privacy
 from p2pgan.run import privacy_notice as privacy_notice
 from p2pgan.run import _min_patients as min_patients
 from p2pgan.gan.mixture import _family as mixture_family
-from p2pgan.gan.mixture import generator as mixture
-from p2pgan.gan.mixture import release as mixture_release
 from p2pgan.gan.mixture import task as mixture_task
 from p2pgan.gan.scoring import sums as sums
 from p2pgan.mixing import common_sum as common_sum
@@ -147,9 +145,7 @@ __all__ = [
     "md_rules",
     "memory",
     "min_patients",
-    "mixture",
     "mixture_family",
-    "mixture_release",
     "mixture_task",
     "module_game",
     "module_layer",

@@ -159,7 +159,7 @@ class JointFamily(NamedFamily):
 
 
 def _behind_text(
-    site_table: SiteTable, behind: list[int], slots: Mapping[str, int], classes: Sequence[str]
+    table: SiteTable, behind: list[int], slots: Mapping[str, int], classes: Sequence[str]
 ) -> str:
     """Words which sites have hardly trained, and the classes that no other site has."""
 
@@ -170,15 +170,15 @@ def _behind_text(
             return names_text(names[slot] for slot in some)
         return count_text(len(some), "site")
 
-    most = max(round(site_table.clocks()[slot]) for slot in behind)
+    most = max(round(table.clocks()[slot]) for slot in behind)
     text = (
         f"the images of {sites_text(behind)} have had at most {count_text(most, 'iteration')}, "
         "too few for the generator to make them"
     )
-    has_KS = site_table.sizes_KS1[..., 0] > 0
+    has_KS = table.sizes_KS1[..., 0] > 0
     are_theirs_K = has_KS.any(1) & (has_KS.sum(1) == has_KS[:, behind].sum(1))
     if classes and (labels := are_theirs_K.nonzero().flatten().tolist()):
         text += f", and no other site has {names_text((classes[k] for k in labels), len(labels))}"
-    if renewed := [slot for slot in behind if site_table.editions_S[slot]]:
+    if renewed := [slot for slot in behind if table.editions_S[slot]]:
         text += f"; it may still make the images that {sites_text(renewed)} had before a restart"
     return f"{text}; train for longer"

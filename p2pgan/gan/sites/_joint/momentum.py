@@ -67,6 +67,6 @@ class OuterMomentum:
             velocity_P *= min(1, period / self._period)  # fewer steps can correct less
             velocity_P.nan_to_num_(0, 0, 0)  # a diverged generator may get sound weights again
         self._share = outer_share(sites, period) if self._unmerged < _UNMERGED_ROUNDS else 0.0
-        outer_step_P = self._share * velocity_P
-        self._start_P, self._velocity_P, self._period = weights_P + outer_step_P, velocity_P, period
-        return outer_step_P
+        step_P = self._share * velocity_P
+        self._start_P, self._velocity_P, self._period = weights_P + step_P, velocity_P, period
+        return step_P

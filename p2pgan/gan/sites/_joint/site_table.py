@@ -167,29 +167,27 @@ class SiteTable(NamedTuple):
 
 @contextmanager
 def keeping_newest_rows(
-    site_tables: Sequence[SiteTable],
+    tables: Sequence[SiteTable],
     others: Iterable[SiteTable],
     own: int | None = None,
     *,
     is_resumed: bool = False,
 ) -> Iterator[None]:
-    """Lets its body average `site_tables` with the `others`, and then keeps the newest rows.
+    """Lets its body average `tables` with the `others`, and then keeps the newest rows.
 
     A site table gains no site of which the averaging has brought it nothing. `SiteTable.take_newer`
     explains the other arguments, which apply to the first site table.
     """
     newest, were_present = (
-        site_tables[0].restored(),
-        [site_table.presence_S > 0 for site_table in site_tables],
+        tables[0].restored(),
+        [table.presence_S > 0 for table in tables],
     )
-    for other in (*site_tables[1:], *others):
+    for other in (*tables[1:], *others):
         copy = SiteTable(*(tensor.to(newest.age) for tensor in other.restored()))
         newest.take_newer(copy, own, is_resumed=is_resumed)
     yield
-    for site_table, was_present_S in zip(site_tables, were_present, strict=True):
-        site_table.put_rows(
-            newest, was_present_S | (site_table.presence_S > 0) | (newest.presence_S == 0)
-        )
+    for table, was_present_S in zip(tables, were_present, strict=True):
+        table.put_rows(newest, was_present_S | (table.presence_S > 0) | (newest.presence_S == 0))
 
 
 class Tenure:
@@ -203,19 +201,19 @@ class Tenure:
         self._sketches: ClassMeans = {}
         """The class means of the images that it had then. Stored states have this name."""
 
-    def note(self, site_table: SiteTable, slot: int, class_means: ClassMeans, now: int) -> None:
+    def note(self, table: SiteTable, slot: int, class_means: ClassMeans, now: int) -> None:
         """Begins a new edition of the site's row, unless the row is known to be of these images.
 
         The clock of a first edition goes on from the site table's, which may be ahead of a
         checkpoint.
         """
-        clock = round(site_table.restored().clocks().get(slot, 0))
+        clock = round(table.restored().clocks().get(slot, 0))
         if not are_alike(class_means, self._sketches):
             if self._sketches or clock:
                 self.began = now
-                site_table.renew(slot)
+                table.renew(slot)
             self._sketches = class_means
-        elif not site_table.editions_S[slot]:
+        elif not table.editions_S[slot]:
             self.began = min(self.began, now - clock)
 
 

@@ -37,7 +37,7 @@ from p2pgan.gan.sites._joint.replay import Attendance, ReplayBatch, Teacher
 from p2pgan.gan.sites._joint.site_table import SiteTable, Tenure, class_means_of
 from p2pgan.gan.sites._shared.ages import WARM_UP
 from p2pgan.gan.sites._shared.distances import relative_errors, total
-from p2pgan.gan.sites._shared.lanes import Lanes, lanes_on
+from p2pgan.gan.sites._shared.lanes import Gradients, Lanes, lanes_on
 from p2pgan.gan.sites._shared.shampoo import RmsProp, Shampoo
 from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.gan.tasks import Losses
@@ -79,15 +79,6 @@ class _Drawn(NamedTuple):
     flow: Flow
     replayed: ReplayBatch | None
     is_warming_up: bool
-
-
-class _Gradients(NamedTuple):
-    """The losses of one iteration and their gradients. In the warm-up, the heads have none."""
-
-    loss_d: Tensor
-    of_judge: Sequence[Tensor]
-    loss_g: Tensor
-    of_generator: Sequence[Tensor]
 
 
 def _paired(batch: int, steps: int) -> int:
@@ -226,24 +217,24 @@ class JointTask:
     def train(self, block: Block, feed: Feed, nodes: Sequence[int], iterations: int) -> Losses:
         (index,) = nodes
         learner, player = self._learners[index], block.generator
-        site_table = SiteTable(*(tensor[0] for tensor in player.tensors[len(self.entries) :]))
+        table = SiteTable(*(tensor[0] for tensor in player.tensors[len(self.entries) :]))
         if self.table.is_trusting:  # a robust rule keeps the rows whole (`SizeTable.guarded`)
-            site_table.restore()
-        self.table.write(site_table.sizes_KS1, self.nodes[index], learner.examples.sizes_K1)
+            table.restore()
+        self.table.write(table.sizes_KS1, self.nodes[index], learner.examples.sizes_K1)
         with (
             torch.inference_mode(False),
             torch.enable_grad(),
-            lanes_on(site_table.age.device, iterations if self.batch < _WIDE_BATCH else 1) as lanes,
+            lanes_on(table.age.device, iterations if self.batch < _WIDE_BATCH else 1) as lanes,
         ):
             class_means = class_means_of(learner.examples.clusters)
             with torch.inference_mode():
-                learner.tenure.note(site_table, learner.slot, class_means, learner.descent.steps)
+                learner.tenure.note(table, learner.slot, class_means, learner.descent.steps)
             judge, losses = Bound(block.critics.player), list[tuple[Tensor, Tensor]]()
             while left := iterations - len(losses):
                 played = self._played(learner)
                 ends = (one - played % one for one in (self.period, replay.PLANNED))
                 count = min(left, lanes.width, *ends)
-                losses += self._iterate(learner, (player, judge), site_table, feed, lanes, count)
+                losses += self._iterate(learner, (player, judge), table, feed, lanes, count)
                 with torch.inference_mode():
                     block.critics.player.correct()
         return Losses.mean_of(losses)
@@ -256,7 +247,7 @@ class JointTask:
         self,
         learner: _Learner,
         networks: tuple[Player, Bound],
-        site_table: SiteTable,
+        table: SiteTable,
         feed: Feed,
         lanes: Lanes,
         count: int,
@@ -270,12 +261,12 @@ class JointTask:
             recordable(one[0]).requires_grad_() for one in player.tensors[: len(self.entries)]
         ]
         rngs = [_rng_from(feed) for _ in range(count)]
-        is_warming_up = site_table.iterations() < WARM_UP
+        is_warming_up = table.iterations() < WARM_UP
         if self._played(learner) % replay.PLANNED == 0 or not learner.replays:
-            self._attend(learner, player, site_table)
+            self._attend(learner, player, table)
             if not self._played(learner):
-                self._outer_step(learner, tensors, site_table)
-            learner.replays = self._replays(learner, tensors, site_table, rngs[0])
+                self._outer_step(learner, tensors, table)
+            learner.replays = self._replays(learner, tensors, table, rngs[0])
         draws = [self._drawn(learner, rng, is_warming_up=is_warming_up) for rng in rngs]
         found = lanes.run([partial(self._gradients, learner, tensors, judge, one) for one in draws])
         for gradients in found:
@@ -284,35 +275,30 @@ class JointTask:
             descent.step(tensors, gradients.of_generator, self.rate, lanes)
             learner.drift_P += descent.change_P
             with torch.inference_mode():
-                site_table.sign(learner.slot, descent.steps, learner.tenure.began)
+                table.sign(learner.slot, descent.steps, learner.tenure.began)
                 player.correct()
                 player.follow()
         return [(gradients.loss_d, gradients.loss_g) for gradients in found]
 
-    def _attend(self, learner: _Learner, player: Player, site_table: SiteTable) -> None:
+    def _attend(self, learner: _Learner, player: Player, table: SiteTable) -> None:
         """Notes which other sites are training, and keeps the generator when one falls silent."""
-        clocks = {
-            slot: clock for slot, clock in site_table.clocks().items() if slot != learner.slot
-        }
+        clocks = {slot: clock for slot, clock in table.clocks().items() if slot != learner.slot}
         # A robust rule lets no single site's clock through.
         if self.table.is_trusting and learner.attendance.note(clocks, learner.descent.steps):
             means = player.means[: len(self.entries)]
             learner.kept = [recordable(one[0]).clone() for one in means]
 
-    def _training(self, learner: _Learner, site_table: SiteTable) -> list[int]:
+    def _training(self, learner: _Learner, table: SiteTable) -> list[int]:
         """Returns the slots of the other sites that are training."""
-        return sorted(site_table.clocks().keys() - {learner.slot, *learner.attendance.silent})
+        return sorted(table.clocks().keys() - {learner.slot, *learner.attendance.silent})
 
-    def _outer_step(
-        self, learner: _Learner, tensors: Sequence[Tensor], site_table: SiteTable
-    ) -> None:
+    def _outer_step(self, learner: _Learner, tensors: Sequence[Tensor], table: SiteTable) -> None:
         """Begins a round, with an outer step if other sites are training too."""
-        if others := self._training(learner, site_table):
+        if others := self._training(learner, table):
             weights_P = torch.cat([one.detach().flatten() for one in tensors])
-            outer_step_P = learner.momentum.outer_step(
-                weights_P, learner.drift_P, 1 + len(others), self.period
-            )
-            learner.descent.add(tensors, outer_step_P)
+            sites = 1 + len(others)
+            step_P = learner.momentum.outer_step(weights_P, learner.drift_P, sites, self.period)
+            learner.descent.add(tensors, step_P)
         else:
             learner.momentum = OuterMomentum()
         learner.drift_P.zero_()
@@ -321,14 +307,14 @@ class JointTask:
         self,
         learner: _Learner,
         tensors: Sequence[Tensor],
-        site_table: SiteTable,
+        table: SiteTable,
         rng: np.random.Generator,
     ) -> list[ReplayBatch]:
         """Prepares the replay of the next iterations, which all other sites share evenly."""
-        descent, training = learner.descent, self._training(learner, site_table)
+        descent, training = learner.descent, self._training(learner, table)
         silent, planned = learner.attendance.silent, min(self.period, replay.PLANNED)
         of_silent = int(rng.binomial(planned, len(silent) / max(1, len(silent) + len(training))))
-        sizes_KS, replays = recordable(site_table.sizes_KS1)[..., 0], []
+        sizes_KS, replays = recordable(table.sizes_KS1)[..., 0], []
         if of_silent:
             teacher = Teacher(descent.named(learner.kept), silent, None)
             replays += replay.batches(self.generator, teacher, sizes_KS, of_silent, rng)
@@ -360,13 +346,13 @@ class JointTask:
 
     def _gradients(
         self, learner: _Learner, tensors: Sequence[Tensor], judge: Bound, drawn: _Drawn
-    ) -> _Gradients:
+    ) -> Gradients:
         examples, weights, real = learner.examples, learner.descent.named(tensors), drawn.real
         images, losses = self._made(weights, drawn)
         losses["prior"] = self._prior_loss(weights, drawn)
         if drawn.is_warming_up:
             losses["pixels"] = relative_errors(real.images, images).abs().mean()
-            return _Gradients(images.new_zeros(()), (), *descended(losses, tensors))
+            return Gradients(images.new_zeros(()), (), *descended(losses, tensors))
         fake = real._replace(images=images)
         of_real, of_fake = (
             examples.seen(one, iter(drawn.uniforms), drawn.orientation) for one in (real, fake)
@@ -382,7 +368,7 @@ class JointTask:
         with arithmetic(self.precision, images.device):
             loss_d, losses["fooling"] = judged(self.generator, judge, self.loss, *seen)
         of_judge = torch.autograd.grad(loss_d, judge.trained)
-        return _Gradients(loss_d.detach(), of_judge, *descended(losses, tensors))
+        return Gradients(loss_d.detach(), of_judge, *descended(losses, tensors))
 
     def _made(self, weights: Weights, drawn: _Drawn) -> tuple[Tensor, dict[str, Tensor]]:
         """Returns the generated images of the batch, and the loss on any replayed images."""

@@ -37,7 +37,7 @@ from p2pgan.gan.sites._shared.distances import (
     twin_distance,
 )
 from p2pgan.gan.sites._shared.features import Features, augmented, fitted_whitening
-from p2pgan.gan.sites._shared.lanes import Lanes, lanes_on
+from p2pgan.gan.sites._shared.lanes import Gradients, Lanes, lanes_on
 from p2pgan.gan.sites.groups import Groups, SizeTable
 from p2pgan.gan.sites.networks import views_of
 from p2pgan.gan.tasks import Losses
@@ -75,15 +75,6 @@ class _Drawn(NamedTuple):
     """The zoom and the shifts of up to two views."""
     paired: int
     """How many images are paired. If none is, the second half of the batch holds the twins."""
-
-
-class _Gradients(NamedTuple):
-    """The losses of one iteration and their gradients. In the warm-up, the heads have none."""
-
-    loss_d: Tensor
-    of_judge: Sequence[Tensor]
-    loss_g: Tensor
-    of_part: Sequence[Tensor]
 
 
 class _Seen(NamedTuple):
@@ -194,7 +185,7 @@ class PartsTask:
             if gradients.of_judge:
                 judge._step(gradients.of_judge)
         rate = self.rate if draws[0].paired else _TWIN_RATE * self.rate
-        site.descend([gradients.of_part for gradients in found], rate, lanes)
+        site.descend([gradients.of_generator for gradients in found], rate, lanes)
         return [(gradients.loss_d, gradients.loss_g) for gradients in found]
 
     def _drawn(self, site: Site, feed: Feed) -> _Drawn:
@@ -214,13 +205,13 @@ class PartsTask:
         labels_B = torch.cat([labels_B, torch.from_numpy(self.labels[twins]).to(labels_B)])
         return _Drawn(real, labels_B, torch.cat(noises), uniforms, 0)
 
-    def _gradients(self, site: Site, judge: Bound, drawn: _Drawn) -> _Gradients:
+    def _gradients(self, site: Site, judge: Bound, drawn: _Drawn) -> Gradients:
         real, trained = drawn.real, [*site.tensors.values()]
         fake, code = self._made(site, drawn)
         if site.is_warming_up:
             loss_g = _WARM_UP_WEIGHT * relative_errors(real, fake).abs().mean()
             of_part = torch.autograd.grad(loss_g, trained)
-            return _Gradients(real.new_zeros(()), (), loss_g.detach(), of_part)
+            return Gradients(real.new_zeros(()), (), loss_g.detach(), of_part)
         of_real, of_fake = (self._seen(site, images, drawn.uniforms) for images in (real, fake))
         with arithmetic(self.precision, real.device):
             losses = {"fooling": total(self.loss.fooling, judge.module(of_fake.whitened, code))}
@@ -228,7 +219,7 @@ class PartsTask:
         weights = WEIGHTS if drawn.paired else TWIN_WEIGHTS
         loss_g = torch.stack([weights[name] * value for name, value in losses.items()]).sum()
         of_part = torch.autograd.grad(loss_g, trained)
-        return _Gradients(*self._judged(judge, of_real, of_fake, code), loss_g.detach(), of_part)
+        return Gradients(*self._judged(judge, of_real, of_fake, code), loss_g.detach(), of_part)
 
     def _made(self, site: Site, drawn: _Drawn) -> tuple[Tensor, Tensor]:
         """Returns a generated image for each real one, and the codes of their groups."""

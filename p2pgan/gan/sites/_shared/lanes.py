@@ -10,11 +10,21 @@ from contextlib import contextmanager
 from typing import Final, NamedTuple, TypeVar
 
 import torch
+from torch import Tensor
 
 LANES_MAX: Final = 2
 """With each further lane, a step would use older gradients."""
 
 _T = TypeVar("_T")
+
+
+class Gradients(NamedTuple):
+    """The losses of one iteration and their gradients. In the warm-up, the heads have none."""
+
+    loss_d: Tensor
+    of_judge: Sequence[Tensor]
+    loss_g: Tensor
+    of_generator: Sequence[Tensor]
 
 
 class Lanes(NamedTuple):
