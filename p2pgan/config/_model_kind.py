@@ -11,7 +11,8 @@ from typing import Final, Literal, NamedTuple, cast
 from p2pgan.user_code import is_own
 
 Family = Literal["joint", "parts", "projected", "pixel", "mixture", "convolutional", "dense", "own"]
-"""The first five have a pattern of names. The next two are the built-in models of a fixed size."""
+"""`convolutional` and `dense` are the built-in models of a fixed size, and `own` a user's. The
+others have a pattern of names."""
 
 Merging = Literal["average", "newest"]
 """How two copies of a generator become one: by their mean, or by the newer copy of each part."""

@@ -603,9 +603,8 @@ def task_of(name: str | None) -> Literal["gan", "sites", "mixture", "single", "o
     `Task.step`, and `autograd` trains a user's GAN whose discriminator takes labels or returns
     several logits.
     """
-    kind = model_kind(name)
-    if kind.is_fitted:
+    if is_mixture(name):
         return "mixture"
     if name and name in OWN_MODELS and (step := OWN_MODELS[name].step):
         return step
-    return "single" if is_single(name) else "sites" if kind.is_site_model else "gan"
+    return "single" if is_single(name) else "sites" if is_site_model(name) else "gan"

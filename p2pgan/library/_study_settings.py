@@ -12,7 +12,6 @@ from p2pgan.config.run import RunConfig
 from p2pgan.errors import P2PGanError
 from p2pgan.gan.models import model
 from p2pgan.library._resolving import resolved
-from p2pgan.library._study_room import slots_for
 from p2pgan.library.paths import data_dir
 from p2pgan.library.sources import Sources
 from p2pgan.run._min_patients import NoLargeClassError, large_classes
@@ -23,6 +22,7 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import Say, own_images, unheard
 from p2pgan.run.prepare import check_images
 from p2pgan.study._classes import offered_classes, with_classes
+from p2pgan.study._families import slots_for
 from p2pgan.study._families.turns import is_long_enough, turn_iterations
 
 OF_MACHINES: Final = ("data", "device", "daemon", "engine", "log", "site", "start_from")

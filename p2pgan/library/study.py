@@ -52,7 +52,6 @@ from p2pgan.gan.models import (
 )
 from p2pgan.gan.scoring import resnet
 from p2pgan.library._batch_in_time import smaller_batch
-from p2pgan.library._study_room import parts_in_a_message
 from p2pgan.library._study_settings import (
     OF_MACHINES,
     founding_classes,
@@ -79,7 +78,7 @@ from p2pgan.run.prepare import prepare
 from p2pgan.run.results.saved import Run
 from p2pgan.run.start import versions
 from p2pgan.study._classes import check_classes, classes_of, united, with_classes
-from p2pgan.study._families import first_contribution
+from p2pgan.study._families import first_contribution, study_family
 from p2pgan.study.folder import Invitation, SiteFile, StudyFolder
 from p2pgan.study.links import OTHER_VERSION, WORDS_BYTES, Application, Welcome
 from p2pgan.study.members import PROTOCOL, SITES_MAX, Members, Terms
@@ -682,8 +681,8 @@ def _prepared(
         raise ConfigError(message=message, at="classes", hint=hint)
     if not plan.model.sites:
         _check_summable(plan)
-    if plan.model.kind.has_parts:
-        most = parts_in_a_message(plan.model.kind)
+    if plan.model.kind.slots:
+        _, most = study_family(plan).room(plan.model.kind)
         expected = f"a model with at most {most} parts, the most that fit in one message"
         check(plan.model.sites[1] <= most, "model", expected, config.model)
     most = math.floor((MESSAGE_BYTES_MAX - WORDS_BYTES) / 12)

@@ -15,6 +15,7 @@ from p2pgan.data.images._plan import CLASSES_MAX
 from p2pgan.errors import ConfigError, RemoteProtocolError, TransportError
 from p2pgan.overlay.addresses import USUAL_PORT, with_host
 from p2pgan.study._classes import CLASS_BYTES_MAX, are_classes
+from p2pgan.study._limits import WORDS_BYTES as WORDS_BYTES
 from p2pgan.study._traffic import TrafficLog
 from p2pgan.study.folder import StudyFolder
 from p2pgan.study.members import PROTOCOL, Member
@@ -24,8 +25,6 @@ from p2pgan.study.signing import Count, Key, Signed, decoded, digest_of
 Reply = TypeVar("Reply")
 
 _APPLICATION_BYTES: Final = 1000 + CLASSES_MAX * CLASS_BYTES_MAX
-WORDS_BYTES: Final = 2_000_000
-"""The size limit of a message, not counting its vectors."""
 
 _PAUSE_S: Final = 0.1
 """The pause between two letters that carry no weights; it is multiplied by the number of sites."""

@@ -67,6 +67,8 @@ class Family:
     """The largest value of each of the generator's buffers that may jump in a merge, or else 0."""
     COUNTS = "the rounded sizes of groups of similar images"
     """What the table tells other sites, in words; empty if `disclosures` covers it."""
+    IS_RESTORABLE = False
+    """Whether writing an erased site's class counts back makes the generator sample it again."""
 
     def __init__(self, model: Model) -> None:
         self.model = model

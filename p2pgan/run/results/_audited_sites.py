@@ -109,7 +109,7 @@ def _of_node(run: Run, plan: Experiment, whole: Sampler, node: str) -> Sampler:
     The weights still make that node's images for anyone who writes its image counts back.
     """
     table = plan.size_table
-    if table is not None and run.model.kind.is_joint and node in withdrawn(run.directory):
+    if table is not None and run.model.family.IS_RESTORABLE and node in withdrawn(run.directory):
         ((name, vector_P),) = whole.generators.items()
         labels = plan.dataset.labels[plan.shards[node]] * bool(run.model.classes)
         counts_K = torch.from_numpy(np.bincount(labels, minlength=table.shape[0])).float()

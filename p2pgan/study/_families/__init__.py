@@ -4,6 +4,7 @@ import torch
 from torch import Tensor
 
 from p2pgan.compression.codec import Codec
+from p2pgan.config._model_kind import ModelKind
 from p2pgan.run.experiment import Experiment
 from p2pgan.study._families.joint import JointStudy
 from p2pgan.study._families.mixture import MixtureStudy
@@ -12,12 +13,24 @@ from p2pgan.study._families.summed import SummedStudy
 from p2pgan.study._families.turns import extra_formats
 from p2pgan.study.members import Terms
 
-_STUDIES = {"joint": JointStudy, "parts": PartsStudy, "mixture": MixtureStudy}
+_LATE_SITES = 4
+
+_STUDIES: dict[str, type[SummedStudy]] = {
+    "joint": JointStudy,
+    "parts": PartsStudy,
+    "mixture": MixtureStudy,
+}
 
 
 def study_family(plan: Experiment) -> SummedStudy:
     """Returns the way in which a study trains the plan's model."""
     return _STUDIES.get(plan.model.kind.family, SummedStudy)(plan)
+
+
+def slots_for(sites: int, kind: ModelKind) -> int:
+    """Returns the slots for so many sites and some that join later; 0 if they do not fit."""
+    least, most = _STUDIES.get(kind.family, SummedStudy).room(kind)
+    return min(max(sites + _LATE_SITES, least), most) if sites <= most else 0
 
 
 def codec_under(terms: Terms, plan: Experiment) -> Codec:

@@ -7,12 +7,18 @@ import torch
 from torch import Tensor
 
 from p2pgan.compression.codec import Part
+from p2pgan.config._model_kind import ModelKind
+from p2pgan.daemon.network.calls import MESSAGE_BYTES_MAX
+from p2pgan.gan import models
 from p2pgan.gan.sites._parts.layout import Parts
 from p2pgan.gan.sites._parts.step import PartsTask
 from p2pgan.node.work.gossip import CohortWork
 from p2pgan.study._families.summed import SlotStudy, Trained
 from p2pgan.study._families.turns import Offer, Turn
+from p2pgan.study._limits import WORDS_BYTES
 from p2pgan.study.replica import Replica
+
+_PARTS_MIN: Final = 8
 
 _AT_ONCE: Final = 8
 """The iterations after which a site looks whether another has ended the turn."""
@@ -20,6 +26,12 @@ _AT_ONCE: Final = 8
 
 class PartsStudy(SlotStudy):
     """A site contributes only its own part, which is a moving average already."""
+
+    @staticmethod
+    def room(kind: ModelKind) -> tuple[int, int]:
+        """The result must fit in one message, beside a contribution of up to three parts' bytes."""
+        part_bytes = 4 * models.model(kind.with_slots(1).name).generator.size
+        return _PARTS_MIN, min(kind.slots_max, (MESSAGE_BYTES_MAX - WORDS_BYTES) // part_bytes - 3)
 
     def formats(self) -> Iterable[Part]:
         slots = self._plan.model.sites[1]

@@ -11,6 +11,7 @@ import torch
 from torch import Tensor
 
 from p2pgan.compression.codec import Part
+from p2pgan.config._model_kind import ModelKind
 from p2pgan.gan.exports import plain_generator
 from p2pgan.gan.sites.task import SiteTask
 from p2pgan.node.work.gossip import CohortWork
@@ -32,6 +33,11 @@ class SummedStudy:
 
     def __init__(self, plan: Experiment) -> None:
         self._plan = plan
+
+    @staticmethod
+    def room(kind: ModelKind) -> tuple[int, int]:
+        """Returns the fewest slots that a study's generator gets unasked, and the most that fit."""
+        return 0, kind.slots_max
 
     def formats(self) -> Iterable[Part]:
         """Returns the number formats of a contribution."""

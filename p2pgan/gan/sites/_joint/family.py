@@ -40,6 +40,7 @@ class JointFamily(NamedFamily):
 
     BUFFER_LIMITS = tuple(0 if name == "presence_S" else VALUE_MAX for name in SiteTable._fields)
     COUNTS = "the number of images in each class, rounded to a quarter octave"
+    IS_RESTORABLE = True
 
     @staticmethod
     def build(kind: ModelKind, classes: int) -> Model:
