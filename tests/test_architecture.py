@@ -84,6 +84,17 @@ HEAVY = {"torch", "networkx", "matplotlib", "scipy", "sklearn", "zmq", "opacus"}
 
 PARAMETERS_MAX = 6
 
+FAMILIES = {
+    "joint": ("gan/sites/_joint/", "study/_families/joint.py"),
+    "parts": ("gan/sites/_parts/", "study/_families/parts.py", "study/_families/turns.py"),
+    "averaged": ("gan/sites/_averaged.py", "gan/sites/task.py"),
+    "mixture": ("gan/mixture/", "study/_families/mixture.py"),
+}
+"""Where each family of models is at home."""
+
+FAMILY_TESTS_MAX, FAMILY_TEST_FILES_MAX = 50, 20
+"""How often, and in how many files, other code may ask which family a model is of."""
+
 SEEDED = {"Generator", "PCG64", "default_rng", "SeedSequence", "BitGenerator"}
 """What of `numpy.random` is no global generator."""
 
@@ -308,6 +319,20 @@ def private_names_stay_in_their_module(source: Source) -> Breaches:
             yield line, f"uses {name}"
 
 
+def families_are_apart(source: Source) -> Breaches:
+    """No family imports another, and the rest of `gan/sites/` imports none."""
+    own = _family_at(source.inside)
+    if own or source.inside.startswith("gan/sites/"):
+        for imported in source.imports:
+            path = imported.module.removeprefix(f"{PACKAGE}.").replace(".", "/")
+            if (other := _family_at(f"{path}.py") or _family_at(f"{path}/")) not in (None, own):
+                yield imported.line, f"imports {imported.module}, of the {other} family"
+
+
+def _family_at(inside: str) -> str | None:
+    return next((name for name, homes in FAMILIES.items() if inside.startswith(homes)), None)
+
+
 def _is_private(name: str) -> bool:
     return name.startswith("_") and not name.endswith("__")
 
@@ -324,6 +349,13 @@ RULES: dict[Callable[[Source], Breaches], list[tuple[str, str]]] = {
         ("library/node.py", "from p2pgan.cli import start"),
         ("__init__.py", "from p2pgan.library.node import Node"),
         ("novelty/new.py", "from p2pgan.errors import ConfigError"),
+    ],
+    families_are_apart: [
+        ("gan/sites/_joint/step.py", "from p2pgan.gan.sites._parts.layout import Parts"),
+        ("gan/sites/_parts/step.py", "from p2pgan.gan.sites import _joint"),
+        ("gan/sites/_shared/lanes.py", "from p2pgan.gan.sites.task import SiteTask"),
+        ("gan/mixture/task.py", "optional.joint_family.JointFamily"),
+        ("study/_families/joint.py", "from p2pgan.study._families.turns import Turn"),
     ],
     protocol_is_pure: [
         ("protocol/peer.py", "import time"),
@@ -412,6 +444,25 @@ def test_the_rule_sees_no_breach_where_there_is_none(
     rule: Callable[[Source], Breaches], inside: str, text: str
 ) -> None:
     assert list(rule(Source(inside, text))) == []
+
+
+def family_tests(source: Source) -> int:
+    """Counts the places that ask which family a model is of, and not what it does."""
+    asked = ("is_joint", "has_parts", "is_fitted", "is_site_model", "suits_rotation")
+    return sum(
+        node.attr in asked or (node.attr == "family" and "kind" in ast.unparse(node.value))
+        for node in source.nodes
+        if isinstance(node, ast.Attribute)
+    )
+
+
+def test_few_places_ask_which_family_a_model_is_of() -> None:
+    """Others ask `Model.family` or the family's traits, so that a new family need not edit them."""
+    homes = ("config/_model_kind.py", "gan/sites/", "gan/mixture/", "study/_families/")
+    outside = [source for source in sources() if not source.inside.startswith(homes)]
+    counts = {source.inside: count for source in outside if (count := family_tests(source))}
+    assert 0 < sum(counts.values()) <= FAMILY_TESTS_MAX, counts
+    assert len(counts) <= FAMILY_TEST_FILES_MAX, counts
 
 
 def test_every_part_has_its_place_in_the_layers() -> None:
