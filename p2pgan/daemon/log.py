@@ -53,13 +53,18 @@ class Log:
         self.has_met = False
         """Whether this process has been in contact with any peer."""
         self.absences = Absences(())
+        self.warnings: list[str] = []
+        """What the node has warned of when it stopped."""
 
     def __call__(self, record: Record) -> None:
         body = record.body
         self.has_met |= isinstance(body, MEETINGS)
         self.absences.add(body)
         if isinstance(body, schema.NodeStopped) and body.reason == "finished" and self.is_site:
-            body = msgspec.structs.replace(body, warnings=self.absences.warnings() or None)
+            warnings = [*(body.warnings or ()), *self.absences.warnings()]
+            body = msgspec.structs.replace(body, warnings=warnings or None)
+        if isinstance(body, schema.NodeStopped):
+            self.warnings = body.warnings or []
         if isinstance(body, schema.CheckpointSaved | schema.SamplesSaved | CheckpointRestored):
             body = msgspec.structs.replace(
                 body, path=os.path.relpath(body.path, self._directory.path)

@@ -195,9 +195,8 @@ def _lacks_others(plan: NodePlan, experiment: Experiment, log: Log, say: Say) ->
         return True
     if log.is_site and plan.config.final == "none" and experiment.algorithm.mixed:
         say("each site's generator differs a little; `--final average` at all nodes avoids that")
-    if log.is_site:
-        for line in log.absences.warnings():
-            say(f"warning: {line}")
+    for line in log.warnings:
+        say(f"warning: {line}")
     gaps = _gaps(plan, experiment)
     for line in gaps.warnings:
         say(line)

@@ -14,7 +14,6 @@ from p2pgan.record.schema import (
     Evaluated,
     NodeDegraded,
     NodeStarted,
-    NodeStopped,
     PeerJoined,
     PeerLost,
     PeerRecovered,
@@ -77,7 +76,6 @@ class Troubles:
         self._refused: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
         """The nodes that still refuse a peer, by peer and reason."""
         self._anew: set[str] = set()
-        self._lacks: dict[str, list[str]] = {}
         self._sums: Counter[str] = Counter()
         self._clipped = 0
         self._unwritten: Counter[str] = Counter()
@@ -94,8 +92,6 @@ class Troubles:
             case NodeStarted() if node in self.history.ends:
                 self._of(node).restarts += 1
                 self._of(node).deaths += not self.history.ends[node]
-            case NodeStopped():
-                self._lacks[node] = body.warnings or []
             case NodeDegraded() if body.is_degraded:
                 self._of(node).degraded += 1
             case PeerSuspected():
@@ -157,7 +153,9 @@ class Troubles:
     def warnings(self) -> Iterator[str]:
         """Yields one line per kind of incident, worst first."""
         nodes = self.nodes()
-        yield from dict.fromkeys(printable(one) for lines in self._lacks.values() for one in lines)
+        yield from dict.fromkeys(
+            printable(one) for lines in self.history.warnings.values() for one in lines
+        )
         if gone := [one.node for one in nodes if one.is_gone]:
             yield f"died and did not come back: {names_text(gone)}"
         if back := {one.node: one.deaths for one in nodes if one.deaths and not one.is_gone}:

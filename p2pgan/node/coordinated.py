@@ -41,6 +41,7 @@ from p2pgan.protocol.coordinator.settings import (
     CoordinatorSettings,
     FlGan,
     MdGan,
+    Pacing,
     Places,
     Placing,
     Selection,
@@ -235,6 +236,7 @@ def _worker(system: _System, known: KnownMembers | None) -> MachineInputs:
         system=system.sizes(),
         iterations=config.iterations,
         exchange_every=experiment.exchange_every,
+        limit_s=experiment.limit_s,
         wait_s=config.daemon.wait_s,
         drain_s=config.daemon.drain_s,
         alone_s=config.coordinator.wait_s,
@@ -243,6 +245,19 @@ def _worker(system: _System, known: KnownMembers | None) -> MachineInputs:
         inspect=system.worker_gate(),
     )
     return MachineInputs(settings)
+
+
+def _pacing(plan: Experiment) -> Pacing:
+    """Returns how slow workers are treated.
+
+    Some rules work on the answers to one request together, so they need most workers in a round.
+    That also keeps attackers from gaining a majority by answering at once.
+    """
+    config = plan.config
+    judges_together = plan.algorithm.is_split and Parties(plan).judge_together
+    if config.fl.secure or judges_together or not config.robust.is_trusting:
+        return Pacing(quorum=least_of(plan.round_nodes), uses_late=False)
+    return Pacing(uses_late=not config.train.tracking)
 
 
 def _coordinator(system: _System, known: KnownMembers | None) -> MachineInputs:
@@ -260,6 +275,9 @@ def _coordinator(system: _System, known: KnownMembers | None) -> MachineInputs:
         rule=rule,
         iterations=config.iterations,
         exchange_every=experiment.exchange_every,
+        limit_s=experiment.limit_s,
+        timed_scores=experiment.timed_scores,
+        pacing=_pacing(experiment) if config.revision > 6 else None,
         is_scored=experiment.is_scored,
         patience=config.score.patience,
         deadline=DeadlineSettings(

@@ -141,6 +141,9 @@ class NodeWork:
         """
         self._cannot()
 
+    def keep_models(self, rounds: Sequence[int]) -> None:
+        """Keeps the models that were sent in these rounds, for updates that come late."""
+
     def average(self, updates: Sequence[Arrival]) -> Mapping[str, float]:
         """Combines the workers' updates into the coordinator's next model.
 
@@ -261,6 +264,7 @@ def perform(work: NodeWork, job: Job) -> JobDone:
                 details=work.merge_details(),
             )
         case do.Average():
+            work.keep_models(job.late_rounds)
             weights = work.average(job.updates)
             return JobDone(
                 event=ev.AveragingDone(weights=tuple(weights.items())), snapshot=work.snapshot()

@@ -33,9 +33,9 @@ def sum_up(
 ) -> dict[str, Any]:
     """Summarizes a finished run from its logs and checkpoints, as the content of `summary.json`.
 
-    Unlike a lockstep simulation's summary, it also has `least_iterations`, the iterations of the
-    slowest node, and `unaccounted`, the number of sent payloads whose fate no log or crash
-    explains.
+    Unlike a lockstep simulation's summary, it also has `node_iterations`, by node;
+    `least_iterations`, those of the slowest node; `unaccounted`, the number of sent payloads whose
+    fate no log or crash explains; and `minutes` if they have limited the run.
 
     Args:
         wall_s: the run's duration in seconds, including startup.
@@ -82,7 +82,15 @@ def sum_up(
     base = summary(directory, design, outcome)
     return {
         **base,
-        "warnings": [*base["warnings"], *gate_warnings(logged.too_large)],
+        "warnings": [
+            *base["warnings"],
+            *history.warnings.get(COORDINATOR, ()),
+            *gate_warnings(logged.too_large),
+        ],
+        **({"minutes": design.config.minutes} if design.config.minutes else {}),
+        "node_iterations": {
+            node.node: node.iterations for node in logged.nodes if node.node != COORDINATOR
+        },
         "least_iterations": min(
             (node.iterations for node in standing if node.node != COORDINATOR), default=0
         ),

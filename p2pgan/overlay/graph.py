@@ -400,10 +400,15 @@ class Overlay:
         graph.remove_node(node)
         return Overlay(self.name, graph)
 
-    def with_hub(self, hub: str, about: Mapping[str, Any] | None = None) -> "Overlay":
+    def with_hub(
+        self,
+        hub: str,
+        about: Mapping[str, Any] | None = None,
+        edges: Mapping[str, Any] | None = None,
+    ) -> "Overlay":
         """Returns a star graph that links every node to a new central node `hub`, and to no other.
 
-        `about` holds the attributes of the new node.
+        `about` holds the attributes of the new node, and `edges` those of its edge to each node.
 
         Raises:
             OverlayError: if a node has that id already.
@@ -416,7 +421,7 @@ class Overlay:
         graph.graph["description"] = f"The nodes of {self.name} around `{hub}`."
         graph.add_node(hub, **(about or {}))
         graph.add_nodes_from(self.graph.nodes(data=True))
-        graph.add_edges_from((hub, node) for node in self.nodes)
+        graph.add_edges_from((hub, node, dict((edges or {}).get(node, {}))) for node in self.nodes)
         return Overlay(self.name, graph)
 
     def components(self) -> list[tuple[str, ...]]:

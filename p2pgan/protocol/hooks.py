@@ -78,6 +78,15 @@ class Hooks:
     def _held_bytes(self) -> int:
         return 0
 
+    def _warnings(self) -> list[str]:
+        """Returns warnings about the result, for the record of the node's stop."""
+        return []
+
+    def used_s(self, now: float) -> float:
+        """Returns how much of the run's time limit has passed."""
+        del now
+        return 0.0
+
     def _is_paused(self) -> bool:
         return False
 

@@ -165,6 +165,8 @@ class Average(Instruction, frozen=True, kw_only=True):
     """Average the workers' updates into the next model, then report `AveragingDone` (FL-GAN)."""
 
     updates: tuple[Arrival, ...]
+    late_rounds: tuple[int, ...] = ()
+    """The rounds whose models must be kept, since updates of them come late."""
 
 
 class Mask(Instruction, frozen=True, kw_only=True):

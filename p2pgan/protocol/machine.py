@@ -342,7 +342,12 @@ class Machine(Hooks, ABC):
         self._let_go()
         self._exchanges.close()
         self._core.log(
-            schema.NodeStopped(reason=self._reason, iterations=self._iterations, rounds=self._round)
+            schema.NodeStopped(
+                reason=self._reason,
+                iterations=self._iterations,
+                rounds=self._round,
+                warnings=self._warnings() or None,
+            )
         )
         self._core.emit(do.Close(reason=self._reason, failure=self._failure, hint=self._hint))
 

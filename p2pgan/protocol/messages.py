@@ -7,7 +7,7 @@ and number has a bound, each bound a name and a reason.
     dealer (we called them)                     router (they called us)
     Hello, Chunk, Trained, Waits,
     Votes, Holding, Assign, Move,
-    Expect, Release, Done,
+    Expect, Release, Done, Elapsed,
     Fetch, Readiness, Inquire,
     Leave, LeaveAck                    ->
                                        <-       Welcome, Refuse, Credit, VectorAck, Invitation,
@@ -299,7 +299,8 @@ class Chunk(_Message, frozen=True, kw_only=True, tag="chunk"):
     """Number of the discriminator that batches, feedback or a move belong to, from 0."""
     number: Count = 0
     """A count that depends on the purpose: a moving discriminator's Adam steps, an update's
-    training images, the iterations behind a `gift`, or the id of `sums`.
+    training images, the iterations behind a `gift`, the iterations to make with a `model` (0 for a
+    whole round), or the id of `sums`.
     """
     weight: Annotated[float, msgspec.Meta(ge=0, le=MOST_WEIGHT)] = 0.0
     """The mixing weight of the networks; 0 if the algorithm sends no weights."""
@@ -643,6 +644,12 @@ class Done(_Message, frozen=True, kw_only=True, tag="done"):
     """Tells a worker that training is complete, so that it saves and stops."""
 
 
+class Elapsed(_Message, frozen=True, kw_only=True, tag="elapsed"):
+    """Tells a worker how much of the run's time limit has passed."""
+
+    used_s: Annotated[float, msgspec.Meta(ge=0, le=MAX_COUNT)]
+
+
 class Leave(_Message, frozen=True, kw_only=True, tag="leave"):
     """Announces that the sender is about to stop.
 
@@ -685,6 +692,7 @@ Message = (
     | Orders
     | Holding
     | Done
+    | Elapsed
     | Leave
     | LeaveAck
 )

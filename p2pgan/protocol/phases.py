@@ -212,6 +212,7 @@ FEDERATED_COORDINATOR: Final = _table(
         Phase.GATHERING: {Cause.GATHERED: Phase.ASSEMBLING, **_STOPS},
         Phase.ASSEMBLING: {
             Cause.ASKED: Phase.COLLECTING,
+            Cause.SCORE_DUE: Phase.SCORING,
             Cause.FINISHED: Phase.SAVING,
             **_STOPS,
         },
@@ -237,6 +238,7 @@ SPLIT_COORDINATOR: Final = _table(
         Phase.ASSEMBLING: {
             Cause.PLACED: Phase.GENERATING,
             Cause.HEARD: Phase.LEARNING,
+            Cause.SCORE_DUE: Phase.SCORING,
             Cause.FINISHED: Phase.SAVING,
             **_STOPS,
         },

@@ -22,6 +22,9 @@ KNOWN_MIN: Final = 8
 FORBEARANCE: Final = 4
 """How many times slower than the others a node may be before it counts as hung."""
 
+_SLOWEST: Final = 100
+"""How many times slower than the others a healthy node may be, and still be waited for."""
+
 SLACK: Final = 1.5
 """The shortest deadline, as a multiple of the median. Without it, very regular answers would make a
 slightly slower node always late.
@@ -85,6 +88,11 @@ class Deadline:
         """The seconds after which a response counts as lost rather than late; a multiple of
         `limit_s`."""
         return FORBEARANCE * self.limit_s
+
+    @property
+    def longest_s(self) -> float:
+        """The seconds after which even a node that may just be slow is not waited for."""
+        return max(self._settings.first_s, _SLOWEST * median(self._times_s or [0.0]))
 
     def _first_s(self) -> float:
         return max(self._settings.first_s, FORBEARANCE * max(self._times_s, default=0.0))

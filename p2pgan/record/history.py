@@ -41,6 +41,8 @@ class RunHistory:
         """Nodes whose latest score or losses are not finite."""
         self.ends: dict[str, str] = {}
         """The stop reason of each started node; empty until the node stops."""
+        self.warnings: dict[str, list[str]] = {}
+        """What each node has warned of when it last stopped."""
         self.seen: dict[str, datetime] = {}
         """When each node wrote its last record."""
         self.stopped_s = 0.0
@@ -89,6 +91,7 @@ class RunHistory:
                 self.diverged.discard(node)
             case schema.NodeStopped():
                 self.ends[node], self.stopped_s = body.reason, record.time_s
+                self.warnings[node] = body.warnings or []
             case schema.FaultInjected(fault="attack"):
                 self.hostile.add(node)
             case schema.FaultInjected(fault="crash") if not self.ends.get(node):

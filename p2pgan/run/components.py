@@ -232,6 +232,7 @@ COMPONENTS: Final = (
     _C("a last average", "final=average", {"federated"}, loses="individual_updates"),
     _C("this setting, with a coordinator,", "final or score.discriminators", COORDINATED,
        "common_clock"),
+    _C("a coordinator's time limit", f"minutes & {_OWN_PACE}", {"federated"}, loses="plain_mean"),
     _C("losing workers on purpose", "coordinator.lose_every", needs="common_clock"),
     _C("a rule over logits", "judges.rule", {"split"},
        loses="gradient_feedback individual_updates"),

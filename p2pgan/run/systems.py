@@ -193,11 +193,14 @@ class Star(System):
     def with_hubs(self, overlay: Overlay) -> Overlay:
         """Returns a star of the workers in `overlay` around the coordinator.
 
-        The coordinator's address and public key come from the overlay file, if it lists them.
+        The coordinator's address, public key and links come from the overlay file, if it lists
+        them.
         """
         listed = self._resolved(None, allow_disconnected=True)
-        about = listed.graph.nodes[COORDINATOR] if COORDINATOR in listed.nodes else None
-        return overlay.with_hub(COORDINATOR, about)
+        if COORDINATOR not in listed.nodes:
+            return overlay.with_hub(COORDINATOR)
+        graph = listed.graph
+        return overlay.with_hub(COORDINATOR, graph.nodes[COORDINATOR], graph.adj[COORDINATOR])
 
     def without_hubs(self, overlay: Overlay) -> Overlay:
         workers = overlay.without(COORDINATOR)

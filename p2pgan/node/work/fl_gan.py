@@ -121,6 +121,31 @@ class ModelWork(CoordinatorWork):
             for net in NETS
         }
         self._rules = {net: rule_for(experiment.config.robust, net) for net in NETS}
+        self._sent: dict[int, dict[Net, torch.Tensor]] = {}
+        """The models of the rounds of which updates come late."""
+
+    def keep_models(self, rounds: Sequence[int]) -> None:
+        if self._rounds + 1 in rounds:
+            models = {net: server.model_P.cpu().clone() for net, server in self._servers.items()}
+            self._sent[self._rounds + 1] = models
+        self._sent = {round_: self._sent[round_] for round_ in rounds}
+
+    def _current(self, update: Arrival, net: Net) -> torch.Tensor:
+        """Returns a network of an update, as if the worker had begun with the current model.
+
+        A late update brings only its change of the weights, so that it sets nothing back, and of
+        the other values those that the worker has changed.
+        """
+        vector_E = part(self._experiment, update, net)
+        if update.round > self._rounds or update.round not in self._sent:
+            return vector_E
+        sent_E, model_E = self._sent[update.round][net], self._servers[net].model_P.cpu()
+        is_delta = self._experiment.config.fl.send == "deltas"
+        trained = self._networks[net].parameters
+        own_E = sent_E + vector_E if is_delta else vector_E
+        current_E = torch.where(own_E == sent_E, model_E, own_E)
+        current_E[:trained] = (model_E + (own_E - sent_E))[:trained]
+        return current_E - model_E if is_delta else current_E
 
     def in_this_thread(self) -> "ModelWork":
         """Sets PyTorch's thread count for the calling thread, and returns `self`."""
@@ -147,7 +172,7 @@ class ModelWork(CoordinatorWork):
         for net, server in self._servers.items():
             model_P, is_delta = server.model_P.cpu(), config.send == "deltas"
             vectors = applied(self._experiment, changes, net, model_P)
-            vectors = vectors or [part(self._experiment, update, net) for update in updates]
+            vectors = vectors or [self._current(update, net) for update in updates]
             begun_E, size = None if is_delta else model_P, self._networks[net].size
             mean_E = combined(self._rules[net], vectors, weights_K, begun_E, size)
             pairs = zip(updates, vectors, strict=True)

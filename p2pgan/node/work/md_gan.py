@@ -5,8 +5,9 @@ Source: thesis, section 5.2. Steps, draws and rules are shared with the simulato
 """
 
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 
 import torch
@@ -16,6 +17,7 @@ from p2pgan.errors import RemoteProtocolError
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.cohort import mean_losses
 from p2pgan.gan.hardware import products_in
+from p2pgan.gan.judges import Opinion
 from p2pgan.gan.md_gan import Batches, criticise
 from p2pgan.gan.training_step import Batch, Critics
 from p2pgan.node.jobs import Criticised, NodeScores, NodeWork
@@ -58,6 +60,8 @@ class GeneratorWork(CoordinatorWork):
         if resumption is not None:
             self._row_1E[0].copy_(_saved_row(resumption.checkpoint))
         self._source = parties.source(self._row_1E)
+        self._fresh: Batches | None = None
+        """The shared batches that were made since the last step."""
         self._waiting: dict[int, Batches] = {}
         """The batches last sent to each discriminator."""
         if resumption is not None:
@@ -77,8 +81,8 @@ class GeneratorWork(CoordinatorWork):
             return tuple(self._own(slot) for slot in slots)
 
     def _shared(self, slots: Sequence[int]) -> tuple[bytes, ...]:
-        batches = self._source.generate(self._parties.batches)
-        self._waiting = dict.fromkeys(slots, batches)
+        self._fresh = batches = self._source.generate(self._parties.batches)
+        self._waiting |= dict.fromkeys(slots, batches)
         parts = self._parts(batches)
         chosen = [self._parties.batches_of(slot) for slot in slots]
         payloads = {pair: parts[pair[1]] + parts[pair[0]] for pair in set(chosen)}
@@ -105,8 +109,23 @@ class GeneratorWork(CoordinatorWork):
                     valid[one.slot] = self._payloads.received(one.data, self._device)
                 except RemoteProtocolError:
                     refused.append(one.slot)
-            self._parties.step(self._source, self._waiting, valid)
+            if self._asynchronous or all(self._waiting[slot] is self._fresh for slot in valid):
+                self._parties.step(self._source, self._waiting, valid)
+            else:
+                self._step_with_late(valid)
+        self._fresh = None
         return refused
+
+    def _step_with_late(self, feedback: Mapping[int, Opinion]) -> None:
+        """Takes one step with feedback of several iterations, through the current generator."""
+        judged = [(self._waiting[slot], self._parties.batches_of(slot)[0]) for slot in feedback]
+        latents = replace(
+            judged[0][0],
+            z_KBZ=torch.stack([batches.z_KBZ[place] for batches, place in judged]),
+            labels_KB=torch.stack([batches.labels_KB[place] for batches, place in judged]),
+        )
+        gradients = torch.stack([opinion.gradient for opinion in feedback.values()])
+        self._source.learn(self._source.again(latents, len(judged)), gradients / len(judged))
 
     def score(self) -> NodeScores:
         return self._score_model({"G": self._scored}, self._iterations)

@@ -9,6 +9,7 @@ Source: thesis, chapter 3, algorithm 2.
 """
 
 from p2pgan.protocol import events as ev
+from p2pgan.protocol import instructions as do
 from p2pgan.protocol.coordinator.coordinator import CoordinatorMachine, CoordinatorState, Key
 from p2pgan.protocol.coordinator.fl_gan import FlGanCoordinator
 from p2pgan.protocol.coordinator.settings import MODEL_NETS
@@ -47,7 +48,8 @@ class AsgdCoordinator(FlGanCoordinator):
                 self._pose(worker, MODEL_NETS, Parcel(purpose="model", slot=self._updates))
         if self._taken:
             self._enter(Cause.HEARD)
-            self._use(tuple(map(self._taken.pop, list(self._taken)[: self._updates_due])))
+            self._averaging = tuple(map(self._taken.pop, list(self._taken)[: self._updates_due]))
+            self._core.emit(do.Average(updates=self._averaging))
 
     def _await_longer(self) -> None:
         """Does nothing, because asynchronous SGD has no deadline for workers that could be

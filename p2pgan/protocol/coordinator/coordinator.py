@@ -1,44 +1,53 @@
 """The base of FL-GAN's and MD-GAN's coordinators: requests, deadlines and rounds.
 
 A request is pending until the worker answers, refuses or disconnects. The coordinator waits until
-an adaptive `Deadline`; a later answer is dropped and only updates the estimate. A worker that is
+an adaptive `Deadline`, which is longer for a worker that is known to be slow. A worker that is
 silent for `lost_after_s` and for several deadlines counts as lost until it answers again. Before
 there is an estimate, only a broken connection makes a worker count as lost. If there is no worker
 to ask or to wait for, the coordinator stops after `alone_s`.
+
+Under a time limit, a round ends soon after the fastest workers have answered (see `_pace`). The
+coordinator's clock is the run's, and the round that is open when the time is over is dropped.
 
 A round ends with a record, then scores and a checkpoint if they are due. After a restart, workers
 see the new boot and drop the requests of the previous one.
 """
 
 from abc import abstractmethod
-from collections import deque
-from collections.abc import Mapping
+from collections import Counter, deque
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
 import msgspec
+from msgspec import UNSET, UnsetType
 
 from p2pgan.errors import LocalProtocolError
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
+from p2pgan.protocol._time_limit import TimeLimit
 from p2pgan.protocol.checkpoints import decoded
+from p2pgan.protocol.coordinator._pace import RoundPlan, WorkerPace, round_plan
 from p2pgan.protocol.coordinator.roster import Register
 from p2pgan.protocol.coordinator.settings import CoordinatorSettings
 from p2pgan.protocol.early_stopping import Patience
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.machine import GATHER_TIMER, Machine
-from p2pgan.protocol.messages import Chunk, Done, Member
+from p2pgan.protocol.messages import Chunk, Done, Elapsed, Member
 from p2pgan.protocol.phases import Cause, Phase
 from p2pgan.protocol.statistics import ScoreStatistics
-from p2pgan.protocol.timers import Deadline
+from p2pgan.protocol.timers import SLACK, Deadline
 from p2pgan.protocol.vectors.exchanges import Outgoing
 from p2pgan.protocol.vectors.gate import OVERTAKEN, REPEATED, UNASKED
 from p2pgan.record import schema
+from p2pgan.text.wording import count_text
 
 ANSWER_TIMER: Final = "answer"
 SILENCE_TIMER: Final = "silence"
 ALONE_TIMER: Final = "alone"
+_PACE_TIMER: Final = "pace"
+_LIMIT_TIMER: Final = "limit"
 
 MAX_OPEN: Final = 8
 """Unanswered requests remembered per worker; older ones count as lost."""
@@ -59,9 +68,10 @@ class WorkerRequests:
     owed: Key | None = None
     """The request whose answer we wait for."""
     is_late: bool = False
-    """Whether that answer will be dropped."""
+    """Whether that answer has missed its round."""
     since_s: float = 0.0
     """When the worker's silence began."""
+    pace: WorkerPace = field(default_factory=WorkerPace)
 
     def ask(self, key: Key, now: float) -> None:
         """Records a request sent at time `now`, and waits for its answer instead of any earlier
@@ -103,6 +113,12 @@ class CoordinatorState(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the discriminators were about to move."""
     joined: tuple[Member, ...] = ()
     """Workers that joined after the run began, in the order of joining."""
+    used_s: float | UnsetType = UNSET
+    """How much of the time limit has passed."""
+    requests: dict[str, int] | UnsetType = UNSET
+    """The rounds (FL-GAN) or iterations (MD-GAN) in which each worker was asked."""
+    contributions: dict[str, int] | UnsetType = UNSET
+    """How many of each worker's answers were used."""
 
 
 class CoordinatorMachine(Machine):
@@ -112,9 +128,10 @@ class CoordinatorMachine(Machine):
     the configured totals; only unanswered requests are waited for, and none during shutdown.
     """
 
-    __slots__ = ("_alone", "_asked_at_s", "_deadline", "_debtors", "_is_gathered", "_is_overdue",
-                 "_is_watching", "_moves_due", "_patience", "_register", "_round_at_s",
-                 "_settings", "_silent", "_updates")  # fmt: skip
+    __slots__ = ("_alone", "_asked_at_s", "_closes_s", "_contributions", "_deadline", "_debtors",
+                 "_is_gathered", "_is_overdue", "_is_watching", "_laggards", "_limit",
+                 "_moves_due", "_patience", "_register", "_requests", "_round_at_s",
+                 "_scored_parts", "_settings", "_silent", "_updates")  # fmt: skip
 
     def __init__(self, settings: CoordinatorSettings) -> None:
         super().__init__(settings, self)
@@ -138,6 +155,13 @@ class CoordinatorMachine(Machine):
         self._updates = 0
         self._moves_due = False
         """Whether discriminators are about to move; FL-GAN has none."""
+        self._limit = TimeLimit(settings.limit_s)
+        self._scored_parts = 0
+        """The parts of the time limit that had passed at the last scoring."""
+        self._laggards: frozenset[str] = frozenset()
+        self._closes_s: float | None = None
+        """When a round under a time limit ends, once a quorum has answered."""
+        self._requests, self._contributions = Counter[str](), Counter[str]()
         if settings.state:
             self._restore(settings.state)
 
@@ -212,6 +236,8 @@ class CoordinatorMachine(Machine):
             self._give_up()
         elif name == ALONE_TIMER and self._alone:
             self._abandoned()
+        elif name == _LIMIT_TIMER:
+            self._watch_limit()
         self._go_on()
 
     def _abandoned(self) -> None:
@@ -234,8 +260,11 @@ class CoordinatorMachine(Machine):
             self._core.emit(do.CancelTimer(name=GATHER_TIMER))
             self._enter(Cause.GATHERED)
             self._round_at_s = self._core.now
+            self._start_clock()
             self._begin()
-        if self.phase is Phase.ASSEMBLING and self._is_finished():
+        if self.phase in (Phase.ASSEMBLING, Phase.COLLECTING) and self._is_out_of_time():
+            self._end_on_time()
+        elif self.phase is Phase.ASSEMBLING and self._is_finished():
             self._reason = "finished"
             self._save(Cause.FINISHED)
         elif self.phase is Phase.ASSEMBLING:
@@ -270,9 +299,84 @@ class CoordinatorMachine(Machine):
         """Returns whether the coordinator is still waiting for an answer from any worker."""
         return any(debtor.owed is not None for debtor in self._debtors.values())
 
+    # -- the time limit ----------------------------------------------------------------------------
+
+    def used_s(self, now: float) -> float:
+        return self._limit.used_s(now)
+
+    def _start_clock(self) -> None:
+        limit, now = self._limit, self._core.now
+        if limit.is_set:
+            limit.start(now)
+            self._scored_parts = limit.parts_over(self._settings.timed_scores, now)
+            self._watch_limit()
+            for worker in self._neighborhood.ready():
+                self._tell_time(worker)
+
+    def _watch_limit(self) -> None:
+        """Sets the timer to just after the time limit, or once that is over, after the grace."""
+        left_s = self._limit.limit_s - self.used_s(self._core.now)
+        if left_s <= 0:
+            left_s += self._grace_s
+        if left_s > 0:
+            self._set_timer(_LIMIT_TIMER, left_s + 1e-6)
+
+    def _tell_time(self, worker: str) -> None:
+        message = Elapsed(clock=self._core.tick(), used_s=self.used_s(self._core.now))
+        self._core.emit(do.Send(peer=worker, message=message))
+
+    @property
+    def _grace_s(self) -> float:
+        """The extra time of a run that has not learned anything yet."""
+        return 0.0 if self._updates else self._settings.lost_after_s
+
+    def _is_out_of_time(self) -> bool:
+        return self.used_s(self._core.now) >= self._limit.limit_s + self._grace_s
+
+    def _end_on_time(self) -> None:
+        if not self._updates:
+            self._failure = "the time was over before any worker had delivered usable work"
+            self._hint = "give more `--minutes`, or lower `--exchange-every`"
+            self._stop("failed")
+            return
+        if self.phase is Phase.COLLECTING:
+            self._enter(Cause.AGAIN)
+        self._reason = "finished"
+        self._score()
+
+    def _plan(self, workers: Iterable[str], iterations: int) -> RoundPlan:
+        """Plans a round of at most so many iterations by the workers' speeds."""
+        paces = {worker: self._debtors[worker].pace for worker in workers}
+        return round_plan(paces, iterations, self._quorum)
+
+    @property
+    def _quorum(self) -> int:
+        return self._settings.pacing.quorum if self._settings.pacing else len(self._debtors)
+
+    @property
+    def _uses_late(self) -> bool:
+        return self._settings.pacing is not None and self._settings.pacing.uses_late
+
+    def _may_hurry(self, answers: Iterable[Arrival]) -> bool:
+        """Returns whether a round should end with these answers, so as not to waste limited time.
+
+        Once a quorum has done a whole round's work, the others get half as long again.
+        """
+        if not self._limit.is_set:
+            return False
+        now, awaited = self._core.now, {*self._owing()} - self._laggards
+        most = max((self._debtors[worker].pace.iterations for worker in awaited), default=0)
+        if sum(self._debtors[one.peer].pace.iterations >= most for one in answers) < self._quorum:
+            return False
+        if awaited and self._closes_s is None:
+            self._closes_s = self._asked_at_s + SLACK * (now - self._asked_at_s)
+            self._core.emit(do.SetTimer(name=_PACE_TIMER, at_s=self._closes_s))
+        return not awaited or now >= (self._closes_s or 0.0)
+
     # -- requests and answers ----------------------------------------------------------------------
 
     def _ask(self, worker: str, key: Key) -> None:
+        self._requests[worker] += self._tells_usual(key)
         self._debtors[worker].ask(key, self._core.now)
         self._watch_silence()
 
@@ -283,7 +387,7 @@ class CoordinatorMachine(Machine):
 
     def _await_answers(self) -> None:
         """Starts the timer within which workers must answer the requests just sent."""
-        self._is_overdue, self._asked_at_s = False, self._core.now
+        self._is_overdue, self._asked_at_s, self._closes_s = False, self._core.now, None
         self._set_timer(ANSWER_TIMER, self._deadline.limit_s)
 
     def _await_longer(self) -> None:
@@ -294,6 +398,12 @@ class CoordinatorMachine(Machine):
             self._is_overdue = False
             self._core.emit(do.SetTimer(name=ANSWER_TIMER, at_s=end_s))
 
+    def _own_limit_s(self, worker: str) -> float:
+        """Returns how long a worker may take because it is slow, or has yet to show its speed."""
+        if self._settings.pacing is None:
+            return 0.0
+        return min(self._debtors[worker].pace.limit_s, self._deadline.longest_s)
+
     def _owing(self) -> list[str]:
         """Returns the workers whose answer is awaited and would still be in time."""
         return [w for w, d in self._debtors.items() if d.owed is not None and not d.is_late]
@@ -303,11 +413,16 @@ class CoordinatorMachine(Machine):
         answered as suspected."""
         if not self._deadline.is_begun:
             return  # no answer yet: all workers may be this slow
-        self._is_overdue = True
+        ends_s = []
         for worker in self._owing():
-            if worker not in self._silent:
+            if (end_s := self._asked_at_s + self._own_limit_s(worker)) > self._core.now:
+                ends_s.append(end_s)
+            elif worker not in self._silent:
                 self._silent.add(worker)
                 self._core.log(schema.PeerSuspected(peer=worker))
+        self._is_overdue = not ends_s
+        if ends_s:
+            self._core.emit(do.SetTimer(name=ANSWER_TIMER, at_s=min(ends_s)))
 
     def _too_late(self) -> None:
         """Marks the answers that workers still owe as late, so that they do not count
@@ -325,7 +440,7 @@ class CoordinatorMachine(Machine):
         for worker, debtor in self._debtors.items():
             if debtor.owed is None:
                 continue
-            end_s = debtor.since_s + limit_s
+            end_s = debtor.since_s + max(limit_s, 2 * self._own_limit_s(worker))
             if end_s > now:
                 ends_s.append(end_s)
                 continue
@@ -351,6 +466,7 @@ class CoordinatorMachine(Machine):
         debtor.since_s = self._core.now
         if since_s is not None and self._tells_usual(key):
             self._deadline.observe(self._core.now - since_s)
+            debtor.pace.observe(self._core.now - since_s)
         in_time = debtor.owed == key and not debtor.is_late
         if debtor.owed == key:
             debtor.forgive()
@@ -368,6 +484,7 @@ class CoordinatorMachine(Machine):
         owed = self._debtors[link.peer].owed
         if owed is not None and reason not in (UNASKED, REPEATED, OVERTAKEN):
             self._settle_debt(link.peer, owed)
+            self._debtors[link.peer].pace = WorkerPace()  # useless answers must not set the pace
 
     def _returned(self, out: Outgoing, reason: str) -> None:
         """Stops waiting for the answer to a request that the worker has refused."""
@@ -396,7 +513,8 @@ class CoordinatorMachine(Machine):
     # -- rounds ------------------------------------------------------------------------------------
 
     def _is_finished(self) -> bool:
-        return self._iterations >= self._settings.iterations or self._patience.is_over
+        is_complete = self._iterations >= self._settings.iterations
+        return is_complete or self._patience.is_over or self._is_out_of_time()
 
     def _finish_round(self) -> None:
         self._round += 1
@@ -413,11 +531,19 @@ class CoordinatorMachine(Machine):
         round."""
         if self._reason:
             self._save(Cause.HALTED)
-        elif self._is_finished() or self._settings.is_scored(self._round):
-            self._enter(Cause.SCORE_DUE)
-            self._core.emit(do.Score(totals=self.totals()))
+        elif self._is_finished() or self._is_score_due():
+            self._score()
         else:
             self._keep_or(cause)
+
+    def _is_score_due(self) -> bool:
+        parts = self._limit.parts_over(self._settings.timed_scores, self._core.now)
+        return parts > self._scored_parts or self._settings.is_scored(self._round)
+
+    def _score(self) -> None:
+        self._scored_parts = self._limit.parts_over(self._settings.timed_scores, self._core.now)
+        self._enter(Cause.SCORE_DUE)
+        self._core.emit(do.Score(totals=self.totals()))
 
     def _keep_or(self, cause: Cause) -> None:
         if self._saves.is_due(self._round, self._core.now):
@@ -460,6 +586,20 @@ class CoordinatorMachine(Machine):
         self._register.tell(link)
         if self.phase is Phase.LEAVING and self._reason == "finished":
             self._say_done(link.peer)
+        elif self._limit.is_set and self.phase is not Phase.GATHERING:
+            self._tell_time(link.peer)
+
+    def _warnings(self) -> list[str]:
+        """Names the workers whose work was mostly not used. The end may cut off one request."""
+        if self._settings.pacing is None or self._reason != "finished":
+            return []
+        return [
+            f"most of the work of `{worker}` was not used: it was asked "
+            f"{count_text(asked, 'time')}, and {used or 'none'} of its answers came in time and "
+            "passed the checks, so the result may lack its data"
+            for worker, asked in self._requests.items()
+            if not (used := self._contributions[worker]) or 2 * used < asked - 1
+        ]
 
     def _let_go(self) -> None:
         for debtor in self._debtors.values():
@@ -468,6 +608,7 @@ class CoordinatorMachine(Machine):
     # -- resuming from a checkpoint ----------------------------------------------------------------
 
     def _state(self) -> bytes:
+        is_paced = self._settings.pacing is not None
         return msgspec.msgpack.encode(
             CoordinatorState(
                 round=self._round,
@@ -476,6 +617,9 @@ class CoordinatorMachine(Machine):
                 places=dict(self._places()),
                 moves_due=self._moves_due,
                 joined=self._register.joined,
+                used_s=self.used_s(self._core.now) if self._limit.is_set else UNSET,
+                requests=dict(self._requests) if is_paced else UNSET,
+                contributions=dict(self._contributions) if is_paced else UNSET,
             )
         )
 
@@ -491,6 +635,9 @@ class CoordinatorMachine(Machine):
         self._core.clock = self._seen_clock = state.clock
         self._round, self._updates = state.round, state.updates
         self._moves_due = state.moves_due
+        self._limit = TimeLimit(self._settings.limit_s, state.used_s or 0.0)
+        self._requests.update(state.requests or {})
+        self._contributions.update(state.contributions or {})
         self._register.recall(state.joined)
         self._debtors |= {row.node: WorkerRequests() for row in self._register.joined}
         self._restored(state)

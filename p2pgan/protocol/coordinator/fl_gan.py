@@ -2,12 +2,14 @@
 
 More workers are asked than needed, and the first answers form the round. A worker that joins gets
 the model with its first request. A worker that missed a deadline is not asked again until it
-answers, because a newer model would cancel its training and rounds must not wait for it again. A
-round without any answer is repeated. A worker that receives a newer model drops its work and takes
-that model.
+answers, because a newer model would cancel its training and rounds must not wait for it again. Its
+late update joins the next average. A round without any answer is repeated. A worker that receives a
+newer model drops its work and takes that model.
 
 Source: thesis, chapter 4.
 """
+
+from typing import Final
 
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
@@ -30,21 +32,24 @@ from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.messages import Chunk, Nets
 from p2pgan.protocol.phases import FEDERATED_COORDINATOR, FEDERATED_WORKER, Cause, Phase
-from p2pgan.protocol.vectors.exchanges import Parcel
+from p2pgan.protocol.vectors.exchanges import Outgoing, Parcel
 from p2pgan.protocol.vectors.gate import Expected, check_header
 from p2pgan.record import schema
+
+_STALE_ROUNDS: Final = 32
+"""An update that is later than this is dropped, since it was made for a very different model."""
 
 
 class FlGanCoordinator(CoordinatorMachine):
     """The state machine of FL-GAN's coordinator: it sends out the model and averages the updates.
 
-    Invariants, in addition to those of `CoordinatorMachine`: at most one update per worker is held,
-    and only while updates are collected or averaged.
+    Invariants, in addition to those of `CoordinatorMachine`: at most one update of the current
+    round per worker is held, and only while updates are collected or averaged.
     """
 
     TRANSITIONS = FEDERATED_COORDINATOR
 
-    __slots__ = ("_averaging", "_needed", "_select", "_system", "_taken")
+    __slots__ = ("_averaging", "_late", "_needed", "_select", "_system", "_taken")
 
     def __init__(self, settings: CoordinatorSettings) -> None:
         assert isinstance(settings.system, FlGan)
@@ -52,6 +57,8 @@ class FlGanCoordinator(CoordinatorMachine):
         self._system, self._select = settings.system, settings.rule.select
         self._needed = 0
         self._taken: dict[str, Arrival] = {}
+        self._late: dict[str, Arrival] = {}
+        """The updates of earlier rounds that wait for the next average."""
         self._averaging: tuple[Arrival, ...] = ()
         super().__init__(settings)
 
@@ -66,7 +73,10 @@ class FlGanCoordinator(CoordinatorMachine):
         return check_header(link.peer, chunk, expected)
 
     def _ready(self) -> list[str]:
-        return [w for w in self._connected() if w not in self._silent]
+        ready = [w for w in self._connected() if w not in self._silent]
+        if self._settings.pacing is None:
+            return ready
+        return [w for w in ready if not self._debtors[w].is_late]
 
     def _connected(self) -> list[str]:
         links = self._neighborhood.links
@@ -87,9 +97,19 @@ class FlGanCoordinator(CoordinatorMachine):
         assert 0 < self._needed <= len(asked), "needs between 1 and all of the asked workers"
         assert {*asked} <= {*ready}, "selected a worker that is not ready"
         self._enter(Cause.ASKED)
+        shares: dict[str, int] = {}
+        if self._limit.is_set:
+            shares, self._laggards = self._plan(asked, self._settings.exchange_every)
         for worker in asked:
-            self._pose(worker, MODEL_NETS, Parcel(purpose="model"))
+            self._debtors[worker].pace.iterations = shares.get(worker, 1)
+            self._pose(worker, MODEL_NETS, Parcel(purpose="model", number=shares.get(worker, 0)))
         self._await_answers()
+
+    def _accepted(self, out: Outgoing) -> None:
+        """Notes how long a model has traveled. The update should take as long."""
+        debtor = self._debtors[out.peer]
+        if out.purpose == "model" and (sent_s := debtor.open.get((out.round, 0))) is not None:
+            debtor.pace.link_s = 2 * (self._core.now - sent_s)
 
     def _pose(self, worker: str, nets: Nets, parcel: Parcel) -> str:
         """Sends `parcel` to a worker as a request, and returns the id of that transfer."""
@@ -111,14 +131,24 @@ class FlGanCoordinator(CoordinatorMachine):
 
     def _take(self, arrival: Arrival, link: Link) -> None:
         del link
+        is_awaited = arrival.round == self._awaited_round(arrival.peer)
         self._answered_by(arrival)
         # An update counts even if we stopped waiting for it when its connection broke.
         is_collecting = self.phase in (Phase.ASSEMBLING, Phase.COLLECTING) and not self._reason
         is_current = is_collecting and (arrival.round, arrival.slot) == self._question
         if is_current and arrival.peer not in self._taken:
             self._taken[arrival.peer] = arrival
+        elif is_awaited and arrival.peer not in self._late:
+            self._late[arrival.peer] = arrival
         else:
             self._exchanges.discard((arrival,), "late")
+
+    def _awaited_round(self, worker: str) -> int | None:
+        """Returns the round of the late update that a worker owes, if that would still be used."""
+        debtor = self._debtors[worker]
+        if not (self._uses_late and debtor.is_late and debtor.owed):
+            return None
+        return debtor.owed[0] if self._round - debtor.owed[0] < _STALE_ROUNDS else None
 
     @property
     def _question(self) -> Key:
@@ -131,6 +161,9 @@ class FlGanCoordinator(CoordinatorMachine):
             self._core.emit(do.CancelTimer(name=ANSWER_TIMER))
             self._enter(Cause.HEARD)
             self._too_late()
+            outdated = tuple(late for late in self._late.values() if late.peer in self._taken)
+            self._exchanges.discard(outdated, "superseded")
+            self._taken, self._late = self._late | self._taken, {}
             # Use the run's order, so that the sum does not depend on the order of arrival.
             workers = [worker for worker in self._debtors if worker in self._taken]
             self._use(tuple(self._taken.pop(worker) for worker in workers))
@@ -139,12 +172,16 @@ class FlGanCoordinator(CoordinatorMachine):
             self._play_again()
 
     def _is_enough(self) -> bool:
-        return len(self._taken) >= self._needed or self._is_overdue
+        if len(self._taken) >= self._needed or self._is_overdue:
+            return True
+        return self._tells_usual(self._question) and self._may_hurry(self._taken.values())
 
     def _use(self, answers: tuple[Arrival, ...]) -> None:
         """Starts averaging the workers' updates, once enough of them have arrived."""
         self._averaging = answers
-        self._core.emit(do.Average(updates=answers))
+        rounds = {*filter(None, map(self._awaited_round, self._debtors))}
+        rounds |= {update.round for update in answers if update.round <= self._round}
+        self._core.emit(do.Average(updates=answers, late_rounds=tuple(sorted(rounds))))
 
     def _play_again(self) -> None:
         """Starts the current round again, because it has produced no usable update."""
@@ -167,6 +204,7 @@ class FlGanCoordinator(CoordinatorMachine):
             raise self._impossible(event)
         for arrival in self._averaging:
             weight = weights[arrival.exchange]
+            self._contributions[arrival.peer] += 1
             self._exchanges.mixed(arrival, weight=weight, round=self._round + 1)
         self._averaging = ()
         return len(weights)
@@ -185,12 +223,14 @@ class FlGanCoordinator(CoordinatorMachine):
 
     def _let_go(self) -> None:
         super()._let_go()
-        self._exchanges.discard((*self._taken.values(), *self._averaging), self._reason)
-        self._taken, self._averaging = {}, ()
+        self._exchanges.discard(self._held(), self._reason)
+        self._taken, self._late, self._averaging = {}, {}, ()
+
+    def _held(self) -> tuple[Arrival, ...]:
+        return (*self._taken.values(), *self._late.values(), *self._averaging)
 
     def _held_bytes(self) -> int:
-        held = (*self._taken.values(), *self._averaging)
-        return sum(len(arrival.data) for arrival in held)
+        return sum(len(arrival.data) for arrival in self._held())
 
     def validate(self) -> None:
         super().validate()
@@ -291,7 +331,8 @@ class FlGanWorker(WorkerMachine):
             self._adopt(Cause.NEWER_CAME)
         else:
             self._enter(Cause.ADOPTED)
-            self._asked = self._iterations_of(self._playing)
+            whole = self._iterations_of(self._playing)
+            self._asked = min(model.number or whole, whole) if self._limit.is_set else whole
             self._is_cut = False
             self._core.emit(do.Train(iterations=self._asked))
 

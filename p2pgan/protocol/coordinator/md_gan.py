@@ -1,7 +1,8 @@
 """MD-GAN's coordinator: it generates batches, and learns from the discriminators' feedback.
 
 Synchronous: batches go to all placed discriminators. The generator learns when all have answered,
-or at the deadline if at least one has. A late worker gets no batches until it answers.
+or at the deadline if at least one has. A late worker gets no batches until it answers, and its
+feedback joins the next step.
 Asynchronous: each worker is served on its own, and each feedback is one update.
 
 Discriminators may move at the end of a round. Iterations wait until all have arrived or the
@@ -180,7 +181,8 @@ class MdGanCoordinator(CoordinatorMachine):
         have not answered."""
         self._moves_due = False
         assert self._rule.moved is not None
-        available = [w for w in self._ready() if self._is_free(w)]
+        movers = self._movers()
+        available = [w for w in self._ready() if w in movers and self._is_free(w)]
         before = {slot: w for slot, w in self._live().items() if w in available}
         if not before:
             return
@@ -191,15 +193,37 @@ class MdGanCoordinator(CoordinatorMachine):
         self._placement.move(after, round=self._round)
         self._time_errands()
 
+    def _movers(self) -> set[str]:
+        """Returns the workers that take part in moves.
+
+        Under a time limit, a worker keeps its discriminator if its answers suggest a link on which
+        a move would cost the others over a quarter of a round.
+        """
+        if not self._limit.is_set:
+            return {*self._debtors}
+        times_s = {worker: self._debtors[worker].pace.expected_s(1) for worker in self._ready()}
+        least_s, settings = min(times_s.values(), default=0.0), self._settings
+        spare_s = max(settings.deadline.min_s, settings.exchange_every * least_s / 4)
+        slow = {w for w in times_s if (times_s[w] - least_s) * self._answers_per_move > spare_s}
+        untried = {worker for worker in times_s if not self._debtors[worker].asked}
+        return (times_s.keys() - slow) | untried
+
+    @property
+    def _answers_per_move(self) -> float:
+        """The size of a discriminator, as a multiple of the bytes of a request and its answer."""
+        system = self._system
+        return max(system.move_bytes) / (system.batches_bytes + system.feedback_bytes)
+
     def _is_free(self, worker: str) -> bool:
         """Returns whether a worker can send or receive a discriminator now.
 
         It cannot if it owes feedback, has missed a deadline, or already expects a discriminator.
+        Nor can it while its feedback waits to be used.
         """
         placement = self._placement
         expects = placement.holding[worker] is None and not placement.is_idle(worker)
         is_late = self._debtors[worker].owed is not None or worker in self._silent
-        return not expects and not is_late
+        return not expects and not is_late and placement.holding[worker] not in self._taken
 
     def _time_errands(self) -> None:
         ends_s = [self._end_s(errand) for errand in self._placement.errands.values()]
@@ -208,10 +232,21 @@ class MdGanCoordinator(CoordinatorMachine):
 
     def _end_s(self, errand: Transfer) -> float:
         """Returns the time at which the transfer of a discriminator to a worker times out."""
-        deadline = self._moves_deadline
+        deadline, slow_s = self._moves_deadline, self._slow_move_s(errand)
         if errand.is_awaited or not self._has_mover(errand):
-            return errand.since_s + deadline.limit_s
-        return errand.since_s + max(self._settings.lost_after_s, deadline.patience_s)
+            return errand.since_s + max(deadline.limit_s, slow_s)
+        return errand.since_s + max(self._settings.lost_after_s, deadline.patience_s, slow_s)
+
+    def _slow_move_s(self, errand: Transfer) -> float:
+        """Returns how long a transfer may take if a slow link is what delays a worker's answers."""
+        source = errand.mover or errand.copier
+        if not (self._settings.pacing and source and self.is_ready(source)):
+            return 0.0
+        if errand.is_awaited and self._limit.is_set:
+            return 0.0
+        times_s = [self._debtors[worker].pace.expected_s(1) for worker in (source, errand.target)]
+        answer_s = max((one for one in times_s if one <= self._deadline.longest_s), default=0.0)
+        return 2 * self._answers_per_move * answer_s
 
     def _has_mover(self, errand: Transfer) -> bool:
         """Returns whether a discriminator is being moved from a worker that is still connected."""
@@ -275,15 +310,21 @@ class MdGanCoordinator(CoordinatorMachine):
         self._replace()
         if self._serves_each() and self._generate_for_free():
             return
-        if self._may_learn():
+        if self._taken and self._system.is_asynchronous:
             self._learn()
             return
         if self._moves_due:
-            if self._owing() and not self._is_overdue:
+            if {*self._owing()} & self._movers() and not self._is_overdue:
                 return
             self._move()
-        if not self._placement.is_awaited():
-            self._generate_for_free()
+        if not (self._placement.is_awaited() or self._generate_for_free()) and self._taken:
+            self._learn()  # late feedback is all there is
+
+    def _find_laggards(self) -> None:
+        """Notes the workers for which no iteration waits under a time limit."""
+        if self._limit.is_set:
+            workers = [worker for worker in self._live().values() if worker not in self._silent]
+            self._laggards = self._plan(workers, 1).laggards
 
     def _serves_each(self) -> bool:
         """Returns whether each worker gets its next batches without waiting for the others."""
@@ -321,19 +362,23 @@ class MdGanCoordinator(CoordinatorMachine):
             parcel = Parcel(purpose="batches", slot=slot, data=data)
             self._exchanges.send(worker, (), round=iteration, parcel=parcel)
             self._ask(worker, (iteration, slot))
+        self._find_laggards()
         self._await_answers()
         self._go_on()
 
     def _take(self, arrival: Arrival, link: Link) -> None:
+        is_owed = self._debtors[arrival.peer].owed == (arrival.round, arrival.slot)
+        is_usable = self._uses_late and is_owed and self._live().get(arrival.slot) == arrival.peer
         in_time = self._answered_by(arrival)
-        if in_time and not self._reason:
+        if (in_time or is_usable) and not self._reason:
             self._taken[arrival.slot] = arrival
         else:
             self._exchanges.refuse(link, arrival, "finished" if self._reason else "late")
 
     def _may_learn(self) -> bool:
         is_enough = self._system.is_asynchronous or self._is_overdue or not self._owing()
-        return bool(self._taken) and is_enough
+        fresh = (one for one in self._taken.values() if one.round > self._updates)
+        return bool(self._taken) and (is_enough or self._may_hurry(fresh))
 
     def _collect(self) -> None:
         self._replace()
@@ -379,6 +424,8 @@ class MdGanCoordinator(CoordinatorMachine):
                 link = self._neighborhood.links[arrival.peer]
                 self._exchanges.refuse(link, arrival, "positions")
                 self._neighborhood.blame(link)
+            else:
+                self._contributions[arrival.peer] += 1
 
     def _learned(self) -> None:
         self._learning = ()

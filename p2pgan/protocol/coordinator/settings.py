@@ -143,6 +143,16 @@ class JoinSettings:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Pacing:
+    """How a coordinator treats workers of unequal speed."""
+
+    quorum: int = 1
+    """The fewest answers with which a round ends early, to save time."""
+    uses_late: bool = True
+    """Whether an answer that has missed its round is used in a later one."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class CoordinatorSettings(NodeSettings):
     """The settings of a coordinator node. Its `neighbors` are the run's workers."""
 
@@ -153,6 +163,8 @@ class CoordinatorSettings(NodeSettings):
     patience: int = 0
     """Training ends after this many scores in a row without a new lowest FID; 0 disables this."""
     deadline: DeadlineSettings = field(default_factory=DeadlineSettings)
+    pacing: Pacing | None = None
+    """`None`: one deadline holds for all workers, as before revision 7."""
     lost_after_s: float = 30.0
     """Seconds after which a worker that has not answered counts as lost."""
     alone_s: float = 60.0

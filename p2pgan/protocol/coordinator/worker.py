@@ -10,11 +10,12 @@ from typing import Final
 
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
+from p2pgan.protocol._time_limit import TimeLimit
 from p2pgan.protocol.coordinator.settings import WorkerSettings
 from p2pgan.protocol.links.charter import closed
 from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.machine import Machine
-from p2pgan.protocol.messages import Chunk, Done, Member, Message, Refuse
+from p2pgan.protocol.messages import Chunk, Done, Elapsed, Member, Message, Refuse
 from p2pgan.protocol.phases import Cause, Phase
 
 ALONE_TIMER: Final = "alone"
@@ -26,7 +27,7 @@ HOPELESS: Final = ("protocol", "run", "images", "classes", "architecture", "scor
 class WorkerMachine(Machine):
     """The base state machine of a worker, a node that acts only on its coordinator's requests."""
 
-    __slots__ = ("_address", "_alone", "_boot", "_coordinator", "_settings")
+    __slots__ = ("_address", "_alone", "_boot", "_coordinator", "_limit", "_settings")
 
     def __init__(self, settings: WorkerSettings) -> None:
         super().__init__(settings, self)
@@ -36,6 +37,7 @@ class WorkerMachine(Machine):
         """The coordinator's last known boot."""
         self._alone = False
         """Whether the timer for an unreachable coordinator is running."""
+        self._limit = TimeLimit(settings.limit_s)
         self._address = settings.address
         self._neighborhood.own = self._own
         others_are = f"`{settings.coordinator}` lets workers in: ask there"
@@ -97,6 +99,8 @@ class WorkerMachine(Machine):
         is_alone = not self._coordinator.is_ready
         if is_alone and not self._alone:
             self._set_timer(ALONE_TIMER, self._settings.alone_s)
+            if self._limit.is_over(self._core.now) and not self._coordinator.left:
+                self._finish()  # on a slow link, `Done` may have been stuck behind a transfer
         elif self._alone and not is_alone:
             self._core.emit(do.CancelTimer(name=ALONE_TIMER))
         self._alone = is_alone
@@ -121,11 +125,21 @@ class WorkerMachine(Machine):
         if not self._is_coordinator(link):
             return False
         if isinstance(message, Done):
-            if not self._reason:
-                self._void()
-                self._stop("finished")
+            self._finish()
+            return True
+        if isinstance(message, Elapsed):
+            self._limit = TimeLimit(self._settings.limit_s, message.used_s)
+            self._limit.start(self._core.now)
             return True
         return self._obey(message)
+
+    def _finish(self) -> None:
+        if not self._reason:
+            self._void()
+            self._stop("finished")
+
+    def used_s(self, now: float) -> float:
+        return self._limit.used_s(now)
 
     def _called(self, link: Link) -> None:
         self._meet(link)

@@ -80,7 +80,7 @@ class SumHost(Protocol):
 
     @property
     def is_past_half(self) -> bool:
-        """Whether the node has completed half of its iterations."""
+        """Whether the node has completed half of its iterations or time."""
 
 
 class CommonSum:

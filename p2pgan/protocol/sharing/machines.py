@@ -52,7 +52,8 @@ class Sharing(Machine):
 
     @property
     def is_past_half(self) -> bool:
-        return 2 * self._iterations >= self._core.settings.iterations
+        settings, used_s = self._core.settings, self.used_s(self._core.now)
+        return 2 * self._iterations >= settings.iterations or 2 * used_s >= settings.limit_s
 
     def totals(self) -> tuple[do.Total, ...]:
         return tuple(self._common.totals.values())

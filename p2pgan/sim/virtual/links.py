@@ -24,6 +24,7 @@ from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import OverlayError
 from p2pgan.overlay.graph import Overlay
 from p2pgan.seeds import EVERYONE, stream
+from p2pgan.types import COORDINATOR
 
 BITS_PER_MBIT = 1e6
 
@@ -206,11 +207,16 @@ def edge_numbers(overlay: Overlay, name: str, *, above_0: bool) -> dict[Ends, fl
 def of_edge(numbers: Mapping[Ends, float], ends: Ends, name: str) -> float:
     """Returns `numbers[ends]`, the latency or bandwidth of the edge between two nodes.
 
-    `name` is the name of that edge attribute, for the error message.
+    `name` is the name of that edge attribute. Two workers are joined by the worse of their edges to
+    the coordinator.
 
     Raises:
         OverlayError: if no edge joins them.
     """
+    spokes = [(COORDINATOR, node) for node in ends]
+    if ends not in numbers and all(spoke in numbers for spoke in spokes):
+        worse = min if name == "bandwidth_mbps" else max
+        return worse(numbers[spoke] for spoke in spokes)
     if ends not in numbers:
         raise OverlayError(
             message=f"`{name}` is set per overlay edge, but node `{ends[0]}` sends to node "

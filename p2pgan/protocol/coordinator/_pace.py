@@ -1,0 +1,82 @@
+"""What a coordinator knows of each worker's speed, and how it plans a round by that.
+
+A slow worker is told from a hung one by its own earlier response times. Under a time limit, the
+fastest workers set the length of a round. A slower machine gets fewer iterations, and a *laggard*,
+which cannot answer in that time at all, is not waited for.
+"""
+
+import math
+from collections import deque
+from collections.abc import Mapping
+from statistics import median_low
+from typing import Final, NamedTuple
+
+from p2pgan.protocol.timers import FORBEARANCE, SLACK
+
+_REMEMBERED: Final = 3
+"""The answers by which a worker is judged. Their median ignores a single hiccup."""
+
+_ALIKE: Final = 1.15
+"""Workers within this factor of the fastest count as equally fast."""
+
+
+class WorkerPace:
+    """The times of one worker's latest answers."""
+
+    __slots__ = ("_answers", "iterations", "link_s")
+
+    def __init__(self) -> None:
+        self.iterations = 1
+        """How many iterations the latest request has asked for."""
+        self.link_s = 0.0
+        """The estimated time that the latest request and its answer spend on the link."""
+        self._answers = deque[tuple[float, float]](maxlen=_REMEMBERED)
+        """For each answer, the seconds on the link and those of an iteration."""
+
+    def observe(self, time_s: float) -> None:
+        """Records how long the answer to the latest request has taken."""
+        link_s = min(self.link_s, time_s)
+        self._answers.append((link_s, (time_s - link_s) / self.iterations))
+
+    def expected_s(self, iterations: int) -> float:
+        """Returns the usual time for so many iterations; infinite before the first answer."""
+        return median_low(self._times_s(iterations))
+
+    @property
+    def limit_s(self) -> float:
+        """The time after which the latest request has taken unusually long for this worker."""
+        return FORBEARANCE * max(self._times_s(self.iterations))
+
+    def fitting(self, time_s: float, most: int) -> int:
+        """Returns how many iterations, from 1 to `most`, allow an answer within `time_s`."""
+        if self.expected_s(most) <= time_s or not self._answers:
+            return most
+        link_s = self.expected_s(0)
+        if time_s <= link_s:
+            return 1
+        return max(1, int(most * (time_s - link_s) / (self.expected_s(most) - link_s)))
+
+    def _times_s(self, iterations: int) -> list[float]:
+        return [link_s + iterations * each_s for link_s, each_s in self._answers] or [math.inf]
+
+
+class RoundPlan(NamedTuple):
+    """The iterations that each worker is asked for, and who is not waited for."""
+
+    iterations: dict[str, int]
+    laggards: frozenset[str]
+
+
+def round_plan(paces: Mapping[str, WorkerPace], iterations: int, quorum: int) -> RoundPlan:
+    """Plans a round in which the fastest `quorum` workers make all `iterations`."""
+    times_s = sorted(pace.expected_s(iterations) for pace in paces.values())
+    round_s = max(times_s[:quorum], default=math.inf)
+    laggards = frozenset(
+        worker for worker, pace in paces.items() if SLACK * round_s < pace.expected_s(1) < math.inf
+    )
+    shares = {}
+    for worker, pace in paces.items():
+        # Behind a slow link, a worker trains for as long as its transfers take.
+        time_s = 2 * pace.expected_s(0) if worker in laggards else _ALIKE * round_s
+        shares[worker] = pace.fitting(time_s, iterations)
+    return RoundPlan(shares, laggards)

@@ -1,0 +1,170 @@
+"""A coordinator tells slow workers from dead ones, and keeps a time limit, in virtual time."""
+
+import random
+from collections import Counter
+
+import networkx as nx
+import pytest
+
+import p2pgan
+from p2pgan.record import schema
+from p2pgan.record.rundir import RunDirectory, records_of
+
+pytestmark = pytest.mark.filterwarnings("ignore::UserWarning")
+
+EVERY = 5
+BOTH = ["fl-gan", "md-gan"]
+SLOW_MBPS = {"fl-gan": 0.1, "md-gan": 0.01}
+"""Links on which an answer takes several times as long as the work."""
+
+
+class Played:
+    """A run in which an iteration takes a second at speed 1, and its coordinator's log."""
+
+    def __init__(self, folder, speeds, links=None, virtual=(), **settings):
+        folder.mkdir(exist_ok=True)
+        rows = [f"{node},{speed}" for node, speed in [*enumerate(speeds), ("coordinator", 100)]]
+        (folder / "speeds.csv").write_text("\n".join(["node,speed", *rows]))
+        star = nx.Graph()
+        for node, mbps in enumerate(links or [1000] * len(speeds)):
+            star.add_edge("coordinator", str(node), bandwidth_mbps=mbps)
+        machines = {"speeds": f"file:{folder / 'speeds.csv'}", "bandwidth_mbps": "overlay"}
+        self.run = p2pgan.simulate(
+            clock="virtual",
+            overlay=star,
+            exchange_every=EVERY,
+            batch_size=8,
+            virtual={"iteration_s": 1, **machines, **dict(virtual)},
+            score={"samples": 16, "times": 2},
+            engine={"threads": 1},
+            progress=False,
+            out=folder / "run",
+            **settings,
+        )
+        self.summary = self.run.summary
+        self.made = self.summary["node_iterations"]
+        self.records = list(records_of(RunDirectory.open(self.run.path)))
+        self.used = Counter(body.peer for body in self.logged(schema.VectorMixed))
+        self.named = {
+            line.split("`")[1] for line in self.summary["warnings"] if "was not used" in line
+        }
+        self.ends = {
+            one.node: (one.body.reason, one.time_s)
+            for one in self.records
+            if one.kind == "node_stopped"
+        }
+
+    def logged(self, kind):
+        bodies = (one.body for one in self.records if one.node == "coordinator")
+        return [body for body in bodies if isinstance(body, kind)]
+
+    def late(self):
+        return [body for body in self.logged(schema.VectorDropped) if body.reason == "late"]
+
+
+@pytest.mark.parametrize("algorithm", BOTH)
+@pytest.mark.parametrize("slowness", ["half", "fiftieth", "link"])
+def test_with_iterations_all_work_of_a_slow_worker_is_used(tmp_path, algorithm, slowness):
+    speed = {"half": 0.5, "fiftieth": 0.02, "link": 1}[slowness]
+    links = [1000, 1000, SLOW_MBPS[algorithm] if slowness == "link" else 1000]
+    played = Played(tmp_path, [1, 1, speed], links, algorithm=algorithm, iterations=30)
+    assert played.made == {"0": 30, "1": 30, "2": 30}
+    assert not played.late()
+    assert not played.logged(schema.PeerSuspected)
+    assert not played.named
+
+
+def test_revision_6_keeps_one_deadline_for_all(tmp_path):
+    assert Played(tmp_path, [1, 1, 0.5], algorithm="fl-gan", iterations=40, revision=6).late()
+
+
+@pytest.mark.parametrize("algorithm", BOTH)
+def test_a_hung_worker_is_waited_for_once_and_is_named(tmp_path, algorithm):
+    played = Played(tmp_path, [1, 1, 1e-4], algorithm=algorithm, iterations=30)
+    assert played.summary["iterations"] == 30
+    assert played.ends["coordinator"][1] < 100 * EVERY + 60
+    assert played.named == {"2"}
+
+
+def test_a_worker_that_loses_every_race_of_a_fraction_is_used(tmp_path):
+    fl = {"fraction": 0.67}
+    played = Played(tmp_path, [1, 1, 0.4], algorithm="fl-gan", iterations=50, fl=fl)
+    assert played.used["2"] >= 3
+
+
+def test_with_minutes_a_slow_machine_makes_shorter_rounds(tmp_path):
+    played = Played(tmp_path, [1, 1, 0.4], algorithm="fl-gan", minutes=1.5)
+    assert played.made["0"] >= 85
+    assert 30 <= played.made["2"] <= 36
+    assert played.used["2"] >= played.used["0"] - 2
+    assert len(played.logged(schema.Scores)) == 2
+
+
+@pytest.mark.parametrize("algorithm", BOTH)
+@pytest.mark.parametrize("slowness", ["machine", "link"])
+def test_with_minutes_a_laggard_is_used_and_holds_nobody_back(tmp_path, algorithm, slowness):
+    speed, mbps = (0.1, 1000) if slowness == "machine" else (1, SLOW_MBPS[algorithm])
+    settings = {"algorithm": algorithm, "minutes": 2 if algorithm == "fl-gan" else 0.5}
+    without = Played(tmp_path / "without", [1, 1], **settings)
+    played = Played(tmp_path / "with", [1, 1, speed], [1000, 1000, mbps], **settings)
+    assert played.summary["iterations"] >= 0.95 * without.summary["iterations"]
+    assert 0 < played.made["2"] < played.made["0"] / 2
+    assert not played.late()
+    assert not played.named
+
+
+def test_a_robust_rule_is_not_left_to_the_fastest_worker(tmp_path):
+    robust = {"generator": "median"}
+    played = Played(tmp_path, [50, 1, 1, 1], algorithm="fl-gan", minutes=0.5, robust=robust)
+    assert len({*played.used.values()}) == 1
+    assert len(played.used) == 4
+
+
+def test_a_limit_too_short_for_any_round_is_a_failure(tmp_path):
+    played = Played(tmp_path, [0.01, 0.01], algorithm="fl-gan", minutes=0.1)
+    assert played.ends["coordinator"][0] == "failed"
+
+
+VARIANTS = [
+    {"algorithm": "fl-gan"},
+    {"algorithm": "md-gan"},
+    {"algorithm": "fl-gan", "fl": {"send": "deltas", "fraction": 0.6}},
+    {"algorithm": "fl-gan", "fl": {"secure": True}},
+    {"algorithm": "fl-gan", "codec": {"sparse": "top:0.1"}},
+    {"algorithm": "md-gan", "md": {"asynchronous": True}},
+    {"algorithm": "md-gan", "md": {"discriminators": 2}},
+    {"algorithm": "asgd"},
+]
+
+
+@pytest.mark.parametrize("seed", range(40))
+def test_any_machines_and_links_end_on_time_and_unused_workers_are_named(tmp_path, seed):
+    rng, settings = random.Random(seed), VARIANTS[seed % len(VARIANTS)]
+    is_split, is_secure = settings["algorithm"] == "md-gan", "secure" in settings.get("fl", {})
+    fast = 3 if is_secure else 1
+    others = range(1 if is_secure else rng.randint(2, 4))
+    speeds = [1] * fast + [rng.choice([1, 0.8, 0.5, 0.2, 0.02]) for _ in others]
+    links = [1000] * fast + [rng.choice([1000, 1000, 10, 0.1, 0.01]) for _ in others]
+    limit_s = 30 if is_split else 80
+    played = Played(tmp_path, speeds, links, minutes=limit_s / 60, seed=seed, **settings)
+    assert [reason for reason, _ in played.ends.values()] == ["finished"] * (len(speeds) + 1)
+    assert limit_s <= played.ends["coordinator"][1] <= limit_s + 8
+    assert played.summary["unaccounted"] == 0
+    if "discriminators" not in settings.get("md", {}) and "fraction" not in settings.get("fl", {}):
+        assert played.made["0"] >= 0.65 * limit_s * (2 if is_split else 1)
+        unused = {
+            node for node in played.made if not (played.made if is_split else played.used)[node]
+        }
+        assert unused <= played.named
+
+
+@pytest.mark.parametrize("seed", range(24))
+def test_a_run_with_faults_ends_and_accounts_for_every_vector(tmp_path, seed):
+    rng, settings = random.Random(seed), VARIANTS[seed % len(VARIANTS)]
+    speeds = [1, 1, rng.choice([1, 0.5]), rng.choice([0.5, 0.2, 0.02])]
+    faults = {"pauses": 100, "freezes": 30, "freeze_s": 8, "crash": 0.0003, "restart_s": 3}
+    length = rng.choice([{"minutes": 0.7}, {"minutes": 0.7}, {"iterations": 25}])
+    played = Played(tmp_path, speeds, None, faults, seed=seed, **length, **settings)
+    lacks_quorum = played.logged(schema.SumFailed) and not played.used
+    assert played.ends["coordinator"][0] == ("failed" if lacks_quorum else "finished")
+    assert played.summary["unaccounted"] == 0
