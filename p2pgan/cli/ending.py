@@ -40,7 +40,7 @@ def second_interrupt_exits(command: str) -> Iterator[None]:
 
 
 def exit_unless_well(summary: Mapping[str, Any], command: str, run: Path, *, is_told: bool) -> None:
-    """Exits with status 130 if the run was interrupted, and with 1 if a generator has diverged.
+    """Exits with status 130 if the run was interrupted, and with 1 if it has no usable result.
 
     Args:
         summary: the content of the run's `summary.json`.
@@ -52,5 +52,6 @@ def exit_unless_well(summary: Mapping[str, Any], command: str, run: Path, *, is_
         if is_told:
             say(f"continue with: p2pgan {command} --resume {shell_word(run)}")
         raise typer.Exit(EXIT_INTERRUPTED)
-    if "diverged" in summary.get("unusable", {}).values():
+    is_untrained = summary.get("minutes") and not summary["iterations"]
+    if is_untrained or "diverged" in summary.get("unusable", {}).values():
         raise typer.Exit(1)

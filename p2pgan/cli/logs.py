@@ -210,6 +210,8 @@ def traffic(run: Run, as_json: AsJson = False) -> None:
 
     Example: p2pgan logs traffic runs/demo
     """
+    from msgspec.structs import replace
+
     from p2pgan.config.toml import RUN_TABLE, config_from
     from p2pgan.inspect.terminal.tables import traffic_text
     from p2pgan.record.traffic import compared, measure
@@ -231,6 +233,8 @@ def traffic(run: Run, as_json: AsJson = False) -> None:
         rounds=measured.rounds,
         is_networked=measured.is_networked,
     )
+    if config.minutes:  # its length is known only from the log
+        config = replace(config, minutes=None, iterations=max(1, measured.iterations))
     rows, each = compared(measured.kinds, predict(config, extent)), communication(config)
     if as_json:
         kinds = {row.kind: row.to_dict() for row in rows}

@@ -154,8 +154,9 @@ def status(run: RunOption = None, control: ControlOption = None, json: JsonOptio
 
     answers = _answers(_queried(run, control), control, StatusRequest(), as_json=json)
     vectors = ("sent", "received", "dropped")
-    columns = ("node", "phase", "round", "iterations", "ready", "alive", *vectors, "keys")
     rows = [_at_a_glance(answer) for answer in answers]
+    left = ("time_left",) if any("time_left" in row for row in rows) else ()
+    columns = ("node", "phase", "round", "iterations", *left, "ready", "alive", *vectors, "keys")
     for answer in answers:
         if answer.get("save_problem"):
             say(f"node `{answer['node']}` cannot save: {answer['save_problem']}")
@@ -174,6 +175,8 @@ def status(run: RunOption = None, control: ControlOption = None, json: JsonOptio
 
 def _at_a_glance(answer: dict[str, Any]) -> dict[str, Any]:
     """Returns a node's status reply with formatted table cells added, such as `3/4` peers ready."""
+    from p2pgan.inspect.progress import left_text
+
     if "error" in answer:
         return answer
     known = [answer[state] for state in ("alive", "suspects", "dead")]
@@ -181,6 +184,8 @@ def _at_a_glance(answer: dict[str, Any]) -> dict[str, Any]:
     phase = "degraded" if answer["is_degraded"] else answer["phase"]
     ready = f"{answer['peers_ready']}/{answer['peers']}"
     shown = {"phase": phase, "ready": ready, "alive": alive, "keys": _keys(answer)}
+    if answer.get("left_s") is not None:
+        shown["time_left"] = left_text(answer["left_s"])
     return {**answer, **shown}
 
 

@@ -28,6 +28,7 @@ from p2pgan.config.scorers import (
     samples_of,
     titles_of,
 )
+from p2pgan.inspect._named import site_names
 from p2pgan.inspect.algorithms import traits_of
 from p2pgan.inspect.summary import QUALITY_FIGURES
 from p2pgan.inspect.terminal.tables import least_share_text, quality_head
@@ -61,6 +62,9 @@ NEED_CLASSES: Final = ("ms", "classes", "class_kl", "sure")
 """Metrics that are meaningless if the scorer does not classify images."""
 
 
+_LISTED_NODES: Final = 16
+"""The most nodes whose iterations are listed one by one."""
+
 APART: Final = 0.6
 """Nodes count as very different if the FID of their pooled images, divided by their mean FID, is
 below this. The ratio is 0.5 for averaging with one class per node, and above 0.9 for i.i.d."""
@@ -77,7 +81,7 @@ def print_results(
         print_json(summary)
         return
     console = Console()
-    for line in _settings_lines(summary):
+    for line in (*_settings_lines(summary), *_iterations_lines(summary, directory)):
         print_line(console, line)
     console.print()
     if summary["scores"]:
@@ -121,7 +125,9 @@ def _settings_lines(summary: Mapping[str, Any]) -> list[str]:
         f"{nodes}, overlay {summary['overlay']}, seed {summary['seed']}"
     )
     least = summary.get("least_iterations", summary["iterations"])
-    if summary["rounds"] != 1:
+    if minutes := summary.get("minutes"):
+        rounds += f", with a limit of {duration_text(60 * minutes)}"
+    elif summary["rounds"] != 1:
         rounds += f" of {summary['exchange_every']}"
     length = (
         f"{count_text(summary['iterations'], 'iteration')} in {rounds}"
@@ -130,6 +136,20 @@ def _settings_lines(summary: Mapping[str, Any]) -> list[str]:
     )
     note = summary.get("data_note", "")
     return [setting, length, *([f"data: {note}"] if note else [])]
+
+
+def _iterations_lines(summary: Mapping[str, Any], directory: RunDirectory) -> list[str]:
+    """Returns a line on how many iterations each node has made, if they differ."""
+    made = summary.get("node_iterations", {})
+    counts = sorted(made.values())
+    if len({*counts}) < 2:
+        return []
+    if len(made) > _LISTED_NODES:
+        middle = counts[len(counts) // 2]
+        return [f"iterations by node: {counts[0]:,} to {counts[-1]:,}, with a median of {middle:,}"]
+    names = site_names(directory)
+    each = ", ".join(f"`{names.get(node, node)}` {count:,}" for node, count in made.items())
+    return [f"iterations by node: {each}"]
 
 
 def _print_sites(sites: Sequence[Mapping[str, Any]]) -> None:

@@ -9,7 +9,6 @@ from typing import Any, Protocol
 from msgspec.structs import replace
 
 from p2pgan.comparison._design import Design, in_run
-from p2pgan.comparison._time_limit import TimeLimit
 from p2pgan.comparison._usefulness import add_usefulness
 from p2pgan.comparison.cluster.options import Cluster
 from p2pgan.comparison.cluster.spread import JobWatcher, Spread, check_no_jobs
@@ -30,6 +29,7 @@ from p2pgan.errors import ConfigError, RecordError, unknown_name
 from p2pgan.gan.models import model
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.run.start import commit, versions
+from p2pgan.sim.lockstep._time_limit import ProcessorLimit
 from p2pgan.sim.lockstep.run import prepared, simulate
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.output import Finished
@@ -201,7 +201,7 @@ def _run(
     path = directory.run(planned.cell).path
     _clear(planned.cell, directory, watcher)
     watcher.started(planned)
-    limit = TimeLimit(planned.cell.minutes)
+    limit = ProcessorLimit(planned.cell.minutes)
 
     def on_round(simulation: Simulation) -> None:
         limit.after_round(simulation)

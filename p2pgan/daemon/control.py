@@ -69,6 +69,9 @@ class StatusAnswer(msgspec.Struct, frozen=True, kw_only=True, tag="status"):
     round: int
     iterations: int
     iterations_total: int
+    """0 under a time limit."""
+    left_s: float | None = None
+    """What is left of the time limit, if there is one."""
     uptime_s: float
     peers_ready: int
     peers: int
@@ -233,6 +236,7 @@ def status_answer(
         round=statistics.round,
         iterations=statistics.iterations,
         iterations_total=statistics.iterations_total,
+        left_s=statistics.left_s,
         uptime_s=uptime_s,
         peers_ready=sum(peer.state == "ready" for peer in peers),
         peers=sum(peer.state not in GONE for peer in peers),

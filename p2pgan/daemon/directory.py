@@ -270,11 +270,9 @@ def find_run(runs: Path, node: str | None, given: Mapping[str, Any]) -> RunDirec
         if _was_started(RunDirectory(path), node) and _has(RunDirectory(path), given)
     ]
     same_length = [
-        one
-        for one in matches
-        if stored_config(one).iterations == resumed_config(one, given).iterations
+        one for one in matches if _length(stored_config(one)) == _length(resumed_config(one, given))
     ]
-    # Extend a shorter run only if no run has the requested number of iterations.
+    # Extend a shorter run only if no run has the requested length.
     matches = same_length or matches
     if len(matches) > 1:
         raise RecordError(
@@ -284,6 +282,10 @@ def find_run(runs: Path, node: str | None, given: Mapping[str, Any]) -> RunDirec
             hint="choose one with `--out`",
         )
     return matches[0] if matches else None
+
+
+def _length(config: RunConfig) -> float:
+    return config.minutes or config.iterations
 
 
 def _was_started(directory: RunDirectory, node: str | None) -> bool:
@@ -306,7 +308,7 @@ def resumed_config(
 
     Args:
         given: the settings that the user specified. Timeouts, compute and scoring settings may
-            differ from the stored ones, and `iterations` may grow.
+            differ from the stored ones, and `iterations` or `minutes` may grow.
         has_its_overlay: whether the whole run is resumed, as by `p2pgan up`, rather than one node.
             Then `overlay`, `start_from` and `site` must not change either.
 
@@ -328,6 +330,8 @@ def resumed_config(
     if isinstance(given.get("model"), str):
         given = {**given, "model": as_stored(given["model"], was.model)}
     wanted = config_from(merge(tables, given), at="options")
+    _check_length(was, wanted, given, f"--resume {directory}")
+    was = replace(was, minutes=wanted.minutes)
     if (total := wanted.iterations) > was.iterations:
         wanted = extended(replace(wanted, iterations=was.iterations), total)
         was = extended(was, total)
@@ -360,6 +364,19 @@ def resumed_config(
     if directory.start.is_file() and wanted.start_from == was.start_from:
         return replace(wanted, start_from=str(directory.start))
     return wanted
+
+
+def _check_length(was: RunConfig, wanted: RunConfig, given: Mapping[str, Any], at: str) -> None:
+    """Raises `ConfigError` if a resume would shorten a time limit, or change the kind of limit."""
+    if wanted.minutes and not was.minutes:
+        message = f"the run is limited to {was.iterations:,} iterations, and not by time"
+        raise ConfigError(message=message, at=at, hint="extend it with `-i TOTAL`")
+    if was.minutes and ("iterations" in given or _length(wanted) < was.minutes):
+        raise ConfigError(
+            message=f"the run is limited by time, with `minutes={was.minutes:g}` in all",
+            at=at,
+            hint="leave the length out, or extend the run with a larger total of `--minutes`",
+        )
 
 
 def name_of(directory: RunDirectory) -> str:

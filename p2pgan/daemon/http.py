@@ -143,7 +143,12 @@ def _gauges(health: Health) -> Iterator[Metric]:
     values: list[tuple[str, str, float | None]] = [
         ("round", "Rounds finished.", stats.round),
         ("iterations", "Iterations finished.", stats.iterations),
-        ("iterations_wanted", "Iterations planned for the whole run.", stats.iterations_total),
+        (
+            "iterations_wanted",
+            "Iterations planned for the whole run.",
+            stats.iterations_total or None,
+        ),
+        ("time_left_seconds", "Seconds left of the time limit.", stats.left_s),
         ("uptime_seconds", "Seconds since the event loop started.", health.uptime_s),
         ("degraded", "1 if the training thread has stalled.", stats.is_degraded),
         ("diverged", "1 if the generator's values are no longer finite.", health.is_diverged),

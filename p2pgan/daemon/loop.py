@@ -201,7 +201,7 @@ class NodeLoop:
             and now < previous.at_s + HEALTH_S
         ):
             return
-        statistics = self._machine.statistics()
+        statistics = self._machine.statistics(now)
         entrance = self._transport.entrance
         health = self._observed.health(statistics, entrance, now=now, begun_s=self._begun_s)
         self._health = replace(health, gaps=tuple(self._reach.gaps), scorer=self._scorer)
@@ -253,7 +253,7 @@ class NodeLoop:
 
     def _answer(self, request: ControlRequest) -> bytes:
         question = control.decode_request(request.body)
-        statistics, entrance = self._machine.statistics(), self._transport.entrance
+        statistics, entrance = self._machine.statistics(self._clock()), self._transport.entrance
         match question:
             case control.StatusRequest():
                 return control.encode(self._status(statistics))

@@ -108,9 +108,12 @@ def _status(health: Health) -> str:
     stats = health.statistics
     ready = sum(peer.state == "ready" for peer in stats.peers)
     degraded = ", degraded" if stats.is_degraded else ""
+    progress = f"{stats.iterations} of {stats.iterations_total} iterations"
+    if stats.left_s is not None:
+        progress = f"{stats.iterations} iterations, {stats.left_s:.0f} s left"
     return (
-        f"{stats.phase}{degraded}: round {stats.round}, {stats.iterations} of "
-        f"{stats.iterations_total} iterations, {ready} of {len(stats.peers)} peers"
+        f"{stats.phase}{degraded}: round {stats.round}, {progress}, "
+        f"{ready} of {len(stats.peers)} peers"
     )
 
 

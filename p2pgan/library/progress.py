@@ -174,12 +174,16 @@ class DaemonBar(Bar):
     def show(self, now: "UpProgress") -> None:
         """Shows the daemons' progress and scores, and the slowest one's remaining time."""
         rest = f"{now.ready} of {now.nodes} nodes up", _left(now.left_s)
-        done, total = now.iterations, now.iterations_total
+        done, total = (
+            (now.iterations, now.iterations_total) if now.share is None else (now.share, 1)
+        )
         self.move(
             f"{done / max(total, 1):.0%}", done, total, _joined(scores_text(now.latest), *rest)
         )
         for scores in now.scorings:
             head = f"iteration {scores[0].iterations}/{now.iterations_each}"
+            if now.share is not None:
+                head = f"iteration {max(one.iterations for one in scores)} ({now.share:.0%})"
             self.report(head, scores_text(scores, has_range=True), *rest)
 
 

@@ -7,7 +7,7 @@ from typing import Any, Final, Literal, NamedTuple
 from msgspec.structs import replace
 
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import CODE_KEYS, RUN_TABLE, flat, value_of
+from p2pgan.config.toml import CODE_KEYS, RUN_TABLE, config_from, flat, value_of
 from p2pgan.daemon.directory import resumed_config
 from p2pgan.errors import ConfigError
 from p2pgan.gan.hardware import cores
@@ -18,7 +18,7 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.resume import stored_config
 from p2pgan.run.start import versions
 
-LENGTH: Final = ("iterations", "score.patience", "virtual.duration_s")
+LENGTH: Final = ("iterations", "minutes", "score.patience", "virtual.duration_s")
 ROUNDING: Final = (
     "device",
     "engine.threads",
@@ -48,6 +48,8 @@ class Resumed(NamedTuple):
     """Whether the run has finished and the user did not ask to extend it."""
     notes: list[str]
     """Remarks for the user."""
+    minutes: float | None = None
+    """For how much longer a run in lockstep is to train, if a time was given."""
 
 
 def resumed(
@@ -73,7 +75,13 @@ def resumed(
     if any(log != directory.events for log in directory.event_files()):
         hint = "resume it with `p2pgan up --resume` or `p2pgan node start --resume`"
         raise ConfigError(message="this is a networked run, not a simulation", at=at, hint=hint)
-    was, config = stored_config(directory), resumed_config(directory, given, has_its_overlay=True)
+    was, about = stored_config(directory), directory.read_run_toml().get(RUN_TABLE, {})
+    clock, given, minutes = about.get("clock", "lockstep"), dict(given), None
+    if clock == "lockstep" and "minutes" in given:
+        # One more round makes a finished run resumable. The time then decides its real length.
+        minutes = config_from({"minutes": given.pop("minutes")}, at=at).minutes
+        given["iterations"] = was.iterations + (was.exchange_every or 1)
+    config = resumed_config(directory, given, has_its_overlay=True)
     changed = {key for key in flat(given) if value_of(config, key) != value_of(was, key)}
     if fixed := sorted(changed - {*LENGTH, *ROUNDING, *FREE}):
         raise ConfigError(
@@ -81,8 +89,6 @@ def resumed(
             at=at,
             hint="leave these settings out; the run reads them from its `run.toml`",
         )
-    about = directory.read_run_toml().get(RUN_TABLE, {})
-    clock = about.get("clock", "lockstep")
     # `lockstep` is the default, so the user may not have chosen it.
     if wanted_clock not in ("lockstep", clock):
         message = f"the run began with `--clock {clock}`, so it cannot resume with `{wanted_clock}`"
@@ -92,7 +98,8 @@ def resumed(
         _check_no_shorter(was, config, at)
     is_finished = directory.summary.is_file() and not directory.read_summary().get("interrupted")
     if is_finished and changed.isdisjoint(LENGTH):
-        note = "the run has finished; to train it further, give more iterations with `-i TOTAL`"
+        more = "time with `--minutes TOTAL`" if was.minutes else "iterations with `-i TOTAL`"
+        note = f"the run has finished; to train it further, give more {more}"
         if config.privacy.budget != was.privacy.budget:
             raise ConfigError(
                 message="the run has finished, so a new ε cannot change its guarantee",
@@ -114,7 +121,7 @@ def resumed(
     )
     if clock == "virtual":
         notes.append("a run in virtual time resumes by replaying from its beginning")
-    return Resumed(directory, config, clock, False, notes)
+    return Resumed(directory, config, clock, False, notes, minutes)
 
 
 def _check_no_shorter(was: RunConfig, config: RunConfig, at: str) -> None:

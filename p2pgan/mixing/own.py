@@ -33,7 +33,7 @@ class Exchange:
     round: int = 1
     """The node's own round, from 1."""
     rounds: int = 1
-    """The total number of rounds in the run."""
+    """The total number of rounds in the run; under a time limit, one that is never reached."""
     nets: tuple[Net, ...] = NETS
     """The networks that the draw chooses receivers for, or the one being mixed: `G`, `D`."""
     memory: dict[str, Tensor] = field(default_factory=dict, repr=False)

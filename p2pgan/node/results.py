@@ -80,6 +80,8 @@ def sum_up(
         history=history,
     )
     base = summary(directory, design, outcome)
+    if design.config.minutes and not (logged.iterations or interrupted):
+        base["warnings"].append("nothing was trained within the time limit; give more `--minutes`")
     return {
         **base,
         "warnings": [

@@ -145,7 +145,7 @@ def _gate(
     for weights and for Adam's moments, and do not relax it as the rounds go on.
     """
     if plan.config.revision > 1:
-        return inspection(plan.config.gate.norm, pieces_of, read, plan.rounds)
+        return inspection(plan.config.gate.norm, pieces_of, read, plan.rounds_max)
 
     def alike(arrival: Arrival) -> Sequence[Piece]:
         pieces = pieces_of(arrival)

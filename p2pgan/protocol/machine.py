@@ -10,6 +10,7 @@ A failed checkpoint during the run is logged and tolerated. After a restart, pee
 previous boot as the owner of the id, so the node keeps greeting them for `RETURN_S`.
 """
 
+import math
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Mapping, Sequence
@@ -557,9 +558,15 @@ class Machine(Hooks, ABC):
         """The size in bytes of the received weights and other bulk data that wait in memory."""
         return self._exchanges.held_bytes() + self._held_bytes()
 
-    def statistics(self) -> PeerMachineStatistics:
-        """Returns a snapshot of the node for status pages."""
+    def _logged_used_s(self) -> float | None:
+        """Returns `RoundFinished.used_s`."""
+        return self.used_s(self._core.now) if self._core.settings.limit_s < math.inf else None
+
+    def statistics(self, now: float | None = None) -> PeerMachineStatistics:
+        """Returns a snapshot of the node for status pages, by default as of its latest event."""
         settings, exchanges = self._core.settings, self._exchanges
+        is_timed = settings.limit_s < math.inf
+        left_s = max(0.0, settings.limit_s - self.used_s(now or self._core.now))
         believed = self._attachment.believed if self._attachment is not None else lambda peer: ""
         peers = [
             PeerStatistics.of(link, exchanges.traffic[peer], believed(peer))
@@ -571,7 +578,8 @@ class Machine(Hooks, ABC):
             phase=self.phase.value,
             round=self._round,
             iterations=self._iterations,
-            iterations_total=settings.iterations,
+            iterations_total=0 if is_timed else settings.iterations,
+            left_s=left_s if is_timed else None,
             clock=self._core.clock,
             unacknowledged=len(exchanges.outstanding),
             waiting=len(exchanges.inbox),

@@ -149,6 +149,9 @@ class PeerMachineStatistics:
     """Rounds finished."""
     iterations: int
     iterations_total: int
+    """0 under a time limit."""
+    left_s: float | None = None
+    """What is left of the time limit, if there is one."""
     clock: int
     unacknowledged: int
     """Vectors sent and not yet acknowledged."""

@@ -15,7 +15,15 @@ from p2pgan.record import schema, verdict
 from p2pgan.record._young import is_young
 from p2pgan.record.rundir import Log, skimmed
 from p2pgan.record.schema import VECTORS, Record, RunStarted, Scores, Shard
-from p2pgan.record.scores import LatestScores, Score, ScoreCurve, ScorePoint, mean_fid, spread
+from p2pgan.record.scores import (
+    LatestScores,
+    Score,
+    ScoreCurve,
+    ScorePoint,
+    mean_fid,
+    moment_of,
+    spread,
+)
 from p2pgan.record.verdict import STEPS, Ranked, RunStatus, RunVerdict
 from p2pgan.text.wording import figure_text, natural
 from p2pgan.types import COORDINATOR
@@ -49,6 +57,8 @@ class RunHistory:
         """The time of the last stop, on the run's clock."""
         self.latest, self.curve = LatestScores(), ScoreCurve()
         self._lost: dict[str, datetime] = {}
+        self._used_s: dict[str, float] = {}
+        """The part of the time limit that had passed at each node's latest round."""
         self._had_losses: set[str] = set()
         self._looks: set[float] = set()
         """The moments in virtual time at which all nodes were scored."""
@@ -73,6 +83,7 @@ class RunHistory:
         self.latest.add(record)
         match body := record.body:
             case schema.RoundFinished():
+                self._used_s[node] = body.used_s or 0.0
                 if any(math.isfinite(x) for x in (body.loss_d, body.loss_g) if x is not None):
                     self._had_losses.add(node)
                 elif node in self._had_losses and node != COORDINATOR:
@@ -110,7 +121,15 @@ class RunHistory:
         elif body.samples:
             self.diverged.add(node)
         if body.after is None and node not in self.hostile:
-            self.curve.add(time_s if self.is_virtual else body.iterations, node, body)
+            self.curve.add(time_s if self.is_virtual else self._moment(node, body), node, body)
+
+    def _moment(self, node: str, body: Scores) -> int:
+        """Returns a number that is the same for the scores that belong to one point of a curve."""
+        minutes = figure_in(self.settings, "minutes")
+        if not minutes or node == COORDINATOR:
+            return body.iterations
+        every, times = (figure_in(self.settings, "score", key) for key in ("every", "times"))
+        return moment_of(body.round, self._used_s.get(node, 0.0) / (60 * minutes), every, times)
 
     @property
     def gone(self) -> set[str]:
@@ -259,11 +278,13 @@ class RunHistory:
         """Returns those of `nodes` that have not died, with their FIDs, best first.
 
         To be fair to slow nodes, all are compared at about the iteration that the slowest has
-        reached. `last` holds each node's latest scores.
+        reached, unless they had the same time. `last` holds each node's latest scores.
         """
         gone = self.gone
         living = [node for node in nodes if node not in gone]
         common = (1 + verdict.NOISE) * min((last[node].iterations for node in living), default=0)
+        if figure_in(self.settings, "minutes"):
+            common = math.inf
         ranked = (Ranked(node, self._up_to(node, common)[-1][1]) for node in living)
         return sorted(ranked, key=lambda one: one.fid)
 

@@ -344,6 +344,8 @@ class RoundFinished(Body, frozen=True, kw_only=True):
     parts: dict[str, int] | None = None
     """For a `parts-` model, the part that the node has trained in this round, and its iterations
     since it was begun. Another node's part has come with a swap."""
+    used_s: float | None = None
+    """How many seconds of the run's `minutes` have passed, if it has that limit."""
 
 
 class UpdateClipped(Body, frozen=True, kw_only=True):

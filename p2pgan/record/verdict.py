@@ -189,11 +189,12 @@ def remedy(
     can_swap = is_plain_gan and scorer_of(settings) not in OF_SINGLE
     if can_swap and settings.get("algorithm") not in _FOR_UNEVEN and are_uneven(shards):
         return SWAP_HINT
+    length = "--minutes" if settings.get("minutes") else "--iterations"
     if tendency in ("learning", "unknown"):
-        return "train longer, with more `--iterations`"
+        return f"train longer, with more `{length}`"
     if settings.get("defaults") == "plain":
         return "the default settings do better than `defaults=plain`"
-    return "try more `--iterations`, another `--model` or another `train.learning_rate`"
+    return f"try more `{length}`, another `--model` or another `train.learning_rate`"
 
 
 def are_uneven(shards: Iterable[Shard]) -> bool:

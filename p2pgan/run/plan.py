@@ -41,6 +41,9 @@ _AVERAGING_MIN = 10
 """Minimum rounds of the last step for asynchronous nodes. They mix a vector one round after it was
 sent, so they need several rounds even on a complete overlay."""
 
+_SPEED_MAX = 1000
+"""About the most iterations that a node makes in a second."""
+
 _SLOW_LINK_COPIES = 16
 """The most neighbors to which a peer sends changes on a slow link."""
 
@@ -245,6 +248,12 @@ class RunPlan(ABC):
     def limit_s(self) -> float:
         """The time after which nodes at their own pace stop training; infinite if there is none."""
         return 60 * (self.config.minutes or math.inf)
+
+    @property
+    def rounds_max(self) -> int:
+        """The highest round that a peer can credibly claim to have reached."""
+        iterations = min(self.config.iterations, _SPEED_MAX * self.limit_s)
+        return math.ceil(iterations / self.exchange_every)
 
     @property
     def timed_scores(self) -> int:

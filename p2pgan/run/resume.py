@@ -1,4 +1,4 @@
-"""Resuming a run with more iterations than it began with."""
+"""Resuming a run with more iterations or time than it began with."""
 
 from collections.abc import Iterable
 from typing import Final
@@ -16,7 +16,7 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
 from p2pgan.user_code import is_own
 
-KEYS: Final = ("iterations", "replay.alone", "privacy.budget")
+KEYS: Final = ("iterations", "minutes", "replay.alone", "privacy.budget")
 """The keys of `run.toml` that change when a run is extended."""
 
 
@@ -61,15 +61,20 @@ def check_budget(plan: RunPlan, directory: RunDirectory, node: str | None = None
 
 
 def extend_daemons(plan: RunPlan, directory: RunDirectory, node: str | None = None) -> None:
-    """Stores a raised iteration count in `run.toml`, when networked nodes resume a run.
+    """Stores a raised length in `run.toml`, when networked nodes resume a run.
 
-    Nothing is written unless `plan` has more iterations than the stored run.
+    Nothing is written unless `plan` is longer than the stored run.
 
     Raises:
         ConfigError: if the run cannot be extended.
     """
     check_budget(plan, directory, node)
-    before, every = stored_config(directory).iterations, plan.exchange_every
+    stored, every = stored_config(directory), plan.exchange_every
+    if stored.minutes or plan.config.minutes:
+        if 0 < (stored.minutes or 0) < (plan.config.minutes or 0):
+            store(plan.config, directory, KEYS)
+        return
+    before = stored.iterations
     if plan.config.iterations <= before:
         return
     if not plan.system.can_extend(before):

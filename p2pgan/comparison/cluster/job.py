@@ -15,7 +15,6 @@ from typing import Final
 import msgspec
 import torch
 
-from p2pgan.comparison._time_limit import TimeLimit
 from p2pgan.comparison.grid import PlannedRun
 from p2pgan.comparison.locks import try_lock
 from p2pgan.config.run import RunConfig
@@ -23,6 +22,7 @@ from p2pgan.config.toml import own_code
 from p2pgan.errors import ConfigError, P2PGanError, RecordError
 from p2pgan.run.images import held_images
 from p2pgan.run.own_code.loading import admit, sources_of
+from p2pgan.sim.lockstep._time_limit import ProcessorLimit
 from p2pgan.sim.lockstep.run import simulate
 from p2pgan.sim.lockstep.simulation import Simulation
 
@@ -133,7 +133,7 @@ def _train(path: Path) -> bool:
             raise KeyboardInterrupt
 
     order = _read(path)
-    limit = TimeLimit(order.minutes)
+    limit = ProcessorLimit(order.minutes)
     with ExitStack() as stack:
         if order.is_local:
             is_ours = try_lock(stack.enter_context(lock_of(path).open("wb")))

@@ -29,7 +29,7 @@ from p2pgan.node.roles import whole_overlay
 from p2pgan.record.reader import Follower, in_time
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStarted, NodeStopped, Record, RoundFinished, Scores
-from p2pgan.record.scores import mean_fid
+from p2pgan.record.scores import mean_fid, moment_of
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import place_of
 from p2pgan.run.own_code.loading import sources_of
@@ -107,6 +107,9 @@ class Progress:
     iterations: int
     """The sum over all nodes, or the coordinator's count."""
     iterations_total: int
+    """0 under a time limit."""
+    share: float | None = None
+    """The part of the time limit that has passed, if there is one."""
     ready: int
     """Nodes that are up."""
     nodes: int
@@ -144,6 +147,10 @@ class Child:
     """Iterations and time at the end of the first round since its start."""
     round_s: float = 0.0
     """Time at the end of its latest round."""
+    used_s: float = 0.0
+    """How much of the time limit had passed at the end of its latest round."""
+    moment: int = 0
+    """How far it has come, in the unit by which the scores of all nodes are grouped."""
     stderr_start: int = 0
     """Size of the stderr file before the current process started."""
 
@@ -189,7 +196,7 @@ class NodeProcesses:
         self._wish: signal.Signals | None = None
         """The latest stop signal, which a node that is just starting must get too."""
         self._scores: dict[int, dict[str, Scores]] = {}
-        """Unreported scores by iterations and node."""
+        """Unreported scores by moment and node."""
         self._reported = 0
         self._left: set[str] = set()
         """Workers killed for outliving their coordinator."""
@@ -326,8 +333,10 @@ class NodeProcesses:
             for record in child.follower.poll():
                 _note(child, record)
                 new.append(record)
-                if isinstance(body := record.body, Scores) and body.iterations > self._reported:
-                    self._scores.setdefault(body.iterations, {})[child.node] = body
+                if isinstance(body := record.body, RoundFinished | Scores):
+                    child.moment = self._moment(child, body)
+                if isinstance(body, Scores) and child.moment > self._reported:
+                    self._scores.setdefault(child.moment, {})[child.node] = body
         view.show(sorted(new, key=in_time))
         present = [child.is_up or child.process is None for child in self.children]
         if self.ready_s is None and all(present):
@@ -398,11 +407,16 @@ class NodeProcesses:
         system = self.experiment.system
         counted = [child for child in self.children if system.is_owner(child.node)]
         living = [child for child in counted if not child.is_over]
-        total = self.experiment.config.iterations
+        total, share = self.experiment.config.iterations, None
         lefts_s = [child.left_s(total) for child in living]
+        if self.experiment.config.minutes:
+            limit_s = self.experiment.limit_s
+            share = min(1.0, max(child.used_s for child in counted) / limit_s)
+            total, lefts_s = 0, [(1 - share) * limit_s]
         return Progress(
             iterations=sum(child.iterations for child in counted),
-            iterations_total=self.experiment.config.iterations * len(counted),
+            iterations_total=total * len(counted),
+            share=share,
             ready=sum(child.is_up for child in self.children),
             nodes=len(self.children),
             fid=mean_fid(score.fid for score in scores if score.fid is not None),
@@ -414,11 +428,17 @@ class NodeProcesses:
             directory=self.directory,
         )
 
+    def _moment(self, child: Child, body: RoundFinished | Scores) -> int:
+        plan, score = self.experiment, self.experiment.config.score
+        if not plan.config.minutes or plan.system.hubs:
+            return body.iterations
+        return moment_of(body.round, child.used_s / plan.limit_s, score.every, score.times)
+
     def _take_scorings(self, living: Sequence[Child]) -> list[list[Scores]]:
         whole = [
             step
             for step, scores in sorted(self._scores.items())
-            if all(child.node in scores or child.iterations > step for child in living)
+            if all(child.node in scores or child.moment > step for child in living)
         ]
         self._reported = max([self._reported, *whole])
         return [list(self._scores.pop(step).values()) for step in whole]
@@ -489,6 +509,7 @@ def _note(child: Child, record: Record) -> None:
             child.gone_s = time.monotonic()
         case RoundFinished():
             child.iterations, child.round_s = record.body.iterations, record.time_s
+            child.used_s = record.body.used_s or 0.0
             child.first_round = child.first_round or (child.iterations, child.round_s)
         case Scores():
             child.scores = record.body

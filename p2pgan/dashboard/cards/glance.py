@@ -147,11 +147,11 @@ class _Look:
     def _are(self, *statuses: Status) -> Mask:
         return np.isin(self._statuses["status"], [STATUSES.index(one) for one in statuses])
 
-    def _planned(self) -> float:
-        """Returns the planned number of iterations from `run.toml`, or 0 if that cannot be read."""
+    def _planned(self, key: str = "iterations") -> float:
+        """Returns the planned length from `run.toml`, or 0 if that cannot be read."""
         with suppress(P2PGanError):
             if isinstance(self._run.log, RunDirectory):
-                return figure_in(self._run.log.read_run_toml(), "iterations")
+                return figure_in(self._run.log.read_run_toml(), key)
         return 0
 
     # -- nodes -------------------------------------------------------------------------------------
@@ -178,7 +178,8 @@ class _Look:
         limit_s = np.maximum(
             STUCK_ROUNDS * rounds["round_s"], 0 if timeline.is_virtual else STUCK_S
         )
-        is_due = self._pacers & self._at_work & (rounds["iterations"] < self.total)
+        has_more = (rounds["iterations"] < self.total) | (self._used_s < self._limit_s)
+        is_due = self._pacers & self._at_work & has_more
         restarts = timeline.restarts.latest(self._end, len(rounds))
         # A node that has just come back has no pace yet.
         is_due &= rounds["record"] > np.maximum(self._statuses["record"], restarts["record"])
@@ -231,9 +232,25 @@ class _Look:
         timeline = self._timeline
         return figure_in(timeline.settings, "virtual", "duration_s") if timeline.is_virtual else 0
 
+    @cached_property
+    def _limit_s(self) -> float:
+        """The run's time limit, which a resume may have raised, or 0 if it has none."""
+        logged = figure_in(self._timeline.settings, "minutes")
+        return logged and 60 * max(logged, self._planned("minutes"))
+
+    @cached_property
+    def _used_s(self) -> float:
+        if self.standing == "finished":
+            return self._limit_s
+        return float(np.fmax.reduce(self._rounds["used_s"], initial=0))
+
     @property
     def share(self) -> float:
-        parts = (self.iterations, self.total), (self._at_s, self._duration_s)
+        parts = (
+            (self.iterations, self.total),
+            (self._at_s, self._duration_s),
+            (self._used_s, self._limit_s),
+        )
         return min(max((done / whole for done, whole in parts if whole), default=0.0), 1.0)
 
     @cached_property
@@ -250,10 +267,12 @@ class _Look:
         The slowest node that still makes progress decides. In a simulation with a virtual clock,
         the estimate is extrapolated from the completed fraction of the whole run.
         """
-        if self.standing != "running" or not self.total:
+        if self.standing != "running" or not (self.total or self._limit_s):
             return None
         if self._timeline.is_virtual:
             return time_left_s(self.share, 1, self.spent_s)
+        if self._limit_s:
+            return max(0.0, self._limit_s - self._used_s)
         rounds = self._rounds[self._pacers & self._at_work & ~self._stuck]
         each_s = [
             time_left_s(done - first, self.total - first, spent_s)

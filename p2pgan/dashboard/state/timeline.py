@@ -127,10 +127,11 @@ class Timeline:
         self.rounds = Rows(
             **dict.fromkeys(("node", "round", "iterations", "first"), "i4"),
             **dict.fromkeys(("loss_d", "loss_g", "at_s", "real_s", "spent_s", "round_s"), "f4"),
+            used_s="f4",
         )
         """A row per finished round. `first` is the iteration count after the node's first round
         since it started, `spent_s` the time since then, and `round_s` the mean time of a round.
-        `real_s` is the wall time since the run began."""
+        `real_s` is the wall time since the run began, and `used_s` what has passed of its limit."""
         self.scores = Rows(node="i4", fid="f8", ms="f8", scored="f8")
         """A row per score. `scored` is the iteration count at which it was taken."""
         self.divergences = Rows(node="i4", diverged="?")
@@ -405,7 +406,8 @@ class Timeline:
         first_round, first, first_s = self._first_rounds.setdefault(node, (round_, done, at_s))
         round_s = (at_s - first_s) / (round_ - first_round) if round_ > first_round else _NAN
         times = at_s, (self.wall - self._first_wall).total_seconds(), at_s - first_s, round_s
-        self.rounds.add((self.count, self._index[node], round_, done, first, *losses, *times))
+        figures = *losses, *times, _number(body.used_s)
+        self.rounds.add((self.count, self._index[node], round_, done, first, *figures))
         if not self.is_virtual:
             self.round_s = (body.train_s or 0.0) if math.isnan(round_s) else round_s
 

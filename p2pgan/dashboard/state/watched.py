@@ -123,7 +123,16 @@ NEWS_MAX: Final = 200
 
 EDGES_MAX: Final = 10_000
 
-SETTINGS: Final = ("algorithm", "dataset", "partition", "model", "nodes", "iterations", "seed")
+SETTINGS: Final = (
+    "algorithm",
+    "dataset",
+    "partition",
+    "model",
+    "nodes",
+    "iterations",
+    "minutes",
+    "seed",
+)
 """Keys of the configuration that the page shows."""
 
 AT_ONCE: Final = 1000

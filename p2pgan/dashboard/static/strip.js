@@ -99,7 +99,7 @@ function progress({ standing, title, iterations, total, share }) {
   return {
     name: title,
     big: [count(iterations), element("small", {}, `${total ? ` of ${count(total)}` : ""} iterations`)],
-    note: total ? [bar, ` ${Math.floor(100 * share)}%`] : [],
+    note: total || share ? [bar, ` ${Math.floor(100 * share)}%`] : [],
     tone: { silent: "bad", stopped: "warn" }[standing],
   };
 }

@@ -122,10 +122,14 @@ def over_time(folder: Path, saved: Sequence[NodeSamples]) -> SampleGrid | None:
     for one in saved:
         by_node[one.node][one.body.iterations] = one
     nodes = _some(sorted(by_node, key=natural), NODES_MAX)
-    moments = _some(sorted({m for node in nodes for m in by_node[node]}), MOMENTS_MAX)
+    all_moments = sorted({m for node in nodes for m in by_node[node]})
+    is_aligned = any(all(m in by_node[node] for node in nodes) for m in all_moments)
+    moments = _some(all_moments, MOMENTS_MAX)
     room = BYTES_MAX // max(1, len(nodes) * len(moments))
 
     def shown(node: str, moment: int) -> Markup | None:
+        if not is_aligned:  # the nodes save by time, so each shows its latest images until then
+            moment = max((m for m in by_node[node] if m <= moment), default=moment)
         one = by_node[node].get(moment)
         image = picture(folder, one.body.path, room) if one else None
         if one is None or image is None or not 0 < one.body.columns <= one.body.count:

@@ -523,6 +523,7 @@ class CoordinatorMachine(Machine):
                 round=self._round,
                 iterations=self._iterations,
                 exchange_s=self._core.now - self._round_at_s,
+                used_s=self._logged_used_s(),
             )
         )
 

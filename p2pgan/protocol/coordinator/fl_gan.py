@@ -362,6 +362,7 @@ class FlGanWorker(WorkerMachine):
                 loss_d=event.loss_d,
                 loss_g=event.loss_g,
                 train_s=event.train_s,
+                used_s=self._logged_used_s(),
             )
         )
 

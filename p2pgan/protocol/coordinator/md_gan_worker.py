@@ -361,6 +361,7 @@ class MdGanWorker(WorkerMachine):
                 loss_d=sum(losses_d) / len(losses_d),
                 loss_g=sum(losses_g) / len(losses_g),
                 train_s=self._train_s,
+                used_s=self._logged_used_s(),
             )
         )
         self._losses, self._train_s = [], 0.0

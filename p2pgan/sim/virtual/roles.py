@@ -79,7 +79,7 @@ def _known_members(plan: RunPlan) -> KnownMembers | None:
 def _simulated(settings: NodeSettings) -> NodeSettings:
     """Turns off a node's own scoring, which the simulator does for it, and timed checkpoints."""
     assert isinstance(settings, PeerSettings)
-    return replace(settings, is_scored=lambda round_: False, checkpoint_s=0.0)
+    return replace(settings, is_scored=lambda round_: False, timed_scores=0, checkpoint_s=0.0)
 
 
 class CoordinatedNodes:

@@ -8,8 +8,8 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
-from p2pgan.comparison._time_limit import TimeLimit
 from p2pgan.sim._processor_time import processor_s
+from p2pgan.sim.lockstep._time_limit import ProcessorLimit
 
 
 class Rounds:
@@ -41,13 +41,15 @@ def test_a_run_uses_its_time_within_three_percent(seed):
     rng = np.random.default_rng(seed)
     warm_up, later = rng.integers(0, 500), rng.uniform(0.5, 3)
     run = Rounds(int(3000 * rng.uniform(0.2, 5)), int(rng.integers(1, 100)))
-    run.play(TimeLimit(5), lambda done: rng.uniform(0.08, 0.12) * (1 if done < warm_up else later))
+    run.play(
+        ProcessorLimit(5), lambda done: rng.uniform(0.08, 0.12) * (1 if done < warm_up else later)
+    )
     assert run.costs.processor_s == pytest.approx(300, rel=0.03)
 
 
 def test_without_minutes_a_run_keeps_its_iterations():
     run = Rounds(100, 7)
-    run.play(TimeLimit(0), lambda done: 1000.0)
+    run.play(ProcessorLimit(0), lambda done: 1000.0)
     assert run.iterations == 100
 
 
