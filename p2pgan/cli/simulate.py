@@ -23,7 +23,7 @@ from p2pgan.cli.recipes import RecipeArgument, print_recipes, recipe_layers
 from p2pgan.cli.runs import run_option
 from p2pgan.cli.terminal import say
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import config_from, keys_without_code, merge, nested
+from p2pgan.config.toml import config_from, flat, keys_without_code, merge, nested
 from p2pgan.errors import ConfigError, P2PGanError, RankLostError
 
 if TYPE_CHECKING:
@@ -108,15 +108,21 @@ def simulate(
             replay_virtual(replay, out, as_json=json, tracking=tracking)
         return
     config = _trained(sources.config(*recipe_layers(recipe)), clock, train)
+    from p2pgan.library._timed_lockstep import brief_in_time, without_minutes
     from p2pgan.library.briefing import brief
     from p2pgan.library.starting import new_config
     from p2pgan.run.images import unheard
 
     is_first = place is None or place.rank == 0
+    config, minutes = without_minutes(config) if clock == "lockstep" else (config, None)
+    _check_one_clock(minutes, place)
     config = new_config(
         config, sources, "torchrun" if place else clock, say if is_first else unheard
     )
-    ready = brief(config, say) if is_first else config
+    if minutes:
+        ready = brief_in_time(config, minutes, flat(sources.given()), say)
+    else:
+        ready = brief(config, say, is_virtual=clock == "virtual") if is_first else config
     with tracking:
         _play(
             ready if place is None else config,
@@ -124,6 +130,7 @@ def simulate(
             out,
             place,
             tracking,
+            minutes=minutes,
             json=json,
             pictures=pictures,
         )
@@ -134,6 +141,7 @@ def _resume(
 ) -> None:
     from p2pgan.cli.show import print_results
 
+    _check_one_clock(run.minutes, place)
     if run.clock == "virtual":
         _check_one_process(place)
     is_first = place is None or place.rank == 0
@@ -141,7 +149,16 @@ def _resume(
         for note in run.notes:
             say(note)
     if not run.is_over:
-        _play(run.config, run.clock, run.directory, place, tracking, json=json, pictures=pictures)
+        _play(
+            run.config,
+            run.clock,
+            run.directory,
+            place,
+            tracking,
+            minutes=run.minutes,
+            json=json,
+            pictures=pictures,
+        )
     elif is_first:
         print_results(
             run.directory, run.directory.read_summary(), as_json=json, with_pictures=False
@@ -155,6 +172,7 @@ def _play(
     place: "Place | None",
     tracking: "Tracking",
     *,
+    minutes: float | None,
     json: bool,
     pictures: bool,
 ) -> None:
@@ -171,7 +189,9 @@ def _play(
     with joined(place, settings.device, settings.engine.rank_timeout_s) as ranks:
         try:
             with second_interrupt_exits("simulate"):
-                finished = run_lockstep(config, out, tracking, ranks.is_first, ranks)
+                finished = run_lockstep(
+                    config, out, tracking, ranks.is_first, ranks, minutes=minutes
+                )
         except P2PGanError as error:
             if ranks.is_first or isinstance(error, RankLostError):
                 raise
@@ -225,6 +245,12 @@ def _check_one_process(place: "Place | None") -> None:
             at="WORLD_SIZE",
             hint="start it without `torchrun`",
         )
+
+
+def _check_one_clock(minutes: float | None, place: "Place | None") -> None:
+    if minutes and place is not None:
+        message = "the processes of `torchrun` must agree on the number of iterations in advance"
+        raise ConfigError(message=message, at="--minutes", hint="use `--iterations` instead")
 
 
 def place_from(environment: Mapping[str, str]) -> "Place | None":

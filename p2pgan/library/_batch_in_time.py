@@ -2,8 +2,19 @@
 
 from collections.abc import Collection
 
-from p2pgan.library.briefing import Forecast
-from p2pgan.run._situation import LONG_ITERATIONS
+from p2pgan.config.run import RunConfig
+from p2pgan.library.briefing import Forecast, survey_run
+from p2pgan.run._situation import LONG_ITERATIONS, LONG_MINUTES
+from p2pgan.run.defaults import is_built_in, with_settings
+from p2pgan.run.images import unheard
+
+
+def with_batch_in_time(config: RunConfig, given: Collection[str]) -> RunConfig:
+    """Applies `smaller_batch` to the settings of daemons that share this machine's cores."""
+    if not config.minutes or config.minutes < LONG_MINUTES or is_built_in(config):
+        return config
+    batch = smaller_batch(survey_run(config, unheard), 60 * config.minutes, given)
+    return with_settings(config, batch)
 
 
 def smaller_batch(forecast: Forecast, seconds: float, given: Collection[str]) -> dict[str, int]:

@@ -73,7 +73,9 @@ class Forecast(NamedTuple):
         The estimates are for `iterations` iterations, by default those of the whole run.
         """
         experiment, config = self.experiment, self.experiment.config
-        iterations = iterations or config.iterations
+        is_timed = config.minutes and not iterations
+        whole = math.ceil(self._fitting(experiment.limit_s)) if is_timed else config.iterations
+        iterations = iterations or whole
         total_s, shape = self._seconds(iterations, _done), experiment.model.image_shape
         size = " x ".join(map(str, shape[1:]))
         is_supervised = experiment.model.step == "own" and experiment.model.objective is not None
@@ -91,6 +93,9 @@ class Forecast(NamedTuple):
             )
         lines += _table_warnings(experiment)
         expected = f"expected: about {left_text(total_s)} for {count_text(iterations, 'iteration')}"
+        if is_timed:
+            made, limit = count_text(iterations, "iteration"), left_text(experiment.limit_s)
+            expected = f"expected: up to about {made} in {limit} on this machine"
         each, fanout = communication(config), min(config.exchange.fanout, len(experiment.nodes) - 1)
         sent = (each.worker_sends or 0) * each.with_coordinator
         sent += (each.between_workers or 0) * each.among_workers * fanout
@@ -155,7 +160,7 @@ def survey_run(config: RunConfig, say: Say) -> Forecast:
     return Forecast.of(experiment)
 
 
-def brief(config: RunConfig, say: Say) -> RunConfig | Experiment:
+def brief(config: RunConfig, say: Say, *, is_virtual: bool = False) -> RunConfig | Experiment:
     """Tells the user, through `say`, a new run's image counts, model, expected time and traffic.
 
     It returns the run to start, which is prepared if that was needed.
@@ -163,7 +168,10 @@ def brief(config: RunConfig, say: Say) -> RunConfig | Experiment:
     """
     if config.virtual.train == "networks" and not is_built_in(config):
         forecast = survey_run(config, lambda line: say(printable(line)))
-        experiment, lines = forecast.experiment, forecast.lines()
+        experiment, iterations = forecast.experiment, None
+        if is_virtual and config.minutes:
+            iterations = math.ceil(experiment.limit_s / config.virtual.iteration_s)
+        lines = forecast.lines(iterations)
     elif model_kind(config.model).is_fitted:
         experiment = prepare_all(config, data_dir())
         lines = notice(experiment)

@@ -4,9 +4,11 @@ from pathlib import Path
 from typing import Literal, Unpack
 
 from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import flat
 from p2pgan.config.values import check
 from p2pgan.library._resolving import only_warnings
 from p2pgan.library._run_warnings import with_warnings
+from p2pgan.library._timed_lockstep import brief_in_time, without_minutes
 from p2pgan.library.argument_types import AlgorithmLike, Data, ModelLike, OverlayLike
 from p2pgan.library.arguments import read_arguments, with_settings
 from p2pgan.library.briefing import brief
@@ -86,12 +88,16 @@ def simulate(
     if resume is None:
         tracking = Tracking(track)
         wanted = given.sources.config(*recipe_layers(None if recipe is None else str(recipe)))
+        wanted, minutes = without_minutes(wanted) if clock == "lockstep" else (wanted, None)
         wanted = new_config(wanted, given.sources, clock, warn)
         if given.images is not None:
             given.warn_of_fitting(with_model(wanted))
         path = target = temporary(wanted.algorithm) if out is None else absolute(out)
-        if progress:
-            wanted = brief(wanted, stderr_lines())
+        if minutes:
+            say = stderr_lines() if progress else only_warnings
+            wanted = brief_in_time(wanted, minutes, flat(given.sources.given()), say)
+        elif progress:
+            wanted = brief(wanted, stderr_lines(), is_virtual=clock == "virtual")
         elif has_own(wanted) and wanted.virtual.train == "networks":
             wanted = prepare_all(wanted, data_dir(), only_warnings)
     else:
@@ -100,10 +106,10 @@ def simulate(
         old = resumed(path, given.sources.given(), out=out, recipe=recipe, wanted_clock=clock)
         warn("; ".join(old.notes))
         tracking, wanted, clock = Tracking(track, resumed=path), old.config, old.clock
-        target = None if old.is_over else old.directory
+        target, minutes = None if old.is_over else old.directory, old.minutes
     with tracking, deferred_sigterm():
-        if target is not None:
-            (run_virtual if clock == "virtual" else run_lockstep)(
-                wanted, target, tracking, progress
-            )
+        if target is not None and clock == "virtual":
+            run_virtual(wanted, target, tracking, progress)
+        elif target is not None:
+            run_lockstep(wanted, target, tracking, progress, minutes=minutes)
     return with_warnings(Run(saved.Run.open(path), given.images))

@@ -301,10 +301,9 @@ def _only_its_algorithms(family: Family, reason: str, hint: str = "") -> Refusal
 
 # fmt: off
 _WRITTEN: Final = (
-    Refusal(ALL, "minutes & task=mixture",
-            "no time limit because a private mixture is fitted once, within seconds"),
     Refusal(ALL, "minutes & privacy.noise or privacy.epsilon",
-            "`--iterations` because DP-SGD needs a fixed number of iterations to compute its ε"),
+            "no time limit because a private mixture is fitted once, and DP-SGD needs a fixed "
+            "number of iterations to compute its ε"),
     Refusal({"images"}, "minutes & replay.alone>0",
             "`--iterations` because `replay.alone` is a share of the iterations",
             "set `replay.alone=0` to send images from the first round"),

@@ -20,6 +20,7 @@ pytestmark = pytest.mark.usefixtures("pretrained")
 
 COMMANDS = {
     "train": "train north",
+    "simulate": "simulate --data north --nodes 2",
     "compare": "compare --data north --nodes 2 --algorithms gossip --set engine.threads=1 --out c",
     "study": "study new s --data north --address 127.0.0.1:1",
 }

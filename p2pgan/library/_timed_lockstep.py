@@ -1,0 +1,85 @@
+"""Turns the `minutes` of a run in lockstep into a planned number of iterations.
+
+All nodes make the same iterations there, so the run stores those and not the time.
+"""
+
+from collections.abc import Collection, Mapping
+from dataclasses import replace
+from typing import Any, Final
+
+from p2pgan.config._model_kind import model_kind
+from p2pgan.config.run import RunConfig
+from p2pgan.errors import ConfigError
+from p2pgan.library._batch_in_time import smaller_batch
+from p2pgan.library.briefing import Forecast, survey_run
+from p2pgan.run.defaults import is_built_in, with_settings
+from p2pgan.run.experiment import Experiment
+from p2pgan.run.images import Say, unheard
+from p2pgan.text.wording import printable
+
+_PERIODS: Final = {"exchange_every", "exchange_epochs"}
+_ROUNDS_MIN: Final = 16
+
+
+def without_minutes(config: RunConfig) -> tuple[RunConfig, float | None]:
+    """Returns the settings without their time limit, and that limit."""
+    return with_settings(config, {"minutes": None}) if config.minutes else config, config.minutes
+
+
+def check_open_length(config: RunConfig) -> None:
+    """Raises `ConfigError` if a run must know its iterations before it begins."""
+    if model_kind(config.model).is_fitted:
+        message = "a private mixture is fitted once, within seconds, so it takes no time limit"
+        raise ConfigError(message=message, at="--minutes", hint="leave it out")
+    if config.privacy.is_on:
+        raise ConfigError(
+            message="these settings select DP-SGD, which needs a fixed number of iterations "
+            "instead of a time limit, so that its ε can be computed",
+            at="privacy",
+            hint="give one, such as `-i 3000`, or set only `privacy.epsilon` for a better model",
+        )
+    if config.coordinator.lose_every:
+        message = "a run that loses workers on purpose needs a fixed number of iterations"
+        raise ConfigError(message=message, at="--minutes", hint="use `--iterations` instead")
+
+
+def fitted(config: RunConfig, minutes: float, given: Collection[str], say: Say) -> Forecast:
+    """Prepares a new run with the batch and the iterations that should fit into `minutes`.
+
+    `given` has the keys that the user has set, and `say` is told of the images.
+    """
+    check_open_length(config)
+    forecast = survey_run(config, say)
+    if batch := smaller_batch(forecast, 60 * minutes, given):
+        forecast = survey_run(with_settings(config, batch), unheard)
+    every = forecast.experiment.exchange_every
+    if model_kind(config.model).has_parts and _PERIODS.isdisjoint(given):
+        # Many sites have a long period, but the time limit is checked only between rounds.
+        fitting = int(60 * minutes / forecast.iteration_s / _ROUNDS_MIN)
+        every = max(4, min(every, fitting // 4 * 4))
+    rounds = max(2, round(forecast._fitting(60 * minutes) / every))
+    planned = {"exchange_every": every, "iterations": rounds * every}
+    # The small networks of built-in data train much faster together than the forecast says.
+    if config.score.every is None and not is_built_in(config):
+        planned["score.every"] = max(1, round(rounds / config.score.times))
+    return _changed(forecast, planned)
+
+
+def brief_in_time(
+    config: RunConfig, minutes: float, given: Collection[str], say: Say
+) -> RunConfig | Experiment:
+    """Does what `brief` does, for a new run that is to take `minutes`."""
+    say = unheard if is_built_in(config) else say
+    forecast = fitted(config, minutes, given, lambda line: say(printable(line)))
+    for line in forecast.lines():
+        say(line)
+    experiment = forecast.experiment
+    if experiment.streams:  # the trial has read from them, so the run must open them anew
+        return with_settings(config, {"iterations": experiment.config.iterations})
+    return experiment
+
+
+def _changed(forecast: Forecast, values: Mapping[str, Any]) -> Forecast:
+    """Returns a forecast whose prepared run has other values for some keys of its length."""
+    config = with_settings(forecast.experiment.config, values)
+    return forecast._replace(experiment=replace(forecast.experiment, config=config))
