@@ -35,7 +35,7 @@ class CoordinatorConfig(Table, frozen=True, kw_only=True):
     deadline_spread: Annotated[float, AMOUNT] = 6.0
     """The coordinator waits for a worker's result for the median response time plus this many
     standard deviations (estimated as 1.48 median absolute deviations), and at least 1.5 times the
-    median."""
+    median. It waits longer for a worker that is known to be slow, or has not answered yet."""
     lost_after_s: Annotated[float, POSITIVE] = 30.0
     """Seconds after which a silent worker and its discriminator count as lost; at least 4 times the
     deadline for a result. Until enough response times have been measured, a worker counts as lost

@@ -28,15 +28,12 @@ def without_minutes(config: RunConfig) -> tuple[RunConfig, float | None]:
 
 def check_open_length(config: RunConfig) -> None:
     """Raises `ConfigError` if a run must know its iterations before it begins."""
-    if model_kind(config.model).is_fitted:
-        message = "a private mixture is fitted once, within seconds, so it takes no time limit"
-        raise ConfigError(message=message, at="--minutes", hint="leave it out")
     if config.privacy.is_on:
         raise ConfigError(
-            message="these settings select DP-SGD, which needs a fixed number of iterations "
-            "instead of a time limit, so that its ε can be computed",
+            message="a private run takes no time limit: DP-SGD needs a fixed number of iterations, "
+            "so that its ε can be computed, and a mixture is fitted once",
             at="privacy",
-            hint="give one, such as `-i 3000`, or set only `privacy.epsilon` for a better model",
+            hint="give iterations, such as `-i 3000`, or only `privacy.epsilon` for a better model",
         )
     if config.coordinator.lose_every:
         message = "a run that loses workers on purpose needs a fixed number of iterations"

@@ -1,5 +1,6 @@
 """The briefing before a run on a user's own images: images, model, time and traffic."""
 
+import math
 import time
 from collections import Counter
 from collections.abc import Iterator

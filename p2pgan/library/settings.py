@@ -326,7 +326,7 @@ class CoordinatorSettings(TypedDict, total=False):
     deadline_spread: float
     """The coordinator waits for a worker's result for the median response time plus this many
     standard deviations (estimated as 1.48 median absolute deviations), and at least 1.5 times the
-    median."""
+    median. It waits longer for a worker that is known to be slow, or has not answered yet."""
     lost_after_s: float
     """Seconds after which a silent worker and its discriminator count as lost; at least 4 times the
     deadline for a result. Until enough response times have been measured, a worker counts as lost

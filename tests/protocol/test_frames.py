@@ -28,6 +28,7 @@ from p2pgan.protocol.messages import (
     MAX_NAME_CHARS,
     MAX_TEXT_CHARS,
     Chunk,
+    Elapsed,
     Hello,
     Leave,
     LeaveAck,
@@ -56,6 +57,7 @@ plain: st.SearchStrategy[Message] = st.one_of(
     st.builds(Welcome, clock=counts, node=names, boot=names, round=counts),
     st.builds(Refuse, clock=counts, node=names, code=names, text=texts),
     st.builds(VectorAck, clock=counts, exchange=exchanges, accepted=st.booleans(), reason=texts),
+    st.builds(Elapsed, clock=counts, used_s=st.floats(0, 1e6)),
     st.builds(Leave, clock=counts),
     st.builds(LeaveAck, clock=counts),
 )

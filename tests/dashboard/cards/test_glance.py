@@ -7,6 +7,7 @@ from p2pgan.dashboard.state.frames import Frame
 from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.inspect.liveness import STATUSES
 from p2pgan.record import schema
+from p2pgan.record.history import RunHistory
 from tests.dashboard.conftest import BEGUN, stop, train
 
 
@@ -182,3 +183,16 @@ def test_a_finished_site_of_a_study_is_complete_and_knows_nothing_of_the_others(
     for end, wanted in ((3, "up"), (timeline.count, "unknown")):
         assert STATUSES[Frame(timeline, end).figures["status"][timeline.index("b")]] == wanted
     assert watched._shown_settings()["site"] == "a"
+
+
+def test_under_a_time_limit_progress_and_curves_go_by_time(run):
+    begin(run, iterations=None, minutes=1, score={"times": 4})
+    for round_, at_s in ((1, 16), (2, 30)):
+        for node, speed in (("a", 10), ("b", 2)):
+            made = {"round": round_, "iterations": speed * round_}
+            run.write(node, schema.RoundFinished(**made, used_s=at_s), at_s)
+            run.write(node, schema.Scores(**made, fid=100 / round_ - speed, samples=50), at_s)
+    told = look(run)
+    assert (told.total, told.share, told.left_s) == (0, 0.5, 30)
+    assert (told.best, told.worst) == (Ranked("a", 40), Ranked("b", 48))
+    assert [point.nodes for point in RunHistory.of(run.directory).points()] == [2, 2]

@@ -240,3 +240,16 @@ def test_negative_second_moments_of_a_worker_do_no_harm(tmp_path: Path) -> None:
         vector = floats(team.coordinator.snapshot()[net])
         assert (vector[: 2 * size] == -1).all()
         assert (vector[2 * size :] == 0).all()
+
+
+@pytest.mark.parametrize("send", ["weights", "deltas"])
+def test_a_late_update_adds_its_change_and_sets_nothing_back(tmp_path, send):
+    team = Team(experiment_of(tmp_path, fl=FederatedConfig(send=send)), tmp_path)
+    first = floats(model_of(team.coordinator))
+    team.coordinator.keep_models([1])
+    team.play_round()
+    second, change = floats(model_of(team.coordinator)), np.zeros_like(first)
+    change[:10] = 0.5
+    update = change if send == "deltas" else first + change
+    team.coordinator.average([arrival("0", update.tobytes())])
+    np.testing.assert_allclose(floats(model_of(team.coordinator)), second + change, atol=1e-6)
