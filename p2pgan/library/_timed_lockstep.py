@@ -7,7 +7,6 @@ from collections.abc import Collection, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
-from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
 from p2pgan.library._batch_in_time import smaller_batch
@@ -50,7 +49,7 @@ def fitted(config: RunConfig, minutes: float, given: Collection[str], say: Say) 
     if batch := smaller_batch(forecast, 60 * minutes, given):
         forecast = survey_run(with_settings(config, batch), unheard)
     every = forecast.experiment.exchange_every
-    if model_kind(config.model).has_parts and _PERIODS.isdisjoint(given):
+    if forecast.experiment.model.kind.merging == "newest" and _PERIODS.isdisjoint(given):
         # Many sites have a long period, but the time limit is checked only between rounds.
         fitting = int(60 * minutes / forecast.iteration_s / _ROUNDS_MIN)
         every = max(4, min(every, fitting // 4 * 4))

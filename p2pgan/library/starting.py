@@ -49,21 +49,18 @@ def run_lockstep(
     is_shown: bool = True,
     ranks: "Ranks | None" = None,
     watch: "Callable[[Simulation], None]" = lambda simulation: None,
-    *,
     minutes: float | None = None,
-    start_s: float | None = None,
 ) -> "Finished":
     """Runs a simulation in which all nodes train in lockstep, with a progress bar.
 
     `config` may be a prepared run. `out` is the path for a new run, or a `RunDirectory` to resume.
-    `watch` is called after every round. With `minutes`, the run's length is fitted to end that long
-    after the monotonic time `start_s`, or else from now.
+    `watch` is called after every round. With `minutes`, the run's length is fitted to that time.
     """
     from p2pgan.sim.lockstep.run import simulate
 
     if minutes:
         check_open_length(config if isinstance(config, RunConfig) else config.config)
-    limit = WallLimit(minutes or 0, start_s)
+    limit = WallLimit(minutes or 0)
     with round_progress(is_shown=is_shown, tracking=tracking) as (on_round, on_interrupt):
 
         def after_round(simulation: "Simulation") -> None:

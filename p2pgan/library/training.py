@@ -115,14 +115,14 @@ def train_sites(
         more = math.ceil(forecast._fitting(60 * minutes, done)) if minutes and resume else None
         for line in forecast.lines(more, _done=done):
             say(line)
+    # Reading the images has used part of the time.
     finished = run_lockstep(
         forecast.experiment,
         place,
         tracking,
         is_shown,
         watch=_Previews(say).after_round,
-        minutes=minutes,
-        start_s=start_s,
+        minutes=minutes and max(minutes - (time.monotonic() - start_s) / 60, 1e-9),
     )
     sheets.draw_comparison(forecast.experiment, finished.directory)
     run = saved.Run.open(finished.directory.path)
