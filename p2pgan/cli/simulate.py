@@ -182,16 +182,16 @@ def _play(
         run_virtual(config, out, as_json=json, with_pictures=pictures, tracking=tracking)
         return
     from p2pgan.cli.show import print_results
+    from p2pgan.library._timed_lockstep import keeping_time
     from p2pgan.library.starting import run_lockstep
     from p2pgan.sim.parallel.ranks import joined
 
     settings = config if isinstance(config, RunConfig) else config.config
+    watch = keeping_time(config, minutes)
     with joined(place, settings.device, settings.engine.rank_timeout_s) as ranks:
         try:
             with second_interrupt_exits("simulate"):
-                finished = run_lockstep(
-                    config, out, tracking, ranks.is_first, ranks, minutes=minutes
-                )
+                finished = run_lockstep(config, out, tracking, ranks.is_first, ranks, watch)
         except P2PGanError as error:
             if ranks.is_first or isinstance(error, RankLostError):
                 raise

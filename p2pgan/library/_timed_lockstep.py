@@ -3,7 +3,7 @@
 All nodes make the same iterations there, so the run stores those and not the time.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
@@ -14,6 +14,8 @@ from p2pgan.library.briefing import Forecast, survey_run
 from p2pgan.run.defaults import is_built_in, with_settings
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import Say, unheard
+from p2pgan.sim.lockstep._time_limit import WallLimit
+from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.text.wording import printable
 
 _PERIODS: Final = {"exchange_every", "exchange_epochs"}
@@ -37,6 +39,15 @@ def check_open_length(config: RunConfig) -> None:
     if config.coordinator.lose_every:
         message = "a run that loses workers on purpose needs a fixed number of iterations"
         raise ConfigError(message=message, at="--minutes", hint="use `--iterations` instead")
+
+
+def keeping_time(
+    config: RunConfig | Experiment, minutes: float | None
+) -> Callable[[Simulation], None]:
+    """Returns what to call after each round so that a run ends in `minutes`, if they are given."""
+    if minutes:
+        check_open_length(config if isinstance(config, RunConfig) else config.config)
+    return WallLimit(minutes or 0).after_round
 
 
 def fitted(config: RunConfig, minutes: float, given: Collection[str], say: Say) -> Forecast:

@@ -8,7 +8,7 @@ from p2pgan.config.toml import flat
 from p2pgan.config.values import check
 from p2pgan.library._resolving import only_warnings
 from p2pgan.library._run_warnings import with_warnings
-from p2pgan.library._timed_lockstep import brief_in_time, without_minutes
+from p2pgan.library._timed_lockstep import brief_in_time, keeping_time, without_minutes
 from p2pgan.library.argument_types import AlgorithmLike, Data, ModelLike, OverlayLike
 from p2pgan.library.arguments import read_arguments, with_settings
 from p2pgan.library.briefing import brief
@@ -111,5 +111,5 @@ def simulate(
         if target is not None and clock == "virtual":
             run_virtual(wanted, target, tracking, progress)
         elif target is not None:
-            run_lockstep(wanted, target, tracking, progress, minutes=minutes)
+            run_lockstep(wanted, target, tracking, progress, watch=keeping_time(wanted, minutes))
     return with_warnings(Run(saved.Run.open(path), given.images))

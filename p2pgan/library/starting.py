@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING
 
 from p2pgan.config.run import RunConfig
 from p2pgan.library._resolving import resolved
-from p2pgan.library._timed_lockstep import check_open_length
 from p2pgan.library.paths import data_dir
 from p2pgan.library.progress import round_progress, virtual_progress
 from p2pgan.library.sources import Sources, check_clock
@@ -17,7 +16,6 @@ from p2pgan.run.components import Clock
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import Say
 from p2pgan.run.prepare import with_model
-from p2pgan.sim.lockstep._time_limit import WallLimit
 
 if TYPE_CHECKING:
     from p2pgan.sim.lockstep.simulation import Simulation
@@ -49,23 +47,18 @@ def run_lockstep(
     is_shown: bool = True,
     ranks: "Ranks | None" = None,
     watch: "Callable[[Simulation], None]" = lambda simulation: None,
-    minutes: float | None = None,
 ) -> "Finished":
     """Runs a simulation in which all nodes train in lockstep, with a progress bar.
 
     `config` may be a prepared run. `out` is the path for a new run, or a `RunDirectory` to resume.
-    `watch` is called after every round. With `minutes`, the run's length is fitted to that time.
+    `watch` is called after every round.
     """
     from p2pgan.sim.lockstep.run import simulate
 
-    if minutes:
-        check_open_length(config if isinstance(config, RunConfig) else config.config)
-    limit = WallLimit(minutes or 0)
     with round_progress(is_shown=is_shown, tracking=tracking) as (on_round, on_interrupt):
 
         def after_round(simulation: "Simulation") -> None:
             watch(simulation)
-            limit.after_round(simulation)
             on_round(simulation)
 
         return simulate(config, data_dir(), out, after_round, on_interrupt, ranks)

@@ -33,6 +33,7 @@ from p2pgan.run.images import Say
 from p2pgan.run.results import saved, sheets
 from p2pgan.run.results.best_node import taken
 from p2pgan.sim.interrupt import deferred_sigterm
+from p2pgan.sim.lockstep._time_limit import WallLimit
 from p2pgan.sim.lockstep.simulation import Simulation
 
 _MINUTES: Final = 10.0
@@ -115,15 +116,13 @@ def train_sites(
         more = math.ceil(forecast._fitting(60 * minutes, done)) if minutes and resume else None
         for line in forecast.lines(more, _done=done):
             say(line)
-    # Reading the images has used part of the time.
-    finished = run_lockstep(
-        forecast.experiment,
-        place,
-        tracking,
-        is_shown,
-        watch=_Previews(say).after_round,
-        minutes=minutes and max(minutes - (time.monotonic() - start_s) / 60, 1e-9),
-    )
+    previews, limit = _Previews(say), WallLimit(minutes or 0, start_s)
+
+    def watch(simulation: Simulation) -> None:
+        previews.after_round(simulation)
+        limit.after_round(simulation)
+
+    finished = run_lockstep(forecast.experiment, place, tracking, is_shown, watch=watch)
     sheets.draw_comparison(forecast.experiment, finished.directory)
     run = saved.Run.open(finished.directory.path)
     with suppress(CheckpointError, RecordError):  # the summary reports a run without a result

@@ -42,14 +42,14 @@ class ProcessorLimit:
 
 
 class WallLimit(ProcessorLimit):
-    """Ends a run `minutes` from now.
+    """Ends a run `minutes` after the monotonic time `start_s`, or else from now.
 
     Time for three scorings is reserved for the end of the run, but at most half of the limit.
     """
 
-    def __init__(self, minutes: float) -> None:
+    def __init__(self, minutes: float, start_s: float | None = None) -> None:
         super().__init__(minutes)
-        self._start_s = time.monotonic()
+        self._start_s = time.monotonic() if start_s is None else start_s
         self._score_s = 0.0
         """How long the latest scoring took."""
         self._scores_s: float | None = None
