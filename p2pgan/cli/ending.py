@@ -53,5 +53,6 @@ def exit_unless_well(summary: Mapping[str, Any], command: str, run: Path, *, is_
             say(f"continue with: p2pgan {command} --resume {shell_word(run)}")
         raise typer.Exit(EXIT_INTERRUPTED)
     is_untrained = summary.get("minutes") and not summary["iterations"]
-    if is_untrained or "diverged" in summary.get("unusable", {}).values():
+    are_apart = (summary.get("final") or {}).get("apart")
+    if is_untrained or are_apart or "diverged" in summary.get("unusable", {}).values():
         raise typer.Exit(1)

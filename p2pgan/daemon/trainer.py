@@ -141,6 +141,8 @@ class Trainer:
 
         The size of the groups is adapted so that each takes about `SLICE_S` seconds.
         """
+        if isinstance(job, do.TrainRound):
+            work.begin_round(job.iterations)
         begun_s, done, losses = time.monotonic(), 0, (0.0, 0.0)
         while done < job.iterations and not self._stop.is_set():
             count = min(self._slice, job.iterations - done)

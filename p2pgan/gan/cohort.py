@@ -154,8 +154,11 @@ class Trainees(Protocol):
     def forget(self, nodes: Collection[int] | None = None, nets: Collection[Net] = NETS) -> None:
         """Resets the Adam state of the networks `nets` at the given node indices (default: all)."""
 
-    def align(self, node: int, played: int) -> None:
-        """Tells a node's training step that `played` iterations of the current round are over."""
+    def align(self, node: int, played: int, length: int | None = None) -> None:
+        """Tells a node's training step that `played` iterations of the current round are over.
+
+        With `length`, its rounds have so many iterations from now on.
+        """
 
     def replay(self, nodes: Collection[int]) -> None:
         """Refills these nodes' replay buffers with images from their own generators."""
@@ -272,10 +275,10 @@ class Cohort:
                 places = [place for place, node in enumerate(of_block) if node in forgetful]
                 block.forget(places, nets)
 
-    def align(self, node: int, played: int) -> None:
-        """Tells a node's training step that `played` iterations of the current round are over."""
+    def align(self, node: int, played: int, length: int | None = None) -> None:
+        """Tells a node's training step where it is in its round; see `Trainees.align`."""
         if align := getattr(self.task, "align", None):
-            align(node, played)
+            align(node, played, length)
 
     def replay(self, nodes: Collection[int]) -> None:
         """Refills these nodes' replay buffers with images from their current generators."""

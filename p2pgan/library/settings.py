@@ -78,8 +78,10 @@ class TrainSettings(TypedDict, total=False):
 class ExchangeSettings(TypedDict, total=False):
     """How nodes choose partners and weight the networks that they receive."""
 
-    draw: Literal["auto", "permutation", "push", "schedule"]
-    """How partners are chosen. `permutation`: each node sends to one node and receives from one.
+    draw: Literal["auto", "pairs", "permutation", "push", "schedule"]
+    """How partners are chosen. `pairs`: two neighbors wait for each other and average, which is the
+    default of new `gossip` and `gossip-ind` runs whose other settings allow it.
+    `permutation`: each node sends to one node and receives from one.
     `push`: each node sends to `fanout` random neighbors. `auto`: the overlay's `schedule` if it has
     one. Otherwise it is `permutation` in lockstep, and `push` in daemons, in algorithms that send
     mixing weights, or with `probability` below 1. `ad-psgd` always draws pairs. New `gossip-sites`

@@ -399,7 +399,8 @@ class Algorithm:
             return everyone
         if self.merging == "pairwise" and lockstep:
             return matching(config.probability)
-        kind = "auto" if config.draw == "schedule" else config.draw  # the last step has no schedule
+        # A last step that has rounds follows neither a schedule nor the pairs.
+        kind = "auto" if config.draw in ("schedule", "pairs") else config.draw
         if kind == "permutation" and not lockstep:
             raise ConfigError(
                 expected="`push` or `auto`",

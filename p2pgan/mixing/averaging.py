@@ -278,9 +278,9 @@ def merge(own_P: Tensor, incoming: Sequence[Incoming], own_weight: float = 1.0) 
     """Merges the received networks `incoming` into a node's flattened weights `own_P`, in place.
 
     Networks without a `base_P` are averaged with `own_P`, which counts with `own_weight`. A network
-    with a `base_P` comes from a two-way exchange in which this node sent `base_P`, and half the
-    difference is added: `own += (received - base) / 2`. If both nodes do this, the sum of their
-    networks is preserved, even if they have trained since sending.
+    with a `base_P` comes from a two-way exchange in which this node sent `base_P`, and its share
+    of the difference is added. At equal weights, `own += (received - base) / 2`. If both nodes do
+    this, the sum of their networks is preserved, even if they have trained since sending.
 
     Returns:
         The share of each received network in the result, in order.
@@ -292,11 +292,14 @@ def merge(own_P: Tensor, incoming: Sequence[Incoming], own_weight: float = 1.0) 
         weights = (own_weight, *[arrival.weight for arrival in means])
         row, mean_shares = _one_row(weights, stacked.dtype, stacked.device)
         own_P.copy_(_sums(row, stacked.detach() if stacked.requires_grad else stacked)[0])
+    of_means, used = iter(mean_shares), []
     for arrival in incoming:
-        if arrival.base_P is not None:
-            own_P.add_(arrival.vector_P - arrival.base_P, alpha=DIFFERENCE_SHARE)
-    of_means = iter(mean_shares)
-    return [next(of_means) if arrival.base_P is None else DIFFERENCE_SHARE for arrival in incoming]
+        if arrival.base_P is None:
+            used.append(next(of_means))
+        else:
+            used.append(arrival.weight / (own_weight + arrival.weight))
+            own_P.add_(arrival.vector_P - arrival.base_P, alpha=used[-1])
+    return used
 
 
 @torch.no_grad()

@@ -112,6 +112,8 @@ class Differences:
 
         def vector(arrival: Arrival) -> Arrival:
             message = self._waiting[arrival.peer, arrival.nets]
+            if arrival.exchange in mix.bases:  # it is compared with networks as old as itself
+                return replace(arrival, data=words(torch.cat([*message.vectors])))
             return replace(arrival, data=words(torch.cat(message.nearest(self._own(arrival.nets)))))
 
         arrivals = (vector(one) if self._is_encoded(one) else one for one in mix.arrivals)

@@ -305,6 +305,8 @@ class Host:
                 if self._attacker is not None:
                     self._attacker.hear(instruction.came)
                 around.worker.give(self._with_kept(instruction))
+            case do.Adopt(arrival=own) if not own.data:
+                around.worker.give(do.Adopt(arrival=replace(own, data=self._own(own.nets))))
             case do.SetTimer():
                 around.timers[instruction.name] = instruction.at_s
             case do.CancelTimer():
@@ -407,7 +409,10 @@ class Host:
                 if self._attacker is not None:
                     data = self._attacker.tell(instruction, data)
                 if instruction.keep:
-                    self._kept[instruction.exchange] = SentVector(instruction, data)
+                    # Changes can be decoded only by their receiver.
+                    is_change = instruction.data and instruction.purpose == "mix"
+                    kept = self._own(instruction.nets) if is_change else data
+                    self._kept[instruction.exchange] = SentVector(instruction, kept)
                 self._send_vector(instruction, data)
             case do.Resend():
                 order, data = self._kept[instruction.exchange]

@@ -70,6 +70,14 @@ class NodeWork:
         """Trains, and returns the mean losses of generator and discriminator."""
         self._cannot(iterations)
 
+    def begin_round(self, iterations: int) -> None:
+        """Makes the next round have this length, instead of the run's usual one."""
+        self._cannot(iterations)
+
+    def end_training(self) -> None:
+        """Notes that training is over, although iterations are left."""
+        self._cannot()
+
     def step_metrics(self) -> dict[str, float | None] | None:
         """Returns what the `step` of a user's `Task` has reported in this round, by name."""
         return None
@@ -339,6 +347,8 @@ def _judging(work: NodeWork, job: Judging) -> JobDone:
         case do.Describe():
             return JobDone(event=ev.Described(sums=work.describe()))
         case do.Score():
+            if isinstance(job, do.FinalScore):
+                work.end_training()
             if job.totals:
                 work.learn_of(job.totals)
             scores = work.score()

@@ -18,6 +18,7 @@ from p2pgan.record.traffic import measure
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.md_gan import Parties
 from p2pgan.run.plan import RunPlan
+from p2pgan.run.results._agreement import nodes_apart, warnings_of
 from p2pgan.run.results.summary import LastStep, Outcome, Standing, summary
 from p2pgan.types import COORDINATOR, Net
 
@@ -82,6 +83,10 @@ def sum_up(
     base = summary(directory, design, outcome)
     if design.config.minutes and not (logged.iterations or interrupted):
         base["warnings"].append("nothing was trained within the time limit; give more `--minutes`")
+    if outcome.last_step is not None and not interrupted:
+        finished = [node.node for node in standing if node.stopped == "finished"]
+        base["final"]["apart"] = nodes_apart(design, directory, finished)
+        base["warnings"] += warnings_of(base["final"]["apart"])
     return {
         **base,
         "warnings": [

@@ -275,6 +275,7 @@ def peer_settings(
         draw=draw,
         draw_apart=draw if design.sends_apart else None,
         exchange=design.algorithm.traits.trade,
+        pairing=(lambda now: design.pairings.of(now).partner) if design.is_paired else None,
         own=_own(design, seat.node),
         swap=_swap(design, rng) if design.algorithm.swapped else None,
         images_bytes=design.images_bytes,
@@ -370,11 +371,12 @@ def _last_step(
     if config.final == "average":
         return LastStepSettings(
             name="average",
-            groups=plan.algorithm.last_step_groups,
+            groups=(plan.algorithm.shared,) if plan.is_paired else plan.algorithm.last_step_groups,
             around=around,
-            rounds=plan.rehearsed_rounds,
+            rounds=0 if plan.is_paired else plan.rehearsed_rounds,
             wait_s=daemon.final_wait_s,
             round_s=daemon.final_round_s,
+            is_paced=config.revision > 6,
         )
     schedule = optional.last_step.Schedule(plan.rehearsed_rounds)
     return LastStepSettings(
@@ -387,4 +389,5 @@ def _last_step(
         judges=lambda ready: optional.last_step.judges_of(ready, rng),
         wait_s=daemon.final_wait_s,
         round_s=daemon.final_round_s,
+        is_paced=config.revision > 6,
     )

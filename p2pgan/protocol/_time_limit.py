@@ -6,7 +6,7 @@ import math
 class TimeLimit:
     """Measures for how long a run has trained. Without a limit, `limit_s` is infinite."""
 
-    __slots__ = ("_began_s", "_before_s", "limit_s")
+    __slots__ = ("_before_s", "_began_s", "limit_s")
 
     def __init__(self, limit_s: float, before_s: float = 0.0) -> None:
         """`before_s` is the time that the run had used at the node's checkpoint."""

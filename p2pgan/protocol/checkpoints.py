@@ -41,6 +41,8 @@ class PeerState(msgspec.Struct, frozen=True, kw_only=True):
     """The replay window of each sender."""
     decided: dict[str, LatestDecisions] = {}
     """The latest answers to each sender's retransmitted vectors."""
+    used_s: float | msgspec.UnsetType = msgspec.UNSET
+    """For how long the run has trained, if it has a time limit."""
 
 
 def decoded(data: bytes, kind: type[S]) -> S:

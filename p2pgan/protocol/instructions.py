@@ -79,6 +79,10 @@ class Train(Instruction, frozen=True, kw_only=True):
     iterations: int
 
 
+class TrainRound(Train, frozen=True, kw_only=True):
+    """Begin a round of `iterations` iterations, whatever the usual length is, and train it."""
+
+
 class StopTraining(Instruction, frozen=True, kw_only=True):
     """End the running `Train` early. Its `TrainingDone` reports the iterations completed."""
 
@@ -87,7 +91,8 @@ class Mix(Instruction, frozen=True, kw_only=True):
     """Merge weights received from peers into this node's networks, then report `MixingDone`.
 
     By default the result is a weighted mean. In pairwise averaging, `bases` names the weights that
-    this node sent to the same peer, and the update is `x <- x + (received - sent) / 2`.
+    this node sent to the same peer, and the update is `x <- x + share * (received - sent)`. The
+    share is the one that the arrival would have in a mean with this node's networks alone.
     """
 
     PAYLOAD = "kept"
@@ -144,7 +149,10 @@ class Judge(Instruction, frozen=True, kw_only=True):
 
 
 class Adopt(Instruction, frozen=True, kw_only=True):
-    """Replace the node's networks with received ones, then report `AdoptingDone`."""
+    """Replace the node's networks with received ones, then report `AdoptingDone`.
+
+    An arrival without data stands for the node's own networks, rounded as its peers get them.
+    """
 
     arrival: Arrival
 
@@ -265,6 +273,10 @@ class Score(Instruction, frozen=True, kw_only=True):
 
     totals: tuple[Total, ...] = ()
     """Shared statistics of disjoint sets of nodes; empty if none are known."""
+
+
+class FinalScore(Score, frozen=True, kw_only=True):
+    """Score the generator of a node whose time is over, although it has iterations left."""
 
 
 class Save(Instruction, frozen=True, kw_only=True):

@@ -442,7 +442,7 @@ class Machine(Hooks, ABC):
         self._heard(link)
         match message:
             case Credit():
-                pass
+                self._exchanges.moved(link.peer)
             case Welcome():
                 if self._neighborhood.welcomed(link, message):
                     if self._attachment is not None:

@@ -8,7 +8,8 @@ and number has a bound, each bound a name and a reason.
     Hello, Chunk, Trained, Waits,
     Votes, Holding, Assign, Move,
     Expect, Release, Done, Elapsed,
-    Fetch, Readiness, Inquire,
+    Fetch, Readiness, Offer,
+    Branch, Inquire,
     Leave, LeaveAck                    ->
                                        <-       Welcome, Refuse, Credit, VectorAck, Invitation,
                                                 Leave, LeaveAck
@@ -54,6 +55,9 @@ MAX_COUNT: Final = 2**62
 
 MAX_SCORE: Final = 1e9
 """The score of diverged networks."""
+
+MAX_SECONDS: Final = 1e9
+"""The longest duration, about thirty years."""
 
 MAX_LISTED: Final = 256
 """The most names or votes in one message. Longer lists are split over several messages."""
@@ -118,6 +122,7 @@ ExchangeId = Annotated[
 Count = Annotated[int, msgspec.Meta(ge=0, le=MAX_COUNT)]
 Mark = Annotated[int, msgspec.Meta(ge=0, le=2**32 - 1)]
 Score = Annotated[float, msgspec.Meta(ge=0, le=MAX_SCORE)]
+Seconds = Annotated[float, msgspec.Meta(ge=0, le=MAX_SECONDS)]
 Ballot = tuple[Name, Name, Score]
 """Origin, judge and score of a vote."""
 
@@ -300,7 +305,7 @@ class Chunk(_Message, frozen=True, kw_only=True, tag="chunk"):
     number: Count = 0
     """A count that depends on the purpose: a moving discriminator's Adam steps, an update's
     training images, the iterations behind a `gift`, the iterations to make with a `model` (0 for a
-    whole round), or the id of `sums`.
+    whole round), the id of `sums`, the lag of a paired node, or the nodes in the last mean.
     """
     weight: Annotated[float, msgspec.Meta(ge=0, le=MOST_WEIGHT)] = 0.0
     """The mixing weight of the networks; 0 if the algorithm sends no weights."""
@@ -353,6 +358,47 @@ class Readiness(_Message, frozen=True, kw_only=True, tag="readiness"):
     state: SwapState
     round: Count
     """The last round that the sender has trained."""
+
+
+OfferState = Literal["ready", "busy", "training", "away"]
+"""`ready`: the sender waits for the receiver, to exchange networks. `busy`: it waits, but only to
+keep in step. `training`: it has not finished the round. `away`: it is paused, stopping or finished.
+"""
+
+
+class Offer(_Message, frozen=True, kw_only=True, tag="offer"):
+    """Arranges a meeting of paired neighbors. Only runs with `exchange.draw=pairs` have it."""
+
+    state: OfferState
+    round: Count
+    """The round after which the sender meets a partner next."""
+    group: Count = 0
+    """The index of the networks, among the groups that travel apart."""
+    is_slow: bool = False
+    """Whether the receiver's networks have arrived slowly, so that it should send changes."""
+    iteration_s: Seconds = 0.0
+    """The time of one of the sender's iterations; 0 if it is unknown."""
+    round_s: Seconds = 0.0
+    """The time of a round on the fastest machine that the sender knows of; 0 if it is unknown."""
+    used_s: Seconds = 0.0
+    """For how long the run has trained."""
+
+
+class Branch(_Message, frozen=True, kw_only=True, tag="branch"):
+    """The sender's place in the tree along which paired nodes take their last mean."""
+
+    state: Literal["training", "summing", "summed", "done"]
+    """`summed`: its parent has its networks and those of its children. `done`: it has the mean."""
+    root: Name
+    attempt: Count = 0
+    weight: Annotated[float, msgspec.Meta(ge=0, le=1)] = 0.0
+    """The root's weight. The tree of the latest attempt wins, and then that of the most weight."""
+    parent: Annotated[str, msgspec.Meta(max_length=MAX_NAME_CHARS, pattern=_PRINTABLE)] = ""
+    """The neighbor that gets the sender's networks and returns the mean; empty at the root."""
+    nodes: Count = 0
+    """The number of nodes in the sender's branch, or in the mean once it is done."""
+    asks: bool = False
+    """Whether the sender wants the receiver's `Branch`."""
 
 
 _ClassName = Annotated[str, msgspec.Meta(min_length=1, max_length=MAX_NAME_CHARS)]
@@ -682,6 +728,8 @@ Message = (
     | VectorAck
     | Fetch
     | Readiness
+    | Offer
+    | Branch
     | Summing
     | Inquire
     | Invitation

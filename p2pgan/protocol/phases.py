@@ -17,7 +17,7 @@ class Phase(Enum):
     PAUSED = "paused"
     """Does not train, but answers and takes vectors."""
     SWAPPING = "swapping"
-    """Waits for a neighbor to swap networks with."""
+    """Waits for a neighbor to swap or to average networks with."""
     MIXING = "mixing"
     SCORING = "scoring"
     SETTLING = "settling"
@@ -153,6 +153,8 @@ TRANSITIONS: Final = _table(
         Phase.SWAPPING: {Cause.SWAPPED: Phase.MIXING},
         Phase.MIXING: {
             Cause.MIXED: Phase.TRAINING,
+            Cause.TRAINED: Phase.MIXING,
+            Cause.SWAP_DUE: Phase.SWAPPING,
             Cause.PAUSED: Phase.PAUSED,
             Cause.SCORE_DUE: Phase.SCORING,
             Cause.KEEP_DUE: Phase.KEEPING,
@@ -183,6 +185,7 @@ TRANSITIONS: Final = _table(
         },
         Phase.ADOPTING: {
             Cause.GATHERED: Phase.TRAINING,
+            Cause.PAUSED: Phase.PAUSED,
             Cause.SCORE_DUE: Phase.SCORING,
             **_WORKS,
         },

@@ -299,6 +299,8 @@ class LastStepSettings:
     """The longest wait for the other nodes before the last step begins."""
     round_s: float = 0.5
     """Time between two rounds."""
+    is_paced: bool = False
+    """Whether a round lasts until its transfers have ended, even if those of training do not."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -371,6 +373,9 @@ class NodeSettings:
 Adjacency = Mapping[str, tuple[str, ...]]
 """The neighbors of every node."""
 
+_PartnerOf = Callable[[str, int, int], str | None]
+"""Returns a node's partner, if it has one, in a round and for the index of a group of networks."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OwnSettings:
@@ -404,6 +409,9 @@ class PeerSettings(NodeSettings):
     """
     exchange: Literal["push", "mass", "pair", "swap", "images"] = "push"
     """The exchange strategy during training; a key of the table in `gossip.peer`."""
+    pairing: Callable[[Mapping[str, Collection[str]] | None], _PartnerOf] | None = None
+    """If set, nodes meet in pairs instead of pushing. It returns the partners on the current
+    overlay, or for `None` on the first one."""
     swap: SwapSettings | None = None
     own: OwnSettings | None = None
     """A user's algorithm, which is a kind of `push`."""
@@ -467,6 +475,16 @@ class PeerSettings(NodeSettings):
         return self.draw(ready) if self.draw_apart is None else self.draw_apart(ready, taken)
 
     @property
+    def has_last_mean(self) -> bool:
+        """Whether the last step is the exact mean that paired nodes take, and has no rounds."""
+        return bool(self.pairing and self.last_step and self.last_step.name == "average")
+
+    @property
+    def fetches_if_late(self) -> bool:
+        """Whether an untrained node starts from the networks of a neighbor that has trained."""
+        return self.is_site or self.pairing is not None
+
+    @property
     def gift_nets(self) -> Nets:
         """The networks whose weights a joining node gets. Networks that nodes keep private are left
         out."""
@@ -481,12 +499,14 @@ class PeerSettings(NodeSettings):
             return ((),) if self.common is not None else ()
         if purpose == "gift":
             is_new = self.around is not None and self.around.is_new
-            return (self.gift_nets,) if is_new or self.is_site else ()
+            return (self.gift_nets,) if is_new or self.fetches_if_late else ()
         if purpose == "swap":
             return (self.swap.nets,) if self.swap is not None else ()
         step = self.last_step
         if any(purpose in purposes for purposes in PURPOSES.values()):
             return self.groups if purpose in PURPOSES[self.exchange] else ()
+        if step and self.has_last_mean:
+            return step.groups if purpose in ("average", "adopt") else ()
         averages = step is not None and step.voter is None
         return step.groups if step and averages == (purpose == "average") else ()
 
@@ -517,15 +537,17 @@ class PeerSettings(NodeSettings):
         match chunk.purpose:
             case "judge":
                 return (link.peer,)
-            case "adopt":
+            case "adopt" if not self.has_last_mean:
                 return self.last_step.around if self.last_step else ()
-            case "swap":  # any origin: no node knows all boots of all nodes
+            case "adopt" | "swap":  # any origin: no node knows all newcomers and all boots
                 return {chunk.origin} - {""}
         return ("",)
 
     def is_weighted(self, purpose: Purpose) -> bool:
         """Returns whether networks sent for this `purpose` come with a mixing weight, as in
         push-sum."""
+        if self.pairing is not None:
+            return purpose in ("mix", "average")
         rule = self.weighting
         return rule is not None and rule.travels and purpose in PURPOSES["push"] | PURPOSES["mass"]
 

@@ -381,6 +381,17 @@ class Agreed(Body, frozen=True, kw_only=True):
     """The pair's estimated score by an average judge, from all votes; lower is better."""
 
 
+class Averaged(Body, frozen=True, kw_only=True):
+    """The last step of paired nodes is over, and the node has adopted their mean."""
+
+    origin: str
+    """Node at which the mean was completed. Nodes that name the same one hold the same networks."""
+    nodes: int
+    """Nodes whose networks are in the mean."""
+    unconfirmed: list[str] | None = None
+    """Neighbors that have not confirmed that they hold the same mean."""
+
+
 class Scores(Body, frozen=True, kw_only=True):
     """The node's generator was scored."""
 
@@ -582,6 +593,7 @@ AnyBody = (
     | SumFailed
     | StatisticsShared
     | Agreed
+    | Averaged
     | Scores
     | Evaluated
     | Quality

@@ -10,6 +10,7 @@ from typing import Final, Literal
 import msgspec
 
 from p2pgan.config._model_kind import TRAITS, Family, ModelKind, model_kind
+from p2pgan.config.daemon import TABLE_NODES_MAX
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import own_code
 from p2pgan.config.training import SamplesConfig
@@ -47,6 +48,9 @@ the small batches that take the same time."""
 LONG_MINUTES: Final = 15
 """The time that one core takes for `LONG_ITERATIONS` at up to 64 pixels. Daemons go by it, and not
 by their own speed, so that all sites choose the same batch."""
+
+_FEW_NODES: Final = 10
+"""The default number of nodes, for which the usual period was tuned."""
 
 _MANY_NODES: Final = 20
 """With more nodes, pairwise averaging mixes too slowly at the default `exchange_every`."""
@@ -118,6 +122,9 @@ class Situation:
             "alone": not chosen.groups and not chosen.has_coordinator,
             "partners for all": kind.is_joint and self.way != "study" and self._has_partners,
             "slow mixing": kind.is_joint and self.way != "study" and self._mixes_slowly,
+            "may pair": chosen.name in ("gossip", "gossip-ind") and self._may_pair,
+            "pairs": config.exchange.draw == "pairs" and chosen.family == "average",
+            "over 10 nodes": config.exchange.draw == "pairs" and self.nodes > _FEW_NODES,
             "many nodes": (config.nodes or 0) > _MANY_NODES,
             "period in passes": config.exchange_epochs is not None,
             "conditional": config.train.conditional,
@@ -158,6 +165,20 @@ class Situation:
         with suppress(OverlayError):
             return None if config.overlay == "complete" else system_of(config).overlay()
         return None
+
+    @property
+    def nodes(self) -> int:
+        """The number of nodes that the run begins with."""
+        if self.config.nodes is not None:
+            return self.config.nodes
+        if self._sparse_overlay is not None:
+            return len(self._sparse_overlay.nodes)
+        return len(self.sites) if kind_of(self.config.dataset) == SITES else _FEW_NODES
+
+    @property
+    def _may_pair(self) -> bool:
+        """Whether every node can know the whole overlay, and that has no schedule of its own."""
+        return self.nodes <= TABLE_NODES_MAX and not _has_other_draw(self.config)
 
     @property
     def _has_partners(self) -> bool:

@@ -311,6 +311,15 @@ _WRITTEN: Final = (
             "`--iterations` because nodes before revision 7 have no time limit"),
     Refusal(ALL, "minutes & clock=lockstep|torchrun|study",
             "the option `--minutes` because this command does not read the setting"),
+    Refusal({"swap", "feedback", "images", "sum-weights", "push-sum"}, "exchange.draw=pairs",
+            "`auto` or `push` because only plain averaging has pairs", beside="{name}"),
+    Refusal({"average"}, "exchange.fanout or exchange.probability or exchange.threshold or "
+            "exchange.staleness or exchange.fixed_points or train.tracking or attack.kind or "
+            f"robust.score_gate or {RULE} or {SPARSE} or model=parts|mixture & exchange.draw=pairs",
+            "another value because pairs take a plain mean of whole networks after every round",
+            "set `exchange.draw=auto`", "exchange.draw=pairs"),
+    Refusal({"own draw", "own mixer"}, "exchange.draw=pairs",
+            "`auto` because the algorithm has a rule of exchange of its own", beside="{name}"),
     Refusal({"images"}, "final=average",
             "`none` or `agree` because the average of independently trained networks is useless",
             beside="{name}"),

@@ -199,6 +199,7 @@ COMPONENTS: Final = (
     _C("permutations in lockstep", f"exchange.draw!=push & exchange.probability=1 & {_LOCKSTEP}",
        ALL, reads="exchange.fixed_points"),
     _C("a permutation", "exchange.draw=permutation", _PEERS, "common_clock"),
+    _C("the draw of pairs", "exchange.draw=pairs", {"average"}, "member_table"),
     _C("a last step", "final", needs="member_table"),
     _C("a vote", "final=agree", ALL, loses="private_outputs"),
     _C("a last step at the nodes' own pace", f"final & {_OWN_PACE}", reads="daemon.final_"),

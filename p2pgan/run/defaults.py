@@ -30,6 +30,9 @@ GAMMA: Final = 0.1
 _ITERATIONS_PER_PART: Final = 32
 """A message holds all sites' parts, so the period grows with them to keep the traffic level."""
 
+_PAIRED_ITERATIONS: Final = 200
+"""The iterations that all paired nodes together make in a round, as ten do at the usual period."""
+
 _ROUNDS_PER_PART: Final = 4
 """In a rotation, the swaps take most of the traffic, so all parts are sent more rarely."""
 
@@ -107,6 +110,10 @@ _PARTS_PERIOD: Final = Found(
 _PUSH_PERIOD: Final = Found(
     f"{_ROUNDS_PER_PART} for each site", lambda run: _ROUNDS_PER_PART * run.model.kind.slots
 )
+_PAIRS_PERIOD: Final = Found(
+    f"{_PAIRED_ITERATIONS} divided by the number of nodes, and at least 6",
+    lambda run: max(6, _PAIRED_ITERATIONS // run.nodes),
+)
 _CLASSES: Final = Found("the names in the data", _classes)
 _PENALTY: Final = Found(
     f"{GAMMA} up to 28 x 28, and in proportion to the pixels above",
@@ -156,16 +163,23 @@ TABLE: Final = (
     _Row(("own images",), {"model": _SMALL_MODEL}, "it fits your images"),
     _Row(("site model",), {"algorithm": "gossip-sites"}, "this model's discriminators stay local",
         unless=("joint",)),
+    _Row(("revision 7", "may pair"), {"exchange.draw": "pairs"}, "a merge uses fresh networks",
+        unless=("study",)),
+    _Row(("pairs",), {"final": "average"}, _ONE_RESULT, unless=("early stopping",)),
+    _Row(("pairs", "built-in GAN", "built-in data", "over 10 nodes"),
+        {"exchange_every": _PAIRS_PERIOD}, "more nodes need more rounds to mix",
+        unless=("period in passes", "site model")),
     _Row(("joint", "md-gan"), {"exchange_every": 64}, "moves take little of the traffic",
         unless=("period in passes",)),
     _Row(("joint", "md-gan"), {"md.images": "bytes"}, "about a third of the traffic"),
     _Row(("joint",), {"exchange_every": 8}, _TUNED, unless=("period in passes", "alone")),
     _Row(("joint",), {"codec.format": "int8"}, _LESS_TRAFFIC, unless=("alone", "md-gan")),
-    _Row(("joint", "peers", "partners for all"), {"exchange.fixed_points": False}, _TUNED),
+    _Row(("joint", "peers", "partners for all"), {"exchange.fixed_points": False}, _TUNED,
+        unless=("revision 7",)),
     _Row(("joint", "peers"), {"exchange.weighting": "uniform"}, _SMALL_SITES, unless=("study",)),
     _Row(("joint", "averaging coordinator"), {"fl.weighting": "uniform"}, _SMALL_SITES),
     _Row(("joint", "slow mixing"), {"final": "agree"}, "the mean of distant nodes is blurred",
-        unless=("early stopping", "study")),
+        unless=("early stopping", "study", "revision 7")),
     _Row(("joint", "peers"), {"final": "average"}, _ONE_RESULT, unless=("early stopping", "study")),
     _Row(("joint", "GPU"), {"batch_size": 24}, "it learns more in an iteration",
         unless=("md-gan",)),

@@ -94,6 +94,8 @@ class Experiment(RunPlan):
             agreed += ("projection",)
         if config.train.tracking:
             agreed += ("tracking",)
+        if self.is_paired:
+            agreed += ("pairs", config.seed)  # the seed draws the partners
         if self.counts_samples:
             agreed += ("samples",)
         if is_own(config.train.loss):

@@ -28,6 +28,7 @@ from p2pgan.gan.sites._shared.merging import counts_guarded
 from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.gan.stores import packet_bytes
 from p2pgan.mixing._newest import keeping_newest
+from p2pgan.mixing._pairing import Pairings
 from p2pgan.mixing.algorithms import Algorithm
 from p2pgan.mixing.own_calls import OwnExchange
 from p2pgan.overlay.graph import Overlay
@@ -322,6 +323,16 @@ class RunPlan(ABC):
         return OwnExchange(
             code=self.algorithm.own, first=first, seed=self.config.seed, rounds=self.rounds
         )
+
+    @property
+    def is_paired(self) -> bool:
+        """Whether neighbors meet in pairs after each round, and end with an exact mean."""
+        return self.config.exchange.draw == "pairs" and self.algorithm.family == "average"
+
+    @cached_property
+    def pairings(self) -> Pairings:
+        """Draws the partners of a run that `is_paired`."""
+        return Pairings(self.overlay.adjacency, self.config.seed)
 
     @property
     def sends_apart(self) -> bool:

@@ -25,7 +25,14 @@ ROWS: Final = [row.groups() for line in PAGE.splitlines() if (row := ROW.fullmat
 FACING: Final = ("protocol/**/*.py", "node/wire.py", "daemon/control_socket.py")
 """Modules that handle input from peers."""
 
-OWN: Final = {"MAX_TIMES", "MAX_HERD", "MAX_FACTOR", "HEALTH_MAX", "COPIES_MAX", "PATH_BYTES_MAX"}
+OWN: Final = {
+    "MAX_TIMES",
+    "MAX_HERD",
+    "MAX_FACTOR",
+    "HEALTH_MAX",
+    "COPIES_MAX",
+    "PATH_BYTES_MAX",
+} | {*("CATCH_UP_MAX", "_BACKOFF_MAX", "_LATE_MAX", "_LEAD_MAX", "_SKIPS_MAX", "_REFUSALS_MAX")}
 """Bounds of what a node does by itself."""
 
 

@@ -161,8 +161,28 @@ def test_training_is_checked_for_every_algorithm(algorithm, train):
 
 
 def test_many_nodes_exchange_more_often_unless_the_period_is_given():
-    assert best(nodes=50)["exchange_every"] == 5
-    assert "exchange_every" not in best(nodes=50, exchange_epochs=1.0) | best(nodes=20)
+    assert [best(nodes=nodes)["exchange_every"] for nodes in (16, 50)] == [12, 6]
+    assert "exchange_every" not in best(nodes=50, exchange_epochs=1.0) | best(nodes=10)
+    assert best(nodes=50, revision=6)["exchange_every"] == 5
+    assert "exchange_every" not in best(nodes=20, revision=6)
+
+
+@pytest.mark.parametrize(
+    "given",
+    [
+        {"revision": 6},
+        {"defaults": "plain"},
+        {"nodes": 1001},
+        {"overlay": "one-peer-exponential"},
+        {"exchange": {"fanout": 2}},
+        {"robust": {"generator": "clipped-gossip"}},
+        {"membership": {"views": "partial"}},
+    ],
+    ids=str,
+)
+def test_nodes_pair_and_take_a_last_mean_unless_a_setting_needs_pushes(given):
+    assert (best()["exchange.draw"], best()["final"]) == ("pairs", "average")
+    assert best(**given).keys().isdisjoint({"exchange.draw", "final"})
 
 
 def test_a_node_keeps_the_rates_of_the_previous_release_and_admits_newcomers():

@@ -67,11 +67,10 @@ def _gossip(**choices: Any) -> NodeSettings:
     return PeerSettings(
         identity=identity("A"),
         neighbors=PEERS,
-        iterations=10**6,
         exchange_every=2,
         net_bytes={"G": NET_BYTES, "D": NET_BYTES},
         draw=lambda ready: ready[:1],
-        **{"groups": PAIR, **choices},
+        **{"groups": PAIR, "iterations": 10**6, **choices},
     )
 
 
@@ -92,10 +91,14 @@ def _watched() -> NodeSettings:
     return _gossip(around=around)
 
 
-def _averaging() -> NodeSettings:
+def _averaging(**choices: Any) -> NodeSettings:
     around = {node: frozenset({"A", *PEERS} - {node}) for node in ("A", *PEERS)}
     last = LastStepSettings(name="average", groups=PAIR, around=around, rounds=3)
-    return _gossip(last_step=last)
+    return _gossip(last_step=last, **choices)
+
+
+def _paired(**choices: Any) -> NodeSettings:
+    return _averaging(pairing=lambda overlay: lambda node, round_, _: PEERS[round_ % 2], **choices)
 
 
 def _swaps() -> NodeSettings:
@@ -143,6 +146,8 @@ KINDS: Final[Mapping[str, Callable[[], NodeSettings]]] = {
     "pairs": lambda: _gossip(exchange="pair"),
     "swaps": _swaps,
     "averaging": _averaging,
+    "meetings": lambda: _paired(limit_s=60.0, timed_scores=4),
+    "last-mean": lambda: _paired(iterations=2),
     "fl-worker": lambda: _worker(_FEDERATED),
     "fl-coordinator": lambda: _coordinator(_FEDERATED),
     "md-worker": lambda: _worker(_SPLIT),

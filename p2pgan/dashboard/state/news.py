@@ -22,7 +22,15 @@ UNTOLD: Final = (DETAILS - {"run_started"}) | {"round_finished"}
 """Frequent record kinds that are counted and drawn but make no line."""
 
 OWN: Final = frozenset(
-    {"scores", "evaluated", "checkpoint_saved", "samples_saved", "agreed", "overlay_changed"}
+    {
+        "scores",
+        "evaluated",
+        "checkpoint_saved",
+        "samples_saved",
+        "agreed",
+        "averaged",
+        "overlay_changed",
+    }
 )
 """Routine record kinds, shown in a node's story but not in the run's news."""
 

@@ -338,6 +338,10 @@ def _of_work(kind: str, fields: Mapping[str, Any]) -> str:
             return f"round {fields['round']}: {clipped} of the update clipped to `fl.secure_limit`"
         case "records_dropped":
             return f"slow disk: {count_text(sum(fields['kinds'].values()), 'record')} not logged"
+        case "averaged":
+            took = f"adopted the mean of {count_text(fields['nodes'], 'node')}"
+            others = ", ".join(map(node_name, fields.get("unconfirmed") or ()))
+            return f"warning: {took}, which {others} did not confirm" if others else took
         case "agreed":
             return f"adopted the networks of {node_name(fields['origin'])}"
         case "overlay_changed":

@@ -38,6 +38,9 @@ NOT_MIXED: Final = frozenset({"judge", "adopt", "move"})
 PAIRS: Final = frozenset({"pair", "answer"})
 """Purposes mixed by difference, so the sender must remember what it sent."""
 
+_UNANSWERED_MAX: Final = 4
+"""A paired node has fewer transfers open than this."""
+
 CHECKPOINTS: Final = 2
 """Checkpoints that a node can resume from: the newest and the one before."""
 
@@ -57,6 +60,8 @@ class NodeProbe:
     """Vectors sent in pairwise exchanges since the last mixture, by exchange."""
     bases: dict[str, Vector] = field(default_factory=dict)
     """`sent` as it was before that mixture."""
+    unanswered: dict[str, Vector] = field(default_factory=dict)
+    """The latest vectors sent to peers that have sent none since. A late merge starts from one."""
 
 
 class SentProbe(NamedTuple):
@@ -114,7 +119,7 @@ class Remix:
         first: int = 1,
     ) -> None:
         self._nets, self._start, self._train = frozenset(course.nets), start, train
-        self._first = first
+        self._first, self._is_lockstep = first, course.is_lockstep
         self._is_at_once = course.is_lockstep and not course.is_federated
         self._nodes: dict[str, NodeProbe] = {}
         self._on_the_way: dict[str, SentProbe] = {}
@@ -195,6 +200,11 @@ class Remix:
         vector = held.before if was_mixed else held.now
         if body.purpose in PAIRS:
             held.sent[body.exchange] = vector
+        elif body.purpose is None and not self._is_lockstep:
+            held.before = held.now  # a paired node may merge, send and merge again in one round
+            held.unanswered[body.peer] = vector
+            if len(held.unanswered) > _UNANSWERED_MAX:
+                del held.unanswered[next(iter(held.unanswered))]
         # All nodes start from the coordinator's networks, so its first vector adds nothing.
         is_first = node == COORDINATOR and not held.mixed
         self._on_the_way[body.exchange] = SentProbe(node, None if is_first else vector)
@@ -218,8 +228,9 @@ class Remix:
             held.mixed, held.before = round_, held.now
             held.bases, held.sent = held.sent, {}
         base = held.before
+        sent = held.unanswered.pop(body.peer, base)
         if isinstance(body, VectorMixed) and body.base is not None:
-            base = held.bases.get(body.base, base)
+            base = held.bases.get(body.base, sent)
         held.now = _moved(held.now, came, base, body.weight)
 
     def _came(self, body: VectorMixed | VectorReturned) -> Vector | None:

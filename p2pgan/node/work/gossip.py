@@ -130,6 +130,9 @@ class CohortWork(ScoredWork):
         self._iterations = 0
         self._round_from = 0
         """The iteration from which rounds are counted."""
+        self._every = experiment.exchange_every
+        """The length of the current round."""
+        self._is_out_of_time = False
         self._mixers = {
             net: mixer_of(experiment, net, self._own(net), partial(self._merit, net))
             for net in NETS
@@ -167,7 +170,7 @@ class CohortWork(ScoredWork):
         It does so if it simulates a free rider, or if its privacy budget cannot cover the round.
         """
         plan, ledger = self._experiment, self._ledger
-        rest = plan.exchange_every - self._played
+        rest = self._every - self._played
         if 0 < (left := plan.config.iterations - self._iterations) < rest:
             rest = left
         is_spent = ledger is not None and not ledger.is_once and ledger.left < rest
@@ -175,9 +178,16 @@ class CohortWork(ScoredWork):
             note("the privacy budget is spent, so this node only forwards networks", self._node)
         return is_spent or self._node in plan.idle
 
+    def begin_round(self, iterations: int) -> None:
+        self._round_from, self._every = self._iterations, iterations
+        self._cohort.align(self._index, 0, iterations)
+
+    def end_training(self) -> None:
+        self._is_out_of_time = True
+
     def begin(self, iterations: int) -> None:
         """Prepares to train for `iterations`, which must not cross the end of a round."""
-        every, played = self._experiment.exchange_every, self._played
+        every, played = self._every, self._played
         assert played + iterations <= every, "an exchange within a call"
         if not played or not self._untrained.parts:  # a restart may be in mid-round
             self._untrained = self._versions()
@@ -189,7 +199,7 @@ class CohortWork(ScoredWork):
     @property
     def _played(self) -> int:
         """Number of iterations done in the current round."""
-        return (self._iterations - self._round_from) % self._experiment.exchange_every
+        return (self._iterations - self._round_from) % self._every
 
     def trained(self, iterations: int, losses: Losses) -> tuple[float, float]:
         """Advances the node's iteration count after its networks were trained for `iterations`.
@@ -198,7 +208,7 @@ class CohortWork(ScoredWork):
         discriminator loss; the former is infinite if the generator has diverged.
         """
         self._iterations += iterations
-        self._round.end(self._played or self._experiment.exchange_every)
+        self._round.end(self._played or self._every)
         loss_g, loss_d = float(losses.g[self._index]), float(losses.d[self._index])
         if not math.isfinite(loss_g):  # an infinite loss signals a diverged generator
             is_sound = self._cohort.vectors["G"][self._index].sum().isfinite()
@@ -262,12 +272,14 @@ class CohortWork(ScoredWork):
                 part.exchange: Incoming(
                     vector_P=self._like_own(part.arrival, net),
                     weight=part.weight,
-                    base_P=self._like_own(part.base, net) if part.base else None,
+                    base_P=self._base(part.base, net) if part.base else None,
                 )
                 for part in whole
                 if net in part.arrival.nets and part.arrival.purpose != "swap"
             }
             if parts:
+                if not order.own:  # networks without weight may have diverged
+                    own_E.nan_to_num_(0, 0, 0)
                 if isinstance(order, do.OwnMix):
                     merged = self._own_mixer(order, net, own_E, parts)
                 else:
@@ -284,6 +296,15 @@ class CohortWork(ScoredWork):
         self._follow()
         self._details = notes.details()
         return weights | notes.weights()
+
+    def _base(self, sent: Arrival, net: Net) -> Tensor:
+        """Returns the network from which the difference of a partner's network is taken."""
+        base_E, network = self._like_own(sent, net), self._experiment.model.networks[net]
+        if self._experiment.is_paired:
+            # Buffers are averaged, as a difference could make a variance or a count negative.
+            buffers = slice(network.parameters, network.size)
+            base_E[buffers] = self._own(net)[buffers]
+        return base_E
 
     def _merit(self, net: Net, vector_E: torch.Tensor) -> float:
         """Scores the flat weights `vector_E` of `net` on this node's images; higher is better.
@@ -309,7 +330,7 @@ class CohortWork(ScoredWork):
         if arrival.purpose == "gift":
             for tracking in self._round.tracked.values():
                 tracking.begin()
-            self._iterations = arrival.number
+            self._iterations = 0 if self._experiment.config.minutes else arrival.number
             self._cohort.align(self._index, self._played)
             # Restart the running mean from the received generator.
             if self._experiment.config.train.ema:
@@ -349,7 +370,8 @@ class CohortWork(ScoredWork):
         the trained weights, so that the nodes exchange the generator that was scored.
         """
         config = self._experiment.config
-        if config.final != "none" and self._iterations >= config.iterations:
+        is_trained = self._is_out_of_time or self._iterations >= config.iterations
+        if config.final != "none" and is_trained:
             if not self._is_published:
                 self._cohort.vectors["G"][self._index].copy_(self._scored)
             self._is_published = True
@@ -508,8 +530,8 @@ def own_cohort(experiment: Experiment, node: str) -> Row:
 class MixedArrival(NamedTuple):
     """Received weights to mix in, with their mixing coefficient.
 
-    `base`, if set, holds weights that this node sent earlier. Then half of the difference between
-    the received weights and `base` is added, instead of taking a mean.
+    `base`, if set, holds weights that this node sent earlier. Then a share of the difference
+    between the received weights and `base` is added, instead of taking a mean.
     """
 
     exchange: str

@@ -1,13 +1,15 @@
 """The machine of one node in a gossip run.
 
 A peer waits for its neighbors, then repeats rounds: train, send its networks to the drawn peers,
-mix what has arrived. Except for swaps, it never waits for a vector. A pause, scores or a checkpoint
-may interrupt a round, which then continues. A newcomer first fetches a neighbor's networks.
+mix what has arrived. Only in pairs and swaps does it wait for a partner. A pause, scores or a
+checkpoint may interrupt a round, which then continues. A newcomer first fetches a neighbor's
+networks.
 
-After the last iteration it scores, takes the last step if there is one, saves and leaves.
+When its iterations or its time are over, it scores, takes any last step, saves and leaves.
 `phases.TRANSITIONS` is its transition table.
 """
 
+import math
 from collections.abc import Callable, Mapping
 from typing import Final
 
@@ -20,13 +22,16 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.checkpoints import PeerState, decoded
 from p2pgan.protocol.early_stopping import Patience
 from p2pgan.protocol.frames import Arrival
+from p2pgan.protocol.gossip._fresh_pairs import FreshPairs
+from p2pgan.protocol.gossip._last_mean import LastMean
+from p2pgan.protocol.gossip._pace import Pace
 from p2pgan.protocol.gossip.gifts import FETCH_TIMER, Gifts
 from p2pgan.protocol.gossip.pairs import Pairs
 from p2pgan.protocol.gossip.push_sum import PushSum
 from p2pgan.protocol.gossip.strategies import Held, ImagePush, OwnPush, Push, Strategy
 from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.machine import GATHER_TIMER, Machine
-from p2pgan.protocol.messages import Fetch, Message, News, Readiness
+from p2pgan.protocol.messages import Branch, Fetch, Message, News, Offer, Readiness
 from p2pgan.protocol.phases import TRANSITIONS, Cause, Phase
 from p2pgan.protocol.settings import PeerSettings
 from p2pgan.protocol.statistics import ScoreStatistics
@@ -34,6 +39,9 @@ from p2pgan.protocol.vectors.exchanges import KEPT, Outgoing
 from p2pgan.record import schema
 
 ROUND_TIMER: Final = "round"
+
+_OF_THE_MEAN: Final = ("average", "adopt")
+"""The purposes of the networks that travel toward the root of the last mean, and back."""
 
 STRATEGIES: Final[Mapping[str, Callable[..., Strategy]]] = {
     "push": Push,
@@ -55,22 +63,35 @@ class PeerMachine(Machine):
 
     TRANSITIONS = TRANSITIONS
 
-    __slots__ = ("_asked", "_gifts", "_has_trained", "_is_cut", "_is_due", "_last_scores",
-                 "_last_step", "_mixing", "_patience", "_settings", "_trade", "_trained",
+    __slots__ = ("_asked", "_gifts", "_has_diverged", "_has_exchanged", "_has_trained", "_is_cut",
+                 "_is_due", "_last_scores", "_last_step", "_mean", "_mixing", "_pace", "_pairs",
+                 "_patience", "_round_end", "_settings", "_trade", "_trained",
                  "_trained_at_s", "_wants_pause", "_wants_scores")  # fmt: skip
 
     def __init__(self, settings: PeerSettings) -> None:
         super().__init__(settings, settings)
         self._settings = settings
         self._last_step: optional.last_step_machine.LastStep | None = None
-        if settings.last_step is not None:
-            self._last_step = optional.last_step_machine.LastStep(
-                self._core, settings, self._neighborhood, self._exchanges
-            )
+        self._mean: LastMean | None = None
+        """The last step of paired nodes, which have it instead of `_last_step`."""
+        links = self._neighborhood, self._exchanges
+        if settings.last_step is not None and settings.has_last_mean:
+            self._mean = LastMean(self._core, settings.last_step, *links)
+        elif settings.last_step is not None:
+            self._last_step = optional.last_step_machine.LastStep(self._core, settings, *links)
             if self._attachment is not None:
                 self._last_step.rows = self._attachment.membership.rows
         trade = STRATEGIES[settings.exchange] if settings.own is None else OwnPush
-        self._trade = trade(self._core, settings, self._neighborhood, self._exchanges)
+        self._pace = Pace(settings)
+        self._pairs: FreshPairs | None = None
+        if settings.pairing is not None:
+            self._pairs = FreshPairs(self._core, settings, *links, self._pace)
+        self._trade = self._pairs or trade(self._core, settings, *links)
+        self._round_end: int | None = None
+        """The iterations at the end of the current round; `None` until that has begun."""
+        self._has_exchanged = False
+        """Whether the current round's exchange has begun. Late networks are merged before it."""
+        self._has_diverged = False
         is_new = settings.around is not None and settings.around.is_new
         self._gifts = Gifts(self._core, self._neighborhood, self._exchanges, is_wanted=is_new)
         self._has_trained = False
@@ -102,6 +123,9 @@ class PeerMachine(Machine):
         """Which network this node holds now, in runs where neighbors swap networks."""
         return self._trade.held
 
+    def used_s(self, now: float) -> float:
+        return self._pace.limit.used_s(now)
+
     # -- life cycle --------------------------------------------------------------------------------
 
     def _gather(self) -> None:
@@ -130,6 +154,8 @@ class PeerMachine(Machine):
         self._gathered_if_settled()
         self._mix_if_swapped()
         self._begin_if_settled()
+        if self.phase is Phase.CONCLUDING and self._mean is not None:
+            self._go_on_concluding()
 
     def _gathered_if_settled(self) -> None:
         waits = self.phase is Phase.GATHERING and not self._gifts.is_wanted
@@ -156,6 +182,7 @@ class PeerMachine(Machine):
     def _begin(self) -> None:
         """Starts training, or scores at once if the iterations are already complete."""
         self._gifts.end()
+        self._pace.begin(self._core.now)
         if self._attachment is not None:
             self._attachment.begin()
         if self._is_finished():
@@ -244,11 +271,13 @@ class PeerMachine(Machine):
             return
         self._enter(cause)
         self._is_cut = False
-        settings = self._settings
-        end = min((self._round + 1) * settings.exchange_every, settings.iterations)
+        job = do.Train
+        if self._round_end is None:
+            self._round_end = self._iterations + self._pace.length(self._round, self._iterations)
+            job = do.Train if self._pace.is_regular else do.TrainRound
         # The rest of an interrupted round may be 0, if only its exchange is missing.
-        self._asked = end - self._iterations
-        self._core.emit(do.Train(iterations=self._asked))
+        self._asked = self._round_end - self._iterations
+        self._core.emit(job(iterations=self._asked))
 
     def _training_done(self, event: ev.TrainingDone) -> None:
         if not 0 <= event.iterations <= self._asked:
@@ -268,7 +297,19 @@ class PeerMachine(Machine):
             self._train(Cause.RESUMED)
             return
         self._trained_at_s = self._core.now
-        self._exchange()
+        self._pace.trained(self._trained.iterations, self._trained.train_s)
+        self._has_diverged = self._trained.loss_g == math.inf
+        self._has_exchanged = False
+        if late := self._pairs and self._pairs.take_late():
+            self._enter(Cause.TRAINED)
+            self._mix(late)
+        else:
+            self._exchange_and_mix()
+
+    def _exchange_and_mix(self) -> None:
+        self._has_exchanged = True
+        if not self._reason:
+            self._exchange()
         if self._trade.is_waiting:
             self._enter(Cause.SWAP_DUE)
         else:
@@ -285,6 +326,8 @@ class PeerMachine(Machine):
     def _mix_arrivals(self, cause: Cause) -> None:
         self._enter(cause)
         self._lonely_rounds += self._trade.is_alone
+        if self._pairs is not None:  # it may have skipped to its partners' round
+            self._round = max(self._round, self._pairs.round - 1)
         self._mix(self._trade.take(self._next_round()))
         if self._mixing is None:
             self._finish_round()
@@ -303,8 +346,12 @@ class PeerMachine(Machine):
         settings = self._settings
         self._iterations = min(arrival.number, settings.iterations)
         self._round = self._iterations // settings.exchange_every
-        if self._is_finished():  # the last round may be shorter
-            self._round = -(-self._iterations // settings.exchange_every)
+        if self._iterations == settings.iterations:  # the last round may be shorter
+            self._round = settings.rounds
+        if self._pace.limit.is_set:  # no number of iterations is due, so it counts only its own
+            self._round, self._iterations = min(arrival.round, settings.rounds - 1), 0
+        if self._pairs is not None:
+            self._pairs.round = self._round
         if self._reason:
             self._save(Cause.HALTED)
         else:
@@ -315,7 +362,7 @@ class PeerMachine(Machine):
         ready = self._neighborhood.ready()
         if self._settings.groups and not ready:
             self._lonely_rounds += 1
-        elif self._settings.groups and self._trained.is_news:
+        if self._pairs or (self._settings.groups and ready and self._trained.is_news):
             self._trade.send(ready, self._next_round())
 
     def _mix(self, mix: do.Mix | None) -> None:
@@ -335,12 +382,15 @@ class PeerMachine(Machine):
             self._exchanges.mixed(arrival, weight=weight, round=self._next_round(), base=base)
         if self.phase is Phase.CONCLUDING:
             self._go_on_concluding()
+        elif not self._has_exchanged:
+            self._exchange_and_mix()
         else:
             self._trade.mixed(mix)
             self._finish_round()
 
     def _finish_round(self) -> None:
-        self._round += 1
+        self._round, self._round_end = self._round + 1, None
+        self._pace.finish_round(self._round, self._core.now)
         self._core.log(
             schema.RoundFinished(
                 round=self._round,
@@ -349,6 +399,7 @@ class PeerMachine(Machine):
                 loss_g=self._trained.loss_g,
                 train_s=self._trained.train_s,
                 exchange_s=self._core.now - self._trained_at_s,
+                used_s=self._logged_used_s(),
             )
         )
         self._trained = ev.TrainingDone(iterations=0)
@@ -359,7 +410,7 @@ class PeerMachine(Machine):
             self._trade.finish()
         else:
             self._trade.go_on(self._neighborhood.ready(), self._round)
-        if self._is_finished() or self._settings.is_scored(self._round):
+        if self._is_finished() or self._pace.is_scored:
             self._score()
         else:
             self._keep_or_train(Cause.MIXED)
@@ -367,7 +418,8 @@ class PeerMachine(Machine):
     def _score(self) -> None:
         self._wants_scores = False
         self._enter(Cause.SCORE_DUE)
-        self._core.emit(do.Score(totals=self.totals()))
+        job = do.FinalScore if self._pace.is_out_of_time else do.Score
+        self._core.emit(job(totals=self.totals()))
 
     def _keep_or_train(self, cause: Cause) -> None:
         if self._saves.is_due(self._round, self._core.now):
@@ -385,13 +437,12 @@ class PeerMachine(Machine):
             self._cut()
 
     def _scoring_done(self, event: ev.ScoringDone) -> None:
-        last = self._last_step
+        last = self._last_step or self._mean
         after = last.settings.name if last is not None and last.is_over else None
         round_ = self._round + (last.round if last is not None else 0)
         self._last_scores = ScoreStatistics.of(event, round=round_, iterations=self._iterations)
         self._core.log(self._last_scores.as_record(after))
-        is_between = self._iterations == self._round * self._settings.exchange_every
-        if is_between and self._settings.is_scored(self._round) and not self._wants_pause:
+        if self._pace.is_scored and not (self._trained.iterations or self._wants_pause):
             self._patience.note(event.fid)
         if self._reason:
             self._save(Cause.HALTED)
@@ -400,20 +451,33 @@ class PeerMachine(Machine):
         elif self._is_finished():
             self._trade.finish()  # others may have ended while we scored
             self._reason = "finished"
+            if self._mean is not None and self._mean.failure:
+                self._failure = self._mean.failure
+                self._hint = "check the links, and start all nodes again with `--resume`"
             self._save(Cause.FINISHED)
         else:
             self._keep_or_train(Cause.SCORED)
 
     def _is_finished(self) -> bool:
-        is_over = self._last_step is None and (self._trade.is_over or self._patience.is_over)
-        return self._round >= self._settings.rounds or is_over
+        settings = self._settings
+        is_over = settings.last_step is None and (self._trade.is_over or self._patience.is_over)
+        is_trained = self._iterations >= settings.iterations and self._round_end is None
+        has_all_rounds = self._round >= settings.rounds or not self._pace.is_regular
+        return (is_trained and has_all_rounds) or is_over or self._pace.is_out_of_time
 
     # -- the last step -----------------------------------------------------------------------------
 
-    def _settle(self, last: "optional.last_step_machine.LastStep") -> None:
+    def _settle(self, last: "optional.last_step_machine.LastStep | LastMean") -> None:
         self._enter(Cause.LAST_STEP)
-        last.settle()
-        self._begin_if_settled()
+        if isinstance(last, LastMean):
+            assert self._pairs is not None
+            self._enter(Cause.BEGUN)
+            weight = 0.0 if self._has_diverged else self._pairs.weight
+            last.begin(weight, self.used_s(self._core.now))
+            self._end_round_of_last_step()
+        else:
+            last.settle()
+            self._begin_if_settled()
 
     def _begin_if_settled(self) -> None:
         last = self._last_step
@@ -433,9 +497,13 @@ class PeerMachine(Machine):
         self._go_on_concluding()
 
     def _end_round_of_last_step(self) -> None:
-        assert self._last_step is not None
-        last = self._last_step.settings
-        if self._settings.is_paced and any(map(self._exchanges.is_sending, last.groups)):
+        last = self._settings.last_step
+        assert last is not None
+        is_paced = last.is_paced or self._settings.is_paced
+        if self._mean is not None:
+            self._set_timer(ROUND_TIMER, last.round_s)
+            self._go_on_concluding()
+        elif is_paced and any(map(self._exchanges.is_sending, last.groups)):
             self._set_timer(ROUND_TIMER, last.round_s)
         else:
             self._is_due = True
@@ -447,6 +515,9 @@ class PeerMachine(Machine):
         It scores the next candidate model, and starts the next round or ends the step if that is
         due.
         """
+        if self._mean is not None:
+            self._go_on_averaging(self._mean)
+            return
         last = self._last_step
         assert last is not None
         if not self._reason:
@@ -462,12 +533,19 @@ class PeerMachine(Machine):
             arrivals = self._exchanges.take("average")
             self._mix(do.Mix(arrivals=arrivals) if arrivals else None)
 
+    def _go_on_averaging(self, mean: LastMean) -> None:
+        if self._mixing is None and not self._reason:
+            self._mix(mean.advance(self._next_round()))
+        if self._mixing is None and (self._reason or mean.is_over):
+            self._conclude(mean)
+
     def _next_round(self) -> int:
         """Returns the number of the round in progress, from 1.
 
         The rounds of the vote or averaging that follows training continue the same count.
         """
-        return self._round + 1 + (self._last_step.round if self._last_step is not None else 0)
+        last = self._last_step or self._mean
+        return self._round + 1 + (last.round if last is not None else 0)
 
     def _judging_done(self, event: ev.JudgingDone) -> None:
         last = self._last_step
@@ -476,7 +554,7 @@ class PeerMachine(Machine):
         last.judged(event.score)
         self._go_on_concluding()
 
-    def _conclude(self, last: "optional.last_step_machine.LastStep") -> None:
+    def _conclude(self, last: "optional.last_step_machine.LastStep | LastMean") -> None:
         self._core.emit(do.CancelTimer(name=ROUND_TIMER))
         last.end()
         if last.held is not None:
@@ -486,11 +564,12 @@ class PeerMachine(Machine):
             self._concluded(last)
 
     def _adopting_done(self) -> None:
-        assert self._last_step is not None
-        self._last_step.adopted(self._round + self._last_step.round)
-        self._concluded(self._last_step)
+        last = self._last_step or self._mean
+        assert last is not None
+        last.adopted(self._round + last.round)
+        self._concluded(last)
 
-    def _concluded(self, last: "optional.last_step_machine.LastStep") -> None:
+    def _concluded(self, last: "optional.last_step_machine.LastStep | LastMean") -> None:
         last.record()
         if self._reason:
             self._save(Cause.HALTED)
@@ -500,7 +579,7 @@ class PeerMachine(Machine):
     # -- resuming from a checkpoint ----------------------------------------------------------------
 
     def _state(self) -> bytes:
-        exchanges = self._exchanges
+        exchanges, pace = self._exchanges, self._pace
         return msgspec.msgpack.encode(
             PeerState(
                 round=self._round,
@@ -511,6 +590,7 @@ class PeerMachine(Machine):
                 sent=exchanges.sent,
                 met=exchanges.met,
                 decided=exchanges.decided,
+                used_s=pace.used_s if pace.limit.is_set else msgspec.UNSET,
             )
         )
 
@@ -522,7 +602,9 @@ class PeerMachine(Machine):
             state = msgspec.structs.replace(state, round=state.round - 1)
         fits = 0 <= state.round <= settings.rounds and 0 <= done <= settings.iterations
         begun = min(state.round * every, settings.iterations)
-        if not fits or not begun <= done <= begun + every:
+        may_have_skipped = self._pairs is not None or self._pace.limit.is_set
+        is_behind = may_have_skipped and 0 <= done <= begun
+        if not is_behind and not (fits and begun <= done <= begun + every):
             raise LocalProtocolError(
                 message=f"the checkpoint has {done} iterations in {state.round} rounds, which does "
                 f"not fit a run of {settings.iterations} iterations in rounds of {every}",
@@ -530,6 +612,9 @@ class PeerMachine(Machine):
                 hint="resume with the run's original settings",
             )
         self._round, self._iterations = state.round, done
+        self._pace.restore(state.used_s or 0.0)
+        if self._pairs is not None:
+            self._pairs.round = self._round
         self._core.clock = self._seen_clock = state.clock
         self._lonely_rounds = state.lonely_rounds
         if settings.weighting is not None:
@@ -546,16 +631,22 @@ class PeerMachine(Machine):
             self._exchanges.discard((self._gifts.arrival,), self._reason)
         self._gifts.end()
         self._trade.let_go(now=self.phase is Phase.CLOSED)
-        if self._last_step is not None:
-            self._last_step.discard("finished")
+        if last := self._last_step or self._mean:
+            last.discard("finished")
 
     def _hear(self, link: Link, message: Message) -> bool:
         if isinstance(message, Fetch):
             self._give(link)
             return True
+        is_away = bool(self._reason) or self._wants_pause or self._is_finished()
         if isinstance(message, Readiness):
-            is_away = bool(self._reason) or self._wants_pause or self._is_finished()
             return self._trade.hear(link, message, is_away=is_away)
+        if isinstance(message, Offer) and self._pairs is not None:
+            return self._pairs.offered(link.peer, message, is_away=is_away)
+        if isinstance(message, Branch) and self._mean is not None:
+            is_held_up = self.phase is Phase.PAUSED or self._is_degraded
+            self._mean.hear(link.peer, message, answers=not is_held_up)
+            return True
         last = self._last_step
         return last is not None and isinstance(message, News) and last.hear(link, message)
 
@@ -564,18 +655,24 @@ class PeerMachine(Machine):
         if self._gifts.owes(link):
             self._give(link)
         if self.phase is Phase.GATHERING:
-            is_late = self._settings.is_site and link.round > 0 and not self._iterations
+            is_late = self._settings.fetches_if_late and link.round > 0 and not self._iterations
             self._gifts.is_wanted |= is_late
             self._gifts.welcomed()
         if self._last_step is not None:
             self._last_step.greeted(link)
+        if self._mean is not None:
+            self._mean.welcomed(link.peer)
 
     def _left(self, link: Link) -> None:
         if self._last_step is not None:
             self._last_step.trained((link.peer,))
+        if self._pairs is not None:
+            self._pairs.lost(link.peer)
 
     def _lost(self, peer: str) -> None:
         self._trade.lost(peer)
+        if self._mean is not None:
+            self._mean.lost(peer)
 
     def _spoiled(self, link: Link, reason: str) -> None:
         del reason
@@ -591,25 +688,38 @@ class PeerMachine(Machine):
         if arrival.purpose == "gift":
             is_due = self.phase is Phase.GATHERING and not self._reason
             return self._gifts.unwanted(arrival) if is_due else "not_asked"
+        if self._mean is not None and arrival.purpose in _OF_THE_MEAN:
+            return self._mean.unwanted(arrival)
+        if self._pairs is not None and arrival.purpose == "mix":
+            return self._pairs.unwanted(arrival)
         if arrival.purpose not in KEPT:
             return ""
         if self.phase is Phase.SWAPPING:  # a swap in progress is completed first
             return self._trade.unwanted(arrival)
         is_done = bool(self._reason) or self._iterations >= self._settings.iterations
+        is_done |= self._pace.is_out_of_time
         return "finished" if is_done else self._trade.unwanted(arrival)
 
     def _accepted(self, out: Outgoing) -> None:
         self._trade.accepted(out)
+        if self._mean is not None and out.purpose in _OF_THE_MEAN:
+            self._mean.answered(out, "")
 
     def _returned(self, out: Outgoing, reason: str) -> None:
-        del reason
         self._trade.returned(out)
+        if self._mean is not None and out.purpose in _OF_THE_MEAN:
+            self._mean.answered(out, reason or "refused")
+        if self._pairs is not None and out.purpose == "mix":
+            self._pairs.refused(out, reason)
 
     def _take(self, arrival: Arrival, link: Link) -> None:
         del link
         if arrival.purpose == "gift":
             self._enter(Cause.GIVEN)
             self._gifts.take(arrival)
+            return
+        if self._mean is not None and arrival.purpose in _OF_THE_MEAN:
+            self._mean.keep(arrival)
             return
         if arrival.purpose not in ("judge", "adopt"):
             self._trade.keep(arrival)
@@ -620,14 +730,15 @@ class PeerMachine(Machine):
             self._go_on_concluding()
 
     def _held_bytes(self) -> int:
-        judged = self._last_step.held_bytes() if self._last_step is not None else 0
+        last = self._last_step or self._mean
+        judged = last.held_bytes() if last is not None else 0
         return judged + self._gifts.held_bytes() + self._trade.held_bytes()
 
     def validate(self) -> None:
         super().validate()
         settings = self._settings
         assert 0 <= self._iterations <= settings.iterations, "too many iterations"
-        assert self._round * settings.exchange_every < settings.iterations + settings.exchange_every
+        assert self._round <= settings.rounds or self._pairs is not None, "too many rounds"
         mixes = self.phase in (Phase.MIXING, Phase.CONCLUDING)
         assert self._mixing is None or mixes, "arrivals are held without mixing"
         assert self.phase is not Phase.PAUSED or self._wants_pause, "paused without a request"

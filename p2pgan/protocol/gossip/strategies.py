@@ -17,7 +17,7 @@ from p2pgan.protocol.messages import Nets, Readiness
 from p2pgan.protocol.settings import Adjacency, PeerSettings
 from p2pgan.protocol.vectors.exchanges import Exchanges, Outgoing, Parcel
 
-_SLOW_ROUNDS: Final = 128
+SLOW_ROUNDS: Final = 128
 """The rounds for which a link counts as slow after a slow transfer. Then it is tried again."""
 
 
@@ -178,7 +178,7 @@ class Push(Strategy):
         peers: Sequence[str] = ()
         for nets in self.settings.groups:
             if slow_s is not None and self.exchanges.is_sending(nets, for_s=slow_s):
-                self._slow_until = round + _SLOW_ROUNDS
+                self._slow_until = round + SLOW_ROUNDS
             if self.settings.is_paced and self.exchanges.is_sending(nets):
                 continue
             encodes = slow_s is None or round < self._slow_until

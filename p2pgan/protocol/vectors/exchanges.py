@@ -86,6 +86,8 @@ class Parcel(Value, frozen=True, kw_only=True):
     trail: tuple[int, ...] = ()
     data: bytes = b""
     """The bytes to send; if empty, the node's own networks are sent."""
+    is_kept: bool = False
+    """Whether the shell keeps the node's networks until `Forget`, whatever the purpose."""
 
 
 OWN: Final = Parcel()
@@ -110,7 +112,7 @@ class Exchanges:
     node; the inbox holds at most one received transfer per sender, set of networks and purpose.
     """
 
-    __slots__ = ("_begun", "_bytes_of", "_core", "_counter", "_gate", "_latest",
+    __slots__ = ("_begun", "_bytes_of", "_core", "_counter", "_gate", "_latest", "_moved_s",
                  "_prefix", "_quiet", "_unanswered", "_unwanted", "inbox", "outstanding",
                  "traffic")  # fmt: skip
 
@@ -142,6 +144,8 @@ class Exchanges:
         """Vectors sent since the last validation."""
         self._latest: dict[Nets, tuple[str, float]] = {}
         """The id and the time of the latest transfer of each group of networks."""
+        self._moved_s: dict[str, float] = {}
+        """When a transfer to or from each peer last made progress."""
 
     def recall(
         self, sent: int, met: Mapping[str, SavedWindow], decided: Mapping[str, LatestDecisions]
@@ -218,7 +222,7 @@ class Exchanges:
                 answers=parcel.answers,
                 trail=parcel.trail,
                 data=parcel.data,
-                keep=parcel.purpose in KEPT,
+                keep=parcel.is_kept or parcel.purpose in KEPT,
             )
         )
         return exchange
@@ -248,6 +252,7 @@ class Exchanges:
         waiting = [key for key in self.inbox if key[0] == peer]
         self.discard(tuple(self.inbox.pop(key) for key in waiting), DETACHED)
         del self._unanswered[peer]
+        self._moved_s.pop(peer, None)
         self._gate.windows.pop(peer, None)
         self._gate.decisions.latest.pop(peer, None)
         self.traffic.forget(peer)
@@ -256,6 +261,14 @@ class Exchanges:
         """Returns whether the latest transfer of `nets` is under way and `for_s` seconds old."""
         exchange, sent_s = self._latest.get(nets, ("", 0.0))
         return exchange in self.outstanding and for_s <= self._core.now - sent_s < _SENDING_MAX_S
+
+    def moved(self, peer: str) -> None:
+        """Notes that a peer has sent or confirmed a part of a transfer."""
+        self._moved_s[peer] = self._core.now
+
+    def is_moving(self, peer: str, sent_s: float = -math.inf) -> bool:
+        """Returns whether a transfer with `peer` has lately begun (`sent_s`) or made progress."""
+        return self._core.now - max(sent_s, self._moved_s.get(peer, sent_s)) < _SENDING_MAX_S
 
     def owes(self, peer: str) -> bool:
         """Returns whether `peer` has yet to acknowledge any transfer from this node."""
@@ -395,6 +408,7 @@ class Exchanges:
             VectorError: if validation fails. The refusal has then been logged and sent.
         """
         assert link.route is not None, "a chunk came without a route"
+        self.moved(link.peer)
         if (decided := self._gate.decision(link, chunk)) is not None:
             if chunk.is_last:
                 self._ack(link.route, chunk.exchange, decided)

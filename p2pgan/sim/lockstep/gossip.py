@@ -45,6 +45,7 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.run.results.summary import LastStep
 from p2pgan.run.round import Round
 from p2pgan.seeds import EVERYONE, stream
+from p2pgan.sim.lockstep._last_mean import MeanTree
 from p2pgan.sim.lockstep.exchange import Attackers, LossyExchange, NodewiseExchange
 from p2pgan.sim.lockstep.exchange_log import Entry, ExchangeLog, FeedbackRequests
 from p2pgan.sim.lockstep.simulation import Simulation
@@ -318,7 +319,10 @@ class Lockstep(Simulation):
             else:
                 self.scored_round = None  # averaging outdates the scores
                 with self._rows_kept(self.cohort.vectors["G"]):
-                    self._average()
+                    if self.experiment.is_paired:
+                        self._take_mean()
+                    else:
+                        self._average()
                 self.cohort.scored.copy_(self.cohort.vectors["G"])
             self.score()
             self._keep_best()
@@ -403,6 +407,22 @@ class Lockstep(Simulation):
             self._end_last_round([(log, self._entries(log, heard)) for log, heard in exchanges])
             if self._have_the_same_parts():
                 break
+
+    def _take_mean(self) -> None:
+        """Gives all nodes the exact mean of their networks along a tree, as paired daemons do."""
+        plan, nets = self.experiment, self.experiment.algorithm.shared
+        tree = MeanTree(plan.overlay.neighbor_indices(), self._diverged)
+        for arrivals, rows in tree.steps():
+            self.last_rounds += 1
+            log = self._exchange_log(nets)
+            self._end_last_round([(log, log.between_nodes(arrivals, rows))])
+        with self._timed("exchange_s"):
+            for net in nets:
+                self.rank.mix(tree.mean(), self.cohort.exchanged[net])
+        for root, members in tree.members.items():
+            for index in members:
+                body = schema.Averaged(origin=plan.nodes[root], nodes=len(members))
+                self._record(body, plan.nodes[index])
 
     def _have_the_same_parts(self) -> bool:
         """Whether the generator has a part for each site, and all nodes have the newest of each."""
@@ -583,6 +603,10 @@ class Lockstep(Simulation):
         algorithm, draw = self.experiment.algorithm, self._draw
         if algorithm.has_own_draw and not self.last_rounds:
             drawn = self.experiment.own_exchange.arrivals(self.round, nets)
+        elif self.experiment.is_paired and not self.last_rounds:
+            partner_of, group = self.experiment.pairings.first.partner, algorithm.groups.index(nets)
+            partners = (partner_of(node, self.round, group) for node in self.experiment.nodes)
+            drawn = [[] if partner is None else [self._index[partner]] for partner in partners]
         else:
             if self.experiment.sends_apart and nets == algorithm.groups[1]:
                 exchange = self.experiment.config.exchange

@@ -104,8 +104,8 @@ class WorkerPool:
             if net in nets:
                 self._everywhere(order, nodes)
 
-    def align(self, node: int, played: int) -> None:
-        self._at(node, ALIGN, msgspec.msgpack.encode(played))
+    def align(self, node: int, played: int, length: int | None = None) -> None:
+        self._at(node, ALIGN, msgspec.msgpack.encode((played, length)))
 
     def replay(self, nodes: Collection[int]) -> None:
         self._everywhere(REPLAY, nodes)
@@ -285,7 +285,7 @@ def _obey(cohort: Cohort, order: int, nodes: Sequence[int], channel: Connection)
         cohort.recall(nodes[0], msgspec.msgpack.decode(channel.recv_bytes(), type=Memory))
         return b""
     if order == ALIGN:
-        cohort.align(nodes[0], msgspec.msgpack.decode(channel.recv_bytes(), type=int))
+        cohort.align(nodes[0], *msgspec.msgpack.decode(channel.recv_bytes()))
         return b""
     if order == STATE:
         return cohort.state(nodes[0])

@@ -180,7 +180,7 @@ class StandInCohort:
     def forget(self, nodes: Collection[int] | None = None, nets: Collection[Net] = NETS) -> None:
         """Does nothing, since dummy training has no optimizer state to reset."""
 
-    def align(self, node: int, played: int) -> None:
+    def align(self, node: int, played: int, length: int | None = None) -> None:
         """Does nothing, since a stand-in's step is the same throughout a round."""
 
     def replay(self, nodes: Collection[int]) -> None:

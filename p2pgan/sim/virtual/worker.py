@@ -178,6 +178,8 @@ class VirtualWorker:
     def give(self, job: Job) -> None:
         match job:
             case do.Train():
+                if isinstance(job, do.TrainRound):
+                    self._work.begin_round(job.iterations)
                 self._training = Training(self._work, job.iterations)
                 self._trainings.begin(self._training)
                 self._begin(job.iterations * self._iteration_s, self._trained)

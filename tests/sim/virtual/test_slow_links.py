@@ -51,9 +51,9 @@ def tells_of_changes(run):
 
 
 @pytest.mark.parametrize("link", ["unlimited", "home:10,10"])
-def test_a_node_skips_rounds_only_while_its_link_is_full(tmp_path, link):
+def test_a_pushing_node_skips_rounds_only_while_its_link_is_full(tmp_path, link):
     virtual = {"iteration_s": 0.15, "bandwidth_mbps": link}
-    run, bodies = simulated(tmp_path, SITES, ROUNDS, virtual=virtual)
+    run, bodies = simulated(tmp_path, SITES, ROUNDS, virtual=virtual, exchange={"draw": "auto"})
     assert {*shares(bodies, VectorSent)} == {1}
     assert not tells_of_changes(run)
     sent = sum(isinstance(body, VectorSent) and body.round <= ROUNDS for body in bodies)
@@ -69,8 +69,10 @@ def test_a_node_skips_rounds_only_while_its_link_is_full(tmp_path, link):
 @pytest.mark.parametrize(
     "algorithm", ["gossip", pytest.param("gossip-ind", marks=pytest.mark.slow)]
 )
-def test_a_node_on_a_slow_link_sends_changes_that_its_peer_mixes(tmp_path, algorithm):
-    run, bodies = simulated(tmp_path, 2, 16, virtual=SLOW, algorithm=algorithm, final="none")
+@pytest.mark.parametrize("draw", ["pairs", "auto"])
+def test_a_node_on_a_slow_link_sends_changes_that_its_peer_mixes(tmp_path, algorithm, draw):
+    given = {"algorithm": algorithm, "exchange": {"draw": draw}}
+    run, bodies = simulated(tmp_path, 2, 16, virtual=SLOW, final="none", **given)
     assert tells_of_changes(run)
     bodies = [body for body in bodies if "G" in getattr(body, "nets", ())]
     bare, first_copy, *changes = shares(bodies, VectorSent)
@@ -83,9 +85,9 @@ def test_a_node_on_a_slow_link_sends_changes_that_its_peer_mixes(tmp_path, algor
 
 
 @pytest.mark.slow
-def test_a_node_tries_whole_networks_again_and_keeps_its_copy(tmp_path, monkeypatch):
-    monkeypatch.setattr(strategies, "_SLOW_ROUNDS", 5)
-    _, bodies = simulated(tmp_path, 2, 24, virtual=SLOW, final="none")
+def test_a_pushing_node_tries_whole_networks_again_and_keeps_its_copy(tmp_path, monkeypatch):
+    monkeypatch.setattr(strategies, "SLOW_ROUNDS", 5)
+    _, bodies = simulated(tmp_path, 2, 24, virtual=SLOW, final="none", exchange={"draw": "auto"})
     kinds = "".join(
         "b" if share == 1 else "f" if share > 1 else "c" for share in shares(bodies, VectorSent)
     )

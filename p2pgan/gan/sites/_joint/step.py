@@ -151,6 +151,8 @@ class _Learner:
 
     def __init__(self, examples: Examples, slot: int, descent: Descent, period: int) -> None:
         self.examples, self.slot, self.descent = examples, slot, descent
+        self.period = period
+        """The length of the site's current round."""
         self.tenure = Tenure()
         self.drift_P = torch.zeros_like(descent.change_P)
         """The sum of the site's steps in this round."""
@@ -201,15 +203,16 @@ class JointTask:
 
     def begin_round(self, iterations: int) -> None:
         """Begins a round of this length, in a run whose rounds vary."""
-        self.period = iterations
         for learner in self._learners:
-            learner.began = learner.descent.steps
+            learner.began, learner.period = learner.descent.steps, iterations
             learner.attendance.patience = max(_PATIENCE_MIN, _PATIENCE_ROUNDS * iterations)
 
-    def align(self, node: int, played: int) -> None:
+    def align(self, node: int, played: int, length: int | None = None) -> None:
         """Makes a node's rounds end at its exchanges, of which the last was `played` steps ago."""
         learner = self._learners[node]
-        if self._played(learner) != played:
+        if length is not None:
+            learner.began, learner.period = learner.descent.steps - played, length
+        elif self._played(learner) != played:
             learner.began = learner.descent.steps - played
             learner.drift_P.zero_()
             learner.momentum = OuterMomentum()
@@ -232,7 +235,7 @@ class JointTask:
             judge, losses = Bound(block.critics.player), list[tuple[Tensor, Tensor]]()
             while left := iterations - len(losses):
                 played = self._played(learner)
-                ends = (one - played % one for one in (self.period, replay.PLANNED))
+                ends = (one - played % one for one in (learner.period, replay.PLANNED))
                 count = min(left, lanes.width, *ends)
                 losses += self._iterate(learner, (player, judge), table, feed, lanes, count)
                 with torch.inference_mode():
@@ -241,7 +244,7 @@ class JointTask:
 
     def _played(self, learner: _Learner) -> int:
         """Returns the iterations of this round so far. No replay outlasts it, so none is saved."""
-        return (learner.descent.steps - learner.began) % self.period
+        return (learner.descent.steps - learner.began) % learner.period
 
     def _iterate(
         self,
@@ -297,7 +300,7 @@ class JointTask:
         if others := self._training(learner, table):
             weights_P = torch.cat([one.detach().flatten() for one in tensors])
             sites = 1 + len(others)
-            step_P = learner.momentum.outer_step(weights_P, learner.drift_P, sites, self.period)
+            step_P = learner.momentum.outer_step(weights_P, learner.drift_P, sites, learner.period)
             learner.descent.add(tensors, step_P)
         else:
             learner.momentum = OuterMomentum()
@@ -312,7 +315,7 @@ class JointTask:
     ) -> list[ReplayBatch]:
         """Prepares the replay of the next iterations, which all other sites share evenly."""
         descent, training = learner.descent, self._training(learner, table)
-        silent, planned = learner.attendance.silent, min(self.period, replay.PLANNED)
+        silent, planned = learner.attendance.silent, min(learner.period, replay.PLANNED)
         of_silent = int(rng.binomial(planned, len(silent) / max(1, len(silent) + len(training))))
         sizes_KS, replays = recordable(table.sizes_KS1)[..., 0], []
         if of_silent:

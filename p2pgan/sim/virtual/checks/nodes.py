@@ -11,6 +11,8 @@ from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import load
 from p2pgan.node.wire import CONTROL_QUEUE_MAX, HIGH_WATER_MARK, TALK_QUEUE_MAX
 from p2pgan.protocol import events as ev
+from p2pgan.protocol.gossip._fresh_pairs import REPEAT_S
+from p2pgan.protocol.gossip._pace import CATCH_UP_MAX
 from p2pgan.protocol.gossip.last_step import PARTS_OF_WAIT
 from p2pgan.protocol.phases import Phase
 from p2pgan.record import schema
@@ -99,9 +101,10 @@ class BoundedWaits(Invariant):
             case Phase.GATHERING:
                 return daemon.wait_s
             case Phase.TRAINING:
-                return design.exchange_every * self.ground.world.iteration_s(node)
+                rounds = CATCH_UP_MAX if design.is_paired else 1
+                return rounds * design.exchange_every * self.ground.world.iteration_s(node)
             case Phase.SWAPPING:
-                return design.config.swap.wait_s
+                return REPEAT_S if design.is_paired else design.config.swap.wait_s
             case Phase.SETTLING:
                 return daemon.final_wait_s / PARTS_OF_WAIT
             case Phase.CONCLUDING:

@@ -8,7 +8,6 @@ import numpy as np
 import numpy.typing as npt
 
 from p2pgan.gan.cohort import Trainees
-from p2pgan.mixing.averaging import DIFFERENCE_SHARE
 from p2pgan.mixing.common_sum import WORD
 from p2pgan.node.vectors import part
 from p2pgan.node.work.gossip import MixedArrival, parts_of
@@ -409,7 +408,7 @@ class Mixtures(Invariant):
     ) -> None:
         total = own + sum(one.weight for one in parts if one.base is None)
         for one in parts:
-            asked = one.weight / total if one.base is None else DIFFERENCE_SHARE
+            asked = one.weight / (total if one.base is None else own + one.weight)
             if abs(logged[one.exchange] - asked) > TOLERANCE:
                 self.ground.fail(
                     node,

@@ -187,10 +187,8 @@ class DeliveredOnce(Invariant):
             theirs.is_taken = True
 
     def _answers(self, step: MachineStep, exchange: str) -> None:
-        for one in step.instructions:
-            ack = one.message if isinstance(one, do.Reply) else None
-            if isinstance(ack, VectorAck) and ack.exchange == exchange and ack.accepted:
-                return
+        if _acknowledges(step, exchange, accepts=True):
+            return
         self.ground.fail(
             step.node,
             expected="every accepted network to be acknowledged at once",
@@ -217,7 +215,7 @@ class DeliveredOnce(Invariant):
         life, exchange = self._lives[step.node], record.exchange
         if exchange in life.sent:
             del life.sent[exchange]
-        elif record.reason not in REJECTIONS:
+        elif record.reason not in REJECTIONS and not _acknowledges(step, exchange, accepts=False):
             self._ends(step, record)
 
     def _stops(self, step: MachineStep, record: schema.NodeStopped) -> None:
@@ -235,6 +233,12 @@ def parsed(exchange: str) -> tuple[str, int, int]:
     """Splits a weight transfer's id into its sender, the sender's start count and a counter."""
     sender, boot, number = exchange.rsplit(".", 2)
     return sender, int(boot, 16), int(number)
+
+
+def _acknowledges(step: MachineStep, exchange: str, *, accepts: bool) -> bool:
+    replies = (one.message for one in step.instructions if isinstance(one, do.Reply))
+    acks = (one for one in replies if isinstance(one, VectorAck))
+    return any((ack.exchange, ack.accepted) == (exchange, accepts) for ack in acks)
 
 
 def _welcomes(step: MachineStep) -> bool:

@@ -1,0 +1,466 @@
+"""The exchange of `exchange.draw=pairs`: two neighbors meet after a round, and average.
+
+Both know their partner from the seed. Each sends an `Offer` when its round ends, and sends its
+networks once it has the other's offer too. Both wait for the transfer, so they merge fresh
+networks. A node waits only for a partner that is not ahead of it, so waits form no cycle.
+
+- A partner that is ahead says so. A node that is out of step then skips to that round.
+- A transfer on a slow link is not awaited. It is merged after a later round, as its difference from
+  what the node has sent, which keeps the steps made meanwhile.
+- Networks count by the work of their last round, and less if they have *lag*, which grows with
+  skipped rounds and missed meetings. So old networks catch up, and set no partner back.
+"""
+
+import math
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from msgspec.structs import replace
+
+from p2pgan.protocol.core import Core
+from p2pgan.protocol.frames import Arrival
+from p2pgan.protocol.gossip._pace import SLACK, Pace
+from p2pgan.protocol.gossip.strategies import SLOW_ROUNDS, Strategy
+from p2pgan.protocol.instructions import CancelTimer, Forget, Mix, Send, SetTimer
+from p2pgan.protocol.links.neighborhood import Neighborhood
+from p2pgan.protocol.messages import MAX_SECONDS, Offer, OfferState
+from p2pgan.protocol.settings import PeerSettings
+from p2pgan.protocol.vectors.exchanges import Exchanges, Outgoing, Parcel
+from p2pgan.types import LEAST_WEIGHT
+
+_TIMER: Final = "meeting"
+
+_WAIT_MIN_S: Final = 0.25
+"""The shortest timeout. Below it, the delays of a busy machine would pass for a slow link."""
+
+REPEAT_S: Final = 1.0
+"""The interval at which a waiting node repeats its offer, which the partner answers at once."""
+
+_SILENCE_S: Final = 5.0
+"""The longest wait for a partner that does not answer."""
+
+_PATIENCE_S, _PATIENCE_ROUNDS = 60.0, 100
+"""Without a time limit, a node waits the longer of these for a partner that is still training."""
+
+_TRANSFER_SHARE: Final = 0.5
+"""A link is slow if a transfer takes more than this share of a round."""
+
+_LATE_MAX: Final = 2
+"""The most late merges that may be open. Each corrects the same distance, so more overshoot."""
+
+_LATE_ROUNDS: Final = 12
+"""The rounds for which a late transfer is expected even if nothing of it arrives."""
+
+_LEAD_MAX: Final = 4
+"""The rounds by which a neighbor may lead before a node leaves its other partners to follow it."""
+
+_SKIPS_MAX: Final = 4
+"""How often a node skips ahead before it trains again."""
+
+_BACKOFF_MAX: Final = 32
+
+_ROUND_LAG: Final = 3
+"""The lag of a skipped round. A missed meeting adds 1, as the node has trained in that round."""
+
+_LAG_MAX: Final = 3000
+
+_TIMES_MAX: Final = 10.0
+"""The most times that a partner's images count more than the node's own, against false claims."""
+
+
+def _freshness(lag: int) -> float:
+    """Returns the factor on the weight of networks with this lag."""
+    return (_ROUND_LAG / min(max(lag, _ROUND_LAG), _LAG_MAX)) ** 2
+
+
+@dataclass(slots=True, kw_only=True)
+class _Transfer:
+    """An exchange in which this node has sent its networks, and has not merged the partner's."""
+
+    exchange: str
+    round: int
+    sent_s: float
+    weight: float
+    lag: int
+    is_late: bool = False
+    """Whether the node has trained since it sent."""
+    arrival: Arrival | None = None
+
+
+@dataclass(slots=True)
+class _Partner:
+    """What a node knows of its meetings with one neighbor, for one group of networks."""
+
+    offer: Offer | None = None
+    """The latest that it has sent."""
+    heard_s: float = -math.inf
+    transfers_s: tuple[float, ...] = ()
+    """The times of the last two transfers from it. One slow transfer may be an accident."""
+    slow_until: int = 0
+    """The first round in which the link gets whole networks again, instead of changes."""
+    backoff: int = 0
+    unawaited: int = 0
+    """The meetings at which it is not awaited, because it has missed the last ones."""
+
+
+_Key = tuple[str, int]
+"""A neighbor, and the index of a group of networks."""
+
+
+class FreshPairs(Strategy):
+    """The exchange strategy in which pairs of neighbors wait for each other, and average.
+
+    Invariant: a node waits for at most one partner for each group of networks, and has at most one
+    open transfer with each neighbor and group.
+    """
+
+    __slots__ = ("_awaited", "_has_missed", "_pace", "_pairing", "_partners", "_since_s", "_skips",
+                 "_transfers", "_view", "lags", "round")  # fmt: skip
+
+    def __init__(
+        self,
+        core: Core,
+        settings: PeerSettings,
+        neighborhood: Neighborhood,
+        exchanges: Exchanges,
+        pace: Pace,
+    ) -> None:
+        super().__init__(core, settings, neighborhood, exchanges)
+        assert settings.pairing is not None
+        self._pace, self._view, self._pairing = pace, core.view, settings.pairing(None)
+        self.round = 0
+        """The round of the node's latest meeting."""
+        self.lags = [0] * len(settings.groups)
+        self._partners: defaultdict[_Key, _Partner] = defaultdict(_Partner)
+        self._transfers: dict[_Key, _Transfer] = {}
+        self._awaited: dict[_Key, float] = {}
+        """The partners whose offer or networks the node waits for, with the end of each wait."""
+        self._since_s = 0.0
+        self._skips = 0
+        self._has_missed = True
+        """Whether the node's last partner did not come, so that the node may be out of step."""
+
+    @property
+    def is_waiting(self) -> bool:
+        return bool(self._awaited)
+
+    @property
+    def weight(self) -> float:
+        """How much the node's networks count in the last mean."""
+        return self._pace.work * _freshness(self.lags[0])
+
+    # -- meetings ----------------------------------------------------------------------------------
+
+    def send(self, ready: Sequence[str], round: int) -> None:
+        del ready
+        self.round, self._skips = round, 0
+        self._drop_lost_transfers()
+        self._seek_partners()
+
+    def _seek_partners(self) -> None:
+        if self.core.view is not self._view:
+            assert self.settings.pairing is not None
+            self._view = self.core.view
+            self._pairing = self.settings.pairing(self._view.neighbors if self._view else None)
+        self._since_s = self.core.now
+        busy = {group for (_, group), one in self._transfers.items() if not one.is_late}
+        for group in range(len(self.lags)):
+            peer = self._pairing(self.core.us.node, self.round, group)
+            if peer is not None and group not in busy:
+                self._seek((peer, group))
+        for key, partner in self._partners.items():
+            # A neighbor with another view of the overlay may wait for this node in vain.
+            offer = partner.offer
+            if offer and _waits(offer) and offer.round <= self.round and key not in self._awaited:
+                self._pass(key)
+        self._set_timer()
+
+    def _seek(self, key: _Key) -> None:
+        self.lags[key[1]] += 1
+        if key[0] not in self.neighborhood.ready():
+            self._has_missed = True
+            return
+        partner = self._partners[key]
+        offer = partner.offer
+        is_there = offer is not None and _waits(offer) and offer.round == self.round
+        if key in self._transfers or not (is_there or self._is_worth_waiting_for(partner)):
+            partner.unawaited = max(0, partner.unawaited - 1)
+            self._pass(key)
+            return
+        self._awaited[key] = self.core.now + self._patience_s()
+        self._offer(key)
+        if is_there:
+            self._meet(key)
+
+    def _is_worth_waiting_for(self, partner: _Partner) -> bool:
+        """A machine whose single iteration outlasts a round comes to a meeting when it can."""
+        pace, iteration_s = self._pace, partner.offer.iteration_s if partner.offer else 0.0
+        is_too_slow = pace.limit.is_set and iteration_s > SLACK * pace.round_s
+        return not (is_too_slow or partner.unawaited)
+
+    def _patience_s(self) -> float:
+        pace = self._pace
+        if not pace.limit.is_set:
+            return max(_PATIENCE_S, _PATIENCE_ROUNDS * pace.round_s)
+        # The partner may have waited a round for a transfer, and a node that has skipped is early.
+        rounds = 3.0 if self._skips else 1.5
+        return rounds * max(pace.round_s, 2 * _WAIT_MIN_S)
+
+    def _offer(self, key: _Key) -> None:
+        self._say(key, "ready" if self._can_send(key) else "busy", self.round)
+
+    def _can_send(self, key: _Key) -> bool:
+        """Returns whether a transfer may begin, given that it may turn out to be late."""
+        late = sum(group == key[1] for _, group in self._transfers)
+        partner = self._partners[key]
+        if not partner.transfers_s:
+            return late < _LATE_MAX
+        return not late if self._is_slow(partner) else late <= _LATE_MAX
+
+    def _pass(self, key: _Key) -> None:
+        """Tells a neighbor that the node meets no one before the end of its next round."""
+        self._close_offer(key)
+        self._say(key, "training", self.round + 1)
+
+    def _close_offer(self, key: _Key) -> None:
+        partner = self._partners[key]
+        if partner.offer is not None and partner.offer.round <= self.round:
+            partner.offer = replace(partner.offer, state="training")
+
+    def _say(self, key: _Key, state: OfferState, round: int) -> None:
+        (peer, group), pace = key, self._pace
+        if peer in self.neighborhood.ready():
+            offer = Offer(
+                clock=self.core.tick(),
+                state=state,
+                round=round,
+                group=group,
+                is_slow=self.round < self._partners[key].slow_until,
+                iteration_s=min(pace.iteration_s, MAX_SECONDS),
+                round_s=min(pace.round_s, MAX_SECONDS),
+                used_s=min(pace.limit.used_s(self.core.now), MAX_SECONDS),
+            )
+            self.core.emit(Send(peer=peer, message=offer))
+
+    def offered(self, peer: str, offer: Offer, *, is_away: bool) -> bool:
+        """Handles a neighbor's message. Returns `False` if it is invalid."""
+        if offer.group >= len(self.lags):
+            return False
+        key = peer, offer.group
+        partner = self._partners[key]
+        partner.offer, partner.heard_s = offer, self.core.now
+        self._pace.hear(offer.round_s)
+        if offer.used_s:
+            self._pace.limit.hear(offer.used_s, self.core.now)
+        is_sought = key in self._awaited and key not in self._transfers
+        if is_sought and _waits(offer) and offer.round == self.round:
+            self._meet(key)
+        elif is_sought and (offer.state == "away" or offer.round > self.round):
+            self._missed(key, 0 if offer.state == "away" else offer.round - self.round)
+        elif is_sought and _waits(offer):
+            self._offer(key)
+        elif _waits(offer) and is_away:
+            self._send_away(key)
+        elif _waits(offer):
+            self._pass(key)
+        return True
+
+    def _missed(self, key: _Key, lead: int) -> None:
+        """Stops waiting for a partner that is `lead` rounds ahead, and follows it if need be."""
+        del self._awaited[key]
+        is_out_of_step = self._has_missed or lead > _LEAD_MAX
+        self._has_missed = True
+        is_in_run = self.round + lead <= self.settings.rounds
+        if lead and is_out_of_step and is_in_run and self._skips < _SKIPS_MAX:
+            self._withdraw()
+            self._skips += 1
+            self.round += lead
+            self.lags = [lag + _ROUND_LAG * lead for lag in self.lags]
+            self._seek_partners()
+
+    def _withdraw(self) -> None:
+        for key in sorted(self._awaited.keys() - self._transfers.keys()):
+            del self._awaited[key]
+            self._pass(key)
+
+    def _send_away(self, key: _Key) -> None:
+        self._partners[key].offer = None
+        self._say(key, "away", self.round)
+
+    def _set_timer(self) -> None:
+        if self._awaited:
+            at_s = min(self.core.now + REPEAT_S, *self._awaited.values())
+            self.core.emit(SetTimer(name=_TIMER, at_s=at_s))
+
+    def fired(self, name: str) -> None:
+        if name != _TIMER:
+            return
+        now = self.core.now
+        for key, until_s in [*self._awaited.items()]:
+            partner = self._partners[key]
+            if key in self._transfers:
+                if now >= until_s:
+                    del self._awaited[key]
+            elif now < min(until_s, max(partner.heard_s, self._since_s) + _SILENCE_S):
+                self._offer(key)
+            else:
+                partner.unawaited = partner.backoff
+                partner.backoff = min(2 * partner.backoff + 1, _BACKOFF_MAX)
+                self._missed(key, 0)
+                self._pass(key)
+        self._set_timer()
+
+    def hurry(self) -> None:
+        self._withdraw()
+        self._awaited.clear()
+
+    # -- transfers ---------------------------------------------------------------------------------
+
+    def _meet(self, key: _Key) -> None:
+        """Sends the networks to a partner that has come, unless one of the two is busy."""
+        (peer, group), partner, settings = key, self._partners[key], self.settings
+        offer, nets = partner.offer, settings.groups[group]
+        self._close_offer(key)
+        self._has_missed, partner.backoff, partner.unawaited = False, 0, 0
+        del self._awaited[key]
+        is_busy = (offer is not None and offer.state == "busy") or not self._can_send(key)
+        if is_busy or peer not in self.neighborhood.ready():
+            return
+        sends_changes = offer is not None and offer.is_slow and settings.slow_transfer_s != math.inf
+        parcel = Parcel(
+            weight=max(self._images * self._pace.work, LEAST_WEIGHT),
+            number=min(self.lags[group], _LAG_MAX),
+            data=settings.encode(peer, nets) if sends_changes else b"",
+            is_kept=True,
+        )
+        self._transfers[key] = _Transfer(
+            exchange=self.exchanges.send(peer, nets, round=self.round, parcel=parcel),
+            round=self.round,
+            sent_s=self.core.now,
+            weight=parcel.weight,
+            lag=parcel.number,
+        )
+        if not self._is_slow(partner):
+            self._awaited[key] = self.core.now + 2 * self._slow_s
+            self._set_timer()
+
+    @property
+    def _images(self) -> float:
+        """The node's weight by `exchange.weighting`."""
+        return self.settings.weighting.own if self.settings.weighting else 1.0
+
+    @property
+    def _slow_s(self) -> float:
+        return max(_TRANSFER_SHARE * self._pace.round_s, _WAIT_MIN_S)
+
+    def _is_slow(self, partner: _Partner) -> bool:
+        return min(partner.transfers_s, default=0.0) > self._slow_s
+
+    def _key(self, vector: Arrival | Outgoing) -> _Key:
+        return vector.peer, self.settings.groups.index(vector.nets)
+
+    def unwanted(self, arrival: Arrival) -> str:
+        key = self._key(arrival)
+        if (transfer := self._transfers.get(key)) is not None:
+            return "" if transfer.round == arrival.round and transfer.arrival is None else "late"
+        return "" if key in self._awaited and arrival.round == self.round else "late"
+
+    def keep(self, arrival: Arrival) -> None:
+        key = self._key(arrival)
+        if key not in self._transfers:  # the partner's offer was lost
+            self._meet(key)
+        if (transfer := self._transfers.get(key)) is None:
+            self.exchanges.discard((arrival,), "unanswered")
+            return
+        transfer.arrival, partner = arrival, self._partners[key]
+        partner.transfers_s = (*partner.transfers_s[-1:], self.core.now - transfer.sent_s)
+        if self._is_slow(partner):
+            partner.slow_until = self.round + SLOW_ROUNDS
+        self._awaited.pop(key, None)
+
+    def take_late(self) -> Mix | None:
+        """Returns the merge of the networks that have arrived while the node was training."""
+        arrivals, weights, bases = [], [], {}
+        for key, transfer in sorted(self._transfers.items()):
+            if (arrival := transfer.arrival) is None:
+                continue
+            del self._transfers[key]
+            theirs = min(arrival.weight, _TIMES_MAX * self._images) * _freshness(arrival.number)
+            arrivals.append(arrival)
+            weights.append(theirs / (transfer.weight * _freshness(transfer.lag)))
+            if transfer.is_late:
+                bases[arrival.exchange] = transfer.exchange
+            else:
+                self.core.emit(Forget(exchange=transfer.exchange))
+            mended = transfer.lag - min(transfer.lag, arrival.number) // 2
+            self.lags[key[1]] = max(0, min(self.lags[key[1]], _LAG_MAX) - mended)
+        mix = Mix(arrivals=tuple(arrivals), weights=tuple(weights), bases=bases)
+        return mix if arrivals else None
+
+    def take(self, round: int) -> Mix | None:
+        del round
+        self.core.emit(CancelTimer(name=_TIMER))
+        mix = self.take_late()
+        for transfer in self._transfers.values():
+            transfer.is_late = True
+        return mix
+
+    def _drop_lost_transfers(self) -> None:
+        for key, transfer in [*self._transfers.items()]:
+            offer = self._partners[key].offer
+            is_overtaken = offer is not None and offer.round > transfer.round
+            is_lost = is_overtaken or not self.exchanges.is_moving(key[0], transfer.sent_s)
+            if is_lost and self.round > transfer.round + _LATE_ROUNDS:
+                self._give_up(key)
+
+    def _give_up(self, key: _Key) -> None:
+        """Stops waiting for a neighbor. Networks that have arrived are still merged."""
+        self._awaited.pop(key, None)
+        if key in self._transfers and self._transfers[key].arrival is None:
+            self.core.emit(Forget(exchange=self._transfers.pop(key).exchange))
+
+    def refused(self, out: Outgoing, reason: str) -> None:
+        """Gives up a transfer if the partner had stopped waiting, and so sends nothing."""
+        transfer = self._transfers.get(self._key(out))
+        if transfer is not None and transfer.exchange == out.exchange and reason == "late":
+            self._give_up(self._key(out))
+
+    def spoiled(self, peer: str) -> None:
+        for key in [key for key in self._transfers if key[0] == peer]:
+            self._give_up(key)
+
+    def lost(self, peer: str) -> None:
+        for group in range(len(self.lags)):
+            self._give_up((peer, group))
+            self._partners.pop((peer, group), None)
+
+    # -- the end -----------------------------------------------------------------------------------
+
+    def finish(self) -> None:
+        for key, partner in self._partners.items():
+            if partner.offer is not None and _waits(partner.offer):
+                self._send_away(key)
+        self.let_go(now=False)
+
+    def let_go(self, *, now: bool) -> None:
+        del now
+        self.exchanges.discard(self._arrivals(), "finished")
+        for transfer in self._transfers.values():
+            self.core.emit(Forget(exchange=transfer.exchange))
+        self._transfers.clear()
+        self._awaited.clear()
+
+    def _arrivals(self) -> tuple[Arrival, ...]:
+        return tuple(one.arrival for one in self._transfers.values() if one.arrival is not None)
+
+    def held_bytes(self) -> int:
+        return sum(len(arrival.data) for arrival in self._arrivals())
+
+    def validate(self) -> None:
+        assert len({group for _, group in self._awaited}) == len(self._awaited), "two partners"
+
+
+def _waits(offer: Offer) -> bool:
+    return offer.state in ("ready", "busy")

@@ -1,0 +1,296 @@
+"""The last step of paired nodes: the exact mean of their networks, in about two transfers each.
+
+The nodes grow a spanning tree over the links that work, by the echo algorithm with extinction. Each
+begins a tree of its own, and joins any higher one that a neighbor tells of. Once all its neighbors
+are in its tree, a node merges its children's networks and hands the mean to its parent, with the
+sum of their weights. The root thus gets the mean of all, and the same bytes travel back.
+
+A node that loses its parent begins a higher tree. Weight that has been handed on stays where it is,
+so no node counts twice. A node ends when it has the mean and its neighbors have the same.
+"""
+
+import math
+import zlib
+from collections.abc import Mapping
+from typing import Final
+
+from msgspec.structs import replace
+
+from p2pgan.protocol.core import Core
+from p2pgan.protocol.frames import Arrival
+from p2pgan.protocol.instructions import Mix, Send
+from p2pgan.protocol.links.neighborhood import Neighborhood
+from p2pgan.protocol.messages import MAX_COUNT, Branch
+from p2pgan.protocol.settings import LastStepSettings
+from p2pgan.protocol.vectors.exchanges import Exchanges, Outgoing, Parcel
+from p2pgan.record import schema
+from p2pgan.types import LEAST_WEIGHT, MOST_WEIGHT
+
+_ASK_S: Final = 2.0
+"""The interval at which a node asks the neighbors that it waits for. They answer at once."""
+
+_SILENCE_MIN_S: Final = 10.0
+
+_WAITS_MAX: Final = 30
+"""The step is given up after so many times `wait_s`, or the time of training if that is longer."""
+
+_REFUSALS_MAX: Final = 3
+
+
+def _height(branch: Branch) -> tuple[int, float, int, str]:
+    """Orders trees. A hash breaks ties, since nodes often finish in the order of their ids."""
+    return branch.attempt, branch.weight, zlib.crc32(branch.root.encode()), branch.root
+
+
+def _mean_of(branch: Branch | None) -> tuple[int, str]:
+    """Names the mean that a node holds. Of two means, the one of more nodes is greater."""
+    return (branch.nodes, branch.root) if branch and branch.state == "done" else (0, "")
+
+
+class LastMean:
+    """One node's part in the last mean. Call `advance` after every event, unless a merge runs."""
+
+    def __init__(
+        self,
+        core: Core,
+        settings: LastStepSettings,
+        neighborhood: Neighborhood,
+        exchanges: Exchanges,
+    ) -> None:
+        self._core, self.settings = core, settings
+        self._neighborhood, self._exchanges = neighborhood, exchanges
+        self._own = self._told = Branch(clock=0, state="training", root=core.us.node)
+        self._branches: dict[str, Branch] = {}
+        self._heard_s: dict[str, float] = {}
+        self._lost_s: dict[str, float] = {}
+        self._sent: dict[str, float] = {}
+        """When networks were sent to each neighbor that may not have them yet."""
+        self._refusals: dict[str, int] = {}
+        self._first_weight = self._weight = 0.0
+        """The weight of the node's own networks, and of those that it holds now."""
+        self._began_s = self._asked_s = self._until_s = math.inf
+        self._greatest = (0, "")
+        """The greatest mean that any neighbor has told of."""
+        self.held: Arrival | None = None
+        """The mean. It has no data at the root, where it stands for the node's own networks."""
+        self.round = 0
+        """The rounds of the step that are over. The log counts all of it as one."""
+        self.is_over = False
+
+    def begin(self, weight: float, trained_s: float) -> None:
+        """Takes part with networks of this `weight`, which is 0 if they have diverged."""
+        self._first_weight = self._weight = weight
+        self._began_s = self._asked_s = self._core.now
+        self._until_s = self._began_s + max(_WAITS_MAX * self._silence_s, trained_s)
+        self._begin_tree(attempt=0)
+
+    def _begin_tree(self, attempt: int) -> None:
+        us, weight = self._core.us.node, self._first_weight
+        self._own = Branch(clock=0, state="summing", root=us, attempt=attempt, weight=weight)
+
+    @property
+    def _silence_s(self) -> float:
+        return max(self.settings.wait_s, _SILENCE_MIN_S)
+
+    # -- events ------------------------------------------------------------------------------------
+
+    def hear(self, peer: str, branch: Branch, *, answers: bool) -> None:
+        """Takes a neighbor's state. A node that is paused or stuck gives no `answers`."""
+        if peer not in self._branches or branch.clock > self._branches[peer].clock:
+            self._branches[peer] = branch
+        self._heard_s[peer] = self._core.now
+        self._greatest = max(self._greatest, _mean_of(branch))
+        if branch.asks and answers and peer in self._neighborhood.ready():
+            self._tell(peer)
+
+    def welcomed(self, peer: str) -> None:
+        self._branches.pop(peer, None)
+        self._lost_s.pop(peer, None)
+        self._heard_s[peer] = self._core.now
+
+    def lost(self, peer: str) -> None:
+        self._sent.pop(peer, None)
+        if peer in self._heard_s:
+            self._lost_s.setdefault(peer, self._core.now)
+
+    def unwanted(self, arrival: Arrival) -> str:
+        own = self._own
+        if self.is_over or own.state == "training":
+            return "finished" if self.is_over else "busy"
+        if arrival.purpose == "average":
+            return "finished" if own.state == "done" else ""
+        is_greater = (arrival.number, arrival.origin) > _mean_of(own)
+        return "" if is_greater and arrival.peer == own.parent else "late"
+
+    def keep(self, arrival: Arrival) -> None:
+        if arrival.purpose == "average":
+            self._exchanges.keep(arrival)
+        else:
+            self._hold(arrival)
+
+    def _hold(self, mean: Arrival) -> None:
+        self.discard("superseded")
+        self.held = mean
+        self._own = Branch(clock=0, state="done", root=mean.origin, nodes=mean.number)
+        self._sent.clear()
+
+    def answered(self, out: Outgoing, reason: str) -> None:
+        """Takes a neighbor's answer to networks; an empty `reason` says that it has them."""
+        if reason in ("norm", "not_finite"):
+            self._refusals[out.peer] = self._refusals.get(out.peer, 0) + 1
+            self._sent.pop(out.peer, None)
+        elif not reason and out.purpose == "average" and self.held is None:
+            self._weight = 0.0
+            self._sent.pop(out.peer, None)
+
+    # -- the step ----------------------------------------------------------------------------------
+
+    def advance(self, round: int) -> Mix | None:
+        """Does what has become possible, and returns any merge that must come before the rest."""
+        peers = {peer: self._branches.get(peer) for peer in self._present()}
+        greatest = max(map(_mean_of, peers.values()), default=(0, ""))
+        if greatest > _mean_of(self._own):
+            holders = [peer for peer, branch in peers.items() if _mean_of(branch) == greatest]
+            if self._own.parent not in holders:
+                self._own = replace(self._own, parent=holders[0])
+        elif self.held is None:
+            self._join_highest_tree(peers)
+            if mix := self._sum(peers, round):
+                return mix
+        if self.held is not None:
+            self._spread(self.held, peers, round)
+        self.is_over |= self._core.now >= self._until_s
+        self._keep_in_touch()
+        return None
+
+    def _present(self) -> list[str]:
+        """Returns the connected neighbors that answer, and that have not refused our networks."""
+        since_s, present = self._core.now - self._silence_s, []
+        for peer in self._neighborhood.ready():
+            branch = self._branches.get(peer)
+            heard_s = max(self._heard_s.get(peer, 0.0), self._began_s)
+            is_silent = heard_s < since_s and not self._exchanges.is_moving(peer)
+            is_late = branch is not None and branch.state == "training" and not self.settings.wait_s
+            if not (is_silent or is_late) and self._refusals.get(peer, 0) < _REFUSALS_MAX:
+                present.append(peer)
+        return present
+
+    def _join_highest_tree(self, peers: Mapping[str, Branch | None]) -> None:
+        own = self._own
+        trees = {peer: one for peer, one in peers.items() if one and one.state != "training"}
+        highest = max(
+            trees, key=lambda peer: (_height(trees[peer]), peer == trees[peer].root), default=""
+        )
+        if highest and _height(trees[highest]) > _height(own):
+            tree = trees[highest]
+            if tree.root == self._core.us.node:  # it is left from before this node's restart
+                self._begin_tree(min(tree.attempt + 1, MAX_COUNT))
+            else:
+                self._own = replace(tree, state="summing", parent=highest, nodes=0)
+        elif own.parent and not (own.parent in trees and self._is_in_tree(trees[own.parent])):
+            self._begin_tree(min(own.attempt + 1, MAX_COUNT))
+
+    def _is_in_tree(self, branch: Branch | None) -> bool:
+        if branch is None or branch.state == "training":
+            return False
+        return _height(branch) == _height(self._own)
+
+    def _sum(self, peers: Mapping[str, Branch | None], round: int) -> Mix | None:
+        us, parent = self._core.us.node, self._own.parent
+        if any(map(self._is_sending, self._sent)):
+            return None
+        children = [branch for branch in peers.values() if branch and branch.parent == us]
+        is_whole = all(map(self._is_in_tree, peers.values())) and not self._expects_a_return()
+        if not is_whole or any(child.state != "summed" for child in children):
+            return None
+        if arrivals := self._exchanges.take("average"):
+            weights = tuple(arrival.weight for arrival in arrivals)
+            mix = Mix(arrivals=arrivals, own=self._weight, weights=weights)
+            self._weight += sum(weights)
+            return mix
+        nodes = min(bool(self._first_weight) + sum(child.nodes for child in children), MAX_COUNT)
+        if not parent:
+            (nets,) = self.settings.groups
+            own = Arrival(peer=us, exchange="", nets=nets, round=round, data=b"", purpose="adopt")
+            self._hold(replace(own, origin=us, number=nodes))
+        elif self._weight:
+            weight = min(max(self._weight, LEAST_WEIGHT), MOST_WEIGHT)
+            self._send(parent, Parcel(purpose="average", weight=weight), round)
+        else:
+            self._own = replace(self._own, state="summed", nodes=nodes)
+        return None
+
+    def _expects_a_return(self) -> bool:
+        """Returns whether a neighbor was lost a short time ago, and is not known to be dead."""
+        links, since_s = self._neighborhood.links, self._core.now - self.settings.wait_s
+        recent = (peer for peer, lost_s in self._lost_s.items() if lost_s > since_s)
+        return any(peer in links and not links[peer].is_settled for peer in recent)
+
+    def _spread(self, mean: Arrival, peers: Mapping[str, Branch | None], round: int) -> None:
+        own = _mean_of(self._own)
+        parcel = Parcel(purpose="adopt", origin=mean.origin, number=mean.number, data=mean.data)
+        for peer, branch in peers.items():
+            is_child = branch is not None and branch.parent == self._core.us.node
+            if is_child and _mean_of(branch) < own and not self._is_sending(peer):
+                self._send(peer, parcel, round)
+        agree = all(_mean_of(branch) == own for branch in peers.values())
+        self.is_over = agree and not self._expects_a_return()
+
+    def _is_sending(self, peer: str) -> bool:
+        return peer in self._sent and self._exchanges.is_moving(peer, self._sent[peer])
+
+    def _send(self, peer: str, parcel: Parcel, round: int) -> None:
+        (nets,) = self.settings.groups
+        self._exchanges.send(peer, nets, round=round, parcel=parcel)
+        self._sent[peer] = self._core.now
+
+    def _keep_in_touch(self) -> None:
+        """Tells the neighbors of any change, and now and then asks for their state."""
+        now, is_changed = self._core.now, self._own != self._told
+        is_due = now >= self._asked_s + _ASK_S
+        if is_changed or is_due:
+            for peer in self._neighborhood.ready():
+                self._tell(peer, asks=is_due or peer not in self._branches)
+        self._told, self._asked_s = self._own, now if is_due else self._asked_s
+
+    def _tell(self, peer: str, *, asks: bool = False) -> None:
+        message = replace(self._own, clock=self._core.tick(), asks=asks)
+        self._core.emit(Send(peer=peer, message=message))
+
+    # -- the end -----------------------------------------------------------------------------------
+
+    def end(self) -> None:
+        self.is_over, self.round = True, 1
+
+    def adopted(self, round: int) -> None:
+        """Logs that the mean has replaced this node's networks."""
+        assert self.held is not None
+        if self.held.data:
+            self._exchanges.mixed(self.held, weight=1.0, round=round)
+        self.held = None
+
+    @property
+    def failure(self) -> str:
+        """Why the node has ended without the mean that its neighbors have; empty if it has not."""
+        if self._own.state != "done":
+            return "the last step has failed: the nodes did not finish their mean in time"
+        if _mean_of(self._own) < self._greatest:
+            return "the last step has failed: the other nodes' mean did not reach this node"
+        return ""
+
+    def record(self) -> None:
+        """Logs which mean the node holds, and the neighbors that have not confirmed it."""
+        own, links = _mean_of(self._own), self._neighborhood.links
+        others = [peer for peer in sorted(links) if _mean_of(self._branches.get(peer)) != own]
+        unconfirmed = [peer for peer in others if links[peer].is_attached or peer in self._lost_s]
+        if self._own.state == "done":
+            body = schema.Averaged(nodes=own[0], origin=own[1], unconfirmed=unconfirmed or None)
+            self._core.log(body)
+
+    def discard(self, reason: str) -> None:
+        if self.held is not None and self.held.data:
+            self._exchanges.discard((self.held,), reason)
+        self.held = None
+
+    def held_bytes(self) -> int:
+        return len(self.held.data) if self.held is not None else 0

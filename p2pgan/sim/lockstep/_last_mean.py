@@ -1,0 +1,65 @@
+"""The last mean of paired nodes in lockstep, with the transfers that daemons need for it."""
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+
+import numpy as np
+
+from p2pgan.mixing.averaging import Rows, sparse_matrix
+from p2pgan.mixing.peer_selection import Arrivals, Neighbors
+
+_Weights = Mapping[int, int]
+"""How much each node's networks count in a mean."""
+
+
+class MeanTree:
+    """A breadth-first tree of each connected part of the overlay, without the nodes `left_out`."""
+
+    def __init__(self, neighbors: Neighbors, left_out: Collection[int]) -> None:
+        self._nodes = range(len(neighbors))
+        self.members: dict[int, list[int]] = {}
+        """The nodes of each tree, by its root."""
+        self._levels: dict[int, list[tuple[int, int]]] = {}
+        """The edges from a child to its parent, by the child's depth."""
+        depths = dict.fromkeys(left_out, 0)
+        for root in (node for node in self._nodes if node not in depths):
+            depths[root], self.members[root] = 0, [root]
+            for parent in self.members[root]:
+                for child in (node for node in neighbors[parent] if node not in depths):
+                    depths[child] = depths[parent] + 1
+                    self._levels.setdefault(depths[child], []).append((child, parent))
+                    self.members[root].append(child)
+
+    def mean(self) -> Rows:
+        """Returns the mixing matrix that gives each node the mean of its tree."""
+        root_N = np.array(self._nodes)
+        for root, members in self.members.items():
+            root_N[members] = root
+        roots, row_of_N = np.unique(root_N, return_inverse=True)
+        means = [dict.fromkeys(self.members.get(root, [root]), 1) for root in roots.tolist()]
+        return self._rows(means)._replace(row_of_N=row_of_N)
+
+    def steps(self) -> Iterator[tuple[Arrivals, Rows]]:
+        """Yields the transfers and merges of each level, toward the roots and then back."""
+        counts = [1 for _ in self._nodes]
+        for edges in reversed(self._levels.values()):
+            means = [{node: counts[node]} for node in self._nodes]
+            for child, parent in edges:
+                means[parent][child] = counts[child]
+                counts[parent] += counts[child]
+            yield self._step(means)
+        for edges in self._levels.values():
+            parents = dict(edges)
+            yield self._step([{parents.get(node, node): 1} for node in self._nodes])
+
+    def _step(self, means: Sequence[_Weights]) -> tuple[Arrivals, Rows]:
+        senders = [[other for other in mean if other != node] for node, mean in enumerate(means)]
+        return senders, self._rows(means)
+
+    def _rows(self, means: Sequence[_Weights]) -> Rows:
+        lengths = [*map(len, means)]
+        weights = np.array([weight for mean in means for weight in mean.values()])
+        shares = weights / np.repeat([sum(mean.values()) for mean in means], lengths)
+        columns = np.array([node for mean in means for node in mean])
+        shape = len(means), len(self._nodes)
+        matrix = sparse_matrix((shares, columns, np.cumsum([0, *lengths])), shape)
+        return Rows(matrix, np.arange(len(means)))

@@ -1,0 +1,150 @@
+"""Paired nodes on unequal machines and links: they train together, and end with one mean."""
+
+import json
+
+import networkx as nx
+import numpy as np
+import pytest
+import torch
+from typer.testing import CliRunner
+
+import p2pgan
+from p2pgan.cli.app import app
+from p2pgan.record.schema import Averaged, NodeStopped, RoundFinished, VectorMixed, VectorSent
+from p2pgan.sim.virtual.faults import Outage
+from tools.reliability.agreement import PERIOD, ROUND_S, check, play
+
+HEALTHY = "012"
+LENGTHS = pytest.mark.parametrize("length", [{"minutes": 1.0}, {"iterations": 240}], ids=str)
+
+
+def four(transfer=0.01):
+    """Returns a complete overlay in which a transfer with node 3 takes so many rounds."""
+    graph = nx.complete_graph(4)
+    nx.set_edge_attributes(graph, dict.fromkeys(graph.edges(3), transfer), "transfer")
+    return graph
+
+
+def outage(kind, from_s, to_s):
+    return [Outage(kind=kind, nodes=frozenset("3"), from_s=from_s, to_s=to_s)]
+
+
+def merges(played, node):
+    """Returns a node's merges before the last step."""
+    rounds = played.of(node, RoundFinished)[-1].round
+    return [one for one in played.of(node, VectorMixed) if one.round <= rounds and one.weight < 1]
+
+
+def iterations(played, node):
+    return played.of(node, NodeStopped)[-1].iterations
+
+
+def trained_until(played, node):
+    return max(at_s for at_s, body in played.records[node] if isinstance(body, RoundFinished))
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_a_run_ends_and_its_nodes_agree_or_say_that_they_do_not(seed):
+    assert check(seed).startswith(("agree", "differ and say so"))
+
+
+@pytest.mark.parametrize(("algorithm", "overlay"), [("gossip", "star"), ("gossip-ind", "ring")])
+def test_unequal_daemons_compute_what_lockstep_does(algorithm, overlay):
+    given = {"algorithm": algorithm, "overlay": overlay, "nodes": 5, "iterations": 7}
+    given |= {"exchange_every": 2, "score": {"times": 1, "samples": 50}, "progress": False}
+    machines = {"speeds": "lognormal:1", "latency_s": 0.02, "score_every_s": 0.0}
+    lockstep = p2pgan.simulate(**given)
+    daemons = p2pgan.simulate(clock="virtual", virtual=machines, **given)
+    assert daemons.summary["consensus"] == lockstep.summary["consensus"] == {"g": 0, "d": 0}
+    assert daemons.summary["traffic"]["bytes_total"] == lockstep.summary["traffic"]["bytes_total"]
+    torch.testing.assert_close(*(run.sample(8, seed=1) for run in (daemons, lockstep)))
+
+
+@pytest.mark.parametrize("transfer", [0.01, 0.8])
+def test_merges_and_the_last_step_keep_the_mean_of_all_steps(transfer):
+    # A stand-in's step is linear, so the nodes' mean moves as if each trained alone.
+    graph = nx.path_graph(5)
+    nx.set_edge_attributes(graph, transfer, "transfer")
+    played = play(graph, iterations=80)
+    alone = play(graph, iterations=80, algorithm="standalone", final="none")
+    assert any(one.base for one in merges(played, "2")) == (transfer > 0.5)
+    expected = np.mean([*alone.generators.values()], axis=0, dtype=np.float64)
+    assert played.agree
+    np.testing.assert_allclose(played.generators["0"], expected, atol=1e-5)
+
+
+def test_the_last_step_takes_about_two_transfers_for_each_node():
+    played = play(nx.cycle_graph(10), iterations=PERIOD)
+    sent = [one for node in played.generators for one in played.of(node, VectorSent)]
+    assert 2 * 9 <= sum(one.round > 1 for one in sent) <= 2 * 10
+
+
+def test_with_iterations_a_slow_node_is_awaited_in_every_round():
+    played = play(four(), {"3": 0.2}, iterations=10 * PERIOD)
+    assert [(one.weight, one.base) for one in merges(played, "3")] == [(0.5, None)] * 10
+    assert {iterations(played, node) for node in played.generators} == {10 * PERIOD}
+
+
+@pytest.mark.parametrize("speed", [0.5, 0.2, 0.1, 0.02])
+def test_with_minutes_each_node_does_what_it_can_and_all_end_together(speed):
+    played = play(four(), {"3": speed}, minutes=1.0)
+    most = 60 * PERIOD / ROUND_S
+    assert all(iterations(played, node) > 0.85 * most for node in HEALTHY)
+    assert iterations(played, "3") > 0.55 * speed * most
+    assert 60 <= played.seconds < 60 + 2 * ROUND_S + ROUND_S / PERIOD / speed
+    assert merges(played, "3")
+    assert played.agree
+
+
+@LENGTHS
+def test_a_slow_link_is_used_and_does_not_hold_up_the_others(length):
+    played = play(four(transfer=8), **length)
+    for node in HEALTHY:
+        assert sum(one.peer != "3" and not one.base for one in merges(played, node)) >= 16
+        assert trained_until(played, node) < 70
+    late = merges(played, "3")
+    assert all(one.base for one in late)
+    assert late[-1].weight > 0.75
+    assert played.agree
+
+
+@LENGTHS
+@pytest.mark.parametrize(("kind", "every"), [("freeze", 0), ("crash", 4), ("crash", 0)])
+def test_old_or_untrained_networks_set_no_one_back(kind, every, length):
+    played = play(four(), {}, outage(kind, 11, 40), daemon={"checkpoint_every": every}, **length)
+    since = [body for at_s, body in played.records["3"] if at_s > 40]
+    first = next(body for body in since if isinstance(body, VectorMixed))
+    assert first.weight > 0.95
+    assert abs(trained_until(played, "3") - trained_until(played, "0")) < 4 * ROUND_S
+    assert "minutes" in length or iterations(played, "3") == length["iterations"]
+    assert played.agree
+
+
+def test_a_late_node_ends_with_the_others_and_counts_only_its_own_iterations():
+    played = play(four(), {}, outage("late", 0, 40), daemon={"wait_s": 10.0}, minutes=1.0)
+    assert played.seconds < 70 + 2 * ROUND_S
+    assert 0.4 < iterations(played, "3") / iterations(played, "0") < 0.55
+    assert played.agree
+
+
+@pytest.mark.parametrize("node", "0123")
+@pytest.mark.parametrize("at_s", [2.5, 3.0, 3.4])
+def test_the_others_agree_if_a_node_dies_in_the_last_step(node, at_s):
+    graph = nx.cycle_graph(4)
+    nx.set_edge_attributes(graph, 0.2, "transfer")
+    death = Outage(kind="crash", nodes=frozenset(node), from_s=at_s, to_s=float("inf"))
+    played = play(graph, {}, [death], iterations=PERIOD)
+    assert played.agree
+    assert all(played.of(other, Averaged)[0].nodes >= 3 for other in {*"0123"} - {node})
+
+
+@pytest.mark.slow
+def test_a_run_whose_nodes_end_apart_says_so_and_fails(tmp_path):
+    sessions = tmp_path / "sessions.csv"
+    sessions.write_text("node,on_s,off_s\n0,0,9999\n1,0,9999\n2,0,0.1\n2,500,9999\n")
+    words = "simulate --clock virtual -n 3 -i 40 --set virtual.duration_s=1000"
+    words += f" --set virtual.score_every_s=0 --set virtual.sessions=file:{sessions}"
+    result = CliRunner().invoke(app, [*words.split(), "--out", str(tmp_path / "run")])
+    assert result.exit_code == 1
+    assert "the last step has failed" in result.output
+    assert json.loads((tmp_path / "run/summary.json").read_text())["final"]["apart"] == ["2"]
