@@ -79,7 +79,7 @@ def test_a_newcomer_needs_its_own_copy_of_the_same_networks(member, monkeypatch)
         *({"model": source}, {"model": "theirs:code"}, {"algorithm": source}),
         *({"train": {"loss": source}}, {"robust": {"generator": source}}),
     ):
-        changed = {"model": "mlp-digits"} | named
+        changed = {"model": "mlp-digits", "exchange": {"draw": "auto"}} | named
         monkeypatch.setattr(joining, "settings_of", lambda c, changed=changed: told(c) | changed)
         assert "never loads" in str(command(join).exception), named
     assert not Path("ran").exists()
