@@ -61,8 +61,8 @@ _SKIPS_MAX: Final = 4
 
 _BACKOFF_MAX: Final = 32
 
-_ROUND_LAG: Final = 3
-"""The lag of a skipped round. A missed meeting adds 1, as the node has trained in that round."""
+_FREE_LAG: Final = 3
+"""The lag that costs no weight, since a node with one absent neighbor misses meetings too."""
 
 _LAG_MAX: Final = 3000
 
@@ -72,7 +72,7 @@ _TIMES_MAX: Final = 10.0
 
 def _freshness(lag: int) -> float:
     """Returns the factor on the weight of networks with this lag."""
-    return (_ROUND_LAG / min(max(lag, _ROUND_LAG), _LAG_MAX)) ** 2
+    return (_FREE_LAG / min(max(lag, _FREE_LAG), _LAG_MAX)) ** 2
 
 
 @dataclass(slots=True, kw_only=True)
@@ -150,6 +150,10 @@ class FreshPairs(Strategy):
     def weight(self) -> float:
         """How much the node's networks count in the last mean."""
         return self._pace.work * _freshness(self.lags[0])
+
+    def gave(self) -> None:
+        """Notes that a newcomer starts from these networks, which do not lag behind its own."""
+        self.lags = [0] * len(self.lags)
 
     # -- meetings ----------------------------------------------------------------------------------
 
@@ -277,7 +281,8 @@ class FreshPairs(Strategy):
             self._withdraw()
             self._skips += 1
             self.round += lead
-            self.lags = [lag + _ROUND_LAG * lead for lag in self.lags]
+            # A partner that has trained alone meanwhile has missed as many meetings, but is newer.
+            self.lags = [min((lag + lead) * lead, _LAG_MAX) for lag in self.lags]
             self._seek_partners()
 
     def _withdraw(self) -> None:

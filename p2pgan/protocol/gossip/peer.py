@@ -338,6 +338,8 @@ class PeerMachine(Machine):
         if self._has_trained and not self._reason:
             nets = self._settings.gift_nets
             self._gifts.give(link, round=self._round, iterations=self._iterations, nets=nets)
+            if self._pairs is not None:
+                self._pairs.gave()
 
     def _gift_adopted(self) -> None:
         """Continues training at the iteration of the neighbor that sent the initial networks."""

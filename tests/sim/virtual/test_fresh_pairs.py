@@ -120,6 +120,14 @@ def test_old_or_untrained_networks_set_no_one_back(kind, every, length):
     assert played.agree
 
 
+@pytest.mark.parametrize(("every", "most"), [(4, 0.01), (0, 0.5)])
+def test_a_node_that_has_trained_alone_keeps_its_steps_when_its_partner_returns(every, most):
+    daemon = {"checkpoint_every": every}
+    played = play(nx.Graph([(0, 3)]), {}, outage("crash", 11, 40), daemon=daemon, iterations=240)
+    since = [body for at_s, body in played.records["0"] if at_s > 40]
+    assert next(body for body in since if isinstance(body, VectorMixed)).weight <= most
+
+
 def test_a_late_node_ends_with_the_others_and_counts_only_its_own_iterations():
     played = play(four(), {}, outage("late", 0, 40), daemon={"wait_s": 10.0}, minutes=1.0)
     assert played.seconds < 70 + 2 * ROUND_S
