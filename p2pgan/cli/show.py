@@ -126,7 +126,7 @@ def _settings_lines(summary: Mapping[str, Any]) -> list[str]:
     )
     least = summary.get("least_iterations", summary["iterations"])
     if minutes := summary.get("minutes"):
-        rounds += f", with a limit of {duration_text(60 * minutes)}"
+        rounds = f"a run of {duration_text(60 * minutes)}"  # its peers skip round numbers
     elif summary["rounds"] != 1:
         rounds += f" of {summary['exchange_every']}"
     length = (

@@ -57,7 +57,7 @@ from p2pgan.types import COORDINATOR
 SILENT_AFTER_S = 120.0
 """An unfinished run counts as running while its last record is younger than this."""
 
-SETTINGS = ("algorithm", "dataset", "partition", "seed")
+SETTINGS = ("algorithm", "dataset", "partition", "seed", "minutes")
 """Keys of the configuration that a summary repeats."""
 
 
@@ -137,7 +137,7 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
 
     run: str
     settings: dict[str, Any]
-    """Algorithm, data set, partition and seed, if the log or `run.toml` has them."""
+    """Algorithm, data set, partition, seed and minutes, if the log or `run.toml` has them."""
     nodes: list[NodeSummary]
     rounds: int
     """The coordinator's rounds if it has a log, else the maximum over nodes."""
@@ -196,6 +196,11 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
     """The mean, deviation and range over the nodes of each metric of a user's task."""
     rotates: bool = False
     """Whether the sites of a study have trained each other's parts, which no setting says."""
+
+    @property
+    def is_timed(self) -> bool:
+        """Whether `minutes` limit the run. Peers then skip round numbers, so those say little."""
+        return bool(self.settings.get("minutes"))
 
     @property
     def has_ms(self) -> bool:

@@ -1,6 +1,7 @@
 """`--minutes` limits a run by time: its refusals, its resume, and what the views show."""
 
 import json
+import re
 import tomllib
 from pathlib import Path
 
@@ -96,7 +97,7 @@ def test_a_daemon_takes_its_batch_from_the_settings_alone(side, minutes, batch):
     assert best_settings(config, ["model"], "one node", Path())["batch_size"] == batch
 
 
-@pytest.mark.parametrize("algorithm", ["fl-gan", "md-gan"])
+@pytest.mark.parametrize("algorithm", ["gossip", "fl-gan", "md-gan"])
 def test_no_view_shows_the_cap_and_a_resume_extends_the_total(algorithm):
     Path("speeds.csv").write_text("node,speed\n0,1\n1,0.4\n" + "coordinator,9" * ("-" in algorithm))
     options = f"--algorithm {algorithm} --set virtual.speeds=file:speeds.csv --minutes 0.6"
@@ -104,6 +105,7 @@ def test_no_view_shows_the_cap_and_a_resume_extends_the_total(algorithm):
     made = summary()["node_iterations"]
     assert f"`0` {made['0']}, `1` {made['1']}" in shown
     assert summary()["verdict"]["standing"] == "finished"
+    assert re.search(rf"^1 +{made['1']} ", said("logs summary run"), re.MULTILINE)
     for view in ("logs summary run", "logs traffic run", "runs .", "logs report run --out r.html"):
         shown += said(view)
     shown += Path("r.html").read_text() + Path("run/run.toml").read_text()
@@ -142,7 +144,7 @@ def test_lockstep_fits_its_iterations_to_the_time(monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("algorithm", ["fl-gan"])
+@pytest.mark.parametrize("algorithm", ["gossip", "fl-gan"])
 def test_daemons_end_by_time_and_can_get_more(algorithm):
     options = f"--algorithm {algorithm} --minutes 0.05 --set daemon.tape_mb=100"
     assert str(ENDLESS) not in said(f"up {SMALL} {options}")

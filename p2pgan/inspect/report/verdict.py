@@ -87,9 +87,9 @@ def state_of(node: NodeSummary, standing: RunStatus, *, has_log: bool) -> State:
 
 def _told(standing: RunStatus, summary: RunSummary, last: datetime | None) -> str:
     nodes = _workers(summary)
-    progress = (
-        f"{count_text(summary.iterations, 'iteration')} in {count_text(summary.rounds, 'round')}"
-    )
+    progress = count_text(summary.iterations, "iteration")
+    if not summary.is_timed:
+        progress += f" in {count_text(summary.rounds, 'round')}"
     silent = [node for node in nodes if node.stopped in (None, "crash")]
     when = f"{last:%Y-%m-%d %H:%M:%S} UTC" if last else ""
     match standing:

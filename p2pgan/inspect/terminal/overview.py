@@ -88,8 +88,9 @@ def _head(summary: RunSummary) -> Iterator[str]:
     who, study = f"{count_text(len(nodes), 'node')}{part}", summary.study
     if study is not None:
         who = printable(f"site `{study.site}` of {len(study.members)} in study {study.fingerprint}")
+    rounds = "up to " if summary.is_timed else f"{count_text(summary.rounds, 'round')}, "
     yield (
-        f"{who}, {count_text(summary.rounds, 'round')}, "
+        f"{who}, {rounds}"
         f"{count_text(summary.iterations, 'iteration')} in {took}: "
         f"{_standing(nodes)}"
     )
@@ -265,6 +266,8 @@ def _nodes(summary: RunSummary, *, every_node: bool) -> str:
         and (summary.has_ms or column.field != "ms")
         and not (summary.study and column.of_traffic and not summary.sent)
     ]
+    if summary.is_timed:
+        columns[0] = Column("iterations", "iterations")
     if len(nodes) > NODES_MAX and not every_node:
         return _spreads(nodes, columns)
     sites = _site_names(summary)
